@@ -12,6 +12,8 @@ export interface ContractFacts {
 export interface MethodFacts {
   readonly name: string
   readonly kind: MethodKind
+  /** The HTTP method and path of a route, such as `GET /notes`. */
+  readonly route?: string
   /**
    * A hash of the JSON Schema of the arguments. Absent if the validation library offers no JSON Schema, or if JSON Schema cannot express
    * the arguments.
@@ -22,13 +24,13 @@ export interface MethodFacts {
 }
 
 export function contractFacts({ name, methods }: Contract): ContractFacts {
-  const facts = Object.entries(methods).map(([method, { kind, input, output }]): MethodFacts => {
+  const facts = Object.entries(methods).map(([method, { kind, input, output, http }]): MethodFacts => {
     const taken = schemaDigest(input, 'input')
     const given = schemaDigest(output, 'output')
     return {
       name: method,
       kind,
-      ...defined({ input: taken, output: given })
+      ...defined({ input: taken, output: given, route: http && `${http.verb} ${http.path}` })
     }
   })
   return { name, methods: facts.sort((a, b) => (a.name < b.name ? -1 : 1)) }
@@ -64,6 +66,7 @@ function firstDifference(before: ContractFacts, after: ContractFacts): string | 
     const was = old.get(method.name)
     if (was === undefined) return `it has the new method ${method.name}`
     if (was.kind !== method.kind) return `${method.name} was a ${was.kind} and is a ${method.kind}`
+    if (was.route !== method.route) return `${method.name} has another HTTP route`
     if (differ(was.input, method.input)) return `${method.name} takes other arguments`
     if (differ(was.output, method.output)) return `${method.name} gives another result`
   }

@@ -27,6 +27,8 @@ export {
   CallError,
   callErrorCodes,
   isCallErrorCode,
+  isHttpAnswer,
+  type HttpAnswer,
   isRetryable,
   type CallErrorCode,
   type CallErrorDetail

@@ -20,7 +20,22 @@ export {
   type SendsOf,
   type StubOf
 } from './contract/contract.js'
-export { Disallowed, Failed } from './definition/call-refusal.js'
+export {
+  del,
+  get,
+  json,
+  patch,
+  post,
+  put,
+  type PathNames,
+  type Route,
+  type RouteArgument,
+  type RouteOptions,
+  type RouteWithBody,
+  type RouteWithoutBody
+} from './contract/route.js'
+export type { HttpRoute, HttpVerb, Query } from './contract/route-url.js'
+export { Disallowed, Failed, HttpFailed } from './definition/call-refusal.js'
 export type { ConfigOptions, ConfigValues } from './definition/config.js'
 export type { DirectoryContext, ObjectContext, SimulationContext } from './definition/context.js'
 export {

@@ -75,6 +75,25 @@ export interface CallErrorDetail {
   /** The later version that replaces the one in the call. */
   readonly by?: number
   readonly reason?: string
+  /** The HTTP answer with which a route has refused the call. Only `Failed` can have one. */
+  readonly http?: HttpAnswer
+}
+
+/** An HTTP answer whose status is not 2xx. */
+export interface HttpAnswer {
+  readonly status: number
+  /** Each name is followed by its value. */
+  readonly headers: readonly string[]
+  /** Absent if the body was too large. */
+  readonly body?: string
+}
+
+/** Whether a value from another process is an {@link HttpAnswer}. */
+export function isHttpAnswer(value: unknown): value is HttpAnswer {
+  const { status, headers, body = '' } = (value ?? {}) as Record<string, unknown>
+  const isRefusal = typeof status === 'number' && Number.isInteger(status) && status >= 300 && status < 600
+  const hasPairs = Array.isArray(headers) && headers.length % 2 === 0 && headers.every(each => typeof each === 'string')
+  return isRefusal && hasPairs && typeof body === 'string'
 }
 
 /** A failed call. Both ends of the connection use this type. */

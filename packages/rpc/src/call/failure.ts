@@ -1,4 +1,4 @@
-import { defined, CallError, isCallErrorCode, parseBoundedJson } from '@instar/core'
+import { defined, CallError, isCallErrorCode, isHttpAnswer, parseBoundedJson } from '@instar/core'
 
 const failureBytesMax = 16 * 1024
 const textCharactersMax = 1000
@@ -22,7 +22,7 @@ export function encodeFailure(error: CallError): Uint8Array {
 export function decodeFailure(payload: Uint8Array): CallError {
   const json = parseBoundedJson(payload, { bytesMax: failureBytesMax, depthMax: 3, itemsMax: 64 })
   const fields = json.verdict === 'accept' && isRecord(json.value) ? json.value : {}
-  const { code, message, executed, isStored, retryAfterMs, served, newest, by, reason } = fields
+  const { code, message, executed, isStored, retryAfterMs, served, newest, by, reason, http } = fields
   const text =
     typeof message === 'string' ? message.slice(0, textCharactersMax) : 'the peer sent an error that cannot be read'
   if (typeof code !== 'string' || !isCallErrorCode(code)) {
@@ -37,6 +37,7 @@ export function decodeFailure(payload: Uint8Array): CallError {
       retryAfterMs: isCount(retryAfterMs) ? retryAfterMs : undefined,
       served: isRange(served) ? served : undefined,
       newest: isCount(newest) ? newest : undefined,
+      http: isHttpAnswer(http) ? http : undefined,
       by: isCount(by) ? by : undefined,
       reason: typeof reason === 'string' ? reason.slice(0, textCharactersMax) : undefined
     })

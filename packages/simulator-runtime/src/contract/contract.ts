@@ -1,4 +1,5 @@
 import type { StandardSchemaV1 } from '@standard-schema/spec'
+import type { HttpRoute } from './route-url.js'
 
 /**
  * The three kinds of methods (§9):
@@ -25,6 +26,8 @@ export interface Method<
   readonly output: Output
   /** See {@link AnyPeer}. */
   readonly anyPeer?: true
+  /** Present if the method was defined as an HTTP route, for example with `get` or `post`. */
+  readonly http?: HttpRoute
 }
 
 /** The third argument of {@link command} and {@link flow}, for a method that clients may send to any peer. */

@@ -19,3 +19,28 @@ export class Failed extends Error {
     super(reason)
   }
 }
+
+/**
+ * A {@link Failed} with an HTTP answer. A call of a program's route throws it if the status is not 2xx. Translators and classes can throw
+ * it too: `throw new HttpFailed(404, { error: 'no such note' })`. An HTTP caller gets this status, body and headers.
+ */
+export class HttpFailed extends Failed {
+  /**
+   * @param status from 300 to 599
+   * @param body a string is sent as it is, and any other value as JSON. Body and headers together are limited to 8 KiB.
+   * @param headers names in lower case
+   */
+  constructor(
+    readonly status: number,
+    readonly body?: unknown,
+    readonly headers: Readonly<Record<string, string | readonly string[] | undefined>> = {}
+  ) {
+    super(`HTTP status ${status}`)
+  }
+
+  /** Makes `instanceof` work for an error from another version's bundle, which has its own copy of this class. */
+  static override [Symbol.hasInstance](thrown: unknown): boolean {
+    const { instar, status } = (thrown ?? {}) as Partial<HttpFailed>
+    return instar === 'failed' && typeof status === 'number'
+  }
+}

@@ -1,5 +1,6 @@
 import type { CausedBy, CodeRef, ErrorCode, HostPlan, InstarError, OldState, StateMeta } from '@instar/core'
 import type { MethodKind } from '../contract/contract.js'
+import type { HttpExchange } from './call/http-answer.js'
 import type { ConfigValues } from '../definition/config.js'
 import type { BuildState } from './build/build-gauge.js'
 import type { Database } from './state/merged-entries.js'
@@ -205,6 +206,7 @@ export interface CallRequest {
   readonly hops?: number
   readonly trail?: string
   readonly caller: string
+  readonly http?: HttpExchange | undefined
   /** Aborted when the caller stops waiting. */
   readonly signal: CallerSignal
 }

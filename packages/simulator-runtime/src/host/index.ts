@@ -30,3 +30,4 @@ export { WholeTables, type TablesRead } from './open/level-table/whole-tables.js
 export { openWhole } from './open/open-whole.js'
 export { readStateMeta } from './open/read-state-meta.js'
 export { restoreState, type RestoreInit } from './open/restore-state.js'
+export type { HttpExchange } from './call/http-answer.js'

@@ -1,6 +1,7 @@
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { SimulationModel } from '@instar/core'
 import type { MethodKind } from '../../contract/contract.js'
+import type { HttpRoute } from '../../contract/route-url.js'
 import type { ClassDefinition, Initialize, ReadEntry } from '../../definition/define-class.js'
 import { prefixOf } from '../open/spaces.js'
 import type { ByteKey } from '../state/layer.js'
@@ -35,6 +36,7 @@ export interface FacadeMethod {
   readonly kind: MethodKind
   readonly input: StandardSchemaV1['~standard']
   readonly output: StandardSchemaV1['~standard']
+  readonly http?: HttpRoute | undefined
   /** The reason why this version always refuses the method (R8). */
   readonly disallowed: string | undefined
   readonly run: (this: object, ...args: unknown[]) => unknown

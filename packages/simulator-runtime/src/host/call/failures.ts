@@ -1,5 +1,6 @@
-import { CallError, messageOf } from '@instar/core'
+import { defined, CallError, messageOf } from '@instar/core'
 import { nameOf, type FacadeCode } from './facade.js'
+import { httpAnswerOf } from './http-answer.js'
 
 /** Thrown when the author's code uses `ctx` or a part of it after the request has ended. */
 export class RequestOver extends Error {
@@ -16,7 +17,12 @@ export function toCallError(thrown: unknown, facade: FacadeCode, method: string)
   const kind = fieldOf(thrown, 'instar')
   const reason = reasonOf(thrown)
   if (kind === 'disallowed') return disallowed(facade, method, reason)
-  if (kind === 'failed') return new CallError('Failed', { message: `${nameOf(facade)}, ${method}: ${reason}`, reason })
+  if (kind === 'failed')
+    return new CallError('Failed', {
+      message: `${nameOf(facade)}, ${method}: ${reason}`,
+      reason,
+      ...defined({ http: httpAnswerOf(thrown) })
+    })
   return new CallError('OutOfContract', { message: `${nameOf(facade)} threw in ${method}: ${messageOf(thrown)}` })
 }
 

@@ -364,6 +364,7 @@ function facadeCode(
       kind: method.kind,
       input: method.input['~standard'],
       output: method.output['~standard'],
+      http: method.http,
       disallowed,
       run: run as FacadeMethod['run']
     })
