@@ -1,5 +1,5 @@
 import { bundleId, encodeTicket, InstarError, parseManifest } from '@instar/core'
-import { createControlServer } from '@instar/node'
+import { ControlServer } from '@instar/node'
 import type { ControlEvent, Garbage, NeighbourHeads, PeerControl, PeerStatus } from '@instar/node/control'
 import { emptyTrust, parseCertificate, trust, trustedUpgrades } from '@instar/signer'
 import { pino } from 'pino'
@@ -218,7 +218,7 @@ export async function startFakePeer(
     }
   }
 
-  const server = createControlServer({
+  const server = new ControlServer({
     control: new Proxy(control, {
       get:
         (of, name: keyof PeerControl) =>

@@ -1,13 +1,5 @@
 import { assertNodeVersion, defined, CallError, InstarError, messageOf, parseTicket } from '@instar/core'
-import {
-  createCaller,
-  createChannelPool,
-  greet,
-  type Call,
-  type ChannelLimits,
-  type Greeted,
-  type Hello
-} from '@instar/rpc'
+import { createCaller, ChannelPool, greet, type Call, type ChannelLimits, type Greeted, type Hello } from '@instar/rpc'
 import type { Contract } from '@instar/simulator-runtime'
 import {
   callWithValues,
@@ -17,7 +9,7 @@ import {
   type ServedContract
 } from '@instar/simulator-runtime/codec'
 import type { PrivateKey } from '@libp2p/interface'
-import { createAddressBook } from './address-book.js'
+import { AddressBook } from './address-book.js'
 import { createChainIds } from './chain-ids.js'
 import type { Client, DescribeOptions, ObjectOptions, UntypedCall } from './client.js'
 import { createDialler, type Dialler } from './dialler.js'
@@ -93,8 +85,8 @@ function createClient(init: { network: string; dialler: Dialler; timeouts: Clien
   reachAny(addresses: readonly string[], signal?: AbortSignal): Promise<void>
 } {
   const { network, dialler, timeouts, options } = init
-  const book = createAddressBook()
-  const pool = createChannelPool({ open })
+  const book = new AddressBook()
+  const pool = new ChannelPool({ open })
   const caller = createCaller({
     reach: (peer, wait) => pool.get(peer, wait),
     chainIdAt: createChainIds(pool),

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { CallError } from '@instar/core'
 import {
   connectionParts,
-  createChannelPool,
+  ChannelPool,
   encodeHello,
   fromLibp2pStream,
   greet,
@@ -56,7 +56,7 @@ export async function startFakePeer(
     ...connectionParts(),
     connectionMonitor: { enabled: false }
   })
-  const pool = createChannelPool({ open: () => Promise.reject(new Error('a fake peer dials nobody')) })
+  const pool = new ChannelPool({ open: () => Promise.reject(new Error('a fake peer dials nobody')) })
   const answers = new Map<string, Uint8Array>()
   const peer: FakePeer = {
     peerId: node.peerId.toString(),

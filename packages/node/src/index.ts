@@ -1,4 +1,4 @@
-export { createControlServer, type ControlServer, type ControlServerInit } from './control/control-server.js'
+export { ControlServer, type ControlServerInit } from './control/control-server.js'
 export { readStoredAnnouncement, sealAnnouncement } from './overlay/announcement-envelope.js'
 export { createPeer, type Peer } from './peer/peer.js'
 export { resetPeer, type PeerReset } from './peer/reset-peer.js'

@@ -24,7 +24,7 @@ import { createHeadTopic, type HeadTopic } from '../src/overlay/head-topic.js'
 import type { connectionLimits, syncLimits } from '../src/overlay/limits.js'
 import { createOverlay, type Overlay } from '../src/overlay/overlay.js'
 import { loadRunRecord, type RunRecord } from '../src/overlay/own-run.js'
-import { createRefusals, type Refusals } from '../src/overlay/refusals.js'
+import { Refusals } from '../src/overlay/refusals.js'
 import { openDataDirectory, type DataDirectory } from '../src/store/data-directory.js'
 import { syncProtocol } from '../src/sync/messages.js'
 import { createSync, type Sync } from '../src/sync/sync.js'
@@ -101,7 +101,7 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
   })
   const facts: TrustFact[] = []
   const statements = new Map<string, Announcement>()
-  const refusals = createRefusals({ log })
+  const refusals = new Refusals({ log })
   const overlay = await createOverlay({
     ...defined({ sameHost: init.sameHost, connections: init.connections }),
     refusals,

@@ -1,13 +1,6 @@
 import { fileURLToPath } from 'node:url'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 
-/** Starts single-peer networks. The object serves version 1, and a call to version n passes through n − 1 simulation objects. */
-export interface InstarPeers {
-  /** Returns the peer of this kind, starting it on first use. */
-  get(kind: PeerKind): Promise<StartedPeer>
-  stop(): Promise<void>
-}
-
 /**
  * The kinds of peers that are measured.
  * - `chain` has eight simulation objects that pass calls on.
@@ -30,43 +23,51 @@ const kinds: Readonly<Record<PeerKind, { durability: 'os' | 'disk'; upgrade?: st
   disk: { durability: 'disk', upgrades: 0 }
 }
 
-export function createInstarPeers(signal: AbortSignal, progress: (text: string) => void): InstarPeers {
-  const networks: LocalNetwork[] = []
-  const started = new Map<PeerKind, Promise<StartedPeer>>()
+/** Starts single-peer networks. The object serves version 1, and a call to version n passes through n − 1 simulation objects. */
+export class InstarPeers {
+  readonly #signal: AbortSignal
+  readonly #progress: (text: string) => void
+  readonly #networks: LocalNetwork[] = []
+  readonly #started = new Map<PeerKind, Promise<StartedPeer>>()
 
-  async function start(kind: PeerKind): Promise<StartedPeer> {
+  constructor(signal: AbortSignal, progress: (text: string) => void) {
+    this.#signal = signal
+    this.#progress = progress
+  }
+
+  /** Returns the peer of this kind, starting it on first use. */
+  get(kind: PeerKind): Promise<StartedPeer> {
+    const known = this.#started.get(kind) ?? this.#start(kind)
+    this.#started.set(kind, known)
+    return known
+  }
+
+  async stop(): Promise<void> {
+    await Promise.allSettled(this.#started.values())
+    await Promise.all(this.#networks.map(network => network.stop()))
+  }
+
+  async #start(kind: PeerKind): Promise<StartedPeer> {
     const { durability, upgrade, upgrades } = kinds[kind]
-    progress(`starting a peer (durability ${durability})`)
-    signal.throwIfAborted()
+    this.#progress(`starting a peer (durability ${durability})`)
+    this.#signal.throwIfAborted()
     const network = await createLocalNetwork({ classes: [fixture('bench-class')], durability })
-    networks.push(network)
-    signal.throwIfAborted()
+    this.#networks.push(network)
+    this.#signal.throwIfAborted()
     const [peer] = await network.startPeers([kind])
     if (peer?.pid === undefined) throw new Error('the peer ended right after its start')
     for (let version = 2; upgrade !== undefined && version < upgrades + 2; version++) {
-      progress(`introducing version ${version}, so that calls go through ${version - 1} simulation objects`)
-      await introduce(network, peer, upgrade, version)
+      this.#progress(`introducing version ${version}, so that calls go through ${version - 1} simulation objects`)
+      await this.#introduce(network, peer, upgrade, version)
     }
     return { ticket: await network.ticket(), peer: peer.id, pid: peer.pid }
   }
 
-  async function introduce(network: LocalNetwork, peer: LocalPeer, module: string, version: number): Promise<void> {
-    signal.throwIfAborted()
+  async #introduce(network: LocalNetwork, peer: LocalPeer, module: string, version: number): Promise<void> {
+    this.#signal.throwIfAborted()
     // This upgrade needs an approval and never gets one. So the peer never runs the new version, and simulation objects continue to serve
     // it.
     await network.upgrade(peer, { modules: [module], schedule: 'manual' })
     await peer.until(`serves version ${version}`, ({ served }) => served?.[1] === version)
-  }
-
-  return {
-    get(kind) {
-      const known = started.get(kind) ?? start(kind)
-      started.set(kind, known)
-      return known
-    },
-    async stop() {
-      await Promise.allSettled(started.values())
-      await Promise.all(networks.map(network => network.stop()))
-    }
   }
 }

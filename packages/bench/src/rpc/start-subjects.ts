@@ -1,7 +1,7 @@
 import { cpuTimeMs } from '../processes/usage.js'
 import { startWorker, type Worker } from '../processes/worker.js'
 import type { DriverRequest, DriverResult } from './driver/main.js'
-import { createInstarPeers, type PeerKind } from './instar-peers.js'
+import { InstarPeers, type PeerKind } from './instar-peers.js'
 import type { Load } from './load.js'
 import type { ServedKind, Target } from './subjects/target.js'
 
@@ -60,7 +60,7 @@ export async function startSubjects(
   progress: (text: string) => void
 ): Promise<Subjects> {
   const workers: Array<Worker<never, unknown>> = []
-  const peers = createInstarPeers(signal, progress)
+  const peers = new InstarPeers(signal, progress)
 
   async function stop(): Promise<void> {
     await Promise.all([...workers.map(worker => worker.end()), peers.stop()])

@@ -1,7 +1,7 @@
 import { resolve } from 'node:path'
 import type { BuiltBundle } from '@instar/bundler'
 import { InstarError, messageOf, type SimpleStrategy, type Strategy } from '@instar/core'
-import { createScheduleSandbox } from '@instar/node/schedule'
+import { ScheduleSandbox } from '@instar/node/schedule'
 import type { Io } from '../io.js'
 import type { WrittenPart, WrittenStrategy } from '../options/schedule.js'
 import { inputsOf, type Situation } from '../testing/situation.js'
@@ -13,7 +13,7 @@ export interface BuiltSchedule {
   readonly hints: readonly string[]
 }
 
-const sandbox = createScheduleSandbox()
+const sandbox = new ScheduleSandbox()
 
 /**
  * Builds the scheduling functions of a strategy, and makes one test call to each. A failed call causes only a warning, because the function

@@ -2,9 +2,9 @@ import { describe, expect, it } from 'vitest'
 import type { Colour } from '../int-set/contracts.js'
 import type { Caller } from './callers.js'
 import { checkState } from './check-state.js'
-import { createDemoClient, type CallError, type DemoClient } from './clients.js'
+import { DemoClient, type CallError } from './clients.js'
 import type { Answer, Operation } from './model.js'
-import { createPlainSet, type PlainSet } from './plain-set.js'
+import { PlainSet } from './plain-set.js'
 
 function fakePeer(flaw: (operation: Operation, answer: Answer) => Answer = (_, answer) => answer): Caller {
   const items = new Map<number, Colour>()
@@ -40,22 +40,23 @@ async function play(
   callsWanted = 600
 ): Promise<{ clients: DemoClient[]; errors: CallError[]; set: PlainSet }> {
   const errors: CallError[] = []
-  const set = createPlainSet(20)
+  const set = new PlainSet(20)
   const enough = Promise.withResolvers<undefined>()
   let calls = 0
   const counted: Caller = async operation => {
     if (++calls === callsWanted) enough.resolve(undefined)
     return call(operation)
   }
-  const clients = ([1, 2] as const).map(version =>
-    createDemoClient({
-      version,
-      lanesPerPeer: 3,
-      pauseMs: 0,
-      random: Math.random,
-      now: () => performance.now(),
-      onError: error => errors.push(error)
-    })
+  const clients = ([1, 2] as const).map(
+    version =>
+      new DemoClient({
+        version,
+        lanesPerPeer: 3,
+        pauseMs: 0,
+        random: Math.random,
+        now: () => performance.now(),
+        onError: error => errors.push(error)
+      })
   )
   for (const client of clients) client.addPeer({ name: 'ada', set, mayRunVersion1: () => false }, counted)
   await enough.promise
@@ -103,7 +104,7 @@ describe('the clients of the demo', () => {
 describe('the comparison of state', () => {
   it('names each element that differs', async () => {
     const call = fakePeer()
-    const set = createPlainSet(3)
+    const set = new PlainSet(3)
     set.set(1, 'blue')
     const { compared, differences } = await checkState(set, call, 1)
     expect(compared).toBe(2)
@@ -111,7 +112,7 @@ describe('the comparison of state', () => {
   })
 
   it('waits for an open call for the same element', async () => {
-    const set = createPlainSet(1)
+    const set = new PlainSet(1)
     expect(set.tryTake(0)).toBe(true)
     const checking = checkState(set, fakePeer(), 2)
     set.set(0, undefined)
@@ -120,7 +121,7 @@ describe('the comparison of state', () => {
   })
 
   it('reports an element whose value is unknown after a failed call', async () => {
-    const set = createPlainSet(1)
+    const set = new PlainSet(1)
     set.taint(0)
     expect((await checkState(set, fakePeer(), 2)).differences).toHaveLength(1)
   })

@@ -25,17 +25,6 @@ export interface CallError {
   readonly why: string
 }
 
-/** A client that continuously makes concurrent calls to all its peers and checks every answer. */
-export interface DemoClient {
-  readonly version: 1 | 2
-  readonly counts: Readonly<CallCounts>
-  readonly callsUnderWay: number
-  /** Adds a peer. The client calls it until `stop`. */
-  addPeer(peer: CalledPeer, call: Caller): void
-  /** Ends the client: it makes no new calls, and waits for the answers of the calls that it has made. */
-  stop(): Promise<void>
-}
-
 export interface DemoClientInit {
   readonly version: 1 | 2
   readonly lanesPerPeer: number
@@ -47,63 +36,70 @@ export interface DemoClientInit {
   readonly now: () => number
 }
 
-export function createDemoClient(init: DemoClientInit): DemoClient {
-  const { version, random, now } = init
-  const counts: CallCounts = { calls: 0, refused: 0, givenUp: 0, wrong: 0, longestMs: new Map() }
-  const lanes: Promise<void>[] = []
-  let callsUnderWay = 0
-  let stopped = false
+/** A client that continuously makes concurrent calls to all its peers and checks every answer. */
+export class DemoClient {
+  readonly #init: DemoClientInit
+  readonly counts: CallCounts = { calls: 0, refused: 0, givenUp: 0, wrong: 0, longestMs: new Map() }
+  readonly #lanes: Promise<void>[] = []
+  #callsUnderWay = 0
+  #stopped = false
+  readonly version: 1 | 2
 
-  async function runLane(peer: CalledPeer, call: Caller): Promise<void> {
-    while (!stopped) {
-      const operation = chooseOperation(version, peer.set, random)
+  constructor(init: DemoClientInit) {
+    this.#init = init
+    this.version = this.#init.version
+  }
+
+  get callsUnderWay(): number {
+    return this.#callsUnderWay
+  }
+
+  /** Adds a peer. The client calls it until `stop`. */
+  addPeer(peer: CalledPeer, call: Caller): void {
+    for (let i = 0; i < this.#init.lanesPerPeer; i++) this.#lanes.push(this.#runLane(peer, call))
+  }
+
+  /** Ends the client: it makes no new calls, and waits for the answers of the calls that it has made. */
+  async stop(): Promise<void> {
+    this.#stopped = true
+    await Promise.all(this.#lanes)
+  }
+
+  async #runLane(peer: CalledPeer, call: Caller): Promise<void> {
+    while (!this.#stopped) {
+      const operation = chooseOperation(this.#init.version, peer.set, this.#init.random)
       if (peer.set.tryTake(operation.x)) {
-        await makeCall(peer, call, operation)
+        await this.#makeCall(peer, call, operation)
         peer.set.release(operation.x)
       }
-      await pause(init.pauseMs)
+      await pause(this.#init.pauseMs)
     }
   }
 
-  async function makeCall(peer: CalledPeer, call: Caller, operation: Operation): Promise<void> {
+  async #makeCall(peer: CalledPeer, call: Caller, operation: Operation): Promise<void> {
     const { name, set } = peer
     const { x } = operation
     // Check the peer's version before the call, because the peer may upgrade during the call.
     const mayRefuse = peer.mayRunVersion1()
-    const startedMs = now()
-    callsUnderWay++
+    const startedMs = this.#init.now()
+    this.#callsUnderWay++
     const answer = await call(operation)
-    callsUnderWay--
-    counts.calls++
-    counts.longestMs.set(name, Math.max(counts.longestMs.get(name) ?? 0, now() - startedMs))
+    this.#callsUnderWay--
+    this.counts.calls++
+    this.counts.longestMs.set(name, Math.max(this.counts.longestMs.get(name) ?? 0, this.#init.now() - startedMs))
     const judgement = judge(operation, set.colourOf(x), answer, mayRefuse)
     switch (judgement.verdict) {
       case 'refused':
-        counts.refused++
+        this.counts.refused++
         break
       case 'right':
         set.set(x, judgement.after)
         break
       case 'wrong':
       case 'givenUp':
-        counts[judgement.verdict]++
+        this.counts[judgement.verdict]++
         set.taint(x)
-        init.onError({ peer: name, client: version, why: judgement.why })
-    }
-  }
-
-  return {
-    version,
-    counts,
-    get callsUnderWay() {
-      return callsUnderWay
-    },
-    addPeer(peer, call) {
-      for (let i = 0; i < init.lanesPerPeer; i++) lanes.push(runLane(peer, call))
-    },
-    async stop() {
-      stopped = true
-      await Promise.all(lanes)
+        this.#init.onError({ peer: name, client: this.#init.version, why: judgement.why })
     }
   }
 }

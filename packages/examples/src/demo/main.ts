@@ -1,7 +1,7 @@
 import { messageOf } from '@instar/core'
 import { helpText, parseDemoOptions, type DemoOptions } from './options.js'
 import { createDemoRun, type DemoRun } from './run-demo.js'
-import { createScreen, type Screen } from './screen.js'
+import { Screen } from './screen.js'
 import { demoSettings } from './settings.js'
 import { summaryText } from './summary-text.js'
 
@@ -24,7 +24,7 @@ async function main(options: DemoOptions): Promise<number> {
   // If this process ends because of a bug, it must also end the peers.
   process.once('exit', () => run.kill())
   const isLive = stream.isTTY && !options.plain && !options.json
-  screen = createScreen({ stream, isLive, frame: () => run.frame(), elapsedMs: () => run.elapsedMs() })
+  screen = new Screen({ stream, isLive, frame: () => run.frame(), elapsedMs: () => run.elapsedMs() })
   try {
     return await play(run, screen, options, interrupt.signal)
   } finally {

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { messageOf } from '@instar/core'
 import type { LocalNetwork } from '@instar/local-network'
-import { createRate } from './rate.js'
+import { Rate } from './rate.js'
 import { logPeerEvents } from './log-events.js'
 import { runScenario, type Outcome } from './scenario.js'
 import type { Screen } from './screen.js'
@@ -12,7 +12,7 @@ import type { DemoSettings } from './settings.js'
 import type { Testbed } from './testbed.js'
 import { toSummary, type Summary } from './summary.js'
 import type { ClientRow, Frame } from './view.js'
-import { createWatch } from './watch.js'
+import { Watch } from './watch.js'
 
 export interface DemoRun {
   readonly directory: string
@@ -32,8 +32,8 @@ export interface DemoRun {
 export async function createDemoRun(settings: DemoSettings, signal: AbortSignal): Promise<DemoRun> {
   const startedMs = performance.now()
   const directory = await mkdtemp(join(tmpdir(), 'instar-demo-'))
-  const watch = createWatch()
-  const rates = { 1: createRate(() => performance.now()), 2: createRate(() => performance.now()) }
+  const watch = new Watch()
+  const rates = { 1: new Rate(() => performance.now()), 2: new Rate(() => performance.now()) }
   let network: LocalNetwork | undefined
   let testbed: Testbed | undefined
   let running: Promise<unknown> = Promise.resolve()
@@ -55,7 +55,8 @@ export async function createDemoRun(settings: DemoSettings, signal: AbortSignal)
     }
   }
 
-  async function play({ log }: Pick<Screen, 'log'>): Promise<Summary> {
+  async function play(screen: Pick<Screen, 'log'>): Promise<Summary> {
+    const log = screen.log.bind(screen)
     logPeerEvents(watch, log)
     const outcome: Outcome = await runScenario({
       settings,

@@ -1,8 +1,8 @@
 import type { Client } from '@instar/client'
 import type { LocalNetwork, LocalPeer } from '@instar/local-network'
 import { createCaller, toAnswer } from './callers.js'
-import { createDemoClient, type CallError, type DemoClient } from './clients.js'
-import { createPlainSet, type PlainSet } from './plain-set.js'
+import { DemoClient, type CallError } from './clients.js'
+import { PlainSet } from './plain-set.js'
 import type { DemoSettings } from './settings.js'
 import type { Watch } from './watch.js'
 import { intSet } from '../int-set/contracts.js'
@@ -37,7 +37,7 @@ export async function createTestbed(init: {
   const errors: CallError[] = []
 
   async function createClient(version: 1 | 2): Promise<VersionClient> {
-    const client = createDemoClient({
+    const client = new DemoClient({
       version,
       lanesPerPeer: settings.lanesPerPeer,
       pauseMs: settings.pauseMs,
@@ -76,7 +76,7 @@ export async function createTestbed(init: {
     clients,
     errors,
     addSet(name) {
-      const set = createPlainSet(settings.span)
+      const set = new PlainSet(settings.span)
       sets.set(name, set)
       return set
     },

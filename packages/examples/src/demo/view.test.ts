@@ -1,6 +1,6 @@
 import type { PeerStatus } from '@instar/local-network'
 import { describe, expect, it } from 'vitest'
-import { createRate } from './rate.js'
+import { Rate } from './rate.js'
 import { renderFrame, withNames, type Frame } from './view.js'
 import type { WatchedPeer } from './watch.js'
 
@@ -54,10 +54,10 @@ describe('the live view', () => {
   })
 })
 
-describe('createRate', () => {
+describe('Rate', () => {
   it('computes the rate over about the last second', () => {
     let nowMs = 0
-    const rate = createRate(() => nowMs)
+    const rate = new Rate(() => nowMs)
     const at = (ms: number, count: number): number => {
       nowMs = ms
       return rate.perSecond(count)

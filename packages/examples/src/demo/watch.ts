@@ -18,23 +18,6 @@ export interface WatchedPeer {
   readonly reason: string
 }
 
-export interface Watch {
-  readonly peers: readonly WatchedPeer[]
-  of(name: string): WatchedPeer
-  expect(name: string): void
-  follow(peer: LocalPeer): void
-  mark(name: string, state: WatchedPeer['state']): void
-  /**
-   * Waits for a condition.
-   *
-   * @throws Error on timeout, with `what` and each peer's last status. If the signal aborts, throws the abort reason
-   */
-  until(what: string, condition: () => boolean, limits: { timeoutMs: number; signal: AbortSignal }): Promise<void>
-  /** Calls the listener for each event, after the status of the peer has been updated. */
-  onEvent(listener: (peer: WatchedPeer, event: ControlEvent) => void): void
-  onChange(listener: () => void): void
-}
-
 const version = 2
 
 /** A peer's status reports only its latest pause in serving calls. In these phases, introducing version 2 caused that pause. */
@@ -48,88 +31,105 @@ type Entry = Writable<Omit<WatchedPeer, 'firstSeen' | 'pausesMs'>> & {
   pausesMs: Writable<WatchedPeer['pausesMs']>
 }
 
-export function createWatch(): Watch {
-  const entries = new Map<string, Entry>()
-  const eventListeners: ((peer: WatchedPeer, event: ControlEvent) => void)[] = []
-  const changeListeners = new Set<() => void>()
+export class Watch {
+  readonly #entries = new Map<string, Entry>()
+  readonly #eventListeners: ((peer: WatchedPeer, event: ControlEvent) => void)[] = []
+  readonly #changeListeners = new Set<() => void>()
 
-  const changed = (): void => {
-    for (const listener of changeListeners) listener()
+  get peers(): readonly WatchedPeer[] {
+    return [...this.#entries.values()]
   }
 
-  function entryOf(name: string): Entry {
-    const entry = entries.get(name)
+  of(name: string): Entry {
+    const entry = this.#entries.get(name)
     if (entry === undefined) throw new Error(`the peer ${name} is unknown: call expect first`)
     return entry
   }
 
-  function take(entry: Entry, event: ControlEvent): void {
+  expect(name: string): void {
+    const entry = { name, shortId: '', status: undefined, firstSeen: new Map<string, number>(), pausesMs: {} }
+    this.#entries.set(name, { ...entry, state: 'starting', phase: '', reason: '' })
+    this.#changed()
+  }
+
+  follow(peer: LocalPeer): void {
+    const entry = this.of(peer.name)
+    entry.state = 'running'
+    entry.shortId = `…${peer.id.slice(-8)}`
+    void this.#followEvents(entry, peer)
+    this.#changed()
+  }
+
+  mark(name: string, state: WatchedPeer['state']): void {
+    this.of(name).state = state
+    this.#changed()
+  }
+
+  /**
+   * Waits for a condition.
+   *
+   * @throws Error on timeout, with `what` and each peer's last status. If the signal aborts, throws the abort reason
+   */
+  until(
+    what: string,
+    condition: () => boolean,
+    { timeoutMs, signal }: { timeoutMs: number; signal: AbortSignal }
+  ): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const seen = (): string =>
+        [...this.#entries.values()].map(each => `${each.name} ${each.state} ${each.phase} ${each.reason}`).join('; ')
+      const look = (): void => {
+        if (condition()) end(resolve)
+      }
+      const onAbort = (): void => end(() => reject(signal.reason as Error))
+      const onTimeout = (): void =>
+        end(() => reject(new Error(`${what}: not within ${timeoutMs / 1000} s. Last seen: ${seen()}`)))
+      const timer = setTimeout(onTimeout, timeoutMs)
+      const end = (how: () => void): void => {
+        clearTimeout(timer)
+        this.#changeListeners.delete(look)
+        signal.removeEventListener('abort', onAbort)
+        how()
+      }
+      signal.addEventListener('abort', onAbort)
+      this.#changeListeners.add(look)
+      if (signal.aborted) onAbort()
+      else look()
+    })
+  }
+
+  /** Calls the listener for each event, after the status of the peer has been updated. */
+  onEvent(listener: (peer: WatchedPeer, event: ControlEvent) => void): void {
+    this.#eventListeners.push(listener)
+  }
+
+  onChange(listener: () => void): void {
+    this.#changeListeners.add(listener)
+  }
+
+  #changed(): void {
+    for (const listener of this.#changeListeners) listener()
+  }
+
+  #take(entry: Entry, event: ControlEvent): void {
     if (event.type === 'phase' && event.version === version) {
       entry.phase = event.phase
       entry.reason = event.reason ?? ''
       if (!entry.firstSeen.has(event.phase)) entry.firstSeen.set(event.phase, Date.parse(event.at))
     }
     if (event.type === 'status') takeStatus(entry, event.status)
-    for (const listener of eventListeners) listener(entry, event)
-    changed()
+    for (const listener of this.#eventListeners) listener(entry, event)
+    this.#changed()
   }
 
-  async function followEvents(entry: Entry, peer: LocalPeer): Promise<void> {
+  async #followEvents(entry: Entry, peer: LocalPeer): Promise<void> {
     try {
-      for await (const event of peer.control.events()) take(entry, event)
+      for await (const event of peer.control.events()) this.#take(entry, event)
     } catch (thrown) {
       // A broken event stream is expected if the peer was killed, but is an error if the peer is still running.
       if (peer.running) entry.reason = `the event stream failed: ${messageOf(thrown)}`
     }
-    changed()
-  }
-
-  return {
-    get peers() {
-      return [...entries.values()]
-    },
-    of: entryOf,
-    expect(name) {
-      const entry = { name, shortId: '', status: undefined, firstSeen: new Map<string, number>(), pausesMs: {} }
-      entries.set(name, { ...entry, state: 'starting', phase: '', reason: '' })
-      changed()
-    },
-    follow(peer) {
-      const entry = entryOf(peer.name)
-      entry.state = 'running'
-      entry.shortId = `…${peer.id.slice(-8)}`
-      void followEvents(entry, peer)
-      changed()
-    },
-    mark(name, state) {
-      entryOf(name).state = state
-      changed()
-    },
-    until(what, condition, { timeoutMs, signal }) {
-      return new Promise((resolve, reject) => {
-        const seen = (): string =>
-          [...entries.values()].map(each => `${each.name} ${each.state} ${each.phase} ${each.reason}`).join('; ')
-        const look = (): void => {
-          if (condition()) end(resolve)
-        }
-        const onAbort = (): void => end(() => reject(signal.reason as Error))
-        const onTimeout = (): void =>
-          end(() => reject(new Error(`${what}: not within ${timeoutMs / 1000} s. Last seen: ${seen()}`)))
-        const timer = setTimeout(onTimeout, timeoutMs)
-        function end(how: () => void): void {
-          clearTimeout(timer)
-          changeListeners.delete(look)
-          signal.removeEventListener('abort', onAbort)
-          how()
-        }
-        signal.addEventListener('abort', onAbort)
-        changeListeners.add(look)
-        if (signal.aborted) onAbort()
-        else look()
-      })
-    },
-    onEvent: listener => void eventListeners.push(listener),
-    onChange: listener => void changeListeners.add(listener)
+    this.#changed()
   }
 }
 

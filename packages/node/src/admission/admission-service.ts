@@ -13,9 +13,9 @@ import {
 import type { Logger } from 'pino'
 import type { Store } from '../store/store.js'
 import type { TrustService } from '../trust/trust-service.js'
-import { createMailbox, type Mailbox } from './mailbox.js'
+import { Mailbox } from './mailbox.js'
 import { createOwnCertificates, type OwnCertificate, type OwnCertificates } from './own-certificates.js'
-import { createPeerJudge, type Announcer, type PeerJudge } from './peer-judge.js'
+import { PeerJudge, type Announcer } from './peer-judge.js'
 
 export interface AdmissionServiceInit {
   readonly peer: string
@@ -109,9 +109,9 @@ class PeerAdmission implements AdmissionService {
     this.#init = init
     const trusted = (): TrustState => init.trust.state()
     this.#trusted = trusted()
-    this.#peers = createPeerJudge(trusted)
+    this.#peers = new PeerJudge(trusted)
     this.#certificates = createOwnCertificates({ ...init, trusted })
-    this.#mailbox = createMailbox({ ...init, trusted })
+    this.#mailbox = new Mailbox({ ...init, trusted })
   }
 
   async start(): Promise<void> {

@@ -10,72 +10,76 @@ export interface MailboxInit {
   readonly log: Logger
 }
 
-/** Queues certificates on disk until they can be sent to their peers. Keeps only the latest-expiring certificate for each peer. */
-export interface Mailbox {
-  start(): Promise<void>
-  /** Stores a verified certificate. Resolves when it is on disk. */
-  put(certificate: Certificate, bytes: Uint8Array): Promise<void>
-  /** Returns the certificate queued for the given peer, unless the certificate has expired or been revoked. */
-  of(peer: string): Uint8Array | undefined
-  /** Records that a peer has announced a certificate. Deletes the certificate queued for that peer unless it outlasts `expiresMs`. */
-  seen(peer: string, expiresMs: number): void
-  peers(): readonly string[]
-}
-
 const storeKey = 'certificates-to-hand-on'
 const waitingMax = 256
 
-export function createMailbox(init: MailboxInit): Mailbox {
-  const { trusted, store, now, log } = init
-  let waiting = new Map<string, { readonly certificate: Certificate; readonly bytes: Uint8Array }>()
+/** Queues certificates on disk until they can be sent to their peers. Keeps only the latest-expiring certificate for each peer. */
+export class Mailbox {
+  readonly #init: MailboxInit
+  #waiting = new Map<string, { readonly certificate: Certificate; readonly bytes: Uint8Array }>()
 
-  const counts = ({ certificate }: { readonly certificate: Certificate }): boolean =>
-    now() < certificate.expiresMs && !isRevoked(trusted(), certificate)
-
-  const save = async (): Promise<void> => {
-    const texts = [...waiting.values()].map(({ bytes }) => Buffer.from(bytes).toString('base64'))
-    await store.writeValue(storeKey, Buffer.from(JSON.stringify(texts)))
+  constructor(init: MailboxInit) {
+    this.#init = init
   }
 
-  const forget = (peer: string): void => {
-    if (!waiting.delete(peer)) return
-    save().catch((thrown: unknown) => {
-      // Continue. After a restart the certificate is sent again, which does no harm.
-      log.warn({ cause: messageOf(thrown) }, 'could not delete a certificate that was delivered')
-    })
-  }
-
-  return {
-    async start() {
-      try {
-        const stored = await store.readValue(storeKey)
-        const texts: unknown = stored === undefined ? [] : JSON.parse(Buffer.from(stored).toString('utf8'))
-        for (const text of Array.isArray(texts) ? texts : []) {
-          const bytes = new Uint8Array(Buffer.from(String(text), 'base64'))
-          const verified = verifyCertificate(trusted(), bytes)
-          if (verified.verdict === 'accept') waiting.set(verified.value.peer, { certificate: verified.value, bytes })
-        }
-      } catch (thrown) {
-        log.error({ cause: messageOf(thrown) }, 'the stored certificates for other peers cannot be read')
+  async start(): Promise<void> {
+    try {
+      const stored = await this.#init.store.readValue(storeKey)
+      const texts: unknown = stored === undefined ? [] : JSON.parse(Buffer.from(stored).toString('utf8'))
+      for (const text of Array.isArray(texts) ? texts : []) {
+        const bytes = new Uint8Array(Buffer.from(String(text), 'base64'))
+        const verified = verifyCertificate(this.#init.trusted(), bytes)
+        if (verified.verdict === 'accept')
+          this.#waiting.set(verified.value.peer, { certificate: verified.value, bytes })
       }
-    },
-    async put(certificate, bytes) {
-      const known = waiting.get(certificate.peer)
-      if (known !== undefined && known.certificate.expiresMs >= certificate.expiresMs && counts(known)) return
-      waiting = new Map([...waiting].filter(([peer, each]) => peer !== certificate.peer && counts(each)))
-      const oldest = waiting.keys().next().value
-      if (waiting.size >= waitingMax && oldest !== undefined) waiting.delete(oldest)
-      waiting.set(certificate.peer, { certificate, bytes })
-      await save()
-    },
-    of(peer) {
-      const found = waiting.get(peer)
-      return found !== undefined && counts(found) ? found.bytes : undefined
-    },
-    seen(peer, expiresMs) {
-      const found = waiting.get(peer)
-      if (found !== undefined && found.certificate.expiresMs <= expiresMs) forget(peer)
-    },
-    peers: () => [...waiting].filter(([, each]) => counts(each)).map(([peer]) => peer)
+    } catch (thrown) {
+      this.#init.log.error({ cause: messageOf(thrown) }, 'the stored certificates for other peers cannot be read')
+    }
+  }
+
+  /** Stores a verified certificate. Resolves when it is on disk. */
+  async put(certificate: Certificate, bytes: Uint8Array): Promise<void> {
+    const known = this.#waiting.get(certificate.peer)
+    if (known !== undefined && known.certificate.expiresMs >= certificate.expiresMs && this.#counts(known)) return
+    this.#waiting = new Map(
+      [...this.#waiting].filter(([peer, each]) => peer !== certificate.peer && this.#counts(each))
+    )
+    const oldest = this.#waiting.keys().next().value
+    if (this.#waiting.size >= waitingMax && oldest !== undefined) this.#waiting.delete(oldest)
+    this.#waiting.set(certificate.peer, { certificate, bytes })
+    await this.#save()
+  }
+
+  /** Returns the certificate queued for the given peer, unless the certificate has expired or been revoked. */
+  of(peer: string): Uint8Array | undefined {
+    const found = this.#waiting.get(peer)
+    return found !== undefined && this.#counts(found) ? found.bytes : undefined
+  }
+
+  /** Records that a peer has announced a certificate. Deletes the certificate queued for that peer unless it outlasts `expiresMs`. */
+  seen(peer: string, expiresMs: number): void {
+    const found = this.#waiting.get(peer)
+    if (found !== undefined && found.certificate.expiresMs <= expiresMs) this.#forget(peer)
+  }
+
+  peers(): readonly string[] {
+    return [...this.#waiting].filter(([, each]) => this.#counts(each)).map(([peer]) => peer)
+  }
+
+  #counts({ certificate }: { readonly certificate: Certificate }): boolean {
+    return this.#init.now() < certificate.expiresMs && !isRevoked(this.#init.trusted(), certificate)
+  }
+
+  async #save(): Promise<void> {
+    const texts = [...this.#waiting.values()].map(({ bytes }) => Buffer.from(bytes).toString('base64'))
+    await this.#init.store.writeValue(storeKey, Buffer.from(JSON.stringify(texts)))
+  }
+
+  #forget(peer: string): void {
+    if (!this.#waiting.delete(peer)) return
+    this.#save().catch((thrown: unknown) => {
+      // Continue. After a restart the certificate is sent again, which does no harm.
+      this.#init.log.warn({ cause: messageOf(thrown) }, 'could not delete a certificate that was delivered')
+    })
   }
 }

@@ -22,57 +22,56 @@ import {
 /** The fields of an announcement from which this peer decides whether the sender is admitted. */
 export type Announcer = Pick<Announcement, 'peer' | 'epoch' | 'certificate'>
 
+/** The number of verified certificates that are remembered. It covers all known peers, also while they renew their certificates. */
+const verifiedMax = 2 * (admittedMax + strangersMax)
+
 /**
  * Decides whether a peer is admitted, by the documents of the admission role (R21). Only announcements of admitted peers influence
  * decisions.
  */
-export interface PeerJudge {
+export class PeerJudge {
+  readonly #trusted: () => TrustState
+  #verified = new Map<string, Verdict<Certificate>>()
+  #verifiedUnder = ''
+
+  constructor(trusted: () => TrustState) {
+    this.#trusted = trusted
+  }
+
   /** Decides whether one peer is admitted. Each certificate is verified only once, so this is fast enough for every announcement. */
-  judge(announcer: Announcer): Admission
-}
-
-/** The number of verified certificates that are remembered. It covers all known peers, also while they renew their certificates. */
-const verifiedMax = 2 * (admittedMax + strangersMax)
-
-export function createPeerJudge(trusted: () => TrustState): PeerJudge {
-  let verified = new Map<string, Verdict<Certificate>>()
-  let verifiedUnder = ''
+  judge({ peer, epoch, certificate: text }: Announcer): Admission {
+    const state = this.#trusted()
+    const { policy, excluded } = admissionOf(state)
+    const exclusion = excluded.get(peer)
+    if (exclusion !== undefined && epoch <= (exclusion.upToEpoch ?? Infinity)) return excludedBy(exclusion)
+    if (policy === 'open') return openAdmission
+    if (text === undefined) return notAdmitted('NotAdmitted', 'it shows no certificate')
+    const verdict = this.#verify(state, text)
+    if (verdict.verdict !== 'accept')
+      return notAdmitted(verdict.code, `its certificate does not count: ${verdict.detail}`)
+    const certificate = verdict.value
+    if (certificate.peer !== peer) return notAdmitted('NotAdmitted', 'its certificate is for another peer')
+    if (isRevoked(state, certificate)) return notAdmitted('CertificateRevoked', 'its certificate was revoked')
+    return toAdmission(certificate)
+  }
 
   /**
    * Verifies the signature of a certificate, and remembers the result until the admission keys change. Policy and revocations are not part
    * of the result, and are checked each time.
    */
-  const verify = (state: TrustState, text: string): Verdict<Certificate> => {
+  #verify(state: TrustState, text: string): Verdict<Certificate> {
     const keys = JSON.stringify([authorizedKeys(state, 'admission'), thresholdOf(state, 'admission')])
-    if (keys !== verifiedUnder) {
-      verifiedUnder = keys
-      verified = new Map()
+    if (keys !== this.#verifiedUnder) {
+      this.#verifiedUnder = keys
+      this.#verified = new Map()
     }
     const digest = hash('sha256', text, 'base64')
-    const known = verified.get(digest)
+    const known = this.#verified.get(digest)
     if (known !== undefined) return known
     const verdict = verifyCertificate(state, new Uint8Array(Buffer.from(text, 'base64')))
-    if (verified.size >= verifiedMax) verified.clear()
-    verified.set(digest, verdict)
+    if (this.#verified.size >= verifiedMax) this.#verified.clear()
+    this.#verified.set(digest, verdict)
     return verdict
-  }
-
-  return {
-    judge({ peer, epoch, certificate: text }) {
-      const state = trusted()
-      const { policy, excluded } = admissionOf(state)
-      const exclusion = excluded.get(peer)
-      if (exclusion !== undefined && epoch <= (exclusion.upToEpoch ?? Infinity)) return excludedBy(exclusion)
-      if (policy === 'open') return openAdmission
-      if (text === undefined) return notAdmitted('NotAdmitted', 'it shows no certificate')
-      const verdict = verify(state, text)
-      if (verdict.verdict !== 'accept')
-        return notAdmitted(verdict.code, `its certificate does not count: ${verdict.detail}`)
-      const certificate = verdict.value
-      if (certificate.peer !== peer) return notAdmitted('NotAdmitted', 'its certificate is for another peer')
-      if (isRevoked(state, certificate)) return notAdmitted('CertificateRevoked', 'its certificate was revoked')
-      return toAdmission(certificate)
-    }
   }
 }
 

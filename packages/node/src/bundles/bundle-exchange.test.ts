@@ -8,7 +8,7 @@ import { identify } from '@libp2p/identify'
 import { createLibp2p, type Libp2p } from 'libp2p'
 import { afterEach, describe, expect, it } from 'vitest'
 import { pino } from 'pino'
-import { createRefusals } from '../overlay/refusals.js'
+import { Refusals } from '../overlay/refusals.js'
 import {
   createBundleExchange,
   type BundleExchange,
@@ -271,7 +271,7 @@ describe('fetching a bundle', () => {
       asked++
       return method === 'manifest' ? manifestBytes : randomBytes(chunkBytes)
     })
-    const refusals = createRefusals({ log: pino({ level: 'silent' }) })
+    const refusals = new Refusals({ log: pino({ level: 'silent' }) })
     const { exchange, store } = await member(me!, undefined, { refusals })
     const providers = () => [evil!.id, honest!.id]
     await exchange.fetch(bundle, { providers, signal: AbortSignal.timeout(20_000) })
@@ -285,7 +285,7 @@ describe('fetching a bundle', () => {
 
   it('serves other peers while one peer requests many chunks and reads none', async () => {
     const [server, slow, me] = await network(3)
-    const refusals = createRefusals({ log: pino({ level: 'silent' }) })
+    const refusals = new Refusals({ log: pino({ level: 'silent' }) })
     const { store: theirs } = await member(server!, undefined, { refusals })
     await theirs.put(manifestBytes, files)
     // The slow peer requests more than the limits allow, on as many streams as possible, and reads no answer.

@@ -1,6 +1,6 @@
 import { chunkBytes, manifestBytesMax } from '@instar/core'
 import type { Stream } from '@libp2p/interface'
-import { createCallerQuotas, createChannel, fromLibp2pStream, type CallHandler, type Channel } from '@instar/rpc'
+import { CallerQuotas, createChannel, fromLibp2pStream, type CallHandler, type Channel } from '@instar/rpc'
 import { fromString, toString } from 'uint8arrays'
 import { bundleLimits } from '../overlay/limits.js'
 import type { Refusals } from '../overlay/refusals.js'
@@ -46,7 +46,7 @@ export function createBundleServer(
   refusals?: Refusals
 ): BundleServer {
   const { streamsPerPeerMax, servingPerPeerMax, servingMax, waitingBytesPerPeerMax, waitingBytesMax } = bundleLimits
-  const quotas = createCallerQuotas({
+  const quotas = new CallerQuotas({
     limits: {
       servingMax: servingPerPeerMax,
       servingAllMax: servingMax,

@@ -4,7 +4,7 @@ import { basename, join } from 'node:path'
 import { encodeManifest, sha256Hex, type OldState } from '@instar/core'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { createBundleStore, type BundleStore } from '../bundles/bundle-store.js'
-import { createScratchFolder, type ScratchFolder } from '../store/scratch-folder.js'
+import { ScratchFolder } from '../store/scratch-folder.js'
 import { createCleaner, type Cleaner } from './cleaner.js'
 
 const dayMs = 86_400_000
@@ -24,7 +24,7 @@ beforeEach(async () => {
   states = []
   reported = []
   holdsOn = false
-  scratch = createScratchFolder(join(root, 'scratch'))
+  scratch = new ScratchFolder(join(root, 'scratch'))
   await mkdir(scratch.directory)
 })
 

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createPeerState, defaultPolicy, defaultTiming, type Fact, type PeerState } from '@instar/core'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { createScratchFolder } from '../store/scratch-folder.js'
+import { ScratchFolder } from '../store/scratch-folder.js'
 import type { Cleaning, Keep } from './cleaner.js'
 import { createGarbageCollection } from './collect-garbage.js'
 
@@ -55,7 +55,7 @@ function collection() {
     bundles: { onDisk: async () => [bundle], folderOf: id => join(root, id) },
     host: { keepStates: async () => [oldState] },
     paths: { root, aside: join(root, 'aside') },
-    scratch: createScratchFolder(join(root, 'scratch')),
+    scratch: new ScratchFolder(join(root, 'scratch')),
     wallMs: () => 0,
     monoMs: () => 0
   })

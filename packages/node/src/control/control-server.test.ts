@@ -11,7 +11,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { ask, open } from '../../test/control/control-client.js'
 import { createFakePeerControl, someBundle, someStatus } from '../../test/control/fake-peer-control.js'
 import { readControlAccess } from './control-access.js'
-import { createControlServer } from './control-server.js'
+import { ControlServer } from './control-server.js'
 import { findControlSocket } from './control-socket.js'
 import { routes } from './routes/table.js'
 import { components } from './schema/components.js'
@@ -19,7 +19,7 @@ import type { ControlEvent } from './schema/events.js'
 
 let directory: string
 let fake: ReturnType<typeof createFakePeerControl>
-let server: ReturnType<typeof createControlServer>
+let server: ControlServer
 
 beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), 'instar-control-'))
@@ -34,7 +34,7 @@ afterEach(async () => {
 })
 
 const serverIn = (dataDirectory: string) =>
-  createControlServer({ control: fake, dataDirectory, instar: '0.1.0', log: pino({ enabled: false }), now: () => 0 })
+  new ControlServer({ control: fake, dataDirectory, instar: '0.1.0', log: pino({ enabled: false }), now: () => 0 })
 const send = async (method: string, path: string, body?: unknown) =>
   ask(await readControlAccess(directory), method, path, body)
 

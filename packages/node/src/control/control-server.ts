@@ -17,65 +17,65 @@ export interface ControlServerInit extends ControlAppInit {
   readonly dataDirectory: string
 }
 
-export interface ControlServer {
-  /** Resolves when the server answers requests. @throws InstarError `SocketInUse`, `DiskFull` */
-  start: () => Promise<void>
-  /**
-   * Ends event streams, waits up to a second for unfinished answers, and removes the socket and the secret. Callers that wait until the
-   * peer has ended stay connected. They are disconnected by `release` or when the process ends.
-   */
-  stop: () => Promise<void>
-  /** Answers the callers that wait until the peer has ended. Call it if the process continues after the peer has stopped. */
-  release: () => void
-  readonly path: string | undefined
-}
-
 /**
  * Serves the control API over HTTP, on a unix socket that only the peer's user can open.
  *
  * Each request must contain a secret that the peer regenerates at each start and stores in its data directory. Only programs that can read
  * that directory can control the peer. If the operator confines hosts, the service's code cannot read the secret.
  */
-export function createControlServer(init: ControlServerInit): ControlServer {
-  const streams = new Set<EventStream>()
-  const untilEnded = new Set<ServerResponse>()
-  const app = createControlApp(init, { streams, untilEnded })
-  const connections = new Set<Socket>()
-  app.server.on('connection', (socket: Socket) => {
-    connections.add(socket)
-    socket.once('close', () => connections.delete(socket))
-  })
-  const authorization = createAuthorization()
-  guardRequests(app, authorization)
-  let path: string | undefined
+export class ControlServer {
+  readonly #init: ControlServerInit
+  readonly #streams = new Set<EventStream>()
+  readonly #untilEnded = new Set<ServerResponse>()
+  readonly #app
+  readonly #connections = new Set<Socket>()
+  readonly #authorization = createAuthorization()
+  #path: string | undefined
 
-  return {
-    get path() {
-      return path
-    },
-    async start() {
-      path = await prepareControlSocket(init.dataDirectory)
-      await writeAuthorization(init.dataDirectory, authorization)
-      await app.ready()
-      await listen(app, path)
-    },
-    async stop() {
-      for (const stream of streams) stream.end()
-      // Callers that wait for the peer to exit stay connected. `unref` keeps their sockets from blocking the exit.
-      const waiting = new Set([...untilEnded].map(({ socket }) => socket?.unref()))
-      if (app.server.listening) {
-        app.server.close()
-        app.server.closeIdleConnections()
-        await endAll([...connections].filter(socket => !waiting.has(socket)))
-      }
-      // Do not wait for `close`, because some connections stay open until the process ends.
-      void app.close()
-      await removeControlSocket(init.dataDirectory)
-      await removeAuthorization(init.dataDirectory)
-    },
-    release() {
-      for (const response of untilEnded) response.end()
+  constructor(init: ControlServerInit) {
+    this.#init = init
+    this.#app = createControlApp(init, { streams: this.#streams, untilEnded: this.#untilEnded })
+    this.#app.server.on('connection', (socket: Socket) => {
+      this.#connections.add(socket)
+      socket.once('close', () => this.#connections.delete(socket))
+    })
+    guardRequests(this.#app, this.#authorization)
+  }
+
+  get path(): string | undefined {
+    return this.#path
+  }
+
+  /** Resolves when the server answers requests. @throws InstarError `SocketInUse`, `DiskFull` */
+  async start(): Promise<void> {
+    this.#path = await prepareControlSocket(this.#init.dataDirectory)
+    await writeAuthorization(this.#init.dataDirectory, this.#authorization)
+    await this.#app.ready()
+    await listen(this.#app, this.#path)
+  }
+
+  /**
+   * Ends event streams, waits up to a second for unfinished answers, and removes the socket and the secret. Callers that wait until the
+   * peer has ended stay connected. They are disconnected by `release` or when the process ends.
+   */
+  async stop(): Promise<void> {
+    for (const stream of this.#streams) stream.end()
+    // Callers that wait for the peer to exit stay connected. `unref` keeps their sockets from blocking the exit.
+    const waiting = new Set([...this.#untilEnded].map(({ socket }) => socket?.unref()))
+    if (this.#app.server.listening) {
+      this.#app.server.close()
+      this.#app.server.closeIdleConnections()
+      await endAll([...this.#connections].filter(socket => !waiting.has(socket)))
     }
+    // Do not wait for `close`, because some connections stay open until the process ends.
+    void this.#app.close()
+    await removeControlSocket(this.#init.dataDirectory)
+    await removeAuthorization(this.#init.dataDirectory)
+  }
+
+  /** Answers the callers that wait until the peer has ended. Call it if the process continues after the peer has stopped. */
+  release(): void {
+    for (const response of this.#untilEnded) response.end()
   }
 }
 

@@ -10,7 +10,7 @@ import type { ConfigChange, ConfigReport } from './schema/service-config.js'
 import type { ShownTimer, TimerTarget } from './schema/timers.js'
 
 /**
- * The operations of a peer that other processes can use through its control API. The peer implements them, and {@link createControlServer}
+ * The operations of a peer that other processes can use through its control API. The peer implements them, and {@link ControlServer}
  * offers them.
  *
  * Operations throw `InstarError`. Only `call` and `contract` can also throw `CallError`. The caller receives the same error. Each `signal`

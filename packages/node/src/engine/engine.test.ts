@@ -1,12 +1,12 @@
 import { defaultPolicy, defaultTiming, InstarError } from '@instar/core'
 import { pino } from 'pino'
 import { expect, test } from 'vitest'
-import { createEngine } from './engine.js'
+import { Engine } from './engine.js'
 
 test('a caller gets an error while the journal cannot be written, and the entry is written later', async () => {
   const written: string[] = []
   let full = true
-  const engine = createEngine({
+  const engine = new Engine({
     config: {
       peer: 'one',
       className: undefined,

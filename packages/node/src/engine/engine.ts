@@ -37,137 +37,142 @@ export interface EngineInit {
   readonly journalRetryMs?: number
 }
 
+/** If the journal is longer than this, it can be compacted. */
+const journalBytesMax = 1024 * 1024
+const journalRetryMsDefault = 2000
+
 /**
  * Connects the core to the outside world (§11). The core is the pure function `step`, which makes all of the peer's decisions. The engine
  * feeds facts to the core, writes the decisions to the journal, and then carries them out.
  */
-export interface Engine {
+export class Engine {
+  readonly #init: EngineInit
+  readonly #journalRetryMs: number
+  #state: PeerState
+  #routes: Routes | undefined
+  #problem: string | undefined
+  #stopped = false
+  #failing = nextFailure()
+  #wake: NodeJS.Timeout | undefined
+  #last: Promise<void> = Promise.resolve()
+
+  /** @throws InvariantViolation from `input` if a fact contradicts the core's state. The process must restart after this error. */
+  constructor(init: EngineInit) {
+    this.#init = init
+    this.#journalRetryMs = init.journalRetryMs ?? journalRetryMsDefault
+    this.#state = createPeerState(init.config)
+  }
+
   /**
    * Handles a fact. First writes the resulting journal entries to disk, and then starts the other actions in order. Data from another peer
    * never make this throw.
    */
-  input(fact: Fact): void
+  input(fact: Fact): void {
+    for (const each of this.#init.faults?.filter(fact) ?? [fact]) this.#handle(each)
+  }
+
   /** The current state of the core. Do not change it, and do not keep it: the next fact makes it invalid. */
-  readonly state: Readonly<PeerState>
-  routes(): Routes
+  get state(): Readonly<PeerState> {
+    return this.#state
+  }
+
+  routes(): Routes {
+    this.#routes ??= routesOf(this.#state)
+    return this.#routes
+  }
+
   /** Returns why the journal cannot be written, or undefined if writes succeed. No new action starts while writes fail. */
-  problem(): string | undefined
+  problem(): string | undefined {
+    return this.#problem
+  }
+
   /** Resolves when all earlier decisions are on disk and their actions have started. */
-  settled(): Promise<void>
+  settled(): Promise<void> {
+    return this.#last
+  }
+
   /**
    * Does the same as {@link settled}, but rejects if the journal cannot be written. So a caller gets an answer even if the disk is full.
    *
    * @throws InstarError DiskFull, DataDirectoryDamaged
    */
-  kept(): Promise<void>
-  /** Compacts a long journal to the fewest entries that produce the same state. */
-  compact(): void
-  /** Ignores all further facts. Resolves when all earlier decisions are on disk. */
-  stop(): Promise<void>
-}
-
-/** If the journal is longer than this, it can be compacted. */
-const journalBytesMax = 1024 * 1024
-const journalRetryMsDefault = 2000
-
-/** @throws InvariantViolation from `input` if a fact contradicts the core's state. The process must restart after this error. */
-export function createEngine(init: EngineInit): Engine {
-  const { journal, log, journalRetryMs = journalRetryMsDefault } = init
-  let state = createPeerState(init.config)
-  let routes: Routes | undefined
-  let problem: string | undefined
-  let stopped = false
-  let failing = nextFailure()
-  let wake: NodeJS.Timeout | undefined
-  let last: Promise<void> = Promise.resolve()
-
-  const input = (fact: Fact): void => {
-    for (const each of init.faults?.filter(fact) ?? [fact]) handle(each)
+  kept(): Promise<void> {
+    return Promise.race([this.#last, this.#failing.promise])
   }
 
-  const handle = (fact: Fact): void => {
-    if (stopped) return
-    const result = step(state, { ...fact, now: { wallMs: init.wallMs(), monoMs: init.monoMs() } })
-    state = result.state
-    routes = undefined
+  /** Compacts a long journal to the fewest entries that produce the same state. */
+  compact(): void {
+    if (this.#stopped || this.#init.journal.bytes <= journalBytesMax || this.#state.lineage === undefined) return
+    const entries = compactEntries(this.#state, { wallMs: this.#init.wallMs(), monoMs: this.#init.monoMs() })
+    // Compaction runs after the queued writes. Later entries may duplicate data in the compacted journal, which is harmless.
+    this.#last = this.#last.then(() =>
+      this.#init.journal
+        .compact(entries.map(toRecord))
+        .catch((thrown: unknown) => this.#init.log.warn({ err: thrown }, 'the journal could not be compacted'))
+    )
+  }
+
+  /** Ignores all further facts. Resolves when all earlier decisions are on disk. */
+  async stop(): Promise<void> {
+    this.#stopped = true
+    clearTimeout(this.#wake)
+    await this.#last
+  }
+
+  #handle(fact: Fact): void {
+    if (this.#stopped) return
+    const result = step(this.#state, { ...fact, now: { wallMs: this.#init.wallMs(), monoMs: this.#init.monoMs() } })
+    this.#state = result.state
+    this.#routes = undefined
     const entries = result.effects.flatMap(effect => (effect.effect === 'persist' ? effect.entries : []))
     const others = result.effects.filter(effect => effect.effect !== 'persist')
-    clearTimeout(wake)
+    clearTimeout(this.#wake)
     // Actions start in the order of the steps. Each starts only when the journal entries of its own step are on disk (§11).
-    last = last.then(async () => {
-      if (entries.length > 0) await persist(entries)
-      for (const effect of others) start(effect)
+    this.#last = this.#last.then(async () => {
+      if (entries.length > 0) await this.#persist(entries)
+      for (const effect of others) this.#start(effect)
     })
-    init.onChange()
-    init.faults?.stepped(version => state.versions.get(version)?.phase)
+    this.#init.onChange()
+    this.#init.faults?.stepped(version => this.#state.versions.get(version)?.phase)
   }
 
-  const start = (effect: Effect): void => {
-    if (stopped) return
+  #start(effect: Effect): void {
+    if (this.#stopped) return
     if (effect.effect === 'wake') {
-      clearTimeout(wake)
-      wake = setTimeout(() => input({ fact: 'tick' }), Math.min(effect.afterMs, 2 ** 31 - 1))
+      clearTimeout(this.#wake)
+      this.#wake = setTimeout(() => this.input({ fact: 'tick' }), Math.min(effect.afterMs, 2 ** 31 - 1))
       return
     }
-    init.faults?.before(effect)
-    init.perform(effect)
-    init.faults?.after(effect)
+    this.#init.faults?.before(effect)
+    this.#init.perform(effect)
+    this.#init.faults?.after(effect)
   }
 
   /**
    * Retries until the entries are written, and blocks all later actions meanwhile. On a full disk, the peer therefore acts on no new
    * decisions, but the service keeps running.
    */
-  const persist = async (entries: readonly JournalEntry[]): Promise<void> => {
-    init.faults?.before({ effect: 'persist', entries })
+  async #persist(entries: readonly JournalEntry[]): Promise<void> {
+    this.#init.faults?.before({ effect: 'persist', entries })
     for (;;) {
       try {
-        await journal.append(entries.map(toRecord))
-        problem = undefined
+        await this.#init.journal.append(entries.map(toRecord))
+        this.#problem = undefined
         break
       } catch (thrown) {
-        if (stopped) return
-        problem = `the journal cannot be written, so nothing new begins here: ${messageOf(thrown)}`
-        log.error({ err: thrown }, problem)
-        const { reject } = failing
-        failing = nextFailure()
+        if (this.#stopped) return
+        this.#problem = `the journal cannot be written, so nothing new begins here: ${messageOf(thrown)}`
+        this.#init.log.error({ err: thrown }, this.#problem)
+        const { reject } = this.#failing
+        this.#failing = nextFailure()
         reject(notStored(thrown))
-        init.onChange()
-        await new Promise(resolve => setTimeout(resolve, journalRetryMs).unref())
+        this.#init.onChange()
+        await new Promise(resolve => setTimeout(resolve, this.#journalRetryMs).unref())
       }
     }
-    for (const entry of entries) logEntry(log, entry)
-    init.onEntries?.(entries)
-    init.faults?.after({ effect: 'persist', entries })
-  }
-
-  return {
-    input,
-    get state() {
-      return state
-    },
-    routes() {
-      routes ??= routesOf(state)
-      return routes
-    },
-    problem: () => problem,
-    settled: () => last,
-    kept: () => Promise.race([last, failing.promise]),
-    compact() {
-      if (stopped || journal.bytes <= journalBytesMax || state.lineage === undefined) return
-      const entries = compactEntries(state, { wallMs: init.wallMs(), monoMs: init.monoMs() })
-      // Compaction runs after the queued writes. Later entries may duplicate data in the compacted journal, which is harmless.
-      last = last.then(() =>
-        journal
-          .compact(entries.map(toRecord))
-          .catch((thrown: unknown) => log.warn({ err: thrown }, 'the journal could not be compacted'))
-      )
-    },
-    async stop() {
-      stopped = true
-      clearTimeout(wake)
-      await last
-    }
+    for (const entry of entries) logEntry(this.#init.log, entry)
+    this.#init.onEntries?.(entries)
+    this.#init.faults?.after({ effect: 'persist', entries })
   }
 }
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { createCallWindow, type CallWindow } from './call-window.js'
+import { CallWindow } from './call-window.js'
 
 const minutesMs = 60_000
 
@@ -11,7 +11,7 @@ function call(window: CallWindow, caller: string, calls: number, errors = 0): vo
 
 describe('a window over calls', () => {
   it('returns calls and errors of each caller', () => {
-    const window = createCallWindow(() => 0)
+    const window = new CallWindow(() => 0)
     call(window, 'a', 10, 5)
     call(window, 'b', 30)
     expect(window.figures()).toEqual({
@@ -25,14 +25,14 @@ describe('a window over calls', () => {
   })
 
   it('does not count a caller without a finished call', () => {
-    const window = createCallWindow(() => 0)
+    const window = new CallWindow(() => 0)
     window.accountOf('a')
     expect(window.figures()).toMatchObject({ callers: 0, shares: 0 })
   })
 
   it('counts a caller of both halves once, and drops old calls', () => {
     let now = 0
-    const window = createCallWindow(() => now)
+    const window = new CallWindow(() => now)
     call(window, 'a', 2000, 1000)
     now += 10 * minutesMs
     window.rotate()
@@ -46,7 +46,7 @@ describe('a window over calls', () => {
 
   it('covers at least a thousand calls, even if that takes long', () => {
     let now = 0
-    const window = createCallWindow(() => now)
+    const window = new CallWindow(() => now)
     call(window, 'a', 999)
     for (let i = 0; i < 100; i++) {
       now += 10 * minutesMs
@@ -56,7 +56,7 @@ describe('a window over calls', () => {
   })
 
   it('keeps the sums correct with more callers than it counts separately', () => {
-    const window = createCallWindow(() => 0)
+    const window = new CallWindow(() => 0)
     for (let i = 0; i < 10_000; i++) call(window, `caller ${i}`, 4, i % 2)
     const { failing, ...sums } = window.figures()
     expect(sums).toEqual({ calls: 40_000, errors: 5000, callers: 10_000, shares: 1250 })
@@ -65,7 +65,7 @@ describe('a window over calls', () => {
   })
 
   it('starts from zero after a clear, and ignores calls that began before', () => {
-    const window = createCallWindow(() => 0)
+    const window = new CallWindow(() => 0)
     const before = window.accountOf('a')
     call(window, 'a', 5)
     window.clear()

@@ -6,18 +6,6 @@ export interface CallerAccount {
   errors: number
 }
 
-/** Counts recent calls to a service. The window covers the last ten minutes or the last thousand calls, whichever is longer. */
-export interface CallWindow {
-  /** Returns a caller's current counters. Do not cache the result between calls. */
-  accountOf(caller: string): CallerAccount
-  figures(): CallFigures
-  /** Returns the number of successful calls since the last `clear`, including calls that are no longer recent. */
-  answered(): number
-  clear(): void
-  /** Discards the counts of calls that have left the window. Call it every few seconds. */
-  rotate(): void
-}
-
 /** The maximum number of callers with their own counters. Beyond this limit, the oldest callers are merged into one total. */
 const callersMax = 512
 const spanMs = 10 * 60_000
@@ -30,35 +18,55 @@ interface Half {
   readonly rest: { calls: number; errors: number; callers: number; shares: number }
 }
 
-/** Counts calls in two periods, and forgets the older period as a whole. So nothing has to be stored for each call. */
-export function createCallWindow(now: () => number): CallWindow {
-  let current = createHalf(now())
-  let previous: Half | undefined
-  let droppedSuccesses = 0
+/** Counts recent calls to a service. The window covers the last ten minutes or the last thousand calls, whichever is longer. */
+export class CallWindow {
+  readonly #now: () => number
+  #current: Half
+  #previous: Half | undefined
+  #droppedSuccesses = 0
 
-  return {
-    accountOf(caller) {
-      const { accounts, rest } = current
-      const known = accounts.get(caller)
-      if (known !== undefined) return known
-      if (accounts.size >= callersMax) mergeOldest(accounts, rest)
-      const account = { calls: 0, errors: 0 }
-      accounts.set(caller, account)
-      return account
-    },
-    figures: () => figuresOf(previous === undefined ? [current] : [previous, current]),
-    answered: () => droppedSuccesses + (previous === undefined ? 0 : successesIn(previous)) + successesIn(current),
-    clear() {
-      current = createHalf(now())
-      previous = undefined
-      droppedSuccesses = 0
-    },
-    rotate() {
-      if (now() - current.sinceMs < spanMs || successesIn(current) < callsMin) return
-      if (previous !== undefined) droppedSuccesses += successesIn(previous)
-      previous = current
-      current = createHalf(now())
-    }
+  /** Counts calls in two periods, and forgets the older period as a whole. So nothing has to be stored for each call. */
+  constructor(now: () => number) {
+    this.#now = now
+    this.#current = createHalf(now())
+  }
+
+  /** Returns a caller's current counters. Do not cache the result between calls. */
+  accountOf(caller: string): CallerAccount {
+    const { accounts, rest } = this.#current
+    const known = accounts.get(caller)
+    if (known !== undefined) return known
+    if (accounts.size >= callersMax) mergeOldest(accounts, rest)
+    const account = { calls: 0, errors: 0 }
+    accounts.set(caller, account)
+    return account
+  }
+
+  figures(): CallFigures {
+    return figuresOf(this.#previous === undefined ? [this.#current] : [this.#previous, this.#current])
+  }
+
+  /** Returns the number of successful calls since the last `clear`, including calls that are no longer recent. */
+  answered(): number {
+    return (
+      this.#droppedSuccesses +
+      (this.#previous === undefined ? 0 : successesIn(this.#previous)) +
+      successesIn(this.#current)
+    )
+  }
+
+  clear(): void {
+    this.#current = createHalf(this.#now())
+    this.#previous = undefined
+    this.#droppedSuccesses = 0
+  }
+
+  /** Discards the counts of calls that have left the window. Call it every few seconds. */
+  rotate(): void {
+    if (this.#now() - this.#current.sinceMs < spanMs || successesIn(this.#current) < callsMin) return
+    if (this.#previous !== undefined) this.#droppedSuccesses += successesIn(this.#previous)
+    this.#previous = this.#current
+    this.#current = createHalf(this.#now())
   }
 }
 

@@ -8,7 +8,7 @@ import {
   type PeerState
 } from '@instar/core'
 import type { HostCallHeader } from '../host/host-port.js'
-import { createCallWindow, type CallerAccount } from './call-window.js'
+import { CallWindow, type CallerAccount } from './call-window.js'
 
 /**
  * Counts successful and failed calls to the service. During the trial of a new version, reports the numbers to the core, which decides
@@ -41,7 +41,7 @@ const errorDelayMs = 100
 const faults: ReadonlySet<CallErrorCode> = new Set(['OutOfContract', 'OutgoingCallInCommand'])
 
 export function createHealthWatch({ state, input, now }: HealthWatchInit): HealthWatch {
-  const window = createCallWindow(now)
+  const window = new CallWindow(now)
   /** The version that is being measured. Undefined before the first call of `changed`. */
   let measured: { version: number; round: number; isTrial: boolean } | undefined
   let before: CallFigures | undefined

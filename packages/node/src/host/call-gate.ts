@@ -1,7 +1,7 @@
 import { defined, CallError, messageOf } from '@instar/core'
 import type { Cancellation, Channel } from '@instar/rpc'
 import type { HealthWatch } from '../health/health-watch.js'
-import { createCallQueue, type HoldLimits, type PendingCall } from './call-queue.js'
+import { CallQueue, type HoldLimits, type PendingCall } from './call-queue.js'
 import type { HostCallHeader } from './host-port.js'
 
 /**
@@ -78,7 +78,7 @@ interface UnsettledCalls {
 const overrunMax = 64
 
 export function createCallGate({ limits, now, retryAfterMs, onFailed, health }: CallGateInit): CallGate {
-  const queue = createCallQueue(limits, now, expired)
+  const queue = new CallQueue(limits, now, expired)
   let state: CallGate['state'] = 'down'
   let host: HostChannel | undefined
   let order = 0

@@ -33,84 +33,88 @@ export interface PendingCall {
 }
 
 /** The calls that wait for a host, oldest first. */
-export interface CallQueue {
+export class CallQueue {
+  readonly #limits: HoldLimits
+  readonly #now: () => number
+  readonly #onExpired: (call: PendingCall, why: 'age' | 'deadline' | 'cancelled') => void
+  readonly #held: PendingCall[] = []
+  readonly #release = new Map<PendingCall, () => void>()
+  #bytes = 0
+
+  /**
+   * @param onExpired - runs when a call leaves the queue without being sent: it waited too long, its deadline passed, or its caller cancelled
+   * it
+   */
+  constructor(
+    limits: HoldLimits,
+    now: () => number,
+    onExpired: (call: PendingCall, why: 'age' | 'deadline' | 'cancelled') => void
+  ) {
+    this.#limits = limits
+    this.#now = now
+    this.#onExpired = onExpired
+  }
+
   /** Adds a call. @returns false if the queue would exceed a limit */
-  hold(call: PendingCall): boolean
-  take(): PendingCall | undefined
-  readonly calls: number
-  readonly bytes: number
-  clear(): readonly PendingCall[]
-}
-
-/**
- * @param onExpired - runs when a call leaves the queue without being sent: it waited too long, its deadline passed, or its caller cancelled
- * it
- */
-export function createCallQueue(
-  limits: HoldLimits,
-  now: () => number,
-  onExpired: (call: PendingCall, why: 'age' | 'deadline' | 'cancelled') => void
-): CallQueue {
-  const held: PendingCall[] = []
-  const release = new Map<PendingCall, () => void>()
-  let bytes = 0
-
-  function drop(call: PendingCall): void {
-    const at = held.indexOf(call)
-    if (at >= 0) held.splice(at, 1)
-    forget(call)
+  hold(call: PendingCall): boolean {
+    if (this.#held.length >= this.#limits.callsMax || this.#bytes + call.body.byteLength > this.#limits.bytesMax)
+      return false
+    // Insert in arrival order. A call that a host handed back may be older than calls already in the queue.
+    let at = this.#held.length
+    while (at > 0 && (this.#held[at - 1] as PendingCall).order > call.order) at--
+    this.#held.splice(at, 0, call)
+    this.#bytes += call.body.byteLength
+    this.#watch(call)
+    return true
   }
 
-  function forget(call: PendingCall): void {
-    bytes -= call.body.byteLength
-    release.get(call)?.()
-    release.delete(call)
+  take(): PendingCall | undefined {
+    const call = this.#held.shift()
+    if (call !== undefined) this.#forget(call)
+    return call
   }
 
-  function watch(call: PendingCall): void {
-    const untilDeadlineMs = call.arrivedAt + call.header.remainingMs - now()
+  get calls(): number {
+    return this.#held.length
+  }
+
+  get bytes(): number {
+    return this.#bytes
+  }
+
+  clear(): readonly PendingCall[] {
+    const all = this.#held.splice(0)
+    all.forEach(this.#forget)
+    return all
+  }
+
+  #drop(call: PendingCall): void {
+    const at = this.#held.indexOf(call)
+    if (at >= 0) this.#held.splice(at, 1)
+    this.#forget(call)
+  }
+
+  readonly #forget = (call: PendingCall): void => {
+    this.#bytes -= call.body.byteLength
+    this.#release.get(call)?.()
+    this.#release.delete(call)
+  }
+
+  #watch(call: PendingCall): void {
+    const untilDeadlineMs = call.arrivedAt + call.header.remainingMs - this.#now()
     const expire = (why: 'age' | 'deadline' | 'cancelled') => (): void => {
-      drop(call)
-      onExpired(call, why)
+      this.#drop(call)
+      this.#onExpired(call, why)
     }
     const timer =
-      untilDeadlineMs <= limits.ageMaxMs
+      untilDeadlineMs <= this.#limits.ageMaxMs
         ? setTimeout(expire('deadline'), Math.max(0, untilDeadlineMs))
-        : setTimeout(expire('age'), limits.ageMaxMs)
+        : setTimeout(expire('age'), this.#limits.ageMaxMs)
     const cancelled = expire('cancelled')
     call.signal.addEventListener('abort', cancelled, { once: true })
-    release.set(call, () => {
+    this.#release.set(call, () => {
       clearTimeout(timer)
       call.signal.removeEventListener('abort', cancelled)
     })
-  }
-
-  return {
-    hold(call) {
-      if (held.length >= limits.callsMax || bytes + call.body.byteLength > limits.bytesMax) return false
-      // Insert in arrival order. A call that a host handed back may be older than calls already in the queue.
-      let at = held.length
-      while (at > 0 && (held[at - 1] as PendingCall).order > call.order) at--
-      held.splice(at, 0, call)
-      bytes += call.body.byteLength
-      watch(call)
-      return true
-    },
-    take() {
-      const call = held.shift()
-      if (call !== undefined) forget(call)
-      return call
-    },
-    get calls() {
-      return held.length
-    },
-    get bytes() {
-      return bytes
-    },
-    clear() {
-      const all = held.splice(0)
-      all.forEach(forget)
-      return all
-    }
   }
 }

@@ -6,7 +6,7 @@ import { contractMethod, openSessionMethod } from '@instar/simulator-runtime/cod
 import { createCallGate } from './call-gate.js'
 import { defaultHoldLimits } from './call-queue.js'
 import { confinement } from './confinement.js'
-import { createFaultReporter } from './fault-reporter.js'
+import { FaultReporter } from './fault-reporter.js'
 import { isGuilty, judge, type HostEnding } from './host-ending.js'
 import type { HostProcess } from './host-process.js'
 import { moduleKey } from './host-protocol.js'
@@ -32,7 +32,7 @@ export function createHostManager(init: HostManagerInit): HostManager {
   })
   const broken = new WeakMap<HostProcess, InstarError>()
   const endings = new WeakMap<HostProcess, HostEnding>()
-  const faults = createFaultReporter(fault => init.onFault?.(fault))
+  const faults = new FaultReporter(fault => init.onFault?.(fault))
   const bans = createMethodBans({ now, isVouched: init.isVouched ?? (() => false) })
   let serving: Serving | undefined
   let underWay: { readonly cancel: AbortController; readonly done: Promise<SwitchResult> } | undefined

@@ -15,26 +15,28 @@ export interface Fault {
   readonly caller?: string
 }
 
-export interface FaultRecord {
-  add(fault: Omit<Fault, 'count' | 'lastWallMs'>): void
-  /** Returns the newest failure first. */
-  list(): readonly Fault[]
-}
-
 /** When the record is full, the oldest failure is dropped. */
 const faultsMax = 50
 
 /** Records the failures since the peer started. The record survives restarts of the host process. */
-export function createFaultRecord(wallMs: () => number): FaultRecord {
-  const faults = new Map<string, Fault>()
-  return {
-    add(fault) {
-      const key = `${fault.revision} ${fault.method} ${fault.kind}`
-      const before = faults.get(key)
-      faults.delete(key)
-      if (faults.size >= faultsMax) faults.delete(faults.keys().next().value as string)
-      faults.set(key, { ...fault, count: (before?.count ?? 0) + 1, lastWallMs: wallMs() })
-    },
-    list: () => [...faults.values()].reverse()
+export class FaultRecord {
+  readonly #wallMs: () => number
+  readonly #faults = new Map<string, Fault>()
+
+  constructor(wallMs: () => number) {
+    this.#wallMs = wallMs
+  }
+
+  add(fault: Omit<Fault, 'count' | 'lastWallMs'>): void {
+    const key = `${fault.revision} ${fault.method} ${fault.kind}`
+    const before = this.#faults.get(key)
+    this.#faults.delete(key)
+    if (this.#faults.size >= faultsMax) this.#faults.delete(this.#faults.keys().next().value as string)
+    this.#faults.set(key, { ...fault, count: (before?.count ?? 0) + 1, lastWallMs: this.#wallMs() })
+  }
+
+  /** Returns the newest failure first. */
+  list(): readonly Fault[] {
+    return [...this.#faults.values()].reverse()
   }
 }

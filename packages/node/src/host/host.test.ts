@@ -10,7 +10,7 @@ import { pino } from 'pino'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { runsEverything } from '../../../../test/fixtures/selection.js'
 import { hostModules } from '../../test/host-modules.js'
-import { createScratchFolder } from '../store/scratch-folder.js'
+import { ScratchFolder } from '../store/scratch-folder.js'
 import { createHostManager } from './create-host-manager.js'
 import type { HostExit, HostManager, HostManagerInit } from './host-manager.js'
 import { rehearse } from './rehearsal.js'
@@ -456,7 +456,7 @@ describe('a rehearsal', () => {
       plans,
       modulePath,
       network,
-      scratch: createScratchFolder(folder),
+      scratch: new ScratchFolder(folder),
       log: pino({ level: 'silent' }),
       now: () => performance.now()
     })

@@ -5,7 +5,7 @@ import type { CodeRef, HostPlan } from '@instar/core'
 import { pino } from 'pino'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { hostModules } from '../../test/host-modules.js'
-import { createScratchFolder } from '../store/scratch-folder.js'
+import { ScratchFolder } from '../store/scratch-folder.js'
 import { createHostManager } from './create-host-manager.js'
 import type { HostManager } from './host-manager.js'
 import { rehearseState } from './rehearse-state.js'
@@ -62,7 +62,7 @@ it('rehearses an upgrade on a copy of the state with two interruptions, and dele
     plan: planOf('two', 2, [step]),
     modulePath,
     stateDirectory: join(folder, 'state'),
-    scratch: createScratchFolder(join(folder, 'scratch')),
+    scratch: new ScratchFolder(join(folder, 'scratch')),
     copyState: (to, options) => manager.copyState(to, options),
     signal,
     onProgress: () => undefined

@@ -1,6 +1,6 @@
 import { InstarError } from '@instar/core'
 import { expect, test, vi } from 'vitest'
-import { createSpentHost } from './spent-host.js'
+import { SpentHost } from './spent-host.js'
 
 const full = new InstarError('DiskFull', 'The disk is full.')
 const damaged = new InstarError('StateDamaged', 'The state cannot be written.')
@@ -8,7 +8,7 @@ const damaged = new InstarError('StateDamaged', 'The state cannot be written.')
 function watched() {
   vi.useFakeTimers({ now: 0, toFake: ['setTimeout', 'clearTimeout', 'performance'] })
   const world = { error: full as InstarError | undefined, room: false, calls: [] as number[] }
-  const spent = createSpentHost({
+  const spent = new SpentHost({
     directory: '/nowhere',
     broken: () => world.error,
     onRoom: () => world.calls.push(performance.now()),

@@ -15,11 +15,6 @@ export interface SpentHostInit {
   readonly firstPauseMs?: number
 }
 
-export interface SpentHost {
-  broke(): void
-  stop(): void
-}
-
 const pauseMsMax = 60_000
 
 /**
@@ -28,37 +23,52 @@ const pauseMsMax = 60_000
  * Waits for free disk space and then calls `onRoom` to start a new host, so the operator need not restart the peer. If writes still fail,
  * for example because of a quota, retries with backoff.
  */
-export function createSpentHost(init: SpentHostInit): SpentHost {
-  const { directory, broken, onRoom, now, hasRoom = hasRoomDefault, firstPauseMs = 2000 } = init
-  let pauseMs = firstPauseMs
-  let triedAt = -Infinity
-  let looking: NodeJS.Timeout | undefined
+export class SpentHost {
+  readonly #init: SpentHostInit
+  readonly #hasRoom: (directory: string) => Promise<boolean>
+  readonly #firstPauseMs: number
+  #pauseMs: number
+  #triedAt = -Infinity
+  #looking: NodeJS.Timeout | undefined
 
-  const lookIn = (ms: number): void => {
-    looking = setTimeout(() => void look(), ms).unref()
+  constructor(init: SpentHostInit) {
+    this.#init = init
+    this.#hasRoom = init.hasRoom ?? hasRoomDefault
+    this.#firstPauseMs = init.firstPauseMs ?? 2000
+    this.#pauseMs = this.#firstPauseMs
   }
+
+  broke(): void {
+    if (this.#init.now() - this.#triedAt > pauseMsMax) this.#pauseMs = this.#firstPauseMs
+    if (this.#looking === undefined) this.#lookIn(this.#pauseMs)
+  }
+
+  stop(): void {
+    clearTimeout(this.#looking)
+    this.#looking = undefined
+  }
+
+  #lookIn(ms: number): void {
+    this.#looking = setTimeout(() => void this.#look(), ms).unref()
+  }
+
   // Whether starting a new host may help. False if the free space cannot be measured. `ProcessNotStarted` means that too many files were
   // open, a condition that only a retry can test.
-  const mayHelp = async (code: ErrorCode | undefined): Promise<boolean> =>
-    code === 'ProcessNotStarted' || (code === 'DiskFull' && (await hasRoom(directory).catch(() => false)))
-  const look = async (): Promise<void> => {
-    if (await mayHelp(broken()?.code)) {
-      triedAt = now()
-      pauseMs = Math.min(2 * pauseMs, pauseMsMax)
-      onRoom()
+  async #mayHelp(code: ErrorCode | undefined): Promise<boolean> {
+    return (
+      code === 'ProcessNotStarted' ||
+      (code === 'DiskFull' && (await this.#hasRoom(this.#init.directory).catch(() => false)))
+    )
+  }
+
+  async #look(): Promise<void> {
+    if (await this.#mayHelp(this.#init.broken()?.code)) {
+      this.#triedAt = this.#init.now()
+      this.#pauseMs = Math.min(2 * this.#pauseMs, pauseMsMax)
+      this.#init.onRoom()
     }
     // Keep checking, because the old host stays in place if the new host fails to start.
-    if (looking !== undefined) lookIn(pauseMs)
-  }
-  return {
-    broke() {
-      if (now() - triedAt > pauseMsMax) pauseMs = firstPauseMs
-      if (looking === undefined) lookIn(pauseMs)
-    },
-    stop() {
-      clearTimeout(looking)
-      looking = undefined
-    }
+    if (this.#looking !== undefined) this.#lookIn(this.#pauseMs)
   }
 }
 

@@ -5,13 +5,13 @@ import { text } from 'node:stream/consumers'
 import { pino } from 'pino'
 import { afterEach, expect, it } from 'vitest'
 import { parseMetricsAddress } from './metrics-address.js'
-import { createMetricsServer, type MetricsServer } from './metrics-server.js'
+import { MetricsServer } from './metrics-server.js'
 
 const servers: MetricsServer[] = []
 afterEach(() => Promise.all(servers.splice(0).map(server => server.stop())))
 
 async function serve(address: string, metrics = async () => 'up 1\n'): Promise<string> {
-  const server = createMetricsServer({ address: parseMetricsAddress(address), metrics, log: pino({ enabled: false }) })
+  const server = new MetricsServer({ address: parseMetricsAddress(address), metrics, log: pino({ enabled: false }) })
   servers.push(server)
   await server.start()
   return server.url!

@@ -1,5 +1,5 @@
 import { once } from 'node:events'
-import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
+import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { defined, InstarError, messageOf } from '@instar/core'
 import type { Logger } from 'pino'
@@ -19,60 +19,62 @@ export interface MetricsServerInit {
   readonly log: Logger
 }
 
-export interface MetricsServer {
-  /** @throws InstarError PortInUse, BadConfig */
-  start(): Promise<void>
-  stop(): Promise<void>
-  /** The address for Prometheus. Undefined if the server is not running. */
-  readonly url: string | undefined
-}
-
 /**
  * Serves only `GET /metrics`, over HTTP and without authentication.
  *
  * On loopback, the server refuses cross-site browser requests, as the control API does. On other addresses this check is impossible,
  * because the peer does not know its machine's host names.
  */
-export function createMetricsServer({ address, metrics, log }: MetricsServerInit): MetricsServer {
+export class MetricsServer {
+  readonly #init: MetricsServerInit
   /** The metrics response in progress. Concurrent requests share it, so frequent requests stay cheap. */
-  let reading: Promise<string> | undefined
-  const server = createServer((request, response) => {
-    const refusal = refusalOf(request, isLoopback(addressNow()))
-    if (refusal !== undefined) return end(response, ...refusal)
-    reading ??= metrics().finally(() => (reading = undefined))
-    reading.then(
-      text => end(response, 200, text, metricsType),
-      (thrown: unknown) => {
-        log.error({ err: thrown }, 'the metrics could not be read')
-        end(response, 500, `The metrics could not be read: ${messageOf(thrown)}.\n`)
-      }
-    )
-  })
-  boundConnections(server, connectionsMax)
+  #reading: Promise<string> | undefined
+  readonly #server: Server
 
-  const addressNow = (): AddressInfo | null => server.address() as AddressInfo | null
+  constructor(init: MetricsServerInit) {
+    this.#init = init
+    this.#server = createServer((request, response) => {
+      const refusal = refusalOf(request, isLoopback(this.#addressNow()))
+      if (refusal !== undefined) return end(response, ...refusal)
+      this.#reading ??= init.metrics().finally(() => (this.#reading = undefined))
+      this.#reading.then(
+        text => end(response, 200, text, metricsType),
+        (thrown: unknown) => {
+          init.log.error({ err: thrown }, 'the metrics could not be read')
+          end(response, 500, `The metrics could not be read: ${messageOf(thrown)}.\n`)
+        }
+      )
+    })
+    boundConnections(this.#server, connectionsMax)
+  }
 
-  return {
-    get url() {
-      const bound = addressNow()
-      if (bound === null) return undefined
-      return `http://${bound.family === 'IPv6' ? `[${bound.address}]` : bound.address}:${bound.port}/metrics`
-    },
-    async start() {
-      try {
-        server.listen(address)
-        await once(server, 'listening')
-      } catch (thrown) {
-        throw toListenError(address, thrown)
-      }
-    },
-    async stop() {
-      if (!server.listening) return
-      const closed = once(server, 'close')
-      server.close()
-      server.closeAllConnections()
-      await closed
+  /** The address for Prometheus. Undefined if the server is not running. */
+  get url(): string | undefined {
+    const bound = this.#addressNow()
+    if (bound === null) return undefined
+    return `http://${bound.family === 'IPv6' ? `[${bound.address}]` : bound.address}:${bound.port}/metrics`
+  }
+
+  /** @throws InstarError PortInUse, BadConfig */
+  async start(): Promise<void> {
+    try {
+      this.#server.listen(this.#init.address)
+      await once(this.#server, 'listening')
+    } catch (thrown) {
+      throw toListenError(this.#init.address, thrown)
     }
+  }
+
+  async stop(): Promise<void> {
+    if (!this.#server.listening) return
+    const closed = once(this.#server, 'close')
+    this.#server.close()
+    this.#server.closeAllConnections()
+    await closed
+  }
+
+  #addressNow(): AddressInfo | null {
+    return this.#server.address() as AddressInfo | null
   }
 }
 

@@ -2,7 +2,7 @@ import { createPeerState, defaultPolicy, defaultTiming, type Routes } from '@ins
 import { createRetryCounters, type CallHeader } from '@instar/rpc'
 import { describe, expect, it } from 'vitest'
 import type { HostStats } from '../host/host-manager.js'
-import { createCallTally } from './call-tally.js'
+import { CallTally } from './call-tally.js'
 import { createPeerMetrics } from './peer-metrics.js'
 
 const routes: Routes = {
@@ -36,7 +36,7 @@ const header = (version: number, method: string): CallHeader => ({
 })
 
 function setUp() {
-  const calls = createCallTally()
+  const calls = new CallTally()
   const state = createPeerState({
     ...{
       peer: 'me',

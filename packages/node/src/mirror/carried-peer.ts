@@ -1,7 +1,7 @@
 import { defined } from '@instar/core'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { pino } from 'pino'
-import { createPeerJudge } from '../admission/peer-judge.js'
+import { PeerJudge } from '../admission/peer-judge.js'
 import { createBundleStore } from '../bundles/bundle-store.js'
 import { createBundleUpload } from '../control/bundle-upload.js'
 import type {
@@ -60,7 +60,7 @@ export async function openStoppedPeer(
     const bundles = createBundleStore({ directory: directory.paths.bundles })
     await bundles.start()
     const { bundle, putManifest, putFile } = createBundleUpload(bundles)
-    const judge = createPeerJudge(() => trust.state())
+    const judge = new PeerJudge(() => trust.state())
     const announced = createStoredAnnouncements({
       self: peerIdFromPrivateKey(directory.identity).toString(),
       network,

@@ -12,7 +12,7 @@ import { createNode, type Node } from './libp2p-node.js'
 import { banLimits, type connectionLimits } from './limits.js'
 import { Neighbours } from './neighbours.js'
 import { toListenError, unreachable } from './network-errors.js'
-import { createRefusals, type Refusals } from './refusals.js'
+import { Refusals } from './refusals.js'
 import type { BannedPeer } from './ban-list.js'
 import { announcementTopicName, headTopicName } from './topics.js'
 
@@ -109,7 +109,7 @@ export async function createOverlay(init: OverlayInit): Promise<Overlay> {
   const now = init.now ?? Date.now
   const neighbourIds = new Set<string>()
   const sameHost = init.sameHost ?? init.listen.every(address => /^\/(ip4\/127\.|ip6\/::1\/)/.test(address))
-  const refusals = init.refusals ?? createRefusals({ log: init.log, now })
+  const refusals = init.refusals ?? new Refusals({ log: init.log, now })
   const limiter = new ConnectionLimiter({
     sameHost,
     ...defined({ limits: init.connections }),

@@ -9,16 +9,6 @@ export interface Refusal {
   readonly count: number
 }
 
-/**
- * Counts refused input since the start, by kind and reason. For each reason, logs at most one line in ten seconds, so that an attack cannot
- * fill the log.
- */
-export interface Refusals {
-  /** @param peer - the sender's id, if the sender has proved it */
-  count(kind: RefusalKind, reason: string, peer?: string, detail?: string): void
-  all(): readonly Refusal[]
-}
-
 const lineEveryMs = 10_000
 /** The maximum number of distinct reasons, because each becomes a costly metrics label. Further reasons are counted as `Other`. */
 const reasonsMax = 200
@@ -35,32 +25,44 @@ export interface RefusalsInit {
   readonly onRefused?: (kind: RefusalKind, reason: string, peer: string, detail: string) => void
 }
 
-export function createRefusals(init: RefusalsInit): Refusals {
-  const { log, now = Date.now } = init
-  const entries = new Map<string, Entry & Pick<Refusal, 'kind' | 'reason'>>()
+/**
+ * Counts refused input since the start, by kind and reason. For each reason, logs at most one line in ten seconds, so that an attack cannot
+ * fill the log.
+ */
+export class Refusals {
+  readonly #init: RefusalsInit
+  readonly #now: () => number
+  readonly #entries = new Map<string, Entry & Pick<Refusal, 'kind' | 'reason'>>()
 
-  function entryOf(kind: RefusalKind, reason: string) {
-    const key = `${kind} ${reason}`
-    const known = entries.get(key)
-    if (known !== undefined) return known
-    if (entries.size >= reasonsMax && reason !== 'Other') return entryOf(kind, 'Other')
-    const entry = { kind, reason, count: 0, lineAtMs: -Infinity, countAtLine: 0 }
-    entries.set(key, entry)
-    return entry
+  constructor(init: RefusalsInit) {
+    this.#init = init
+    this.#now = init.now ?? Date.now
   }
 
-  return {
-    count(kind, reason, peer, detail) {
-      if (peer !== undefined) init.onRefused?.(kind, reason, peer, detail ?? '')
-      const entry = entryOf(kind, reason)
-      entry.count++
-      const nowMs = now()
-      if (Math.abs(nowMs - entry.lineAtMs) < lineEveryMs) return
-      const sinceTheLastLine = entry.count - entry.countAtLine
-      entry.lineAtMs = nowMs
-      entry.countAtLine = entry.count
-      log.info({ kind, reason, peer, detail, refused: sinceTheLastLine }, 'refused')
-    },
-    all: () => [...entries.values()].map(({ kind, reason, count }) => ({ kind, reason, count }))
+  /** @param peer - the sender's id, if the sender has proved it */
+  count(kind: RefusalKind, reason: string, peer?: string, detail?: string): void {
+    if (peer !== undefined) this.#init.onRefused?.(kind, reason, peer, detail ?? '')
+    const entry = this.#entryOf(kind, reason)
+    entry.count++
+    const nowMs = this.#now()
+    if (Math.abs(nowMs - entry.lineAtMs) < lineEveryMs) return
+    const sinceTheLastLine = entry.count - entry.countAtLine
+    entry.lineAtMs = nowMs
+    entry.countAtLine = entry.count
+    this.#init.log.info({ kind, reason, peer, detail, refused: sinceTheLastLine }, 'refused')
+  }
+
+  all(): readonly Refusal[] {
+    return [...this.#entries.values()].map(({ kind, reason, count }) => ({ kind, reason, count }))
+  }
+
+  #entryOf(kind: RefusalKind, reason: string): Entry & Pick<Refusal, 'reason' | 'kind'> {
+    const key = `${kind} ${reason}`
+    const known = this.#entries.get(key)
+    if (known !== undefined) return known
+    if (this.#entries.size >= reasonsMax && reason !== 'Other') return this.#entryOf(kind, 'Other')
+    const entry = { kind, reason, count: 0, lineAtMs: -Infinity, countAtLine: 0 }
+    this.#entries.set(key, entry)
+    return entry
   }
 }

@@ -30,7 +30,7 @@ import { assertMayGoNow, shownPolicy } from '../policy/shown-policy.js'
 import { monoMs, wallMs } from './clock.js'
 import { tailOf } from './log.js'
 import { catchUp } from './catch-up.js'
-import { createEventFeed } from './event-feed.js'
+import { EventFeed } from './event-feed.js'
 import { pageOfPeers } from './known-peers.js'
 import { callForOperator, describeForOperator } from './operator-call.js'
 import type { PeerConfiguration } from './options.js'
@@ -153,7 +153,7 @@ export function createPeerControl(init: PeerControlInit): ControlledPeer {
     })
   }
 
-  const feed = createEventFeed({ state: () => engine.state, status, wallMs, monoMs })
+  const feed = new EventFeed({ state: () => engine.state, status, wallMs, monoMs })
 
   return {
     status,

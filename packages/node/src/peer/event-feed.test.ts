@@ -2,13 +2,13 @@ import { expect, test } from 'vitest'
 import { someStatus } from '../../test/control/fake-peer-control.js'
 import type { ControlEvent } from '../control/schema/events.js'
 import type { PeerStatus } from '../control/schema/status.js'
-import { createEventFeed } from './event-feed.js'
+import { EventFeed } from './event-feed.js'
 
 /** Creates an event feed with one listener. The test can change the status of the peer. */
 function watchedFeed() {
   const events: ControlEvent[] = []
   const peer = { status: someStatus, looks: 0, versions: new Map<number, object>() }
-  const feed = createEventFeed({
+  const feed = new EventFeed({
     state: () => ({ versions: peer.versions, roster: new Map() }) as never,
     status: () => {
       peer.looks++

@@ -22,79 +22,84 @@ export interface EventFeedInit {
  * Sends events to the clients of the control API. Instead of reacting to each announcement, the feed builds one shared status at a limited
  * rate and compares it with the previous status. This keeps the cost low even in a large network.
  */
-export interface EventFeed {
-  subscribe(listener: (event: ControlEvent) => void): () => void
-  send(event: ControlEvent): void
-  changed(): void
-  statusChanged(): void
-  close(): void
-}
+export class EventFeed {
+  readonly #init: EventFeedInit
+  readonly #listeners = new Set<(event: ControlEvent) => void>()
+  readonly #phases = new Map<number, { readonly phase: Phase; readonly reason: string | undefined }>()
+  readonly #peers = new Map<string, string>()
+  #shape = ''
+  #dueMs = 0
+  #reasonsDueMs = 0
+  #timer: NodeJS.Timeout | undefined
 
-export function createEventFeed({ state, status, wallMs, monoMs }: EventFeedInit): EventFeed {
-  const listeners = new Set<(event: ControlEvent) => void>()
-  const phases = new Map<number, { readonly phase: Phase; readonly reason: string | undefined }>()
-  const peers = new Map<string, string>()
-  let shape = ''
-  let dueMs = 0
-  let reasonsDueMs = 0
-  let timer: NodeJS.Timeout | undefined
-
-  const send = (event: ControlEvent): void => {
-    for (const listener of listeners) listener(event)
+  constructor(init: EventFeedInit) {
+    this.#init = init
   }
-  const now = (): string => new Date(wallMs()).toISOString()
 
-  const reportPhases = (areReasonsDue: boolean): void => {
-    for (const { version, phase, reason } of state().versions.values()) {
-      const reported = phases.get(version)
+  subscribe(listener: (event: ControlEvent) => void): () => void {
+    this.#listeners.add(listener)
+    // Send a new status soon. The status that this client read before it subscribed may already be outdated.
+    this.#shape = ''
+    return () => this.#listeners.delete(listener)
+  }
+
+  send(event: ControlEvent): void {
+    this.#send(event)
+    this.statusChanged()
+  }
+
+  changed(): void {
+    if (this.#listeners.size > 0) this.#reportPhases(false)
+    this.statusChanged()
+  }
+
+  statusChanged(): void {
+    if (this.#listeners.size > 0)
+      this.#timer ??= setTimeout(() => this.#look(), Math.max(statusEveryMs, this.#dueMs - this.#init.monoMs())).unref()
+  }
+
+  close(): void {
+    clearTimeout(this.#timer)
+  }
+
+  #send(event: ControlEvent): void {
+    for (const listener of this.#listeners) listener(event)
+  }
+
+  #now(): string {
+    return new Date(this.#init.wallMs()).toISOString()
+  }
+
+  #reportPhases(areReasonsDue: boolean): void {
+    for (const { version, phase, reason } of this.#init.state().versions.values()) {
+      const reported = this.#phases.get(version)
       if (reported?.phase === phase && (reported.reason === reason || !areReasonsDue)) continue
-      if (reported?.phase === phase) reasonsDueMs = monoMs() + reasonsEveryMs
-      phases.set(version, { phase, reason })
-      send({ type: 'phase', at: now(), version, phase, ...defined({ reason }) })
+      if (reported?.phase === phase) this.#reasonsDueMs = this.#init.monoMs() + reasonsEveryMs
+      this.#phases.set(version, { phase, reason })
+      this.#send({ type: 'phase', at: this.#now(), version, phase, ...defined({ reason }) })
     }
   }
-  const reportPeer = (peer: NeighbourStatus): void => {
+
+  readonly #reportPeer = (peer: NeighbourStatus): void => {
     const shown = newsOf(peer)
-    if (peers.get(peer.peer) === shown) return
-    peers.delete(peer.peer)
-    peers.set(peer.peer, shown)
-    const [oldest] = peers.keys()
-    if (peers.size > rememberedMax && oldest !== undefined) peers.delete(oldest)
-    send({ type: 'peer', at: now(), peer })
+    if (this.#peers.get(peer.peer) === shown) return
+    this.#peers.delete(peer.peer)
+    this.#peers.set(peer.peer, shown)
+    const [oldest] = this.#peers.keys()
+    if (this.#peers.size > rememberedMax && oldest !== undefined) this.#peers.delete(oldest)
+    this.#send({ type: 'peer', at: this.#now(), peer })
   }
 
-  const look = (): void => {
-    timer = undefined
-    dueMs = monoMs() + Math.max(statusEveryMs, msForEachPeer * state().roster.size)
-    reportPhases(monoMs() >= reasonsDueMs)
-    const seen = status()
-    seen.peers.forEach(reportPeer)
+  #look(): void {
+    this.#timer = undefined
+    this.#dueMs = this.#init.monoMs() + Math.max(statusEveryMs, msForEachPeer * this.#init.state().roster.size)
+    this.#reportPhases(this.#init.monoMs() >= this.#reasonsDueMs)
+    const seen = this.#init.status()
+    seen.peers.forEach(this.#reportPeer)
     const seenShape = shapeOf(seen)
-    if (seenShape === shape) return
-    shape = seenShape
-    send({ type: 'status', at: now(), status: seen })
-  }
-  const statusChanged = (): void => {
-    if (listeners.size > 0) timer ??= setTimeout(look, Math.max(statusEveryMs, dueMs - monoMs())).unref()
-  }
-
-  return {
-    subscribe(listener) {
-      listeners.add(listener)
-      // Send a new status soon. The status that this client read before it subscribed may already be outdated.
-      shape = ''
-      return () => listeners.delete(listener)
-    },
-    send(event) {
-      send(event)
-      statusChanged()
-    },
-    changed() {
-      if (listeners.size > 0) reportPhases(false)
-      statusChanged()
-    },
-    statusChanged,
-    close: () => clearTimeout(timer)
+    if (seenShape === this.#shape) return
+    this.#shape = seenShape
+    this.#send({ type: 'status', at: this.#now(), status: seen })
   }
 }
 

@@ -1,10 +1,10 @@
 import { defined, type Fact } from '@instar/core'
 import type { Logger } from 'pino'
 import { auditOfJournal } from '../audit/journal-entries.js'
-import { createEngine, type Engine } from '../engine/engine.js'
+import { Engine } from '../engine/engine.js'
 import type { FaultInjector } from '../engine/faults.js'
 import { createOverlay, type Overlay } from '../overlay/overlay.js'
-import { createRefusals, type Refusals } from '../overlay/refusals.js'
+import { Refusals } from '../overlay/refusals.js'
 import type { GenesisSeed } from '../seed/genesis-seed.js'
 import { openConfigFile, type ConfigFile } from '../service-config/config-file.js'
 import type { DataDirectory } from '../store/data-directory.js'
@@ -44,7 +44,7 @@ export async function createFoundation(init: PartsInit): Promise<Foundation> {
   const { identity, store, audit } = directory
   const serviceConfig = await openConfigFile(directory.paths.serviceConfig)
   const events = createPeerEvents()
-  const refusals = createRefusals({
+  const refusals = new Refusals({
     log,
     onRefused(kind, reason, peer, detail) {
       // Audit only input that is invalid in itself. Exceeding a rate limit shows up only in the metrics.
@@ -64,7 +64,7 @@ export async function createFoundation(init: PartsInit): Promise<Foundation> {
     store,
     log
   })
-  const engine = createEngine({
+  const engine = new Engine({
     config: coreConfig(overlay.peerId, config, seed !== undefined),
     journal,
     perform: effect => events.emit('effect', effect),

@@ -4,7 +4,7 @@ import { createAdmissionService } from '../admission/admission-service.js'
 import { createAnnouncements } from '../overlay/announcements.js'
 import { createHeadTopic } from '../overlay/head-topic.js'
 import { loadRunRecord } from '../overlay/own-run.js'
-import { createNeighbourClocks } from '../sync/neighbour-clocks.js'
+import { NeighbourClocks } from '../sync/neighbour-clocks.js'
 import { createSync } from '../sync/sync.js'
 import { createRenewal } from '../trust/renewal.js'
 import { createTrustService } from '../trust/trust-service.js'
@@ -34,7 +34,7 @@ export async function createNetworkParts(foundation: Foundation) {
     }
   })
 
-  const clocks = createNeighbourClocks({
+  const clocks = new NeighbourClocks({
     wallMs,
     monoMs,
     counts: peer => {

@@ -5,19 +5,19 @@ import { createCleaner } from '../cleaning/cleaner.js'
 import { createGarbageCollection } from '../cleaning/collect-garbage.js'
 import { askProbe } from '../health/ask-probe.js'
 import { createHealthWatch } from '../health/health-watch.js'
-import { createLoadWatch } from '../health/load-watch.js'
+import { LoadWatch } from '../health/load-watch.js'
 import { createHostManager } from '../host/create-host-manager.js'
-import { createFaultRecord } from '../host/fault-record.js'
+import { FaultRecord } from '../host/fault-record.js'
 import { createHostRecord } from '../host/host-record.js'
 import { rehearse } from '../host/rehearsal.js'
 import { rehearseState } from '../host/rehearse-state.js'
-import { createSpentHost } from '../host/spent-host.js'
+import { SpentHost } from '../host/spent-host.js'
 import { createStateTables } from '../host/state-tables.js'
-import { createCallTally } from '../metrics/call-tally.js'
+import { CallTally } from '../metrics/call-tally.js'
 import { createPeerMetrics } from '../metrics/peer-metrics.js'
-import { createCallerRecord } from '../rpc/caller-record.js'
+import { CallerRecord } from '../rpc/caller-record.js'
 import { createRpc } from '../rpc/rpc.js'
-import { createScratchFolder } from '../store/scratch-folder.js'
+import { ScratchFolder } from '../store/scratch-folder.js'
 import { createTimerRunner } from '../timers/timer-runner.js'
 import { monoMs, wallMs } from './clock.js'
 import type { Foundation } from './foundation.js'
@@ -26,7 +26,7 @@ import { measureMachine } from './machine.js'
 import type { NetworkParts } from './network-parts.js'
 import { createPerformer } from './perform.js'
 import { createStateRehearsals, isStopped } from './state-rehearsals.js'
-import { createStateSize } from './state-size.js'
+import { StateSize } from './state-size.js'
 
 export type ObjectParts = ReturnType<typeof createObjectParts>
 
@@ -48,14 +48,14 @@ export function createObjectParts(foundation: Foundation, parts: NetworkParts) {
   const exchange = createBundleExchange({ store: bundles, overlay, refusals })
   const modulePath = (ref: CodeRef): Promise<string> => bundles.modulePath(ref)
   const stateTables = createStateTables({ directory: paths.state, log, now: monoMs })
-  const stateSize = createStateSize({ directory: paths.state, log, now: monoMs })
-  const scratch = createScratchFolder(paths.scratch)
+  const stateSize = new StateSize({ directory: paths.state, log, now: monoMs })
+  const scratch = new ScratchFolder(paths.scratch)
 
   // The host process
   const health = createHealthWatch({ state: () => engine.state, input, now: monoMs })
   events.on('stateChanged', () => health.changed())
-  const faultRecord = createFaultRecord(wallMs)
-  const tally = createCallTally()
+  const faultRecord = new FaultRecord(wallMs)
+  const tally = new CallTally()
   const hostRecord = createHostRecord(paths.hosts, log)
   const host = createHostManager({
     look: (signal, restFactor) => stateTables.look(signal, restFactor),
@@ -101,7 +101,7 @@ export function createObjectParts(foundation: Foundation, parts: NetworkParts) {
     onBuilt: (plan, revision) => input({ fact: 'simulationBuilt', plan: plan.plan, revision }),
     dieAfterCommand: faults?.hostDiesAfterCommand
   })
-  const spentHost = createSpentHost({
+  const spentHost = new SpentHost({
     directory: paths.root,
     broken: () => host.broken(),
     onRoom: () => {
@@ -114,7 +114,7 @@ export function createObjectParts(foundation: Foundation, parts: NetworkParts) {
 
   // Calls
   const timers = createTimerRunner({ engine, host, refuseCommands: () => run.refusal(), wallMs, log, signal })
-  const callers = createCallerRecord(wallMs)
+  const callers = new CallerRecord(wallMs)
   const rpc = createRpc({
     overlay,
     hello: () => helloOf(engine, overlay, network),
@@ -138,7 +138,7 @@ export function createObjectParts(foundation: Foundation, parts: NetworkParts) {
     log
   })
   events.on('stateChanged', () => rpc.helloChanged())
-  const load = createLoadWatch({
+  const load = new LoadWatch({
     calls: () => Object.values(rpc.received.perVersion()).reduce((sum, { calls }) => sum + calls, 0),
     report: callsPerSecond => input({ fact: 'load', callsPerSecond }),
     now: monoMs

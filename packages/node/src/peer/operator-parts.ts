@@ -1,5 +1,5 @@
-import { createControlServer } from '../control/control-server.js'
-import { createMetricsServer } from '../metrics/metrics-server.js'
+import { ControlServer } from '../control/control-server.js'
+import { MetricsServer } from '../metrics/metrics-server.js'
 import { instarVersion } from '../version.js'
 import { wallMs } from './clock.js'
 import type { Foundation } from './foundation.js'
@@ -27,8 +27,8 @@ export function createOperatorParts(foundation: Foundation, network: NetworkPart
   events.on('pause', (version, pauseMs) => control.pause(version, pauseMs))
   events.on('rehearsing', (version, progress) => control.rehearsing(version, progress))
 
-  const server = createControlServer({ dataDirectory: paths.root, control, instar: instarVersion, log, now: wallMs })
+  const server = new ControlServer({ dataDirectory: paths.root, control, instar: instarVersion, log, now: wallMs })
   const metricsServer =
-    config.metrics && createMetricsServer({ address: config.metrics, metrics: () => control.metrics(), log })
+    config.metrics && new MetricsServer({ address: config.metrics, metrics: () => control.metrics(), log })
   return { control, server, metricsServer }
 }

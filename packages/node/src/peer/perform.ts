@@ -22,7 +22,7 @@ import type { RehearsalResult } from '../host/rehearsal.js'
 import type { StageDetail } from '../host/switch-result.js'
 import type { Announcements } from '../overlay/announcements.js'
 import { evaluateSchedule } from '../schedule/evaluate-schedule.js'
-import { createScheduleSandbox } from '../schedule/sandbox.js'
+import { ScheduleSandbox } from '../schedule/sandbox.js'
 import { toOutcome, type StateRehearsals } from './state-rehearsals.js'
 
 export interface PerformInit {
@@ -151,7 +151,7 @@ export function createPerformer(init: PerformInit): Performer {
     done(id, { of: 'switchHost', ok: false, stage, restored, stateVersion, ...failureOf(error) })
   }
 
-  const sandbox = createScheduleSandbox()
+  const sandbox = new ScheduleSandbox()
   const decide = async (code: CodeRef, inputs: ScheduleInputs): Promise<ScheduleDecision> =>
     sandbox.decide(await readFile(await init.bundles.modulePath(code), 'utf8'), inputs)
 

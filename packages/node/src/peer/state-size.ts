@@ -12,46 +12,49 @@ export interface StateSizeInit {
   readonly filesMax?: number
 }
 
-export interface StateSize {
-  /** Returns the cached size, and refreshes a stale value in the background. Undefined until the first measurement finishes. */
-  bytes(): number | undefined
-  /** Resolves when the running measurement has ended. */
-  measured(): Promise<void>
-  /** Measures the size now. Resolves with undefined if there are too many files. Rejects if they cannot be read. */
-  measureNow(): Promise<number | undefined>
-}
-
 /**
  * Measures how much disk space the state uses, including files of the service. An upgrade may need the same space again, for a second
  * state.
  */
-export function createStateSize({
-  directory,
-  log,
-  now,
-  everyMs = 60_000,
-  filesMax = 100_000
-}: StateSizeInit): StateSize {
-  let last: number | undefined
-  let measuredAt = -Infinity
-  let measuring: Promise<void> | undefined
+export class StateSize {
+  readonly #init: StateSizeInit
+  readonly #everyMs: number
+  readonly #filesMax: number
+  #last: number | undefined
+  #measuredAt = -Infinity
+  #measuring: Promise<void> | undefined
 
-  const measure = async (): Promise<void> => {
-    try {
-      last = await sizeWithin(directory, { left: filesMax })
-    } catch (error) {
-      last = undefined
-      log.warn({ err: error }, 'could not measure the size of the state')
-    }
-    measuredAt = now()
-    measuring = undefined
+  constructor(init: StateSizeInit) {
+    this.#init = init
+    this.#everyMs = init.everyMs ?? 60_000
+    this.#filesMax = init.filesMax ?? 100_000
   }
-  return {
-    bytes() {
-      if (measuring === undefined && now() - measuredAt >= everyMs) measuring = measure()
-      return last
-    },
-    measured: async () => measuring,
-    measureNow: () => sizeWithin(directory, { left: filesMax })
+
+  /** Returns the cached size, and refreshes a stale value in the background. Undefined until the first measurement finishes. */
+  bytes(): number | undefined {
+    if (this.#measuring === undefined && this.#init.now() - this.#measuredAt >= this.#everyMs)
+      this.#measuring = this.#measure()
+    return this.#last
+  }
+
+  /** Resolves when the running measurement has ended. */
+  async measured(): Promise<void> {
+    return this.#measuring
+  }
+
+  /** Measures the size now. Resolves with undefined if there are too many files. Rejects if they cannot be read. */
+  measureNow(): Promise<number | undefined> {
+    return sizeWithin(this.#init.directory, { left: this.#filesMax })
+  }
+
+  async #measure(): Promise<void> {
+    try {
+      this.#last = await sizeWithin(this.#init.directory, { left: this.#filesMax })
+    } catch (error) {
+      this.#last = undefined
+      this.#init.log.warn({ err: error }, 'could not measure the size of the state')
+    }
+    this.#measuredAt = this.#init.now()
+    this.#measuring = undefined
   }
 }

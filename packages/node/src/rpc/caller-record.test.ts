@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest'
-import { createCallerRecord } from './caller-record.js'
+import { CallerRecord } from './caller-record.js'
 
 it('lists the latest callers of a version first, and drops the oldest', () => {
   let now = 0
-  const record = createCallerRecord(() => ++now)
+  const record = new CallerRecord(() => ++now)
   for (let i = 0; i < 70; i++) record.note(1, `peer ${i}`)
   record.note(1, 'peer 20')
   record.note(2, 'another')

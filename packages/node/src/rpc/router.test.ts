@@ -1,7 +1,7 @@
 import { CallError, callErrorCodes, type CallErrorCode, type Routes } from '@instar/core'
 import { describe, expect, it } from 'vitest'
 import type { HostCallHeader } from '../host/host-port.js'
-import { createCallCounters } from './call-counters.js'
+import { CallCounters } from './call-counters.js'
 import { createRouter, type Router } from './router.js'
 
 const routes: Routes = {
@@ -17,7 +17,7 @@ function setUp(answer: (header: HostCallHeader) => Promise<Uint8Array> = async (
   const uses: number[] = []
   const callers: string[] = []
   const pulls: unknown[] = []
-  const counters = createCallCounters()
+  const counters = new CallCounters()
   let time = 0
   const router: Router = createRouter({
     routes: () => routes,

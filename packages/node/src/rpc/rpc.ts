@@ -1,14 +1,13 @@
 import { defined, CallError, InstarError, messageOf, type Routes } from '@instar/core'
 import {
-  createCallerQuotas,
-  createChannelPool,
+  CallerQuotas,
+  ChannelPool,
   encodeHello,
   fromLibp2pStream,
   greet,
   rpcProtocol,
   type CallerLimits,
   type ChannelLimits,
-  type ChannelPool,
   type Greeted,
   type Hello
 } from '@instar/rpc'
@@ -17,7 +16,7 @@ import type { Logger } from 'pino'
 import type { HostPort } from '../host/host-port.js'
 import type { Overlay } from '../overlay/overlay.js'
 import type { Refusals } from '../overlay/refusals.js'
-import { createCallCounters, type CallCounters } from './call-counters.js'
+import { CallCounters } from './call-counters.js'
 import { createOutgoing, type Outgoing } from './outgoing.js'
 import { createRouter, type RouterInit } from './router.js'
 
@@ -64,13 +63,13 @@ const helloSpanMs = 100
 
 export function createRpc(init: RpcInit): Rpc {
   const { overlay, log, now } = init
-  const received = createCallCounters()
-  const quotas = createCallerQuotas({
+  const received = new CallCounters()
+  const quotas = new CallerQuotas({
     ...defined({ limits: init.callerLimits }),
     onRefused: (caller, reason) => init.refusals?.count('call', reason, caller)
   })
   const router = createRouter({ ...init, counters: received })
-  const pool: ChannelPool = createChannelPool({
+  const pool: ChannelPool = new ChannelPool({
     open: async (peer, signal) => meet(await overlay.openStream(peer, rpcProtocol, { signal }), peer, signal)
   })
   const outgoing = createOutgoing({

@@ -3,7 +3,7 @@ import { promisify } from 'node:util'
 import type { CodeRef, ScheduleInputs, Strategy } from '@instar/core'
 import { describe, expect, it } from 'vitest'
 import { evaluateSchedule } from './evaluate-schedule.js'
-import { createScheduleSandbox } from './sandbox.js'
+import { ScheduleSandbox } from './sandbox.js'
 
 const inputs: ScheduleInputs = {
   ...{ version: 2, nowMs: Date.parse('2030-07-06T00:30:00Z'), approved: false, stableMs: 1000 },
@@ -14,7 +14,7 @@ const moduleOf = (body: string): string =>
   `import { canary, go, rolling, wait, window } from '@instar/scheduler'\nexport default facts => { ${body} }`
 
 // On a busy machine, the time limit must not come before the other limits.
-const sandbox = createScheduleSandbox({ timeoutMs: 60_000 })
+const sandbox = new ScheduleSandbox({ timeoutMs: 60_000 })
 const decide = (body: string) => sandbox.decide(moduleOf(body), inputs)
 
 describe('the sandbox', () => {
@@ -69,7 +69,7 @@ describe('the sandbox', () => {
   })
 
   it('ends its thread if a function takes too long, and starts another one', async () => {
-    const strict = createScheduleSandbox()
+    const strict = new ScheduleSandbox()
     const slow = moduleOf('for (;;) facts.timeIn("UTC")')
     await expect(strict.decide(slow, inputs)).rejects.toThrow('it did not end within 1000 ms')
     expect(await strict.decide(moduleOf('return go()'), inputs)).toMatchObject({ decision: 'upgrade' })
@@ -82,8 +82,8 @@ describe('the sandbox', () => {
     const code = moduleOf(
       'return wait([Date(), new Date(2030, 0).toISOString(), facts.timeIn("Asia/Tokyo").minute].join())'
     )
-    const program = `import { createScheduleSandbox } from '@instar/node/schedule'
-      const { reason } = await createScheduleSandbox().decide(...${JSON.stringify([code, inputs])})
+    const program = `import { ScheduleSandbox } from '@instar/node/schedule'
+      const { reason } = await new ScheduleSandbox().decide(...${JSON.stringify([code, inputs])})
       console.log(new Date(${inputs.nowMs}).getHours() + ' ' + reason)`
     const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=module', '-e', program], {
       cwd: import.meta.dirname,

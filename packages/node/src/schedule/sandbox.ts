@@ -4,70 +4,69 @@ import { Worker } from 'node:worker_threads'
 import { parseScheduleDecision, toOneLine, type ScheduleDecision, type ScheduleInputs } from '@instar/core'
 import type { Run, RunResult } from './quickjs.js'
 
-/**
- * Runs authors' scheduling functions in another thread, one at a time (R15). `code` is a module that `buildScheduleBundle` has built. The
- * thread starts at the first use, and ends after ten idle minutes. An idle thread does not keep the process alive.
- */
-export interface ScheduleSandbox {
-  /** Returns the decision of a function. Rejects with the cause if the function throws, exceeds a limit or returns no decision. */
-  decide(code: string, inputs: ScheduleInputs): Promise<ScheduleDecision>
-  /** Loads a module without calling its function. Rejects with the cause if that fails. */
-  load(code: string, nowMs: number): Promise<void>
-}
-
 /** Longer than the longest pause after a failure, so that a failing function does not start a thread for each attempt. */
 const idleMs = 10 * 60_000
 const startTimeoutMs = 60_000
 
 /**
- * @param options.timeoutMs - the longest time of one run (default: a second). QuickJS counts no steps inside built-in calls, so only the end
- * of the thread can stop those
+ * Runs authors' scheduling functions in another thread, one at a time (R15). `code` is a module that `buildScheduleBundle` has built. The
+ * thread starts at the first use, and ends after ten idle minutes. An idle thread does not keep the process alive.
  */
-export function createScheduleSandbox({ timeoutMs = 1000 }: { readonly timeoutMs?: number } = {}): ScheduleSandbox {
-  let worker: Worker | undefined
-  let idle: NodeJS.Timeout | undefined
-  let queue: Promise<unknown> = Promise.resolve()
+export class ScheduleSandbox {
+  readonly #timeoutMs: number
+  #worker: Worker | undefined
+  #idle: NodeJS.Timeout | undefined
+  #queue: Promise<unknown> = Promise.resolve()
 
-  function endWorker(): void {
-    void worker?.terminate()
-    worker = undefined
+  /**
+   * @param options.timeoutMs - the longest time of one run (default: a second). QuickJS counts no steps inside built-in calls, so only the end
+   * of the thread can stop those
+   */
+  constructor(init: { readonly timeoutMs?: number } = {}) {
+    this.#timeoutMs = init.timeoutMs ?? 1000
   }
 
-  async function ask(request: Run): Promise<RunResult> {
-    clearTimeout(idle)
+  /** Returns the decision of a function. Rejects with the cause if the function throws, exceeds a limit or returns no decision. */
+  async decide(code: string, inputs: ScheduleInputs): Promise<ScheduleDecision> {
+    const answer = await this.#run({ code, nowMs: inputs.nowMs, inputs: JSON.stringify(inputs) })
+    const parsed = parseScheduleDecision(Buffer.from(answer))
+    if (parsed.verdict !== 'accept') throw new Error(`its answer is not valid: ${toOneLine(parsed.detail)}`)
+    return parsed.value
+  }
+
+  /** Loads a module without calling its function. Rejects with the cause if that fails. */
+  async load(code: string, nowMs: number): Promise<void> {
+    await this.#run({ code, nowMs })
+  }
+
+  #endWorker(): void {
+    void this.#worker?.terminate()
+    this.#worker = undefined
+  }
+
+  async #ask(request: Run): Promise<RunResult> {
+    clearTimeout(this.#idle)
     try {
-      if (worker === undefined) {
-        worker = startWorker()
-        await nextMessage(worker, startTimeoutMs, 'the sandbox did not start')
+      if (this.#worker === undefined) {
+        this.#worker = startWorker()
+        await nextMessage(this.#worker, startTimeoutMs, 'the sandbox did not start')
       }
-      worker.postMessage(request)
-      return (await nextMessage(worker, timeoutMs, 'it did not end')) as RunResult
+      this.#worker.postMessage(request)
+      return (await nextMessage(this.#worker, this.#timeoutMs, 'it did not end')) as RunResult
     } catch (thrown) {
-      endWorker()
+      this.#endWorker()
       throw thrown
     } finally {
-      idle = setTimeout(endWorker, idleMs).unref()
+      this.#idle = setTimeout(() => this.#endWorker(), idleMs).unref()
     }
   }
 
-  async function run(request: Run): Promise<string> {
-    const asked = queue.then(() => ask(request))
-    queue = Promise.allSettled([asked])
+  async #run(request: Run): Promise<string> {
+    const asked = this.#queue.then(() => this.#ask(request))
+    this.#queue = Promise.allSettled([asked])
     const result = await asked
     if ('failure' in result) throw new Error(toOneLine(result.failure))
     return result.answer
-  }
-
-  return {
-    async decide(code, inputs) {
-      const answer = await run({ code, nowMs: inputs.nowMs, inputs: JSON.stringify(inputs) })
-      const parsed = parseScheduleDecision(Buffer.from(answer))
-      if (parsed.verdict !== 'accept') throw new Error(`its answer is not valid: ${toOneLine(parsed.detail)}`)
-      return parsed.value
-    },
-    async load(code, nowMs) {
-      await run({ code, nowMs })
-    }
   }
 }
 

@@ -7,40 +7,42 @@ import { onDisk } from './disk-errors.js'
  * Manages the temporary folders of rehearsals. A folder is in use until its rehearsal removes it, regardless of age. Any other folder is a
  * leftover that the cleanup may delete.
  */
-export interface ScratchFolder {
+export class ScratchFolder {
+  readonly #directory: string
+  readonly #inUse = new Set<string>()
   readonly directory: string
-  /** Creates a folder with a unique name. @throws InstarError DiskFull, DataDirectoryDamaged */
-  make(prefix: string): Promise<string>
-  /** Removes a folder, and rejects if some files remain. Either way, the folder is no longer marked as in use. */
-  remove(path: string): Promise<void>
-  isInUse(name: string): boolean
-}
 
-/** @param directory - the folder for all temporary folders. It must exist. */
-export function createScratchFolder(directory: string): ScratchFolder {
-  const inUse = new Set<string>()
-  return {
-    directory,
-    async make(prefix) {
-      const name = `${prefix}${randomBytes(6).toString('hex')}`
-      const path = join(directory, name)
-      // Mark the folder as in use before creating it, so that a concurrent cleanup cannot delete it.
-      inUse.add(name)
-      try {
-        await onDisk(directory, () => mkdir(path, { mode: 0o700 }))
-        return path
-      } catch (thrown) {
-        inUse.delete(name)
-        throw thrown
-      }
-    },
-    async remove(path) {
-      try {
-        await rm(path, { recursive: true, force: true })
-      } finally {
-        inUse.delete(path.slice(directory.length + 1))
-      }
-    },
-    isInUse: name => inUse.has(name)
+  /** @param directory - the folder for all temporary folders. It must exist. */
+  constructor(directory: string) {
+    this.#directory = directory
+    this.directory = this.#directory
+  }
+
+  /** Creates a folder with a unique name. @throws InstarError DiskFull, DataDirectoryDamaged */
+  async make(prefix: string): Promise<string> {
+    const name = `${prefix}${randomBytes(6).toString('hex')}`
+    const path = join(this.#directory, name)
+    // Mark the folder as in use before creating it, so that a concurrent cleanup cannot delete it.
+    this.#inUse.add(name)
+    try {
+      await onDisk(this.#directory, () => mkdir(path, { mode: 0o700 }))
+      return path
+    } catch (thrown) {
+      this.#inUse.delete(name)
+      throw thrown
+    }
+  }
+
+  /** Removes a folder, and rejects if some files remain. Either way, the folder is no longer marked as in use. */
+  async remove(path: string): Promise<void> {
+    try {
+      await rm(path, { recursive: true, force: true })
+    } finally {
+      this.#inUse.delete(path.slice(this.#directory.length + 1))
+    }
+  }
+
+  isInUse(name: string): boolean {
+    return this.#inUse.has(name)
   }
 }

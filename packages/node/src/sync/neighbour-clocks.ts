@@ -9,14 +9,6 @@ export interface ClockDifference {
   readonly asked: number
 }
 
-/** Compares this peer's wall clock with the times that its neighbours report in each sync exchange. */
-export interface NeighbourClocks {
-  /** @param theirMs - the wall clock of a neighbour, read a moment ago */
-  heard(peer: string, theirMs: number): void
-  /** Returns the difference if this clock is ahead of most neighbours, or behind most of them. */
-  difference(): ClockDifference | undefined
-}
-
 /** A larger difference between two clocks means that one is wrong. Sync delays explain a few seconds, and NTP drift less than a second. */
 const toleranceMs = 5 * 60_000
 /** The maximum number of neighbours whose clocks are compared. The most recently synced neighbours are kept. */
@@ -29,31 +21,39 @@ export interface NeighbourClocksInit {
   readonly counts: (peer: string) => boolean
 }
 
-export function createNeighbourClocks({ wallMs, monoMs, counts }: NeighbourClocksInit): NeighbourClocks {
+/** Compares this peer's wall clock with the times that its neighbours report in each sync exchange. */
+export class NeighbourClocks {
+  readonly #init: NeighbourClocksInit
   /**
    * Each peer's wall clock, stored as an offset from the local monotonic clock. Correcting the local wall clock therefore takes effect in
    * the comparison immediately.
    */
-  const origins = new Map<string, number>()
-  return {
-    heard(peer, theirMs) {
-      origins.delete(peer)
-      origins.set(peer, theirMs - monoMs())
-      if (origins.size <= neighboursMax) return
-      // Evict peers that are not admitted first. Otherwise they could displace all admitted neighbours and hide a wrong local clock.
-      const peers = [...origins.keys()]
-      origins.delete(peers.find(each => !counts(each)) ?? peers[0] ?? peer)
-    },
-    difference() {
-      const own = wallMs() - monoMs()
-      const ahead = [...origins].filter(([peer]) => counts(peer)).map(([, theirs]) => own - theirs)
-      const sooner = ahead.filter(ms => ms > toleranceMs)
-      const later = ahead.filter(ms => ms < -toleranceMs)
-      const disagreeing = (sooner.length >= later.length ? sooner : later).sort((a, b) => a - b)
-      const aheadMs = disagreeing[Math.floor(disagreeing.length / 2)]
-      if (aheadMs === undefined || disagreeing.length <= ahead.length / 2) return undefined
-      return { aheadMs, disagree: disagreeing.length, asked: ahead.length }
-    }
+  readonly #origins = new Map<string, number>()
+
+  constructor(init: NeighbourClocksInit) {
+    this.#init = init
+  }
+
+  /** @param theirMs - the wall clock of a neighbour, read a moment ago */
+  heard(peer: string, theirMs: number): void {
+    this.#origins.delete(peer)
+    this.#origins.set(peer, theirMs - this.#init.monoMs())
+    if (this.#origins.size <= neighboursMax) return
+    // Evict peers that are not admitted first. Otherwise they could displace all admitted neighbours and hide a wrong local clock.
+    const peers = [...this.#origins.keys()]
+    this.#origins.delete(peers.find(each => !this.#init.counts(each)) ?? peers[0] ?? peer)
+  }
+
+  /** Returns the difference if this clock is ahead of most neighbours, or behind most of them. */
+  difference(): ClockDifference | undefined {
+    const own = this.#init.wallMs() - this.#init.monoMs()
+    const ahead = [...this.#origins].filter(([peer]) => this.#init.counts(peer)).map(([, theirs]) => own - theirs)
+    const sooner = ahead.filter(ms => ms > toleranceMs)
+    const later = ahead.filter(ms => ms < -toleranceMs)
+    const disagreeing = (sooner.length >= later.length ? sooner : later).sort((a, b) => a - b)
+    const aheadMs = disagreeing[Math.floor(disagreeing.length / 2)]
+    if (aheadMs === undefined || disagreeing.length <= ahead.length / 2) return undefined
+    return { aheadMs, disagree: disagreeing.length, asked: ahead.length }
   }
 }
 

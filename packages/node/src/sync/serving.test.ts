@@ -1,12 +1,12 @@
 import { expect, test, vi } from 'vitest'
-import { createRefusals } from '../overlay/refusals.js'
+import { Refusals } from '../overlay/refusals.js'
 import { pino } from 'pino'
 import { Doubts } from './doubts.js'
 import { Serving } from './serving.js'
 
 function serving(limits = {}) {
   let nowMs = 0
-  const refusals = createRefusals({ log: pino({ level: 'silent' }) })
+  const refusals = new Refusals({ log: pino({ level: 'silent' }) })
   const slots = new Serving({
     limits: { servedPerPeerMax: 2, servedMax: 4, servedDialledMax: 1, servedLongMs: 5000, ...limits },
     refusals,

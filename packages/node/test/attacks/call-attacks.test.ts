@@ -12,7 +12,7 @@ import { multiaddr } from '@multiformats/multiaddr'
 import type { Stream } from '@libp2p/interface'
 import { pino } from 'pino'
 import { afterEach, expect, test, vi } from 'vitest'
-import { createRefusals } from '../../src/overlay/refusals.js'
+import { Refusals } from '../../src/overlay/refusals.js'
 import { call, network, startCaller, stopCallers, type Caller } from '../callers.js'
 
 afterEach(stopCallers)
@@ -21,7 +21,7 @@ const hello: Hello = { format: { min: 1, max: 1 }, network, role: 'client', vers
 const header = { version: 1, className: 'set', method: 'insert', seq: 0, doneBelow: 0, remainingMs: 60_000 }
 
 async function startVictim(init: Parameters<typeof startCaller>[0] = {}) {
-  const refusals = createRefusals({ log: pino({ level: 'silent' }) })
+  const refusals = new Refusals({ log: pino({ level: 'silent' }) })
   const victim = await startCaller({ refusals, ...init })
   const counts = () => Object.fromEntries(refusals.all().map(({ reason, count }) => [reason, count]))
   return { victim, counts }

@@ -1,5 +1,5 @@
 import { describe, expect, it, vi } from 'vitest'
-import { createCallerQuotas } from './caller-quotas.js'
+import { CallerQuotas } from './caller-quotas.js'
 
 const limits = { servingMax: 4, servingAllMax: 6, bytesMax: 100, bytesAllMax: 150 }
 const nothing = () => undefined
@@ -7,7 +7,7 @@ const nothing = () => undefined
 describe('quotas of callers', () => {
   it('limit the calls of one caller over all its channels', () => {
     const onRefused = vi.fn()
-    const quotas = createCallerQuotas({ limits, onRefused })
+    const quotas = new CallerQuotas({ limits, onRefused })
     const channels = Array.from({ length: 10 }, () => quotas.open('flooder', nothing))
     expect(channels.filter(each => each.begin())).toHaveLength(4)
     expect(onRefused).toHaveBeenCalledWith('flooder', 'Busy')
@@ -16,7 +16,7 @@ describe('quotas of callers', () => {
   })
 
   it('admit calls of a new caller even if the others have reached the common limit', () => {
-    const quotas = createCallerQuotas({ limits })
+    const quotas = new CallerQuotas({ limits })
     const crowd = [quotas.open('a', nothing), quotas.open('b', nothing)]
     for (const each of crowd) for (let i = 0; i < 3; i++) expect(each.begin()).toBe(true)
     const late = quotas.open('late', nothing)
@@ -25,7 +25,7 @@ describe('quotas of callers', () => {
   })
 
   it('close only the channels of the caller that holds too many bytes', () => {
-    const quotas = createCallerQuotas({ limits })
+    const quotas = new CallerQuotas({ limits })
     const cuts = { slow: vi.fn(), honest: vi.fn() }
     const slow = [quotas.open('slow', cuts.slow), quotas.open('slow', cuts.slow)]
     const honest = quotas.open('honest', cuts.honest)
@@ -39,7 +39,7 @@ describe('quotas of callers', () => {
 
   it('close the channels of the caller with the most bytes if all callers together exceed the limit', () => {
     const onRefused = vi.fn()
-    const quotas = createCallerQuotas({ limits, onRefused })
+    const quotas = new CallerQuotas({ limits, onRefused })
     const channels = [60, 70, 10].map((bytes, i) => {
       const share = quotas.open(`caller ${i}`, () => share.close())
       share.holds(bytes)
@@ -53,7 +53,7 @@ describe('quotas of callers', () => {
   })
 
   it('forget a disconnected caller when its last call has ended', () => {
-    const quotas = createCallerQuotas({ limits })
+    const quotas = new CallerQuotas({ limits })
     const gone = quotas.open('gone', nothing)
     for (let i = 0; i < 4; i++) gone.begin()
     gone.close()

@@ -33,93 +33,100 @@ export interface CallerShare {
   close(): void
 }
 
-export interface CallerQuotas {
-  /** Registers a channel of this caller. @param cut closes the channel when its caller exceeds a byte limit */
-  open(caller: string, cut: (reason: string) => void): CallerShare
-}
-
 interface Caller {
   running: number
   bytes: number
   readonly channels: Map<CallerShare, { bytes: number; readonly cut: (reason: string) => void }>
 }
 
+/** The limits of {@link CallerQuotas}, and a listener for refusals. */
+export interface CallerQuotasInit {
+  readonly limits?: Partial<CallerLimits>
+  /** Called when a call is refused (`Busy`) or the channels of a caller are closed (`SlowReader`). */
+  readonly onRefused?: (caller: string, reason: 'Busy' | 'SlowReader') => void
+}
+
 /**
  * Enforces per-caller and total limits. Opening more channels does not raise a caller's quota, and many slow readers together cannot
  * exhaust memory.
  */
-export function createCallerQuotas(init: {
-  readonly limits?: Partial<CallerLimits>
-  /** Called when a call is refused (`Busy`) or the channels of a caller are closed (`SlowReader`). */
-  readonly onRefused?: (caller: string, reason: 'Busy' | 'SlowReader') => void
-}): CallerQuotas {
-  const limits: CallerLimits = { ...defaultCallerLimits, ...init.limits }
-  const callers = new Map<string, Caller>()
-  let running = 0
-  let bytes = 0
+export class CallerQuotas {
+  readonly #init: CallerQuotasInit
+  readonly #limits: CallerLimits
+  readonly #callers = new Map<string, Caller>()
+  #running = 0
+  #bytes = 0
 
-  function mayBegin(caller: Caller): boolean {
-    if (caller.running >= limits.servingMax) return false
-    return running < limits.servingAllMax || caller.running < Math.floor(limits.servingAllMax / callers.size)
+  constructor(init: CallerQuotasInit) {
+    this.#init = init
+    this.#limits = { ...defaultCallerLimits, ...init.limits }
   }
 
-  function cutOff(name: string, caller: Caller, why: string): void {
-    init.onRefused?.(name, 'SlowReader')
+  /** Registers a channel of this caller. @param cut closes the channel when its caller exceeds a byte limit */
+  open(name: string, cut: (reason: string) => void): CallerShare {
+    const caller = this.#callers.get(name) ?? { running: 0, bytes: 0, channels: new Map() }
+    this.#callers.set(name, caller)
+    const held = { bytes: 0, cut }
+    const grow = (by: number): void => {
+      held.bytes += by
+      caller.bytes += by
+      this.#bytes += by
+    }
+    const share: CallerShare = {
+      begin: () => {
+        if (!this.#mayBegin(caller)) {
+          this.#init.onRefused?.(name, 'Busy')
+          return false
+        }
+        caller.running++
+        this.#running++
+        return true
+      },
+      ended: () => {
+        caller.running--
+        this.#running--
+        this.#forget(name, caller)
+      },
+      holds: now => {
+        const by = now - held.bytes
+        if (by === 0 || !caller.channels.has(share)) return
+        grow(by)
+        if (by > 0) this.#afterGrowth(name, caller)
+      },
+      close: () => {
+        grow(-held.bytes)
+        caller.channels.delete(share)
+        this.#forget(name, caller)
+      }
+    }
+    caller.channels.set(share, held)
+    return share
+  }
+
+  #mayBegin(caller: Caller): boolean {
+    if (caller.running >= this.#limits.servingMax) return false
+    return (
+      this.#running < this.#limits.servingAllMax ||
+      caller.running < Math.floor(this.#limits.servingAllMax / this.#callers.size)
+    )
+  }
+
+  #cutOff(name: string, caller: Caller, why: string): void {
+    this.#init.onRefused?.(name, 'SlowReader')
     for (const { cut } of [...caller.channels.values()])
       cut(`${name} holds ${caller.bytes} bytes of answers and calls: ${why}`)
   }
 
-  function afterGrowth(name: string, caller: Caller): void {
-    if (caller.bytes > limits.bytesMax) cutOff(name, caller, `at most ${limits.bytesMax} are kept for one caller`)
-    if (bytes <= limits.bytesAllMax) return
+  #afterGrowth(name: string, caller: Caller): void {
+    if (caller.bytes > this.#limits.bytesMax)
+      this.#cutOff(name, caller, `at most ${this.#limits.bytesMax} are kept for one caller`)
+    if (this.#bytes <= this.#limits.bytesAllMax) return
     let most: [string, Caller] = [name, caller]
-    for (const each of callers) if (each[1].bytes > most[1].bytes) most = each
-    cutOff(...most, 'it is the most of all, and memory is short')
+    for (const each of this.#callers) if (each[1].bytes > most[1].bytes) most = each
+    this.#cutOff(...most, 'it is the most of all, and memory is short')
   }
 
-  function forget(name: string, caller: Caller): void {
-    if (caller.channels.size === 0 && caller.running === 0) callers.delete(name)
-  }
-
-  return {
-    open(name, cut) {
-      const caller = callers.get(name) ?? { running: 0, bytes: 0, channels: new Map() }
-      callers.set(name, caller)
-      const held = { bytes: 0, cut }
-      function grow(by: number): void {
-        held.bytes += by
-        caller.bytes += by
-        bytes += by
-      }
-      const share: CallerShare = {
-        begin() {
-          if (!mayBegin(caller)) {
-            init.onRefused?.(name, 'Busy')
-            return false
-          }
-          caller.running++
-          running++
-          return true
-        },
-        ended() {
-          caller.running--
-          running--
-          forget(name, caller)
-        },
-        holds(now) {
-          const by = now - held.bytes
-          if (by === 0 || !caller.channels.has(share)) return
-          grow(by)
-          if (by > 0) afterGrowth(name, caller)
-        },
-        close() {
-          grow(-held.bytes)
-          caller.channels.delete(share)
-          forget(name, caller)
-        }
-      }
-      caller.channels.set(share, held)
-      return share
-    }
+  #forget(name: string, caller: Caller): void {
+    if (caller.channels.size === 0 && caller.running === 0) this.#callers.delete(name)
   }
 }

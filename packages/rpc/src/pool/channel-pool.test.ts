@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import type { Greeted } from '../hello/greet.js'
-import { createChannelPool } from './channel-pool.js'
+import { ChannelPool } from './channel-pool.js'
 
 /** A fake channel with the members that the pool uses. */
 function greeted(): Greeted & { readonly aborted: () => boolean } {
@@ -19,7 +19,7 @@ function greeted(): Greeted & { readonly aborted: () => boolean } {
 test('a dial that never ends times out, and the next call dials again', async () => {
   let dials = 0
   const live = greeted()
-  const pool = createChannelPool({
+  const pool = new ChannelPool({
     open: () => (++dials === 1 ? new Promise(() => undefined) : Promise.resolve(live)),
     openTimeoutMs: 20
   })
@@ -35,7 +35,7 @@ test('a dial that never ends times out, and the next call dials again', async ()
 test('a channel that opens after the timeout is closed', async () => {
   const late = greeted()
   const { promise, resolve } = Promise.withResolvers<Greeted>()
-  const pool = createChannelPool({ open: () => promise, openTimeoutMs: 20 })
+  const pool = new ChannelPool({ open: () => promise, openTimeoutMs: 20 })
   await expect(pool.get('peer')).rejects.toMatchObject({ code: 'Unreachable' })
   resolve(late)
   await expect.poll(() => late.aborted()).toBe(true)
@@ -43,7 +43,7 @@ test('a channel that opens after the timeout is closed', async () => {
 })
 
 test('closing the pool cancels running dials', async () => {
-  const pool = createChannelPool({ open: () => new Promise(() => undefined) })
+  const pool = new ChannelPool({ open: () => new Promise(() => undefined) })
   const waiting = pool.get('peer')
   await pool.close()
   await expect(waiting).rejects.toMatchObject({

@@ -8,48 +8,74 @@ export interface ChannelPoolInit {
 }
 
 /** Keeps one channel per peer, inbound or outbound. If both ends connect simultaneously, the pool keeps both channels and uses either. */
-export interface ChannelPool {
+export class ChannelPool {
+  readonly #init: ChannelPoolInit
+  readonly #channels = new Map<string, Set<Greeted>>()
+  readonly #opening = new Map<string, Promise<Greeted>>()
+  readonly #stopping = new AbortController()
+
+  constructor(init: ChannelPoolInit) {
+    this.#init = init
+  }
+
+  /** Returns the live channel to the peer, if any. Never opens a new channel. */
+  peek(peer: string): Greeted | undefined {
+    for (const greeted of this.#channels.get(peer) ?? []) if (greeted.channel.open) return greeted
+    return undefined
+  }
+
+  /** Adds a channel that the other end opened. */
+  add(peer: string, greeted: Greeted): void {
+    const ofPeer = this.#channels.get(peer) ?? new Set()
+    this.#channels.set(peer, ofPeer)
+    ofPeer.add(greeted)
+    void greeted.channel.closed.then(() => {
+      ofPeer.delete(greeted)
+      if (ofPeer.size === 0 && this.#channels.get(peer) === ofPeer) this.#channels.delete(peer)
+    })
+  }
+
   /**
    * Returns a live channel, opening one if necessary. Concurrent callers share one connection attempt. A caller stops waiting after its
    * `withinMs`, but the attempt continues for the other callers.
    *
    * @throws CallError Unreachable or DeadlineExceeded, with `executed: no`
    */
-  get(peer: string, options?: { signal?: AbortSignal | undefined; withinMs?: number }): Promise<Greeted>
-  /** Returns the live channel to the peer, if any. Never opens a new channel. */
-  peek(peer: string): Greeted | undefined
-  /** Adds a channel that the other end opened. */
-  add(peer: string, greeted: Greeted): void
-  peers(): readonly string[]
-  all(): readonly Greeted[]
-  close(): Promise<void>
-}
-
-export function createChannelPool(init: ChannelPoolInit): ChannelPool {
-  const channels = new Map<string, Set<Greeted>>()
-  const opening = new Map<string, Promise<Greeted>>()
-  const stopping = new AbortController()
-
-  function peek(peer: string): Greeted | undefined {
-    for (const greeted of channels.get(peer) ?? []) if (greeted.channel.open) return greeted
-    return undefined
+  async get(
+    peer: string,
+    { signal, withinMs }: { signal?: AbortSignal | undefined; withinMs?: number } = {}
+  ): Promise<Greeted> {
+    const live = this.peek(peer)
+    if (live !== undefined) return live
+    if (this.#stopping.signal.aborted) throw new CallError('Unreachable', { message: 'this process is stopping' })
+    const attempt = this.#openOnce(peer)
+    const limit = limitOf(signal, withinMs)
+    return limit === undefined ? attempt : unlessAborted(attempt, peer, limit)
   }
 
-  function add(peer: string, greeted: Greeted): void {
-    const ofPeer = channels.get(peer) ?? new Set()
-    channels.set(peer, ofPeer)
-    ofPeer.add(greeted)
-    void greeted.channel.closed.then(() => {
-      ofPeer.delete(greeted)
-      if (ofPeer.size === 0 && channels.get(peer) === ofPeer) channels.delete(peer)
-    })
+  peers(): readonly string[] {
+    return [...this.#channels.keys()].filter(peer => this.peek(peer) !== undefined)
+  }
+
+  all(): readonly Greeted[] {
+    return [...this.#channels.values()].flatMap(ofPeer => [...ofPeer].filter(greeted => greeted.channel.open))
+  }
+
+  async close(): Promise<void> {
+    this.#stopping.abort()
+    const all = [...this.#channels.values()].flatMap(ofPeer => [...ofPeer])
+    await Promise.all(all.map(greeted => greeted.channel.close()))
   }
 
   /** Opens a channel on behalf of all waiting callers, so no single caller's abort signal may cancel the attempt. */
-  async function open(peer: string): Promise<Greeted> {
+  async #open(peer: string): Promise<Greeted> {
     try {
-      const greeted = await inTime(signal => init.open(peer, signal), init.openTimeoutMs ?? 10_000, stopping.signal)
-      add(peer, greeted)
+      const greeted = await inTime(
+        signal => this.#init.open(peer, signal),
+        this.#init.openTimeoutMs ?? 10_000,
+        this.#stopping.signal
+      )
+      this.add(peer, greeted)
       return greeted
     } catch (thrown) {
       const error = new CallError('Unreachable', { message: `${peer} cannot be reached: ${messageOf(thrown)}` })
@@ -58,32 +84,12 @@ export function createChannelPool(init: ChannelPoolInit): ChannelPool {
     }
   }
 
-  function openOnce(peer: string): Promise<Greeted> {
-    const underWay = opening.get(peer)
+  #openOnce(peer: string): Promise<Greeted> {
+    const underWay = this.#opening.get(peer)
     if (underWay !== undefined) return underWay
-    const attempt = open(peer).finally(() => opening.delete(peer))
-    opening.set(peer, attempt)
+    const attempt = this.#open(peer).finally(() => this.#opening.delete(peer))
+    this.#opening.set(peer, attempt)
     return attempt
-  }
-
-  return {
-    peek,
-    add,
-    async get(peer, { signal, withinMs } = {}) {
-      const live = peek(peer)
-      if (live !== undefined) return live
-      if (stopping.signal.aborted) throw new CallError('Unreachable', { message: 'this process is stopping' })
-      const attempt = openOnce(peer)
-      const limit = limitOf(signal, withinMs)
-      return limit === undefined ? attempt : unlessAborted(attempt, peer, limit)
-    },
-    peers: () => [...channels.keys()].filter(peer => peek(peer) !== undefined),
-    all: () => [...channels.values()].flatMap(ofPeer => [...ofPeer].filter(greeted => greeted.channel.open)),
-    async close() {
-      stopping.abort()
-      const all = [...channels.values()].flatMap(ofPeer => [...ofPeer])
-      await Promise.all(all.map(greeted => greeted.channel.close()))
-    }
   }
 }
 
