@@ -39,6 +39,7 @@ export { fromHex, sha256Hex, toHex } from './codec/hash.js'
 export { parseBoundedJson, toCanonicalJson, type Json, type JsonLimits } from './codec/json.js'
 export { toOneLine, toPrintableJson } from './codec/printable.js'
 export {
+  bundlesOfUpgrade,
   codeOfUpgrade,
   descriptorBytesMax,
   losesLengthMax,
@@ -50,6 +51,7 @@ export {
   type Descriptor
 } from './descriptor/descriptor.js'
 export { durationWords } from './descriptor/duration-words.js'
+export { bundleForPlatform, flawOfProgram, type Program, type ProgramPlan } from './descriptor/program.js'
 export { peerIdText } from './descriptor/fields.js'
 export { flawOfHealth, healthPolicyOf, type Health, type HealthPolicy } from './descriptor/health.js'
 export {
@@ -91,6 +93,7 @@ export {
 } from './gates/schedule-inputs.js'
 export {
   codeOfPlan,
+  programsOfPlan,
   simulationModels,
   stateKinds,
   switchStages,

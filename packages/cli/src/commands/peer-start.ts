@@ -21,6 +21,7 @@ interface Options extends JsonOptions, PassphraseOptions {
   /** `false` if `--no-label` is given. */
   readonly label?: Labels | false
   readonly confineHosts?: boolean
+  readonly allowPrograms?: boolean
   readonly metrics?: string | false
   readonly onlineKeys?: string
   readonly signer?: { readonly index: number; readonly signers: number }
@@ -60,6 +61,11 @@ export function addPeerStart(peer: Command, io: Io): void {
     )
     .option('--no-confine-hosts', 'run the service code without restrictions')
     .option(
+      '--allow-programs',
+      'run signed versions that are programs; a program has all rights of the user that runs the peer (default: as before, or off)'
+    )
+    .option('--no-allow-programs', 'run no programs')
+    .option(
       '--metrics <[host:]port>',
       'serve Prometheus metrics over HTTP at /metrics; the default host is 127.0.0.1 (default: as before, or off)'
     )
@@ -93,6 +99,7 @@ Examples:
           groups: options.group,
           labels: options.label === false ? {} : options.label,
           confineHosts: options.confineHosts,
+          allowPrograms: options.allowPrograms,
           metrics: options.metrics
         }),
         ...onlineKeysOf(options, io)

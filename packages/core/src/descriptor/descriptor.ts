@@ -6,6 +6,7 @@ import { accept, reject, type Verdict } from '../verdict.js'
 import { className, hexDigest, isoTime, versionNumber } from './fields.js'
 import { healthSchema } from './health.js'
 import { needsSchema } from './needs.js'
+import { programSchema } from './program.js'
 import { runtimePattern } from './runtime.js'
 import { functionsOf, scheduleSchema, soakMsOf } from './schedule.js'
 import { flawOfStarts } from './starts.js'
@@ -45,6 +46,8 @@ const classUpgradeSchema = z.strictObject({
    * atomic (§8).
    */
   state: z.enum(stateKinds),
+  /** Present if the new class is a program that the peer starts. The module in `bundle` then has only the contract and the translators. */
+  program: programSchema.optional(),
   /** `os`: acknowledged changes survive a killed process. `disk`: they also survive a power failure. */
   durability: z.enum(['os', 'disk']),
   /**
@@ -137,6 +140,11 @@ export function codeOfUpgrade(upgrade: ClassUpgrade): readonly CodeRef[] {
   return [upgrade, ...functionsOf(upgrade.schedule.strategy)]
 }
 
+/** Returns the ids of all bundles that a class upgrade names: its code, and a program's files for every platform. */
+export function bundlesOfUpgrade(upgrade: ClassUpgrade): readonly string[] {
+  return [...codeOfUpgrade(upgrade).map(each => each.bundle), ...Object.values(upgrade.program?.files ?? {})]
+}
+
 function flawOf(descriptor: Descriptor): string | undefined {
   const { version, supersedes, classes } = descriptor
   const contiguous = supersedes.every((each, i) => each === version - 1 - i && each > 1)
@@ -146,7 +154,10 @@ function flawOf(descriptor: Descriptor): string | undefined {
   if (version === 1 && descriptor.previous !== descriptor.network)
     return 'the genesis descriptor names another network as its predecessor'
   const classFlaw = classes
-    .map(each => flawOfTwin(each) ?? flawOfExact(each) ?? flawOfBack(each) ?? flawOfSoak(each))
+    .map(
+      each =>
+        flawOfTwin(each) ?? flawOfExact(each) ?? flawOfBack(each) ?? flawOfSoak(each) ?? flawOfProgramUpgrade(each)
+    )
     .find(flaw => flaw !== undefined)
   return flawOfStarts(descriptor) ?? classFlaw
 }
@@ -156,6 +167,19 @@ function flawOfSoak({ newClass, schedule, stableMs }: ClassUpgrade): string | un
   return stableMs < soakMsOf(schedule.strategy)
     ? `the trials of ${newClass} end before the soak time of its schedule: \`stableMs\` must be at least as long`
     : undefined
+}
+
+/** Checks that a program keeps its state in a directory, and that the upgrade has a step for each of the program's commands. */
+function flawOfProgramUpgrade({ newClass, program, state, transform, past, back }: ClassUpgrade): string | undefined {
+  if (program === undefined) return undefined
+  if (state !== 'directory') return `${newClass} is a program, so its state must be a directory`
+  if (transform === 'mapping' || transform === 'entries' || past === 'shadowed')
+    return `${newClass} is a program, so it can have no twin, no shadows and no transform by entries`
+  if (program.migrate !== undefined && transform !== 'whole')
+    return `the program ${newClass} has a migration, so its transform must be \`whole\``
+  if (program.reverse !== undefined && back !== 'transform')
+    return `the program ${newClass} has a reverse migration, but does not go back by a transform`
+  return undefined
 }
 
 /** A twin has a past and a future simulation object and a mapping (§8). */

@@ -1,3 +1,5 @@
+import type { ProgramPlan } from '../descriptor/program.js'
+
 /**
  * The versions and the code that a host process runs (§10). A running host never loads more code, so a change usually needs a new process
  * with a new plan.
@@ -48,6 +50,8 @@ export type WayBack =
   | { readonly by: 'transform' }
 
 export interface ObjectPlan extends CodeRef {
+  /** Present if the object is a program. */
+  readonly program?: ProgramPlan
   /** The newest version that changed the code of this object. `meta.current` has the same value. */
   readonly version: number
   /** The chain id prefix of `version`, which identifies the history that the state belongs to (§6). */
@@ -76,6 +80,8 @@ export const simulationModels = ['direct', 'interceptor', 'shadowed', 'twin'] as
 export type SimulationModel = (typeof simulationModels)[number]
 
 export interface UpgradeStep extends CodeRef {
+  /** The program of version `to`, if that version is a program. The step runs its command `migrate`. */
+  readonly program?: ProgramPlan
   readonly from: number
   readonly to: number
   /** The chain id prefix of version `to`. */
@@ -88,6 +94,8 @@ export interface UpgradeStep extends CodeRef {
 
 /** A step that goes back by one version, with the reverse transform of the upgrade (§8). */
 export interface ReverseStep extends CodeRef {
+  /** The program of version `from`, if that version is a program. The step runs its command `reverse`. */
+  readonly program?: ProgramPlan
   /** The version that the object leaves. `to` is the version that it returns to. */
   readonly from: number
   readonly to: number
@@ -127,6 +135,12 @@ export interface CodeRef {
 /** Returns all modules that a host with this plan loads. */
 export function codeOfPlan({ object, past, future, steps, reverse = [], wayBack }: HostPlan): readonly CodeRef[] {
   return [object, ...past, ...future, ...steps, ...reverse, ...(wayBack?.by === 'exact' ? [wayBack.object] : [])]
+}
+
+/** Returns all programs whose commands the peer may run for a host with this plan. */
+export function programsOfPlan({ object, steps, reverse = [], wayBack }: HostPlan): readonly ProgramPlan[] {
+  const parts = [object, ...steps, ...reverse, ...(wayBack?.by === 'exact' ? [wayBack.object] : [])]
+  return parts.flatMap(each => each.program ?? [])
 }
 
 /** The limits of a host process. */

@@ -22,6 +22,12 @@ export interface BundleStore {
    * @throws InstarError BundleUnavailable if the bundle is missing or damaged
    */
   modulePath(ref: CodeRef): Promise<string>
+  /**
+   * Returns the folder with the files of a program. Verifies them like {@link modulePath}.
+   *
+   * @throws InstarError BundleUnavailable if the bundle is missing or damaged
+   */
+  programFolder(bundle: string): Promise<string>
   manifestBytes(bundle: string): Promise<Uint8Array | undefined>
   /** Reads one part (chunk) of a file for another peer. It is not verified here, because the other peer verifies it. */
   readChunk(bundle: string, path: string, chunk: number): Promise<Uint8Array | undefined>
@@ -82,13 +88,17 @@ export function createBundleStore({ directory, onDamaged }: BundleStoreInit): Bu
   }
 
   async function modulePath({ bundle, entry }: CodeRef): Promise<string> {
-    const manifest = manifests.get(bundle)
-    if (manifest === undefined)
-      throw new InstarError('BundleUnavailable', `The bundle ${bundle} is not on this peer.`, { detail: { bundle } })
-    if (!manifest.files.some(file => file.path === entry))
+    if (manifests.get(bundle)?.files.some(file => file.path === entry) === false)
       throw new InstarError('BundleInvalid', `The bundle ${bundle} has no file ${entry}.`, {
         detail: { bundle, entry }
       })
+    return pathInside(await verifiedFolder(bundle), entry)
+  }
+
+  async function verifiedFolder(bundle: string): Promise<string> {
+    const manifest = manifests.get(bundle)
+    if (manifest === undefined)
+      throw new InstarError('BundleUnavailable', `The bundle ${bundle} is not on this peer.`, { detail: { bundle } })
     const flaw = await firstFlaw(folderOf(bundle), manifest)
     if (flaw !== undefined) {
       await setAside(bundle, flaw)
@@ -100,7 +110,7 @@ export function createBundleStore({ directory, onDamaged }: BundleStoreInit): Bu
         }
       )
     }
-    return pathInside(folderOf(bundle), entry)
+    return folderOf(bundle)
   }
 
   /**
@@ -146,6 +156,7 @@ export function createBundleStore({ directory, onDamaged }: BundleStoreInit): Bu
   return {
     start,
     modulePath,
+    programFolder: async bundle => join(await verifiedFolder(bundle), 'files'),
     openPartial,
     list: () => [...manifests.keys()],
     has: bundle => manifests.has(bundle),

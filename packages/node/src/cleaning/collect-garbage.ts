@@ -1,6 +1,6 @@
 import { relative } from 'node:path'
 import {
-  codeOfUpgrade,
+  bundlesOfUpgrade,
   durationWords,
   effectivePolicy,
   InstarError,
@@ -110,7 +110,7 @@ function whyUnneeded(state: Readonly<PeerState>, { kind, name }: Found): string 
     return `the policy keeps old states for ${durationWords(effectivePolicy(state).oldStates.keepMs)}, as many as fit`
   const named = [...state.log, ...state.trusted].flatMap(({ version, descriptor }) =>
     descriptor.classes
-      .filter(each => codeOfUpgrade(each).some(({ bundle }) => bundle === name))
+      .filter(each => bundlesOfUpgrade(each).includes(name))
       .map(({ newClass }) => `the ${newClass} of version ${version}`)
   )
   const [first] = named

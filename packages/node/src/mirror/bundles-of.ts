@@ -1,4 +1,4 @@
-import { codeOfUpgrade, parseDescriptor } from '@instar/core'
+import { bundlesOfUpgrade, parseDescriptor } from '@instar/core'
 
 /** Returns the ids of all bundles that the descriptors name, each with the first version that uses it. */
 export function bundlesOf(descriptors: Iterable<Uint8Array>): ReadonlyMap<string, number> {
@@ -6,7 +6,7 @@ export function bundlesOf(descriptors: Iterable<Uint8Array>): ReadonlyMap<string
   for (const bytes of descriptors) {
     const parsed = parseDescriptor(bytes)
     if (parsed.verdict !== 'accept') continue
-    for (const { bundle } of parsed.value.classes.flatMap(codeOfUpgrade))
+    for (const bundle of parsed.value.classes.flatMap(bundlesOfUpgrade))
       if (!bundles.has(bundle)) bundles.set(bundle, parsed.value.version)
   }
   return bundles

@@ -1,8 +1,9 @@
-import type { Fact, PeerConfig } from '@instar/core'
+import { defined, type Fact, type PeerConfig } from '@instar/core'
 import { peerOf } from '../overlay/address-book.js'
 import { filePolicy } from '../policy/policy-schema.js'
 import type { TrustFact } from '../trust/trust-news.js'
 import { instarVersion } from '../version.js'
+import { thisPlatform } from './machine.js'
 import type { PeerConfiguration } from './options.js'
 
 /** Creates the configuration of the core from the configuration of the peer. */
@@ -18,7 +19,8 @@ export function coreConfig(peer: string, config: PeerConfiguration, isFirst: boo
     namedPeers: new Set(config.bootstrap.flatMap(address => peerOf(address) ?? [])),
     timing: config.timing,
     policy: filePolicy(config.policy),
-    archive: config.archive
+    archive: config.archive,
+    ...defined({ programs: config.allowPrograms ? { platform: thisPlatform } : undefined })
   }
 }
 

@@ -6,6 +6,9 @@ import type { Logger } from 'pino'
 import { errorCodeOf } from '../store/disk-errors.js'
 import type { StateSize } from './state-size.js'
 
+/** The operating system and processor of this machine, for example `linux-x64`. */
+export const thisPlatform = `${process.platform}-${process.arch}`
+
 export interface MachineInit {
   readonly directory: string
   readonly stateSize: Pick<StateSize, 'measureNow'>
@@ -37,7 +40,7 @@ export async function measureMachine({ directory, stateSize, log, system }: Mach
     known('the free memory', async () => Math.min(freemem(), await freeInGroup(system)))
   ])
   return {
-    platform: `${process.platform}-${process.arch}`,
+    platform: thisPlatform,
     node: process.versions.node,
     ...defined({ freeDiskBytes, stateBytes, freeMemoryBytes })
   }

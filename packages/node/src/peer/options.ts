@@ -52,6 +52,8 @@ export interface PeerOptions {
   readonly onlineKeys?: OnlineKeysOptions
   /** Whether the service's code can access only its own files and its state. Default: false. */
   readonly confineHosts?: boolean
+  /** Whether this peer runs programs. A program has all rights of the peer's user. The setting is remembered. */
+  readonly allowPrograms?: boolean
   /** The address for metrics: `host:port`, or only `port` for loopback. `false` switches them off. Default: false. */
   readonly metrics?: string | false
   /** Default: a logger that writes JSON lines to the file `log` in the data directory. */
@@ -103,6 +105,7 @@ const configSchema = z.strictObject({
   /** Whether to keep all bundles for ever, so that peers with very old versions can still fetch them (§14). */
   archive: z.boolean().optional(),
   confineHosts: z.boolean().optional(),
+  allowPrograms: z.boolean().optional(),
   metrics: z.string().optional()
 })
 
@@ -120,6 +123,7 @@ export interface PeerConfiguration {
   readonly policy: z.output<typeof policyFileSchema>
   readonly archive: boolean
   readonly confineHosts: boolean
+  readonly allowPrograms: boolean
   readonly metrics: MetricsAddress | undefined
   /** The invitation from the ticket, which the peer uses to create its own certificate (§5). The invitation itself is never stored. */
   readonly invitation: BearerInvitation | undefined
@@ -186,6 +190,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
     listen: [...listen],
     ...defined({ announce: announce.length === 0 ? undefined : [...announce] }),
     bootstrap: [...bootstrap],
+    ...defined({ allowPrograms: options.allowPrograms }),
     ...defined({ confineHosts: options.confineHosts, metrics: metrics === false ? undefined : metrics })
   }
   if (next.confineHosts === true && !canLockHosts(process.versions.node)) {
@@ -212,6 +217,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
     policy: next.policy ?? {},
     archive: next.archive ?? false,
     confineHosts: next.confineHosts ?? false,
+    allowPrograms: next.allowPrograms ?? false,
     metrics: metrics === false ? undefined : parseMetricsAddress(metrics),
     queue: Object.freeze({ ...defaultHoldLimits, ...(next.queue as Partial<HoldLimits>) }),
     timing: Object.freeze({ ...defaultTiming, ...(next.timing as Partial<Timing>), ...options.timing })

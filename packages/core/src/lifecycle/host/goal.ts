@@ -4,6 +4,7 @@ import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import { canStand } from '../../host-plan/can-stand.js'
 import {
   codeOfPlan,
+  programsOfPlan,
   type HostPlan,
   type ObjectPlan,
   type ReverseStep,
@@ -25,6 +26,7 @@ import { beforeIn } from '../versions/history.js'
 import { isLeftOut } from '../introduce/leave-out.js'
 import { isSwitching, occupiesLimit, type Phase } from '../phase.js'
 import type { Goal } from './host-state.js'
+import { codeOf } from './programs.js'
 import type { PeerState } from '../state.js'
 import { defined } from '../../defined.js'
 
@@ -170,7 +172,7 @@ export function upgradePlanOf(state: PeerState, version: number): HostPlan {
 
 function objectPlan(state: PeerState, { codeVersion, revision, upgrade }: ClassAt): ObjectPlan {
   const chainId = chainIdPrefix(state.log, codeVersion) ?? ''
-  return { version: codeVersion, chainId, revision, bundle: upgrade.bundle, entry: upgrade.entry }
+  return { version: codeVersion, chainId, revision, ...codeOf(state.config, upgrade) }
 }
 
 function wayBackFrom(state: PeerState, lineage: Lineage, to: ClassAt): Pick<HostPlan, 'goBack' | 'reverse'> {
@@ -191,16 +193,14 @@ export function planBack(state: PeerState, version: number, before: number): Hos
 }
 
 /** Returns the step that converts the state of version `from` back to version `to`. */
-function reverseStep({ log }: Readonly<PeerState>, from: ClassAt, to: ClassAt): ReverseStep {
-  const { bundle, entry } = from.upgrade
+function reverseStep({ log, config }: Readonly<PeerState>, from: ClassAt, to: ClassAt): ReverseStep {
   return {
     from: from.codeVersion,
     to: to.codeVersion,
     chainId: chainIdPrefix(log, to.codeVersion) ?? '',
     fromRevision: from.revision,
     toRevision: to.revision,
-    bundle,
-    entry
+    ...codeOf(config, from.upgrade)
   }
 }
 
@@ -294,8 +294,7 @@ function upgradeSteps(state: PeerState, lineage: Lineage, object: number): Upgra
       fromRevision: before.revision,
       toRevision: after.revision,
       transform: upgrade.transform,
-      bundle: upgrade.bundle,
-      entry: upgrade.entry
+      ...codeOf(state.config, upgrade)
     })
     before = after
   }
@@ -320,7 +319,7 @@ export function isSameHost(a: HostPlan, b: HostPlan): boolean {
   return isSameJson(shape(a), shape(b))
 }
 
-/** Returns the ids of the bundles that a host with this plan loads. */
+/** Returns the ids of the bundles that a host with this plan needs. */
 export function bundlesOf(plan: HostPlan): string[] {
-  return [...new Set(codeOfPlan(plan).map(each => each.bundle))]
+  return [...new Set([...codeOfPlan(plan), ...programsOfPlan(plan)].map(each => each.bundle))]
 }

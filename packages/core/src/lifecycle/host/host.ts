@@ -12,6 +12,7 @@ import type { SwitchOutcome } from '../input.js'
 import { isStopped, isSwitching, type Phase } from '../phase.js'
 import { arriveAt, leave } from '../upgrade/arrive.js'
 import { stopOf } from '../versions/stop.js'
+import { planRefusal } from './programs.js'
 import { rehearsePendingAgain } from './service-config.js'
 import { countCrash, goalNow } from './supervise.js'
 import { keepUnreadable, wayBackFailed } from '../trial/trial.js'
@@ -44,6 +45,7 @@ export function driveHost(turn: Turn): void {
     wakeAtMono(turn, host.retryMonoMs)
     return
   }
+  if (planRefusal(state, plan) !== undefined) return
   const missing = bundlesOf(plan).filter(bundle => ensureBundle(turn, bundle).status !== 'ready')
   if (missing.length > 0) return
   switchHost(turn, goal, plan)

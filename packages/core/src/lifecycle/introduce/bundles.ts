@@ -1,5 +1,7 @@
+import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import { functionsOf, type Schedule } from '../../descriptor/schedule.js'
 import { backoffMs } from '../config.js'
+import { bundlesToRun } from '../host/programs.js'
 import type { LoadOutcome } from '../input.js'
 import type { BundleState } from '../state.js'
 import { nextEffectId, wakeAtMono, type Turn } from '../turn.js'
@@ -24,6 +26,13 @@ export function ensureBundle(turn: Turn, bundle: string): BundleState {
   known.effect = nextEffectId(turn)
   turn.effects.push({ effect: 'fetchBundle', id: known.effect, bundle })
   return known
+}
+
+/** Fetches the bundles that this peer needs to run a class upgrade. Returns the first one that is still missing. */
+export function ensureClass(turn: Turn, upgrade: ClassUpgrade): BundleState | undefined {
+  return bundlesToRun(turn.state.config, upgrade)
+    .map(bundle => ensureBundle(turn, bundle))
+    .find(each => each.status !== 'ready')
 }
 
 /** Fetches the missing bundles of the authors' functions in a schedule. */

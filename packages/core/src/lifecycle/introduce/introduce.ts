@@ -4,7 +4,7 @@ import type { HostPlan } from '../../host-plan/host-plan.js'
 import { healthGate } from '../../gates/health-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { supersederOf, upgradeAt } from '../../version-log/version-log.js'
-import { ensureBundle, ensureFunctions } from './bundles.js'
+import { ensureClass, ensureFunctions } from './bundles.js'
 import { backoffMs } from '../config.js'
 import { isServableBefore, planBack, planOf } from '../host/goal.js'
 import { beforeIn } from '../versions/history.js'
@@ -57,7 +57,7 @@ function prefetchAbove(turn: Turn, version: number): void {
     const upgrade = state.lineage === undefined ? undefined : upgradeAt(state.log, state.lineage, above)
     // A stopped version has another phase, so its bundle is not fetched.
     if (upgrade === undefined || state.versions.get(above)?.phase !== 'known') continue
-    ensureBundle(turn, upgrade.bundle)
+    ensureClass(turn, upgrade)
     ensureFunctions(turn, upgrade.schedule)
   }
 }
@@ -75,14 +75,14 @@ function introduce(turn: Turn, progress: VersionProgress): void {
     setPhase(turn, version, upgrade === undefined ? 'introducing' : 'fetching')
   }
   if (progress.phase === 'fetching' && upgrade !== undefined) {
-    const bundle = ensureBundle(turn, upgrade.bundle)
+    const missing = ensureClass(turn, upgrade)
     // A scheduling function spreads together with the class, but the introduction does not wait for it.
     ensureFunctions(turn, upgrade.schedule)
     progress.reason =
-      bundle.cause === undefined
+      missing?.cause === undefined
         ? 'its bundle is being fetched'
-        : `its bundle could not be fetched: ${bundle.cause}; other peers are asked`
-    if (bundle.status === 'ready')
+        : `its bundle could not be fetched: ${missing.cause}; other peers are asked`
+    if (missing === undefined)
       setPhase(turn, version, 'rehearsing', { reason: 'its bundle is loaded in a scratch host' })
   }
   if (progress.phase === 'rehearsing' && progress.effect === undefined) {

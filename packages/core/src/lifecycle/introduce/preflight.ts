@@ -2,11 +2,12 @@ import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import { durationWords } from '../../descriptor/duration-words.js'
 import { canRunOn, type Needs } from '../../descriptor/needs.js'
 import { canRun } from '../../descriptor/runtime.js'
-import { codeOfPlan, type CodeRef, type HostPlan } from '../../host-plan/host-plan.js'
+import { codeOfPlan, type HostPlan } from '../../host-plan/host-plan.js'
 import { entryOf, upgradeAt } from '../../version-log/version-log.js'
 import { ensureBundle } from './bundles.js'
 import { backoffMs } from '../config.js'
-import { planOf } from '../host/goal.js'
+import { bundlesOf, planOf } from '../host/goal.js'
+import { programRefusal } from '../host/programs.js'
 import { beforeIn } from '../versions/history.js'
 import type { Lack, MachineFacts, PreflightStep } from './machine.js'
 import { rehearsalOf } from '../upgrade/rehearse-state.js'
@@ -45,6 +46,8 @@ function judge(turn: Turn, progress: VersionProgress, step: PreflightStep): Pref
   if (!canRun(runtime, state.config.instar))
     return { lacks: `it needs Instar ${runtime}, and this peer runs ${state.config.instar}: update Instar here` }
   const upgrade = state.lineage === undefined ? undefined : upgradeAt(state.log, state.lineage, version)
+  const refusal = upgrade && programRefusal(state.config, upgrade)
+  if (refusal !== undefined) return { lacks: refusal }
   if (upgrade === undefined || !asksMachine(upgrade, step)) return 'clear'
   const { facts, measuredMonoMs } = state.machine
   const lookAtMono = measuredMonoMs + pauseMs(state, progress.lack)
@@ -86,7 +89,7 @@ function measure(turn: Turn, version: number, step: PreflightStep): void {
     effect: 'preflight',
     id: machine.measuring,
     version,
-    code: step === 'upgrade' ? codeToCome(turn.state, version) : []
+    code: step === 'upgrade' ? codeOfPlan(planToCome(turn.state, version)) : []
   })
 }
 
@@ -166,8 +169,7 @@ function memoryNeed({ needs }: ClassUpgrade): number {
 /** Refetches any incomplete bundles that the upgrade needs. Returns a short description for each such bundle. */
 function lostBundles(turn: Turn, version: number, step: PreflightStep): string[] {
   if (step !== 'upgrade') return []
-  const bundles = new Set(codeToCome(turn.state, version).map(each => each.bundle))
-  return [...bundles].flatMap(id => {
+  return bundlesOf(planToCome(turn.state, version)).flatMap(id => {
     const bundle = ensureBundle(turn, id)
     return bundle.status === 'ready'
       ? []
@@ -177,9 +179,9 @@ function lostBundles(turn: Turn, version: number, step: PreflightStep): string[]
   })
 }
 
-function codeToCome(state: PeerState, version: number): readonly CodeRef[] {
+function planToCome(state: PeerState, version: number): HostPlan {
   const low = beforeIn(state, version)
-  return codeOfPlan(planOf(state, { object: version, high: version, low, goBack: false }, 0))
+  return planOf(state, { object: version, high: version, low, goBack: false }, 0)
 }
 
 /** Formats a size with two significant digits. The text is announced, so it must not change with every byte. */

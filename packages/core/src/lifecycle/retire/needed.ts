@@ -1,4 +1,4 @@
-import { codeOfUpgrade } from '../../descriptor/descriptor.js'
+import { bundlesOfUpgrade } from '../../descriptor/descriptor.js'
 import { durationWords } from '../../descriptor/duration-words.js'
 import { admittedPeers, byPeer, isAdmitted, type RosterEntry } from '../../roster/entry.js'
 import { classAt } from '../../version-log/version-log.js'
@@ -37,7 +37,7 @@ export function neededBundles(state: Readonly<PeerState>, now: Now): NeededBundl
   const needed = new Set<string>()
   for (const history of [log, trusted])
     for (const { version, descriptor } of history)
-      if (version >= from) for (const { bundle } of descriptor.classes.flatMap(codeOfUpgrade)) needed.add(bundle)
+      if (version >= from) for (const bundle of descriptor.classes.flatMap(bundlesOfUpgrade)) needed.add(bundle)
   for (const plan of [host.plan, host.switching?.plan])
     if (plan !== undefined) for (const bundle of bundlesOf(plan)) needed.add(bundle)
   return { bundles: needed, because: `everything from version ${from} on stays: ${lowest.because}` }

@@ -7,7 +7,8 @@ import { isPastStrategy, policyGate, strategyGate } from '../../gates/schedule-g
 import { trustGate } from '../../gates/trust-gate.js'
 import { peersWhere, vouchedOfOwnClass } from '../../roster/count.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
-import { ensureBundle } from '../introduce/bundles.js'
+import { bundlesToRun } from '../host/programs.js'
+import { ensureClass } from '../introduce/bundles.js'
 import { goalAt, planOf } from '../host/goal.js'
 import type { Now } from '../input.js'
 import { preflight } from '../introduce/preflight.js'
@@ -63,7 +64,7 @@ function prepareWalk(turn: Turn, walk: Walk): string | undefined {
   const steps = stepsTo(state, walk.to)
   for (const { progress } of steps) progress.reason = `it is taken on the way to version ${walk.to}, in one switch`
   // This requests all bundles at the same time.
-  const missing = steps.filter(each => ensureBundle(turn, each.upgrade.bundle).status !== 'ready')
+  const missing = steps.filter(each => ensureClass(turn, each.upgrade) !== undefined)
   if (missing.length > 0) return `${missing.length} of the ${steps.length} bundles on the way to it are being fetched`
   const checked = steps.map(each => preflight(turn, each.progress, 'upgrade'))
   const lacking = checked.find(each => typeof each === 'object')
@@ -167,8 +168,8 @@ function canBeWalked(turn: Turn, progress: VersionProgress): boolean {
   ]
   if (gates.some(each => !each.open) || !isCommittedElsewhere(state, version, now)) return false
   if (upgrade === undefined) return true
-  const bundle = state.bundles.get(upgrade.bundle)
-  if (bundle !== undefined && bundle.status !== 'ready' && bundle.attempt > 0) return false
+  const bundles = bundlesToRun(state.config, upgrade).flatMap(id => state.bundles.get(id) ?? [])
+  if (bundles.some(each => each.status !== 'ready' && each.attempt > 0)) return false
   keepEvaluated(turn, progress)
   // A multi-version upgrade can wait for a `rolling` schedule, because this peer's turn comes automatically. A version that needs an
   // approval or a date is left out and waits on its own.

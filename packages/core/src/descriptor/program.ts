@@ -1,0 +1,55 @@
+import * as z from 'zod'
+import { hexDigest } from './fields.js'
+
+/** A command line: the executable, then its arguments. No shell interprets it. */
+const command = z
+  .array(
+    z
+      .string()
+      .max(2000)
+      .regex(/^[^\0]*$/)
+  )
+  .min(1)
+  .max(100)
+  .refine(([executable]) => executable !== '', 'the first word must name the executable')
+
+const timeLimitMs = z.int().min(1).max(3_600_000)
+
+/** The part of a class upgrade that describes a program. It is signed, so a peer runs only commands that the signers have seen. */
+export const programSchema = z.strictObject({
+  /** The id of the bundle with the program's files, for each platform such as `linux-x64`. The key `any` covers all other platforms. */
+  files: z
+    .record(z.string().regex(/^(any|[a-z0-9]{1,20}-[a-z0-9]{1,20})$/), hexDigest)
+    .refine(files => Object.keys(files).length > 0 && Object.keys(files).length <= 16, 'name 1 to 16 platforms'),
+  /** The command that starts the program. */
+  run: command,
+  /** The HTTP path that answers with a success status once the program can serve requests. */
+  ready: z.string().regex(/^\/[!-~]{0,500}$/, 'must be an HTTP path such as /healthz'),
+  /** The names of the configuration values that the program receives. */
+  config: z.array(z.string().regex(/^[A-Za-z_]\w{0,127}$/, 'must be a name such as SMTP_URL')).max(100),
+  /** How long the program may take to stop before it is killed. */
+  stopMs: timeLimitMs.optional(),
+  /** How long the program may take to become ready. */
+  readyMs: timeLimitMs.optional(),
+  /** The command that converts a copy of the previous version's directory. */
+  migrate: command.optional(),
+  /** The command that converts a copy of this version's directory back for the previous version. */
+  reverse: command.optional()
+})
+
+/** The files and commands of a program, as the authors have signed them. */
+export type Program = Readonly<z.infer<typeof programSchema>>
+
+/** A program as one peer runs it. `bundle` contains the files for this peer's platform. */
+export type ProgramPlan = Omit<Program, 'files'> & { readonly bundle: string }
+
+/** Returns the id of the bundle that a platform runs, or undefined if the program has no files for the platform. */
+export function bundleForPlatform({ files }: Program, platform: string): string | undefined {
+  return files[platform] ?? files['any']
+}
+
+/** Says what is wrong with the description of a program. Returns undefined if the description is valid. */
+export function flawOfProgram(program: unknown): string | undefined {
+  const [issue] = programSchema.safeParse(program).error?.issues ?? []
+  return issue && `\`${issue.path.join('.')}\`: ${issue.message}`
+}
