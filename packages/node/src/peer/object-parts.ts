@@ -15,6 +15,7 @@ import { SpentHost } from '../host/spent-host.js'
 import { createStateTables } from '../host/state-tables.js'
 import { CallTally } from '../metrics/call-tally.js'
 import { createPeerMetrics } from '../metrics/peer-metrics.js'
+import { Launcher } from '../program/process/launcher.js'
 import { CallerRecord } from '../rpc/caller-record.js'
 import { createRpc } from '../rpc/rpc.js'
 import { ScratchFolder } from '../store/scratch-folder.js'
@@ -57,6 +58,7 @@ export function createObjectParts(foundation: Foundation, parts: NetworkParts) {
   const faultRecord = new FaultRecord(wallMs)
   const tally = new CallTally()
   const hostRecord = createHostRecord(paths.hosts, log)
+  const launcher = new Launcher({ directory: paths.commands, log })
   const host = createHostManager({
     look: (signal, restFactor) => stateTables.look(signal, restFactor),
     stateDirectory: paths.state,
@@ -198,7 +200,7 @@ export function createObjectParts(foundation: Foundation, parts: NetworkParts) {
 
   return {
     ...{ bundles, exchange, stateTables, stateSize },
-    ...{ health, load, host, spentHost, faults: faultRecord },
+    ...{ health, load, host, launcher, spentHost, faults: faultRecord },
     ...{ rpc, callers, metrics },
     ...{ garbage, stateRehearsals, performer }
   }

@@ -90,6 +90,7 @@ async function runnable(init: Omit<PartsInit, 'log' | 'signal' | 'stop'>): Promi
   async function start(): Promise<void> {
     // First kill host processes left over from an earlier run, because they may hold the lock on the state.
     await endOrphans(paths.hosts, isHostCommand, log)
+    await parts.launcher.endLeftOvers()
     await mkdir(paths.state, { recursive: true, mode: 0o700 })
     await rm(paths.scratch, { recursive: true, force: true })
     await mkdir(paths.scratch, { mode: 0o700 })
@@ -168,6 +169,7 @@ async function runnable(init: Omit<PartsInit, 'log' | 'signal' | 'stop'>): Promi
     await stateRehearsals.stop()
     spentHost.stop()
     await host.stop()
+    await parts.launcher.killAll()
     await engine.stop()
     await server.stop()
     await metricsServer?.stop()

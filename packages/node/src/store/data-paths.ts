@@ -16,6 +16,8 @@ export interface DataPaths {
   readonly audit: string
   /** The list of host processes that may still be running. */
   readonly hosts: string
+  /** The list of programs and migrations that may still be running. */
+  readonly commands: string
   /** The temporary folders of rehearsals. They are deleted at each start. */
   readonly scratch: string
   /** Data that `instar peer reset` has moved out of the way. Only the operator deletes them. */
@@ -36,6 +38,7 @@ export function dataPaths(root: string): DataPaths {
     log: join(root, 'log'),
     audit: join(root, 'audit'),
     hosts: join(root, 'hosts'),
+    commands: join(root, 'commands'),
     scratch: join(root, 'scratch'),
     aside: join(root, 'aside')
   }

@@ -1,0 +1,128 @@
+// Limits the memory and the processor time of commands with cgroups of version 2.
+//
+// The peer changes only the cgroup that it was started in, and only if no other process is in it. That is the case in a systemd unit with
+// `Delegate=yes`. The kernel allows processes only in the leaves of the tree, so the peer first moves itself into a child:
+//
+//   instar.service/peer            the peer and its hosts, without limits
+//   instar.service/command-<id>    one program or migration, with the limits
+
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { messageOf } from '@instar/core'
+import { findProcess, readProc } from './process-table.js'
+
+/** The limits for each program and each migration, including its child processes. */
+export interface ProgramLimits {
+  readonly memoryMiB?: number | undefined
+  /** The processor time, as a number of processors. 0.5 is half of one processor. */
+  readonly cpus?: number | undefined
+}
+
+type Controller = 'memory' | 'cpu'
+
+const cpuPeriodMicroseconds = 100_000
+
+export class Cgroups {
+  /** For each limit that is set and not enforced: the reason. */
+  readonly failures = new Map<Controller, string>()
+  readonly #limits: ProgramLimits
+  readonly #enabled: Controller[] = []
+  #base = ''
+
+  /** Prepares the peer's cgroup. Changes nothing if no limit is set. Never throws: see `failures`. */
+  constructor(limits: ProgramLimits) {
+    this.#limits = limits
+    if (limits.memoryMiB !== undefined) this.#attempt('memory', () => this.#enable('memory'))
+    if (limits.cpus !== undefined) this.#attempt('cpu', () => this.#enable('cpu'))
+  }
+
+  /** Puts the processes of a command under the limits. Never throws: see `failures`. */
+  limit(id: string, members: () => readonly number[]): void {
+    const folder = this.#folderOf(id)
+    const moved = new Set<number>()
+    for (const controller of this.#enabled)
+      this.#attempt(controller, () => {
+        mkdirSync(folder, { recursive: true })
+        this.#setLimit(folder, controller)
+        // Node cannot start a process inside a cgroup. The later rounds move the children that the command has forked meanwhile.
+        for (let round = 0; round < 3; round++)
+          for (const pid of members().filter(each => !moved.has(each))) {
+            move(pid, folder)
+            moved.add(pid)
+          }
+      })
+  }
+
+  /** Whether the kernel has killed the command for lack of memory. */
+  ranOutOfMemory(id: string): boolean {
+    const events = join(this.#folderOf(id), 'memory.events')
+    return (
+      this.#enabled.includes('memory') && existsSync(events) && /^oom_kill [1-9]/m.test(readFileSync(events, 'utf8'))
+    )
+  }
+
+  /** Removes the cgroups of all commands that have ended. */
+  removeEmpty(inUse: (id: string) => boolean): void {
+    if (this.#enabled.length === 0) return
+    for (const name of readdirSync(this.#base)) {
+      const [, id] = /^command-(\w+)$/.exec(name) ?? []
+      if (id !== undefined && !inUse(id)) rmdirSync(this.#folderOf(id))
+    }
+  }
+
+  #enable(controller: Controller): void {
+    const base = (this.#base = ownCgroup().replace(/\/peer$/, ''))
+    if (!wordsIn(join(base, 'cgroup.controllers')).includes(controller))
+      throw new Error(`the cgroup of the peer has no ${controller} controller of version 2`)
+    const pids = wordsIn(join(base, 'cgroup.procs')).map(Number)
+    if (pids.some(pid => pid !== process.pid && findProcess(pid)?.parent !== process.pid))
+      throw new Error('the peer shares its cgroup with other processes')
+    mkdirSync(join(base, 'peer'), { recursive: true })
+    for (const pid of pids) move(pid, join(base, 'peer'))
+    writeFileSync(join(base, 'cgroup.subtree_control'), `+${controller}`)
+    this.#enabled.push(controller)
+  }
+
+  #setLimit(folder: string, controller: Controller): void {
+    const { memoryMiB = 0, cpus = 0 } = this.#limits
+    const set = (name: string, value: number | string): void => writeFileSync(join(folder, name), String(value))
+    if (controller === 'cpu')
+      return set('cpu.max', `${Math.round(cpus * cpuPeriodMicroseconds)} ${cpuPeriodMicroseconds}`)
+    set('memory.max', memoryMiB * 2 ** 20)
+    // The kernel kills all processes together, so that no program runs on without some of its workers.
+    set('memory.oom.group', 1)
+    if (existsSync(join(folder, 'memory.swap.max'))) set('memory.swap.max', 0)
+  }
+
+  #attempt(controller: Controller, work: () => void): void {
+    try {
+      work()
+    } catch (thrown) {
+      const isDenied = ['EACCES', 'EPERM', 'EROFS'].includes((thrown as NodeJS.ErrnoException).code ?? '')
+      this.failures.set(controller, isDenied ? 'the peer may not change its cgroup' : messageOf(thrown))
+    }
+  }
+
+  #folderOf(id: string): string {
+    return join(this.#base, `command-${id}`)
+  }
+}
+
+function ownCgroup(): string {
+  const [, mount] = /^\S+ (\S+) cgroup2 /m.exec(readProc('self/mounts')) ?? []
+  const [, path] = /^0::(.*)$/m.exec(readProc('self/cgroup')) ?? []
+  if (mount === undefined || path === undefined) throw new Error('this machine has no cgroups of version 2')
+  return join(mount, path)
+}
+
+function move(pid: number, folder: string): void {
+  try {
+    writeFileSync(join(folder, 'cgroup.procs'), String(pid))
+  } catch (thrown) {
+    if ((thrown as NodeJS.ErrnoException).code !== 'ESRCH') throw thrown
+  }
+}
+
+function wordsIn(file: string): string[] {
+  return readFileSync(file, 'utf8').match(/\S+/g) ?? []
+}

@@ -1,0 +1,59 @@
+import { existsSync, mkdirSync, readdirSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { bootId } from './process-table.js'
+import type { TreeRoot } from './process-tree.js'
+
+/**
+ * Lists the running commands on disk, so that a peer can end them after its own crash.
+ *
+ * Each command is an empty file, and the name of the file holds the data. So a record is never half written, and needs no free block on a
+ * full disk. No fsync is needed: if the machine crashes, the processes end too.
+ */
+export class CommandRecord {
+  readonly #directory: string
+
+  constructor(directory: string) {
+    this.#directory = directory
+  }
+
+  /** Records a command before its process starts. */
+  add(id: string): void {
+    mkdirSync(this.#directory, { recursive: true, mode: 0o700 })
+    writeFileSync(this.#pathOf({ id }), '', { mode: 0o600 })
+  }
+
+  started(root: TreeRoot): void {
+    renameSync(this.#pathOf({ id: root.id }), this.#pathOf(root))
+  }
+
+  remove(id: string): void {
+    for (const name of this.#names()) if (name.startsWith(id)) rmSync(join(this.#directory, name), { force: true })
+  }
+
+  /** Returns the commands that may still run. */
+  list(): TreeRoot[] {
+    return this.#names().flatMap(name => {
+      const [, id, owner, pid, startTicks] = /^([0-9a-f]{32})_([^_]+)(?:_(\d+)_(\d+))?$/.exec(name) ?? []
+      if (id === undefined || owner !== this.#owner()) return []
+      return pid === undefined ? { id } : { id, pid: Number(pid), startTicks: Number(startTicks) }
+    })
+  }
+
+  clear(): void {
+    rmSync(this.#directory, { recursive: true, force: true })
+  }
+
+  #names(): string[] {
+    return existsSync(this.#directory) ? readdirSync(this.#directory) : []
+  }
+
+  #pathOf({ id, pid, startTicks }: TreeRoot): string {
+    return join(this.#directory, [id, this.#owner(), ...(startTicks === undefined ? [] : [pid, startTicks])].join('_'))
+  }
+
+  /** Identifies this boot and this folder. A peer that starts on a copy of a data directory must not end the programs of the original. */
+  #owner(): string {
+    const { dev, ino } = statSync(this.#directory, { bigint: true })
+    return `${bootId()}.${dev}.${ino}`
+  }
+}

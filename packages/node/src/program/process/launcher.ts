@@ -1,0 +1,133 @@
+import { spawn, type ChildProcess } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
+import { InstarError, messageOf } from '@instar/core'
+import { hideDescriptors } from '@instar/simulator-runtime/confinement'
+import type { Logger } from 'pino'
+import { followOutput } from '../../host/host-output.js'
+import { Cgroups, type ProgramLimits } from './cgroups.js'
+import { CommandRecord } from './command-record.js'
+import { findPrivileges, type Privileges } from './privileges.js'
+import { findProcess } from './process-table.js'
+import { idVariable, ProcessTree } from './process-tree.js'
+import { RunningCommand } from './running-command.js'
+
+export interface LauncherInit {
+  /** The folder for the record of running commands. It is created when the first command starts. */
+  readonly directory: string
+  readonly log: Logger
+  readonly limits?: ProgramLimits
+}
+
+export interface Command {
+  /** The executable and its arguments. An executable with a slash is relative to `cwd`. Others are searched in the `PATH` of `env`. */
+  readonly argv: readonly string[]
+  readonly cwd: string
+  /** The whole environment. The command inherits no variable from the peer. */
+  readonly env: Readonly<Record<string, string | undefined>>
+  /** The version and the source appear in the log with each line of output. */
+  readonly version: number
+  readonly source: 'program' | 'migration' | 'rehearsal'
+  /** Removes secrets from the output. */
+  readonly redact?: (text: string) => string
+}
+
+/** How long the commands of a crashed peer get to end after SIGTERM. */
+const leftOverGraceMs = 5000
+
+/** Starts programs and migrations without a shell, each in its own process group and within the operator's limits. */
+export class Launcher {
+  readonly #log: Logger
+  readonly #limits: ProgramLimits
+  readonly #record: CommandRecord
+  readonly #running = new Map<string, RunningCommand>()
+  #found: (Privileges & { readonly cgroups: Cgroups }) | undefined
+
+  constructor({ directory, log, limits = {} }: LauncherInit) {
+    this.#log = log
+    this.#limits = limits
+    this.#record = new CommandRecord(directory)
+  }
+
+  /**
+   * Starts a command. A missing executable either throws, or shows as exit code 127 with a message.
+   *
+   * @throws InstarError ProcessNotStarted
+   */
+  async start(command: Command): Promise<RunningCommand> {
+    const id = randomBytes(16).toString('hex')
+    try {
+      const [file = '', ...args] = [...this.#machine.prefix, ...command.argv]
+      this.#record.add(id)
+      const child = spawn(file, args, {
+        cwd: command.cwd,
+        env: { ...command.env, [idVariable]: id },
+        detached: true,
+        stdio: ['ignore', 'pipe', 'pipe', ...hideDescriptors(3)]
+      })
+      if (child.pid === undefined) throw (await once(child, 'error'))[0] as Error
+      return this.#follow(id, child, child.pid, command)
+    } catch (cause) {
+      this.#cleanUp(id)
+      const what = `The command ${command.argv[0] ?? ''} of version ${command.version} could not be started: ${messageOf(cause)}.`
+      throw new InstarError('ProcessNotStarted', command.redact?.(what) ?? what, { cause })
+    }
+  }
+
+  /** Ends the commands that a crashed run of this peer has left, and waits until they are gone. Call it before the first `start`. */
+  async endLeftOvers(graceMs = leftOverGraceMs): Promise<void> {
+    const killAt = performance.now() + graceMs
+    const ending = this.#record.list().map(async root => {
+      const tree = new ProcessTree(root, 'recorded')
+      const processes = tree.signal('SIGTERM')
+      if (processes > 0) this.#log.warn({ processes }, 'a program of an earlier start still runs, and is ended')
+      await tree.gone(() => performance.now() >= killAt)
+    })
+    await Promise.all(ending)
+    this.#record.clear()
+  }
+
+  /** Kills all commands that still run, and waits until they are gone. */
+  async killAll(): Promise<void> {
+    await Promise.all([...this.#running.values()].map(each => each.kill()))
+  }
+
+  /** Examines the machine at the first use, so that a peer without programs starts no slower. */
+  get #machine(): Privileges & { readonly cgroups: Cgroups } {
+    return (this.#found ??= { ...findPrivileges(), cgroups: new Cgroups(this.#limits) })
+  }
+
+  #follow(id: string, child: ChildProcess, pid: number, { version, source, redact }: Command): RunningCommand {
+    const { cgroups } = this.#machine
+    const root = { id, pid, startTicks: this.#tolerate('read the start time', () => findProcess(pid)?.startTicks) }
+    const tree = new ProcessTree(root, 'child')
+    cgroups.limit(id, () => tree.members())
+    this.#tolerate('record the process id', () => this.#record.started(root))
+    const log = this.#log.child({ version, source })
+    const output = followOutput(child, log, () => performance.now(), redact ?? (text => text))
+    const onGone = (): string | undefined => {
+      const isOutOfMemory = this.#tolerate('read the cgroup', () => cgroups.ranOutOfMemory(id)) === true
+      this.#cleanUp(id)
+      return isOutOfMemory ? `it ran out of memory (the limit is ${this.#limits.memoryMiB ?? 0} MiB)` : undefined
+    }
+    const running = new RunningCommand({ child, pid, tree, output, onGone })
+    this.#running.set(id, running)
+    return running
+  }
+
+  #cleanUp(id: string): void {
+    this.#running.delete(id)
+    this.#tolerate('remove the record', () => this.#record.remove(id))
+    this.#tolerate('remove the cgroup', () => this.#found?.cgroups.removeEmpty(each => this.#running.has(each)))
+  }
+
+  /** Logs a failure of bookkeeping. The peer must keep supervising a command that runs already. */
+  #tolerate<T>(action: string, work: () => T): T | undefined {
+    try {
+      return work()
+    } catch (thrown) {
+      this.#log.warn(`could not ${action} of a program: ${messageOf(thrown)}`)
+      return undefined
+    }
+  }
+}

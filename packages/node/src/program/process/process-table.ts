@@ -1,0 +1,45 @@
+// Reads Linux's list of processes. On a system without /proc, the list is empty.
+
+import { readdirSync, readFileSync } from 'node:fs'
+
+export interface ProcessEntry {
+  readonly pid: number
+  readonly parent: number
+  readonly session: number
+  /** The time from the boot of the machine to the start of the process, in clock ticks. It tells two processes with the same id apart. */
+  readonly startTicks: number
+}
+
+export const hasProcessTable = process.platform === 'linux'
+
+export function listProcesses(): ProcessEntry[] {
+  if (!hasProcessTable) return []
+  return readdirSync('/proc').flatMap(name => (/^\d+$/.test(name) ? (findProcess(Number(name)) ?? []) : []))
+}
+
+/** Returns `undefined` if the process does not exist or has ended. */
+export function findProcess(pid: number): ProcessEntry | undefined {
+  const stat = readProc(`${pid}/stat`)
+  if (stat === '') return undefined
+  // The second field is the name of the program in parentheses, and can contain any characters. The third field follows the last `)`.
+  const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
+  // The state is that of the main thread. Other threads can still run, and hold the locks on files.
+  const hasEnded = (fields[0] === 'Z' || fields[0] === 'X') && Number(fields[17]) <= 1
+  if (hasEnded) return undefined
+  return { pid, parent: Number(fields[1]), session: Number(fields[3]), startTicks: Number(fields[19]) }
+}
+
+/** Returns an id that changes each time the machine starts. */
+export function bootId(): string {
+  return readProc('sys/kernel/random/boot_id').trim()
+}
+
+/** Returns the text of a file below /proc. The text is empty if the process has ended or belongs to another user. */
+export function readProc(path: string): string {
+  try {
+    return readFileSync(`/proc/${path}`, 'latin1')
+  } catch (thrown) {
+    if (['ENOENT', 'ESRCH', 'EACCES', 'EPERM'].includes((thrown as NodeJS.ErrnoException).code ?? '')) return ''
+    throw thrown
+  }
+}

@@ -1,0 +1,95 @@
+// A process group does not contain all processes of a command: daemons, and the workers of some databases, start their own session. So a
+// process belongs to a command if any of these is true:
+// - Its environment contains the id of the command.
+// - It is in the cgroup of the command.
+// - Its parent, or another process of its session, belongs to the command.
+
+import { setTimeout } from 'node:timers/promises'
+import { hasProcessTable, listProcesses, readProc, type ProcessEntry } from './process-table.js'
+
+/** The environment variable with the id of a command. Child processes inherit it. */
+export const idVariable = 'INSTAR_COMMAND_ID'
+
+export interface TreeRoot {
+  readonly id: string
+  /** The first process. It is unknown if the peer crashed while it started the command. */
+  readonly pid?: number | undefined
+  readonly startTicks?: number | undefined
+}
+
+const pollMsMax = 100
+
+/** All processes that one command has started, directly or not. */
+export class ProcessTree {
+  readonly #root: TreeRoot
+  /** The start time of each member by its id. A member stays known after its parent has ended. */
+  readonly #known = new Map<number, number | undefined>()
+  readonly #isOwnChild: boolean
+
+  /** @param origin - The process id of a `recorded` command is old, and may belong to an unrelated process by now. */
+  constructor(root: TreeRoot, origin: 'child' | 'recorded') {
+    this.#root = root
+    this.#isOwnChild = origin === 'child'
+    if (root.pid !== undefined) this.#known.set(root.pid, root.startTicks)
+  }
+
+  /** Returns the ids of the running processes. Without /proc, it returns the negative id that stands for the process group. */
+  members(): number[] {
+    const { pid, startTicks = 0 } = this.#root
+    const ownSessions = this.#isOwnChild && pid !== undefined ? [pid] : []
+    if (!hasProcessTable) return ownSessions.map(each => -each).filter(group => send(group, 0))
+    const others = new Set(listProcesses().filter(each => each.startTicks >= startTicks && each.pid !== process.pid))
+    const sessions = new Set(ownSessions)
+    const members = new Set<number>()
+    let found = [...others].filter(each => sessions.has(each.session) || this.#isMarked(each))
+    while (found.length > 0) {
+      for (const each of found) {
+        others.delete(each)
+        members.add(each.pid)
+        sessions.add(each.session)
+        this.#known.set(each.pid, each.startTicks)
+      }
+      found = [...others].filter(each => members.has(each.parent) || sessions.has(each.session))
+    }
+    return [...members]
+  }
+
+  /** Sends a signal to every process, and returns their number. */
+  signal(signal: NodeJS.Signals | 0): number {
+    return this.members().filter(pid => send(pid, signal)).length
+  }
+
+  /** Waits until no process is left. Kills the processes as soon as `mustKill` returns true. */
+  async gone(mustKill: () => boolean): Promise<void> {
+    for (let pollMs = 2; this.#hasMembers(mustKill() ? 'SIGKILL' : 0); pollMs = Math.min(2 * pollMs, pollMsMax))
+      await setTimeout(pollMs)
+  }
+
+  #hasMembers(signal: NodeJS.Signals | 0): boolean {
+    try {
+      // One reading misses the child of a process that forks and ends meanwhile, so an empty result is confirmed.
+      return this.signal(signal) > 0 || this.signal(signal) > 0
+    } catch {
+      // The peer cannot read /proc while too many files are open. The caller asks again.
+      return true
+    }
+  }
+
+  #isMarked({ pid, startTicks }: ProcessEntry): boolean {
+    const { id } = this.#root
+    return (
+      this.#known.get(pid) === startTicks ||
+      readProc(`${pid}/environ`).split('\0').includes(`${idVariable}=${id}`) ||
+      readProc(`${pid}/cgroup`).includes(id)
+    )
+  }
+}
+
+function send(pid: number, signal: NodeJS.Signals | 0): boolean {
+  try {
+    return process.kill(pid, signal)
+  } catch {
+    // The process has ended, or it runs as another user. In both cases the peer can do nothing more.
+    return false
+  }
+}

@@ -1,0 +1,80 @@
+import type { ChildProcess } from 'node:child_process'
+import { setTimeout as delay } from 'node:timers/promises'
+import type { HostOutput } from '../../host/host-output.js'
+import type { ProcessExit } from '../../host/process-exit.js'
+import type { ProcessTree } from './process-tree.js'
+
+interface RunningCommandInit {
+  readonly child: ChildProcess
+  readonly pid: number
+  readonly tree: ProcessTree
+  readonly output: HostOutput
+  /** Is called when all processes are gone. Returns the reason for their end, if the exit code cannot show it. */
+  readonly onGone: () => string | undefined
+}
+
+/** How long to wait for the last output. A process that the peer cannot find may keep the pipes open for ever. */
+const lastOutputMs = 1000
+
+/** A program or a migration, together with all processes that it has started. */
+export class RunningCommand {
+  readonly pid: number
+  /**
+   * Resolves when all processes are gone, with the exit of the first process. If the first process ends without `stop`, the others are
+   * killed. Never rejects.
+   */
+  readonly exited: Promise<ProcessExit>
+  readonly #child: ChildProcess
+  readonly #tree: ProcessTree
+  #phase: 'running' | 'stopping' | 'killing' | 'gone' = 'running'
+
+  constructor(init: RunningCommandInit) {
+    this.pid = init.pid
+    this.#child = init.child
+    this.#tree = init.tree
+    this.exited = this.#follow(init)
+  }
+
+  /** Sends SIGTERM to all processes, and SIGKILL to those that still run after `graceMs`. Resolves like `exited`. */
+  async stop(graceMs: number): Promise<ProcessExit> {
+    if (this.#phase === 'running') {
+      this.#phase = 'stopping'
+      this.#signal('SIGTERM')
+    }
+    const timer = setTimeout(() => void this.kill(), graceMs)
+    return this.exited.finally(() => clearTimeout(timer))
+  }
+
+  /** Sends SIGKILL to all processes. Resolves like `exited`. */
+  kill(): Promise<ProcessExit> {
+    if (this.#phase !== 'gone') {
+      this.#phase = 'killing'
+      this.#signal('SIGKILL')
+    }
+    return this.exited
+  }
+
+  #signal(signal: NodeJS.Signals): void {
+    try {
+      this.#tree.signal(signal)
+    } catch {
+      // The peer cannot read /proc while too many files are open. `#follow` ends the other processes later.
+      this.#child.kill(signal)
+    }
+  }
+
+  async #follow({ child, tree, output, onGone }: RunningCommandInit): Promise<ProcessExit> {
+    const begun = performance.now()
+    const closed = new Promise(resolve => child.once('close', resolve))
+    await new Promise(resolve => child.once('exit', resolve))
+    const uptimeMs = performance.now() - begun
+    await tree.gone(() => this.#phase !== 'stopping')
+    this.#phase = 'gone'
+    await Promise.race([closed, delay(lastOutputMs, undefined, { ref: false })])
+    child.stdout?.destroy()
+    child.stderr?.destroy()
+    const exit = { code: child.exitCode, signal: child.signalCode, lastStderr: output.lastStderr(), uptimeMs }
+    const reported = onGone()
+    return reported === undefined ? exit : { ...exit, reported }
+  }
+}
