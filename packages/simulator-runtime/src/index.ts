@@ -48,6 +48,14 @@ export {
   type ReadEntry
 } from './definition/define-class.js'
 export {
+  defineProgram,
+  migrate,
+  type Migration,
+  type ProgramDefinition,
+  type ProgramOptions
+} from './definition/define-program.js'
+export { translate, type SharedRoutes, type Translators } from './definition/translate.js'
+export {
   defineUpgrade,
   type Disallow,
   type DirectInit,

@@ -27,6 +27,10 @@ export const programSchema = z.strictObject({
   ready: z.string().regex(/^\/[!-~]{0,500}$/, 'must be an HTTP path such as /healthz'),
   /** The names of the configuration values that the program receives. */
   config: z.array(z.string().regex(/^[A-Za-z_]\w{0,127}$/, 'must be a name such as SMTP_URL')).max(100),
+  /** The port of a program that always listens on the same port. */
+  port: z.int().min(1).max(65535).optional(),
+  /** Whether a rehearsal starts the program, or the command with which it does. Default: only without `config` and `port`. */
+  rehearse: z.union([z.boolean(), command]).optional(),
   /** How long the program may take to stop before it is killed. */
   stopMs: timeLimitMs.optional(),
   /** How long the program may take to become ready. */

@@ -59,6 +59,7 @@ export function createObjectParts(foundation: Foundation, parts: NetworkParts) {
   const tally = new CallTally()
   const hostRecord = createHostRecord(paths.hosts, log)
   const launcher = new Launcher({ directory: paths.commands, log })
+  const programGate = new ProgramGate()
   const host = createHostManager({
     look: (signal, restFactor) => stateTables.look(signal, restFactor),
     stateDirectory: paths.state,

@@ -3,6 +3,7 @@ import type { Contract, ObjectOf } from '../contract/contract.js'
 import type { StateView } from '../state/state-view.js'
 import type { ConfigOptions } from './config.js'
 import type { DirectoryContext, ObjectContext } from './context.js'
+import type { ProgramDefinition } from './define-program.js'
 import type { MappedEntry } from './twin.js'
 
 /** Writes the initial state of a new object or simulation object. Without this function, the state is empty at first. */
@@ -44,6 +45,8 @@ export interface ClassDefinition<C extends Contract = Contract> extends ConfigOp
   readonly readEntry?: ReadEntry
   /** Present if the class keeps its state in files (§8). `initialize` writes the initial files. */
   readonly directory?: { readonly initialize?: InitializeDirectory }
+  /** Present if the class was defined with `defineProgram`. */
+  readonly program?: ProgramDefinition
 }
 
 /** Defines a class. Use the result as the default export of the first version, or as `to` of an upgrade. */

@@ -1,0 +1,101 @@
+/** The right to send one request straight to the running program. */
+export interface ProgramLease {
+  /** The program listens on this port of 127.0.0.1. */
+  readonly port: number
+  /** Marks the request as an endless stream. A switch cuts such a request instead of waiting for it. */
+  streaming(): void
+  /** Ends the lease. Further calls have no effect. */
+  release(): void
+}
+
+/** The program that takes requests, and the revision of its contract. */
+interface Target {
+  readonly revision: number
+  readonly port: number
+}
+
+interface Request {
+  readonly onCut: () => void
+  isStream: boolean
+}
+
+/** Lets HTTP requests through to the running program, and holds them while the program is replaced or restarted. */
+export class ProgramGate {
+  readonly #running = new Set<Request>()
+  readonly #waiting = new Set<() => void>()
+  #state: Target | 'holding' | undefined
+  #onIdle: (() => void) | undefined
+
+  /**
+   * Asks for the program that implements a revision. Returns undefined if the request must go to the host instead. After `wait`, the caller
+   * awaits {@link opened} and routes the request again.
+   *
+   * @param onCut called if the program must stop before the lease is released
+   */
+  enter(revision: number, onCut: () => void): ProgramLease | 'wait' | undefined {
+    const state = this.#state
+    if (state === 'holding') return 'wait'
+    if (state?.revision !== revision) return undefined
+    const request = { onCut, isStream: false }
+    this.#running.add(request)
+    return {
+      port: state.port,
+      streaming: () => {
+        request.isStream = true
+        if (this.#state === 'holding') this.#cut(request)
+      },
+      release: () => void this.#release(request)
+    }
+  }
+
+  /** Resolves when requests are no longer held, or when `signal` aborts. The caller limits how many requests wait, and for how long. */
+  opened(signal: AbortSignal): Promise<void> {
+    if (this.#state !== 'holding' || signal.aborted) return Promise.resolve()
+    return new Promise(resolve => {
+      const wake = (): void => {
+        this.#waiting.delete(wake)
+        signal.removeEventListener('abort', wake)
+        resolve()
+      }
+      this.#waiting.add(wake)
+      signal.addEventListener('abort', wake)
+    })
+  }
+
+  /** The number of requests that have a lease. */
+  get running(): number {
+    return this.#running.size
+  }
+
+  /** Releases the held requests. Without a target, all requests go to the host. */
+  open(target?: Target): void {
+    this.#state = target
+    for (const wake of this.#waiting) wake()
+  }
+
+  hold(): void {
+    this.#state = 'holding'
+  }
+
+  /** Holds new requests and cuts streams. Waits for the other requests, and cuts those that still run after `drainMs`. */
+  async drain(drainMs: number): Promise<void> {
+    this.hold()
+    for (const request of this.#running) if (request.isStream) this.#cut(request)
+    if (this.#running.size === 0) return
+    const timer = setTimeout(() => {
+      for (const request of this.#running) this.#cut(request)
+    }, drainMs)
+    await new Promise<void>(resolve => (this.#onIdle = resolve))
+    clearTimeout(timer)
+  }
+
+  #cut(request: Request): void {
+    if (this.#release(request)) request.onCut()
+  }
+
+  #release(request: Request): boolean {
+    const wasRunning = this.#running.delete(request)
+    if (this.#running.size === 0) this.#onIdle?.()
+    return wasRunning
+  }
+}

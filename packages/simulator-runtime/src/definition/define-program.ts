@@ -1,0 +1,103 @@
+import { defined } from '@instar/core'
+import type { StandardSchemaV1 } from '@standard-schema/spec'
+import type { Contract } from '../contract/contract.js'
+import type { HttpRoute } from '../contract/route-url.js'
+import type { ConfigValues } from './config.js'
+import type { ClassDefinition } from './define-class.js'
+
+/**
+ * Describes a program that serves HTTP and keeps its state in a directory. Commands run without a shell, in the folder with the program's
+ * files. In a command, the peer replaces `{data}` by the directory, `{port}` by the port, `{node}` by its own Node.js, and `{NAME}` by a
+ * value that `config` lists.
+ */
+export interface ProgramOptions {
+  /** The folder with the program's files, relative to the module that is built. Or one folder for each platform, such as `linux-x64`. */
+  readonly files: string | Readonly<Record<string, string>>
+  /** The command that starts the program. The program must stay in the foreground, and listen on `127.0.0.1:{port}`. */
+  readonly run: readonly string[]
+  /** The path that answers GET with a 2xx status once the program can serve requests. */
+  readonly ready: string
+  /** The names of the values that the operator must set with `instar config set`. The program also gets them as environment variables. */
+  readonly config?: readonly string[]
+  /** The port of a program that always listens on the same port. Default: the peer chooses a free port at each start. */
+  readonly port?: number
+  /**
+   * Whether a rehearsal starts the program on a copy of the data, while the real program keeps running. Give a command to start the copy in
+   * another way than `run`. Default: false if `config` or `port` is set, because the copy could disturb real systems. Otherwise true.
+   */
+  readonly rehearse?: boolean | readonly string[]
+  /** How long the program may take to end after SIGTERM, before the peer kills it. Default: 10 seconds. */
+  readonly stopMs?: number
+  /** How long the program may take to become ready. Default: 60 seconds. */
+  readonly readyMs?: number
+}
+
+/** A program, as the build reads it from a module. The key `any` of `files` covers all platforms. */
+export interface ProgramDefinition extends ProgramOptions {
+  readonly files: Readonly<Record<string, string>>
+  readonly config: readonly string[]
+}
+
+/** The part of a request's context through which a method reaches the running program. */
+export interface ProgramContext {
+  callProgram(route: HttpRoute, argument: unknown): Promise<unknown>
+}
+
+/** A transform that a command of the program carries out. Create it with {@link migrate}. */
+export interface Migration {
+  (): never
+  readonly command: readonly string[]
+}
+
+/**
+ * Defines a class that is an existing program; see docs/programs.md. Use the result like that of `defineClass`.
+ *
+ * @throws TypeError if a method of the contract is not an HTTP route
+ */
+export function defineProgram<C extends Contract>(contract: C, options: ProgramOptions): ClassDefinition<C> {
+  class Program {
+    constructor(readonly ctx: object) {}
+  }
+  for (const [name, { http }] of Object.entries(contract.methods)) {
+    if (http === undefined)
+      throw new TypeError(
+        `The method ${name} of the program ${contract.name} is not a route: define it with get, post, put, patch or del.`
+      )
+    Object.defineProperty(Program.prototype, name, {
+      writable: true,
+      value(this: Program, argument: unknown) {
+        return (this.ctx as ProgramContext).callProgram(http, argument)
+      }
+    })
+  }
+  const { files, config = [] } = options
+  return {
+    instar: 'class',
+    format: 1,
+    contract,
+    implementation: Program,
+    directory: {},
+    program: { ...options, files: typeof files === 'string' ? { any: files } : files, config },
+    ...defined({ config: config.length === 0 ? undefined : requiring(config) })
+  }
+}
+
+/**
+ * Defines the `transform` or `reverse.transform` of an upgrade as a command of the new program. The command changes `{data}`, which is a
+ * copy of the directory, and exits with 0. It must change nothing else, because rehearsals run it too.
+ */
+export function migrate(command: readonly string[]): Migration {
+  const refuse = (): never => {
+    throw new TypeError('migrate(…) works only in an upgrade to a program: use defineProgram for `to`')
+  }
+  return Object.assign(refuse, { command })
+}
+
+function requiring(names: readonly string[]): StandardSchemaV1 {
+  const validate = (values: unknown): StandardSchemaV1.Result<unknown> => {
+    const entries = names.map(name => [name, (values as ConfigValues)[name]] as const)
+    const issues = entries.flatMap(([name, value]) => (value === undefined ? { message: 'not set', path: [name] } : []))
+    return issues.length > 0 ? { issues } : { value: Object.fromEntries(entries) }
+  }
+  return { '~standard': { version: 1, vendor: 'instar', validate } }
+}
