@@ -20,7 +20,7 @@ export interface CheckBudget {
 }
 
 const defaultBudget = { histories: 400, timeMs: 60_000 } as const
-/** The number of histories that check only the specification. Such histories are fast, and this number is enough to find most mistakes. */
+/** How many generated tests check only the specification, without the upgrade's code. They are fast, and this many find most mistakes. */
 const rehearsals = 80
 /** The maximum share of the time budget for checking the specification, so that a slow machine still has time to check the real code. */
 const rehearsalTimeShare = 0.2
@@ -42,7 +42,7 @@ export interface CheckUpgradeInit {
   readonly budget?: CheckBudget
   /** The same seed generates the same histories. Default: random. */
   readonly seed?: number
-  /** The path from an earlier report. Only the test with this path runs again. */
+  /** Reruns a single generated test. Pass the `path` of the failure in an earlier report. */
   readonly path?: string
   /** The number of worker processes that check built modules. Default: the number of cores. */
   readonly workers?: number

@@ -65,7 +65,7 @@ export interface ExaminerInit {
 const shrinkMs = 10_000
 /** One in this many generated tests runs twice, to check that both runs give the same answers. */
 const twiceEvery = 8
-/** Only every nth history reloads the modules when the object restarts, because each loaded copy stays in memory. */
+/** One in this many generated tests reloads the modules when the object restarts. Reloading is rare because old copies stay in memory. */
 const reloadedEvery = 10
 
 export function pathOf({ kind, number }: Unit): string {

@@ -11,6 +11,6 @@ const prefix = 'instar-check-'
 export async function createScratchFolder(): Promise<string> {
   const inTmpdir = (): Promise<string> => mkdtemp(join(tmpdir(), prefix))
   if (process.platform !== 'linux' || process.env['TMPDIR'] !== undefined) return inTmpdir()
-  // In a container, the folder in memory can be missing or read-only.
+  // Fall back to the temp directory, because `/dev/shm` can be missing or read-only in a container.
   return mkdtemp(join('/dev/shm', prefix)).catch(inTmpdir)
 }

@@ -17,7 +17,7 @@ type ArgumentsGiven<C extends Contract, M extends keyof C['methods']> = Argument
   StandardSchemaV1.InferInput<C['methods'][M]['input']>
 >
 
-/** Describes a command that one version has run, for the function that updates the value of the other version. */
+/** A command that ran at one version. The specification's shadow function receives it to update the other version's state value. */
 export interface SpecifiedCall<C extends Contract, M extends keyof C['methods'], Value> {
   /** The validated arguments of the command. */
   readonly args: ArgumentsOf<StandardSchemaV1.InferOutput<C['methods'][M]['input']>>
@@ -74,12 +74,12 @@ export interface SpecificationInit<From extends Contract, To extends Contract, O
   /** Returns `true` if an old and a new state value are consistent, or else a description of the problem. Must handle all possible values. */
   readonly invariant: (old: Old, next: New) => true | string
   /**
-   * Returns the new value for an old one, when the new version is introduced. It must work for every old value. `invariant` must accept the
-   * result.
+   * Converts an old state value into the new version's state value when that version is introduced. It must handle every old value, and its
+   * result must satisfy `invariant`.
    */
   readonly map: (old: Old) => New
   /**
-   * Says how each command of one version changes the value of the other version. These functions must not throw for a command that has run.
+   * For each command, a function that applies its effect to the other version's state value. It must not throw if the command succeeded.
    */
   readonly shadows: {
     /** How the commands of the old version change the new value. */

@@ -90,7 +90,9 @@ export function classOf(lineage: Lineage, revision: number): ClassDefinition {
   return found
 }
 
-/** Returns whether a revision has a complete state while the revision `current` runs. True for the object and for twins. */
+/**
+ * Returns whether `revision` stores a full state of its own while `current` runs. Only the running object and twin simulation objects do.
+ */
 export function hasCompleteState(lineage: Lineage, revision: number, current: number): boolean {
   if (revision === current) return true
   const to = revision > current ? revision : (lineage.revisions.find(each => each > revision) ?? current)
@@ -104,7 +106,7 @@ export function contractOf(lineage: Lineage, version: number): Contract {
   return definition.instar === 'class' ? definition.contract : definition.to.contract
 }
 
-/** Describes an upgrade that does not start from the version before it. Returns `undefined` if there is none. */
+/** Returns an error message if an upgrade's old contract does not match the preceding version. Otherwise returns `undefined`. */
 export function gapOf(lineage: Lineage): string | undefined {
   for (const [i, definition] of lineage.versions.entries()) {
     if (i === 0) continue
@@ -126,7 +128,7 @@ export function reverseOf(definition: ClassDefinition | UpgradeDefinition | unde
   return definition?.instar === 'upgrade' ? definition.reverse : undefined
 }
 
-/** Returns whether a peer can go back from an upgrade without losing data. True for twins and patches (§8). */
+/** Returns whether a peer can roll back an upgrade without losing data. True for twins and patches (§8). */
 export function isLossless(definition: ClassDefinition | UpgradeDefinition | undefined): boolean {
   if (definition?.instar === 'upgrade' && definition.map !== undefined) return true
   return isOnSameState(definition) && reverseOf(definition) === undefined

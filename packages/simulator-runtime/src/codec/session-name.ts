@@ -6,7 +6,7 @@ import { CallError } from '@instar/core'
  */
 export const openSessionMethod = '$open'
 
-/** 16 bytes in hexadecimal. */
+/** A session name is 16 bytes in hexadecimal. */
 const sessionName = /^[0-9a-f]{32}$/
 
 /** Parses the name of a session that a peer has opened. @throws CallError OutOfContract */

@@ -11,7 +11,8 @@ import { devNull } from 'node:os'
 export function hideDescriptors(from: number): ReadonlyArray<'ignore' | number> {
   // On systems other than Linux, a child process inherits no open files.
   const open = process.platform === 'linux' ? readdirSync('/proc/self/fd').map(Number) : []
-  // Node hides its own open files from new processes. LevelDB does not, and opens new files all the time.
+  // Check regular files again on every call, because LevelDB keeps opening files that children would inherit. Node's own files are
+  // close-on-exec.
   inheritedAtStart ??= open.filter(isInherited)
   const inherited = new Set([...inheritedAtStart, ...open.filter(each => isFile(each) && isInherited(each))])
   if (inherited.size > 0) nothing ??= openSync(devNull, 'r')
@@ -21,14 +22,14 @@ export function hideDescriptors(from: number): ReadonlyArray<'ignore' | number> 
 }
 
 let inheritedAtStart: readonly number[] | undefined
-/** An open `/dev/null`, which replaces each hidden file. Without a replacement, the new process would inherit the file. */
+/** A file descriptor for `/dev/null`. The child process gets it in place of each descriptor that it must not inherit. */
 let nothing: number | undefined
 
 function isFile(descriptor: number): boolean {
   try {
     return fstatSync(descriptor).isFile()
   } catch {
-    // This file was only open while the folder was listed.
+    // The file descriptor has been closed since `/proc/self/fd` was listed.
     return false
   }
 }
@@ -40,7 +41,7 @@ function isInherited(descriptor: number): boolean {
     const flags = /^flags:\s+([0-7]+)/m.exec(readFileSync(`/proc/self/fdinfo/${descriptor}`, 'latin1'))?.[1]
     return (parseInt(flags ?? '0', 8) & closeOnExec) === 0
   } catch {
-    // This file was only open while the folder was listed.
+    // The file descriptor has been closed since `/proc/self/fd` was listed.
     return false
   }
 }

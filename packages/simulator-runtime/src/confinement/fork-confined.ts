@@ -44,7 +44,7 @@ export function forkConfined(init: ConfinedInit): ConfinedProcess {
     execArgv: [
       ...node,
       ...readable.map(path => `--allow-fs-read=${path}`),
-      // LevelDB reads this file when its native code is loaded.
+      // LevelDB reads `/etc/alpine-release` when its native addon is loaded.
       ...(written.length === 0 ? [] : ['--allow-addons', '--allow-fs-read=/etc/alpine-release']),
       ...written.map(path => `--allow-fs-write=${path}`),
       ...(heapMiB === undefined ? [] : [`--max-old-space-size=${heapMiB}`])
@@ -59,7 +59,7 @@ export function forkConfined(init: ConfinedInit): ConfinedProcess {
   // This error also occurs when a message is sent to a process that has ended.
   child.on('error', error => resolve(error.message))
   child.once('close', (code, signal) => {
-    // If the process runs out of memory, it ends immediately. Only this line on stderr says why.
+    // If the process runs out of memory, the "FATAL ERROR" line on stderr is the only explanation.
     const fatal = stderr.split('\n').find(line => line.includes('FATAL ERROR'))
     resolve(fatal ?? `its process ended: ${signal ?? `exit code ${code ?? '?'}`}`)
   })

@@ -27,7 +27,7 @@ export function packagesOf(root: string): readonly string[] {
   return [...found]
 }
 
-/** Results of earlier calls. They stay valid, because no package is installed while this process runs. */
+/** Caches the results of `packagesOf`. They stay valid, because no package is installed while this process runs. */
 const packagesByRoot = new Map<string, readonly string[]>()
 
 interface Dependencies {

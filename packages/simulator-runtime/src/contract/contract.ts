@@ -24,7 +24,7 @@ export interface Method<
   readonly kind: Kind
   readonly input: Input
   readonly output: Output
-  /** See {@link AnyPeer}. */
+  /** If true, clients may send this method to any peer. See {@link AnyPeer}. */
   readonly anyPeer?: true
   /** Present if the method was defined as an HTTP route, for example with `get` or `post`. */
   readonly http?: HttpRoute

@@ -56,7 +56,7 @@ function checkParameter(value: unknown): Checked {
   if (typeof value === 'number') return { value: String(value) }
   if (typeof value !== 'string' || value === '') return flaw('expected a number, or a string that is not empty')
   if (/\p{Surrogate}/u.test(value)) return flaw('expected valid Unicode')
-  // A program could resolve these segments, and answer with a route outside the contract.
+  // Reject "." and ".." segments. The server could normalize the path, which would let a caller reach a route outside the contract.
   return /(^|[/\\])\.\.?($|[/\\;])/.test(value) ? flaw('the path segments "." and ".." are not allowed') : { value }
 }
 

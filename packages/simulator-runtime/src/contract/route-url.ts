@@ -1,7 +1,7 @@
 /** The HTTP methods that a route can have. */
 export type HttpVerb = 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE'
 
-/** Where a method of a contract is found over HTTP. */
+/** The HTTP verb and path of a contract method. */
 export interface HttpRoute {
   readonly verb: HttpVerb
   /** A path with parameters in braces, such as `/notes/{id}/done`. */

@@ -5,7 +5,9 @@ import type { HttpRoute, HttpVerb, Query } from './route-url.js'
 
 /** The last argument of {@link get}, {@link post} and the other route functions. */
 export interface RouteOptions<Q extends StandardSchemaV1 = StandardSchemaV1> {
-  /** The status of a successful answer, such as 201. It applies when a translator or a class answers, and in the OpenAPI document. */
+  /**
+   * The HTTP status of a successful response, such as 201. Responses from translators and classes use it, and so does the OpenAPI document.
+   */
   readonly status?: number
   /** Validates the query parameters. They arrive as strings, or as an array of strings if a name is repeated. */
   readonly query?: Q
@@ -62,8 +64,8 @@ export type RouteWithBody = <
 ) => Route<'command', Path, NoInfer<Q>, Body, Output>
 
 /**
- * Gives JSON a type for the compiler, and checks nothing at run time. Use `json<undefined>()` for an empty body. A real validator in its
- * place also checks the values, and describes them in the OpenAPI document.
+ * Declares the TypeScript type of a JSON value, without run-time validation. Use `json<undefined>()` for an empty body. To validate the
+ * values and describe them in the OpenAPI document, use a real validator instead.
  */
 export function json<T>(): StandardSchemaV1<T> {
   return { '~standard': { version: 1, vendor: 'instar', validate: value => ({ value: value as T }) } }
@@ -72,11 +74,11 @@ export function json<T>(): StandardSchemaV1<T> {
 /** Defines a GET route, which is a query: `get('/notes/{id}', json<Note>())`. */
 export const get: RouteWithoutBody<'query'> = (path, output, options) => route('GET', path, undefined, output, options)
 
-/** Defines a DELETE route, which is a command. A peer may send it to a program again if a switch interrupts it. */
+/** Defines a DELETE route, which is a command. The peer may retry the request if a switch between program versions interrupts it. */
 export const del: RouteWithoutBody<'command'> = (path, output, options) =>
   route('DELETE', path, undefined, output, options)
 
-/** Defines a PUT route, which is a command. A peer may send it to a program again if a switch interrupts it. */
+/** Defines a PUT route, which is a command. The peer may retry the request if a switch between program versions interrupts it. */
 export const put: RouteWithBody = (path, body, output, options) => route('PUT', path, body, output, options)
 
 /** Defines a POST route, which is a command that runs at most once. */

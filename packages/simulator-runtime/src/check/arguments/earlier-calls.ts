@@ -51,7 +51,8 @@ export class EarlierCalls {
       return replacements
     })
     if (main.returned.length === 0 || random() < 0.5) return replaced
-    // A cursor is often an optional last argument, which the ordinary calls may lack.
+    // Try appending an earlier result as an extra argument. A cursor is often an optional last argument, which the generated calls may
+    // omit.
     const longer = [...replaced, pick(main.returned, random).value]
     return accepts(longer) ? longer : replaced
   }
@@ -103,7 +104,7 @@ function samplePartsOf(value: unknown, path: Part['path'], random: Random): read
 
 function isReusable(value: unknown): boolean {
   if (typeof value === 'number' || typeof value === 'bigint') return Math.abs(Number(value)) < numberMax
-  // Do not reuse long strings. A class that concatenates strings could double their length with each call.
+  // Do not reuse long strings as arguments. If the class concatenates its arguments, the strings could double in length with each call.
   if (typeof value === 'string') return value.length <= 2000
   return isList(value) ? value.length > 0 : typeof value === 'object' && value !== null
 }

@@ -21,12 +21,12 @@ const textFamilies: Readonly<Record<string, Family<string>>> = {
   otherCase: text => [text.toUpperCase(), text.toLowerCase(), text.charAt(0).toUpperCase() + text.slice(1)],
   manyNames: text => ['z', 'm', 'e', 'k'].flatMap(letter => [letter + text, text + letter]),
   digits: () => ['7', '007', '10', '0', '9007199254740992', '9007199254740993'],
-  // The same letter, composed and decomposed.
+  // Appends "é" in both Unicode forms: as one character, and as "e" with a combining accent.
   accents: text => [`${text}\u00e9`, `${text}e\u0301`],
   separators: text => [':', '/', ',', '.', '-', '_', '|', '%', '"'].map(each => `${text}${each}b`),
   spaces: text => [` ${text}`, `${text} `, `${text} b`, `${text}\nb`],
   long: (text, { textLengths }) => [...around(textLengths), 300].map(length => textOfLength(text, length)),
-  // The emoji has the length 2. In upper case, ß becomes two letters.
+  // Both suffixes expose length bugs: the emoji has `length` 2, and "ß" becomes "SS" in upper case.
   unicode: text => [`${text}\u{1f600}`, `${text}\u00df`],
   unchanged: text => [text]
 }
@@ -96,7 +96,7 @@ function withRenamedKey(args: Arguments, accepts: Accepts, rename: (key: string)
     const key = rename(first[0])
     const withMember = (member: unknown): Arguments =>
       withPart(args, path, Object.fromEntries([[key, member], ...others]))
-    // If the validator accepts even a symbol as the value, it is ignoring the new key, so renaming would test nothing.
+    // Keep the renamed key only if the validator checks its value. A validator that accepts even a symbol there ignores the key.
     if (accepts(withMember(first[1])) && !accepts(withMember(Symbol()))) return withMember(first[1])
   }
   return args

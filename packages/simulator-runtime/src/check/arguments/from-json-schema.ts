@@ -54,7 +54,7 @@ export function arbitraryOf(schema: JsonSchema, root: JsonSchema = schema, depth
 
 function oneOf(schemas: readonly JsonSchema[], root: JsonSchema, depth: number): fc.Arbitrary<unknown> {
   const arbitraries = schemas.flatMap(each => {
-    // At the largest depth, leave out the branches that would go deeper.
+    // At the depth limit, skip the alternatives that nest further: references, objects and arrays.
     if (depth >= depthMax && ('$ref' in each || each['type'] === 'object' || each['type'] === 'array')) return []
     return [arbitraryOf(each, root, depth + 1)]
   })

@@ -1,6 +1,8 @@
 import { isList, partsOf, withPart, type Accepts, type Arguments } from './parts.js'
 
-/** The smallest and largest values that validators accept. Each limit is also tried on all other methods and versions. */
+/**
+ * The smallest and largest values that argument validators accept. The check tries these boundary values on every method of every version.
+ */
 export interface Limits {
   readonly numbers: readonly number[]
   readonly textLengths: readonly number[]
@@ -20,7 +22,7 @@ export function limitsOf(calls: ReadonlyArray<{ readonly args: Arguments; readon
         for (const end of [kind === 'numbers' ? -searchedMax.numbers : 0, searchedMax[kind]]) {
           if (Math.abs(from) > searchedMax[kind] || isAccepted(end)) continue
           const limit = lastAccepted(from, end, isAccepted)
-          // Skip a limit that the ordinary calls already use. Such a value is usually a constant or an enum member.
+          // Skip a limit that equals the sample value where the search began. Such a value is usually a constant or an enum member.
           if (limit !== from) found[kind].add(limit)
         }
       }

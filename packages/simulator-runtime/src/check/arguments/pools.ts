@@ -4,7 +4,7 @@ import { contractOf, revisionOf, type Lineage } from '../versions.js'
 import { generatorsOf, isValid, type ArgumentsByMethod } from './arguments-of.js'
 import type { Accepts } from './parts.js'
 
-/** The ordinary calls of one method at one version. */
+/** Sample calls of one method at one version, without edge cases. */
 export interface MethodPool {
   readonly version: number
   readonly method: string
@@ -12,7 +12,7 @@ export interface MethodPool {
   readonly accepts: Accepts
 }
 
-/** The ordinary calls of one version. */
+/** Sample calls of one version's commands and queries, without edge cases. */
 export interface Pool {
   readonly commands: readonly MethodPool[]
   readonly queries: readonly MethodPool[]
@@ -20,7 +20,11 @@ export interface Pool {
 
 const poolSize = 60
 
-/** Returns a pool for each version, from version 1 on. @throws TypeError that names the methods whose arguments the author has to provide */
+/**
+ * Returns the sample calls of each version, starting with version 1.
+ *
+ * @throws TypeError that lists the methods whose arguments the author has to provide
+ */
 export function poolsOf(lineage: Lineage, given: ArgumentsByMethod, seed: number): readonly Pool[] {
   return lineage.versions.map((_, i) => poolOf(lineage, i + 1, given, seed))
 }

@@ -40,7 +40,7 @@ export class CoverageRecorder {
     this.#note('neverUpgraded', `version ${version}`, true)
   }
 
-  /** Records a call for which an earlier class breaks its contract without any upgrade. */
+  /** Records a call that the check skipped because an older class breaks its contract on it even without an upgrade. */
   skipped(call: Call, message: string): void {
     const subject = this.#subjectOf(call)
     this.#open.set(idOf('ownFault', subject), { kind: 'ownFault', subject, example: `${nameOf(call)}: ${message}` })
@@ -59,7 +59,7 @@ export class CoverageRecorder {
     this.#noteLists(answer.value, `${subject}()`, propertyNamesOf(method.output))
   }
 
-  /** Records what a successful command has done to the complete state of its own version. */
+  /** Records coverage from the entries that a successful command changed. `before` and `after` are the full state of the called version. */
   changed(call: Call, before: Entries, after: Entries): void {
     const keys = [...new Set([...before.keys(), ...after.keys()])].filter(
       key => !areSame(before.get(key), after.get(key))

@@ -6,14 +6,14 @@ import { isError, type Answer, type LoneObject, type RequestMoment } from '../re
 import type { Call, CallStep, History } from './steps.js'
 import { keyOf, sameAnswer } from './words.js'
 
-/** Returns the class of a version with the state that it should have now. Returns `undefined` if this state is unknown. */
+/** Returns a reference instance of a version's class, holding the expected state. Returns `undefined` if that state is unknown. */
 type ObjectOf = (version: number) => LoneObject | undefined
 
 const attemptsPerCall = 12
 const attemptsPerProbe = 4
 /**
- * How many probe calls are added and kept per query after each step. Events get more probes than calls, because an event can change every
- * entry.
+ * A probe is a query call that checks the state after each test step. Per query, a step adds `gained` probes and keeps the newest `kept`.
+ * Events such as upgrades get more probes than calls do, because they can change every entry.
  */
 const addedProbes = { call: { gained: 1, kept: 2 }, event: { gained: 5, kept: 7 } } as const
 
@@ -42,7 +42,7 @@ export class CallChooser {
   }
 
   remember(call: Call, answer: Answer): void {
-    // Record no calls for a fixed history, so that the chooser has no values to substitute.
+    // A fixed history must replay its calls unchanged, so do not collect values to reuse as arguments.
     if (this.#history.isFixed) return
     this.#earlier.add(call, answer, !this.#queries.has(this.#poolOf(call)))
   }
@@ -77,7 +77,9 @@ export class CallChooser {
     }
   }
 
-  /** Builds new probes from the values of recent calls, for each query of the served versions. New probes replace the oldest added probes. */
+  /**
+   * Builds new probes (query calls that check the state) from the values of recent calls. They replace the oldest probes built this way.
+   */
   async renewProbes(
     after: 'call' | 'event',
     serves: (version: number) => boolean,

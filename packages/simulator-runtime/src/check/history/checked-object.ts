@@ -108,10 +108,7 @@ export class CheckedObject {
     return { ...answer, message: this.recorder.blame(answer.message) ?? answer.message }
   }
 
-  /**
-   * Makes a query at every step of a running command. A method can only be interrupted when it waits for a promise. So this makes one query
-   * in each turn of the microtask queue.
-   */
+  /** Sends a query repeatedly while a command runs, once per microtask, so that it can interleave at each `await` of the command. */
   async askMeanwhile(query: Call): Promise<readonly Answer[]> {
     const asked: Array<Promise<Answer>> = []
     for (let turn = 0; turn < turnsBeside; turn++) {

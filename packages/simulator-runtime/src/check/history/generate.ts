@@ -113,16 +113,16 @@ function generate(lineage: Lineage, pools: readonly Pool[], size: keyof typeof s
       steps.push({ ...callsOfStep(pools, life, versions, choices), moment })
     }
   }
-  // Histories that are long or have a large state are rare, so make each of them run every transform.
+  // Upgrade to the newest version at the end, so that the few tests with many steps or a large state exercise every transform.
   while (size !== 'ordinary' && life.current < newest)
     take(life.before === undefined ? { event: 'upgrade', by: 1 } : { event: 'commit' })
-  // Only going back shows whether the old code can use the writes of a trial.
+  // End with a rollback if possible, to check that the old code can read what the new code wrote.
   if (life.allows({ event: 'goBack' })) take({ event: 'goBack' })
   const first = { now: clock.firstMs, seed: 0, caller: callers[0] }
   return { start, zone: clock.zone, first, setup: [], steps, isFixed: false, probes: probesOf(pools, choices) }
 }
 
-/** Picks the version with which the object begins. It serves the older versions too, like a peer that joins late. */
+/** Picks the version at which the tested object starts. The object also serves all older versions, like a peer that joins late. */
 function pickStart(newest: number, mayBeNewest: boolean, random: Random): number {
   const chance = random()
   if (mayBeNewest && chance < 0.12) return newest

@@ -18,7 +18,7 @@ export interface JudgedHistory {
 
 export class Judge {
   readonly #history: JudgedHistory
-  /** The last answers to queries. They are needed for versions whose correct answers cannot be predicted. */
+  /** The latest answer to each query. If a version's answers cannot be predicted, they are compared with these earlier answers instead. */
   readonly #seen = new Map<string, { readonly version: number; readonly answer: Answer }>()
 
   constructor(history: JudgedHistory) {
@@ -67,7 +67,7 @@ export class Judge {
    * Compares an answer with the expected answer.
    *
    * @param after the event directly before the call, if any
-   * @param loses the author's description of the data lost by going back. Set only after going back.
+   * @param loses the author's description of the data that a rollback loses. Set only after a rollback.
    */
   compare(call: Call, answer: Answer, expected: Answer, after?: LifeEvent, loses?: string): void {
     if (sameAnswer(answer, expected)) return
@@ -109,7 +109,7 @@ export class Judge {
   }
 
   /**
-   * Returns the calls that would have had the same effect at another version. Returns `undefined` if they are unknown.
+   * Returns the calls at `revision` into which the checked code translated the last call. Returns `undefined` if they are unknown.
    *
    * @param at the revision at which the last call was made
    */

@@ -68,7 +68,7 @@ export async function commandsOfLargeState(
 /** Returns a call whose texts and numbers differ from those of earlier calls. @param isDeep keeps the first of several arguments */
 function numbered({ calls, accepts }: MethodPool, number: number, isDeep: boolean, random: Random): Call {
   const call = pick(calls, random)
-  // Start with ordinary commands, so that the state contains the keys that later steps use.
+  // Leave most of the first few calls unchanged, so that the state also contains the plain keys that later test steps use.
   if (number < 5 && random() < 0.7) return call
   const letters = String(number).replace(/\d/g, digit => 'abcdefghij'.charAt(Number(digit)))
   const args = replaceParts(call.args, accepts, ({ path, value }) => {

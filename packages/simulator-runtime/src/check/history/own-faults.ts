@@ -12,7 +12,7 @@ export class OwnFaults {
   readonly #onFault: (call: Call, message: string) => void
   readonly #objects = new Map<number, LoneObject>()
 
-  /** @param first the class of version 1 with the state in which the history begins */
+  /** @param first an instance of the version 1 class, holding the test's initial state */
   constructor(lineage: Lineage, first: LoneObject, onFault: (call: Call, message: string) => void) {
     this.#lineage = lineage
     this.#onFault = onFault

@@ -27,7 +27,7 @@ export class Recorder {
   #busy = new WeakSet()
   /** For each error of the current call, the innermost method that threw it. */
   readonly #throwers = new Map<unknown, string>()
-  /** What the shadows of twins did, if the upgrade has no specification. */
+  /** The recorded runs of twins' shadow methods (`$m`). They are recorded only for upgrades without a specification. */
   shadowRuns: ShadowRun[] = []
   flaw: Flaw | undefined
 
@@ -38,7 +38,7 @@ export class Recorder {
     this.#busy = new WeakSet()
   }
 
-  /** The original refusal. Any later refusals only propagate it. */
+  /** The first call that a simulation object refused. Later refusals only pass the same error up to the caller. */
   get refused(): { readonly revision: number; readonly method: string; readonly args: readonly unknown[] } | undefined {
     return this.#entries.find(each => each.what === 'refused')
   }

@@ -58,7 +58,8 @@ export async function rehearse({ lineage, history, pools, samples, showsStates }
         await note(answer === undefined ? nameOf(call) : callWords(call, answer))
         if (answer !== undefined) chooser.remember(call, answer)
         await chooser.renewProbes('call', version => life.serves(version), moment)
-        // Also run the call on the copies. If a view has left out some data, this may become visible only after the next call.
+        // Also run the call on the states that were copied through the views. Data that a view dropped may affect answers only after a
+        // call.
         for (const { object } of copies) await object.call(method, args, moment)
         await assertViews(copies, reference, chooser.probes, moment)
       }

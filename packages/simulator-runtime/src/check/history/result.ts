@@ -6,7 +6,7 @@ export interface TranscriptLine {
   readonly what: string
   /** The time that `ctx.now()` returns. */
   readonly atMs: number
-  /** Says which object served the call. */
+  /** Describes which object or simulation object served the call. */
   readonly by?: string
   readonly caller?: string
   /** The states that the versions should have after this line. */
@@ -21,6 +21,6 @@ export interface HistoryResult {
   readonly calls: number
   readonly events: number
   readonly coverage: Coverage
-  /** The history as it ran: with the arguments that were really used, and without the steps after a flaw. */
+  /** The steps that actually ran, with their final arguments. Steps after a failure are omitted. */
   readonly ran: History
 }

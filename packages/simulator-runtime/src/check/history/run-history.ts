@@ -129,14 +129,14 @@ class Runner {
       references: this.#references,
       forget: () => {
         this.#judge.forget()
-        // Going back has undone the effects of the last call. A repeat of this call now gets an error instead of the old answer.
+        // The rollback undid the last command, so stop testing retries of it. A retry would get an error instead of the stored answer.
         this.#last = undefined
       },
       reload: async () => {
         if (reload !== undefined) this.#real.replaceCode(await reload())
       }
     }).catch((error: unknown) => {
-      // The line has no states, because the object and the predictions may be at different versions now.
+      // Log the failed event without states, because the real object and the reference model may now be at different versions.
       this.#lines.push({ what: eventWords(step, this.#life), atMs: this.#real.moment.now })
       throw error
     })
@@ -148,11 +148,14 @@ class Runner {
     await this.#repeatLast()
     this.#judge.forgetUnserved()
     await this.#probe(step, reverse)
-    // The author has declared that going back changes some answers. So later answers cannot be predicted.
+    // End the test if the author declared that a rollback changes some answers, because later answers cannot be predicted.
     this.#isOver = (reverse?.changes ?? []).length > 0
   }
 
-  /** Describes an entry that the patch on trial wrote and the old class cannot read. The old class reuses this state after going back (§8). */
+  /**
+   * Describes an entry that the new class of a patch wrote and the old class cannot read. After a rollback, the old class runs on this same
+   * state (§8).
+   */
   async #unreadableAfter(): Promise<string | undefined> {
     const { lineage } = this.#run
     const { current, before = current } = this.#life
@@ -209,7 +212,7 @@ class Runner {
     if (await this.#judge.isRefused(call, answer)) return
     const revision = revisionOf(this.#run.lineage, call.version)
     const expected = await this.#reference.call(revision, call.method, call.args, moment, each =>
-      // A call that failed has no effects to compare. Its answer shows the mistake more clearly.
+      // Do not compare the effects of a failed call. Comparing its answer below gives a clearer report.
       isError(answer) ? undefined : this.#judge.observed(revision, each)
     )
     if (expected !== undefined) this.#judge.compare(call, answer, expected)
@@ -254,7 +257,7 @@ class Runner {
     }
   }
 
-  /** Checks an answer with `compare`. Later calls can use the values of a correct answer. */
+  /** Checks an answer with `compare`. If the answer is correct, remembers its values for use as arguments of later calls. */
   async #check(call: Call, answer: Answer, compare: () => Promise<void>): Promise<void> {
     await compare().catch((error: unknown) => this.#fail(error, callWords(call, answer), call))
     this.#chooser.remember(call, answer)

@@ -17,7 +17,7 @@ export type LifeEvent =
 
 export interface CallStep {
   readonly call: Call
-  /** Time passes only from one call to the next, so that nothing expires during an event. */
+  /** The call's time, seed and caller. Only calls advance the clock, so that no data expires during an event such as an upgrade. */
   readonly moment: RequestMoment
   readonly beside?: Call
 }
@@ -45,7 +45,7 @@ export class Life {
   low = 1
   high = 1
   current = 1
-  /** The version to which the object can still go back. `undefined` if no trial is running. */
+  /** The version to which the object can still roll back. `undefined` if no trial is running. */
   before: number | undefined
 
   /** @param start the version with which a new peer begins. It also serves all earlier versions. */
@@ -69,8 +69,8 @@ export class Life {
       case 'upgrade':
         return this.before === undefined && this.current + step.by <= this.#versions.length
       case 'goBack':
-        // Going back preserves the states of older simulation objects only if the upgrade is lossless. For other upgrades, go back only if
-        // the target version is the oldest version served.
+        // Unless the upgrade is lossless, a rollback does not preserve the states of older simulation objects. In that case, allow the
+        // rollback only if no version below its target is served.
         return (
           this.before === this.current - 1 &&
           this.before >= this.low &&
@@ -95,15 +95,14 @@ export class Life {
         this.high--
         break
       case 'upgrade':
-        // After an upgrade through several versions at once, the test immediately ends the trial. So only an upgrade by one version can go
-        // back.
+        // Only a single-version upgrade can be rolled back here, because the test commits a multi-version upgrade immediately.
         this.before = step.by === 1 ? this.current : undefined
         this.current += step.by
         this.high = Math.max(this.high, this.current)
         this.low = this.#lowestBehind(this.low, this.current)
         break
       case 'goBack':
-        // A peer that goes back by a reverse transform stops serving the newer version.
+        // A peer that rolls back with a reverse transform stops serving the newer version.
         if (reverseOf(this.#versions[this.current - 1]) !== undefined) this.high = this.before ?? this.high
         this.current = this.before ?? this.current
         this.before = undefined
@@ -130,7 +129,10 @@ export class Life {
   }
 }
 
-/** Returns whether the other version of an upgrade can be served. This needs a simulation object, unless the contract stays the same. */
+/**
+ * Returns whether an upgrade lets a peer serve the `past` or `future` version. This needs a simulation object, unless the contract is
+ * unchanged.
+ */
 function simulates(definition: Versions[number] | undefined, role: 'past' | 'future'): boolean {
   if (definition?.instar !== 'upgrade') return definition !== undefined
   return definition[role] !== undefined || definition.from === definition.to.contract

@@ -58,7 +58,7 @@ export async function takeEvent(step: LifeEvent, init: TakeEventInit): Promise<v
     case 'goBack':
       if (reverseOf(lineage.versions[current - 1]) !== undefined) {
         await explained(() => object.goBack(life.current, 'transform'))
-        // The predictions for the old version stay valid. Only data of later versions is lost.
+        // The reverse transform keeps the old version's data, so drop only the predictions for the newer versions.
         for (let version = life.high + 1; version <= high; version++) drop(version)
         return
       }

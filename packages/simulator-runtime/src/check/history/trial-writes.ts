@@ -6,7 +6,7 @@ import { areEqual, show } from '../plain-values.js'
 import type { Entries, MemoryState } from '../reference/memory-state.js'
 import { nameOfKey, valueOf, type StoredState } from './stored-state.js'
 
-/** The old class of a patch. */
+/** The class that a patch replaces. A patch is an upgrade that keeps the contract. */
 interface OldClass {
   readonly version: number
   readonly readEntry: ReadEntry | undefined
@@ -14,7 +14,7 @@ interface OldClass {
   readonly state: MemoryState | undefined
 }
 
-/** Finds entries that a patch wrote during its trial and that the old class cannot use after going back (§8). */
+/** Finds state entries that a patched class wrote during its trial and that the old class cannot use after a rollback (§8). */
 export class TrialWrites {
   readonly #stored: StoredState
   #before: Entries = new Map()
@@ -31,7 +31,7 @@ export class TrialWrites {
     this.#unusual = undefined
   }
 
-  /** Call this right before going back from a patch. Returns a sentence about the first entry that the `readEntry` of the old class refuses. */
+  /** Describes the first entry that the old class's `readEntry` rejects. Call this right before rolling back a patch. */
   async examine(patch: number, { version, readEntry, state }: OldClass): Promise<string | undefined> {
     const expected = state?.entries()
     for (const [key, value] of await this.#stored.entriesOf('object')) {
@@ -50,7 +50,7 @@ export class TrialWrites {
     return undefined
   }
 
-  /** Adds the likely cause to a flaw found after going back: an entry that the patch wrote differently than the old class would have. */
+  /** Adds the likely cause to a failure found after a rollback: an entry that the new class wrote differently than the old class would. */
   explain(flaw: Flaw): Flaw {
     return this.#unusual === undefined ? flaw : { ...flaw, text: `${flaw.text}. Before it went back, ${this.#unusual}` }
   }

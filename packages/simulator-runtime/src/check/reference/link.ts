@@ -22,7 +22,10 @@ type Erased = SpecificationInit<Contract, Contract, unknown, unknown>
 type ErasedShadow = (other: unknown, call: object) => unknown
 type ErasedRefusal = string | ((args: readonly unknown[], states: object) => string | undefined) | undefined
 
-/** Uses a specification to connect two adjacent versions (R9). Whenever it uses a part of the specification, it also checks this part. */
+/**
+ * Applies the author's specification to convert states between two adjacent versions (R9). Checks the specification's functions as it calls
+ * them.
+ */
 export class Link {
   readonly #specification: Specification
   readonly #init: Erased
@@ -40,7 +43,7 @@ export class Link {
     return this.#total(`views.${side}.read`, () => this.#lens(side).read(state.view()))
   }
 
-  /** Creates a state from a value. Checks that reading this state gives the same value again. */
+  /** Converts a plain value to a stored state with the specification's view. Checks that reading the state returns the same value. */
   async write(side: Side, value: unknown): Promise<MemoryState> {
     const state = new MemoryState()
     await this.#total(`views.${side}.write`, () => state.change(view => this.#lens(side).write(value, view)))
@@ -66,7 +69,11 @@ export class Link {
     })
   }
 
-  /** Returns the value of the other version after a command. @throws Flawed if the specification's function throws */
+  /**
+   * Computes the other version's expected state value after a command ran on `side`.
+   *
+   * @throws Flawed if the specification's function throws
+   */
   async shadow(side: Side, call: Executed, other: unknown): Promise<unknown> {
     const shadow = (this.#init.shadows[side] as Readonly<Record<string, ErasedShadow>>)[call.method]
     const name = `shadows.${side}.${call.method}`

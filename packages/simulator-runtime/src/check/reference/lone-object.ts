@@ -11,7 +11,7 @@ import { Configs } from '../../host/config/configs.js'
 import type { StateView } from '../../state/state-view.js'
 import { MemoryState } from './memory-state.js'
 
-/** The time, the seed and the caller of a request. They are the same at every version. */
+/** The time, the random seed and the caller of a request. Every version that handles the request sees the same values. */
 export interface RequestMoment {
   readonly now: number
   readonly seed: number
@@ -114,7 +114,7 @@ export class LoneObject {
       // Ignore calls to other peers, because they cannot affect this object.
       after: (_peer, contract) =>
         Object.fromEntries(Object.keys(contract.methods).map(each => [each, () => undefined])) as never,
-      // No timer runs during a check. The histories call the commands directly.
+      // Timers never fire during a check. The generated tests call the timers' commands directly.
       setTimer: (name, contract) => context.after(name, contract),
       clearTimer: () => undefined,
       self: () => ({}) as never

@@ -3,7 +3,7 @@ import { entriesOf, Layer, toBytes, type ByteKey, type KeyRange } from '../../ho
 import { View } from '../../host/state/view.js'
 import type { ReadOnlyStateView, StateView } from '../../state/state-view.js'
 
-/** Keys have a prefix, as in a real state. */
+/** The prefix of every key. It mimics the key layout of a real database. */
 const prefix = '!state!'
 const asBytes = { keyEncoding: 'buffer', valueEncoding: 'buffer' } as const
 

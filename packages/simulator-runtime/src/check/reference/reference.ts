@@ -64,7 +64,7 @@ export class Reference {
     return this.#members.has(revision)
   }
 
-  /** The class of a revision, with the state that it should have. `undefined` if this state cannot be predicted. */
+  /** Returns the instance of a revision's class that holds the expected state, or `undefined` if that state cannot be predicted. */
   objectOf(revision: number): LoneObject | undefined {
     return this.#members.get(revision)
   }
@@ -157,7 +157,7 @@ export class Reference {
     const object = this.#members.get(revision)
     const kind = this.#classOf(revision).contract.methods[method]?.kind
     if (object === undefined) {
-      // The effects of this command are unknown, so nothing can be predicted any more.
+      // The called version has no reference state, so a command's effects are unknown. Stop predicting answers for all versions.
       if (kind === 'command') this.#members.clear()
       return undefined
     }
