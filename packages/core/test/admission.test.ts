@@ -50,7 +50,7 @@ function troubled(peer: SimulatedPeer, name: string, over: Partial<Announcement>
   }
 }
 
-/** Creates a peer that knows version 2, but does not upgrade, because its operator holds it. */
+/** Creates a peer whose upgrade to version 2 is on hold by its operator. */
 function heldPeer(): [Simulation, SimulatedPeer] {
   const [simulation, peer] = onePeer(2, undefined, true)
   simulation.run(() => phaseOf(peer, 2) === 'waiting')

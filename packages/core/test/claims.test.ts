@@ -36,7 +36,7 @@ function wait(simulation: Simulation, ms: number): void {
 }
 
 describe('peers without a certificate in an open network', () => {
-  /** Creates an open network that runs version 1. Version 2 waits for an approval, and the last peer has not started yet. */
+  /** Creates an open network that runs version 1. Version 2 is not approved yet, and the last peer has not started. */
   function beforeJoining(options: Partial<SimulationOptions> = {}): [Simulation, SimulatedPeer] {
     const simulation = new Simulation({ peers: 3, seed: 1, open: true, asksOperators: true, ...options })
     const [first, second, newcomer] = simulation.peers
@@ -189,7 +189,7 @@ describe('peers without a certificate in an open network', () => {
 })
 
 describe('dishonest peers with a certificate', () => {
-  /** Creates a peer whose version 2 waits for an approval. It knows `others` admitted peers, which all serve version 2. */
+  /** Creates a peer that needs approval to upgrade to version 2. Its roster has `others` admitted peers, which all serve version 2. */
   function among(others: number): SimulatedPeer {
     const simulation = new Simulation({ peers: 1, seed: 1, asksOperators: true })
     const peer = simulation.peers[0]!

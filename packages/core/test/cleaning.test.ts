@@ -6,7 +6,7 @@ import { classUpgrade, twinUpgrade, versions } from './descriptors.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
 const loses = 'what came last'
-/** The versions cycle through these `back` modes. */
+/** The test's versions cycle through these rollback modes. */
 const kinds: readonly Partial<ClassUpgrade>[] = [{ back: 'copy' }, { back: 'transform', loses }, { back: 'none' }]
 
 type Move =
@@ -194,7 +194,7 @@ test('a peer without contact keeps all bundles at first, and then decides by the
   })
   expect(unanswered(26 * minuteMs, []).from).toBe(2)
   expect(unanswered(26 * minuteMs, [{ floor: 1, admission: stranger }]).from).toBe(2)
-  // A peer that knows another peer waits a day before it deletes bundles, because that peer may return and bring unknown peers with it.
+  // If another peer is known, bundles are kept for a day. That peer may reconnect and reveal further peers that still need them.
   for (const admission of [openAdmission, certified]) {
     expect(unanswered(26 * minuteMs, [{ floor: 3, admission }]).from).toBe('all')
     expect(unanswered(1441 * minuteMs, [{ floor: 3, admission }]).from).toBe(2)

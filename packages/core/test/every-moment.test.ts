@@ -21,7 +21,7 @@ interface World {
 interface Journey {
   readonly log: readonly Descriptor[]
   readonly faults?: (world: () => World) => NonNullable<SimulationOptions['faults']>
-  /** Called after every event. It can give orders to the peer. */
+  /** Called after every event, so that the scenario can send commands to the peer. */
   readonly meanwhile?: (world: World) => void
   readonly isOver: (peer: SimulatedPeer) => boolean
   /** Removes the fault. After that, the upgrade must succeed. */
@@ -45,10 +45,7 @@ const resume = (world: World): void => {
   world.isBroken = false
   world.peer.input({ fact: 'operator', word: 'resume', version: 2 })
 }
-/**
- * Creates a function that gives an order to the peer once, as soon as the condition is true. If the peer process is down, the order waits
- * for its next start.
- */
+/** Creates a hook that runs `then` once, as soon as `when` is true and the peer process is up. */
 const once = (when: (world: World) => boolean, then: (world: World) => void) => {
   const given = new WeakSet<Simulation>()
   return (world: World): void => {
@@ -203,7 +200,7 @@ function go(
   for (const each of journey.log) simulation.publish(each)
   until(journey.isOver)
   if (journey.mend !== undefined) {
-    // If the process crashes before it has recorded the order, the operator repeats it.
+    // If the process crashes before it has recorded the resume command, send the command again.
     do {
       simulation.run(() => peer.isUp)
       journey.mend(world)

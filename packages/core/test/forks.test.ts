@@ -111,7 +111,7 @@ describe.each([
       expect(peer.served()).toEqual([1, 1])
       expect(peer.state.log).toHaveLength(1)
       expect(peer.announced).toMatchObject({ newest: 1, versions: [] })
-      // Although the root has rejected both versions, it can still choose one of them later.
+      // The root key holders have rejected both sides of the fork, but can still choose one side later.
       peer.decide(2, [second(histories, 'ours')])
       happens(peer)
       simulation.run(() => phaseOf(peer, 2) === 'committed')
@@ -156,7 +156,7 @@ describe.each([
       expect(peer.state.running).toBe(2)
       expect(peer.state.log).toHaveLength(2)
       expect(peer.announced?.newest).toBe(3)
-      // If the root role later chooses this peer's version, the peer is no longer diverged.
+      // If the root key holders later choose this peer's version, the peer is no longer diverged.
       peer.decide(2, [second(histories, 'ours')])
       happens(peer)
       settle(simulation)
@@ -199,8 +199,8 @@ describe('a peer on another history', () => {
     expect([1, 2, 3].map(counts)).toEqual([true, true, true])
     say(theirs, 2)
     expect([1, 2, 3].map(counts)).toEqual([true, false, false])
-    // This announcement contains only version 3. But the peer knows about the fork, so it concludes that the other peer also has a
-    // different version 2.
+    // This announcement mentions only version 3. Since version 2 is known to be forked, the receiver infers that the sender's version 2
+    // differs too.
     const third = appendVersion(theirs, descriptor(theirs))
     peer.learn(descriptor(ours), 0)
     peer.simulation.run(() => peer.state.log.length === 3)
@@ -240,7 +240,7 @@ describe('halts, forks and decisions in any order', () => {
           peer.killAt = (when, effect) => {
             if (when === 'before' && effect.effect === 'switchHost') {
               const { purpose, version } = effect
-              // A peer must not begin to load a version, or to upgrade to it, while an order forbids this version (P1).
+              // A peer must not begin to load or upgrade to a version that is halted or forked (P1).
               if ((purpose === 'upgrade' || purpose === 'introduce') && version !== undefined)
                 expect([purpose, blockOf(peer.state, version)?.phase]).toEqual([purpose, stays(peer, version, purpose)])
             }
@@ -287,8 +287,8 @@ describe('halts, forks and decisions in any order', () => {
   })
 
   /**
-   * Returns `halted` if the peer is allowed to load a halted version. This is the case if the version was already introduced, and the halt
-   * does not say `unload`.
+   * Returns `halted` if the peer may load the version despite a halt. A halt without `unload` allows this for versions that are already
+   * introduced.
    */
   function stays(peer: SimulatedPeer, version: number, purpose: string): string | undefined {
     const phase = phaseOf(peer, version)

@@ -96,7 +96,7 @@ describe('an upgrade on a machine that lacks a resource', () => {
     const until = simulation.nowMs + 600_000
     simulation.run(() => simulation.nowMs >= until, 700_000)
     expect(phaseOf(peer, 2)).toBe(phase)
-    // The peer measures its machine every two seconds, and evaluates its schedule every minute.
+    // Allow at most one resource check every two seconds, plus one schedule evaluation per minute.
     expect(effects(peer) - before).toBeLessThan(600_000 / 2000 + 600_000 / 60_000 + 10)
 
     machine = { ...roomy, freeDiskBytes: 9000 * mebibyte, freeMemoryBytes: 9000 * mebibyte, node: '26.1.0' }

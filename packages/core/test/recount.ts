@@ -1,5 +1,5 @@
-// A naive reference implementation that scans the whole roster for each question about other peers. Tests compare the cached tallies
-// against its results.
+// A naive reference implementation that scans the whole roster for each query about other peers. Tests compare the cached results against
+// it.
 
 import { placeOf } from '../src/gates/place.js'
 import { namedMax, placeSteps } from '../src/gates/schedule-inputs.js'
@@ -96,7 +96,7 @@ export function late(state: PeerState, { version, readyMs }: VersionProgress, no
   })
 }
 
-/** The order of introduction. */
+/** Computes the queue in which the other peers introduce the version. */
 export function line(state: PeerState, version: number, now: Now) {
   const hashOf = (peer: string): string => sha256Hex(peer, entryOf(state.log, version).descriptorHash)
   const by = Object.groupBy(ownClass(state, version, now), entry => {
@@ -201,7 +201,7 @@ function factsOf(
   }
 }
 
-/** Groups peers with identical facts into rows. The input is sorted by id, so the rows are sorted by their lowest peer id. */
+/** Groups peers with identical attributes into rows. The input is sorted by id, so the rows are sorted by their lowest peer id. */
 function countAlike(peers: readonly PeerFacts[]): readonly PeerCount[] {
   const rows = new Map<string, { row: Omit<PeerCount, 'count' | 'named'>; count: number; named: string[] }>()
   for (const { peer, load: _load, overstays: _overstays, place, ...rest } of peers) {

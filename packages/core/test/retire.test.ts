@@ -131,7 +131,7 @@ describe('a version that is called regularly', () => {
   })
 })
 
-/** Creates an announcement of another peer. In these tests, only its `floor` matters: the lowest version that this peer can still run. */
+/** Creates another peer's announcement. These tests use only its `floor`, the lowest version that the sender can still run. */
 function statement(floor: number, log: ReturnType<typeof versions>): Announcement {
   const running = { version: floor, chainId: log[floor - 1]!.chainId.slice(0, 16) }
   const peer = `12D3Koo${'T'.repeat(40)}`

@@ -5,7 +5,7 @@ import { certificate, claim, hear } from './claims.js'
 import { classUpgrade, versions } from './descriptors.js'
 import { Simulation } from './simulation.js'
 
-/** A peer that knows version 2, and the inputs of a schedule for it. */
+/** Creates a peer that has received version 2, with helpers for inspecting its schedule's inputs. */
 function peerWithInputs() {
   const simulation = new Simulation({ peers: 1, seed: 1 })
   const peer = simulation.peers[0]!

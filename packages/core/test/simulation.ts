@@ -37,15 +37,13 @@ interface Disk {
   meta: StateMeta | undefined
   bundles: Set<string>
   trusted: Descriptor[]
-  /** Descriptors of versions that the root has rejected. */
+  /** Descriptors that the root key holders rejected when they resolved a fork. */
   others: Descriptor[]
-  /** The halts, forks and decisions that the peer trusts, by version. It receives them again at every start. */
+  /** The halts, resumes, forks and fork resolutions that the peer has received, by version. They are replayed at every start. */
   words: Map<number, TrustWord[]>
   /** For each future simulation object, the bundle whose code created its state. */
   futures: Map<number, string>
-  /**
-   * If an upgrade through several versions was interrupted: the last version whose state is complete. `meta` still names the old version.
-   */
+  /** The last completed version of an interrupted multi-version upgrade. `meta` still holds the original version. */
   walkedTo: number | undefined
   /** The revisions of future twins whose state is complete. */
   twins: Set<number>
@@ -84,10 +82,7 @@ export interface SimulationOptions {
   readonly faults?: {
     readonly machine?: (peer: SimulatedPeer) => Partial<MachineFacts>
     readonly rehearse?: (bundleOrVersion: number) => string | undefined
-    /**
-     * Makes the rehearsal of an upgrade through several versions fail. `step` is the version that caused the failure, if the peer can know
-     * it.
-     */
+    /** Makes the rehearsal of a multi-version upgrade fail. `step` is the version that caused the failure, if the peer can know it. */
     readonly walk?: (plan: HostPlan) => { readonly cause: string; readonly step: number | undefined } | undefined
     readonly rehearseState?: (plan: HostPlan, back?: HostPlan) => { cause: string; transient: boolean } | undefined
     readonly switch?: (
@@ -112,7 +107,7 @@ export interface SimulationOptions {
   /** If true, the network is open, and no peer has a certificate. By default, every peer has one. */
   readonly open?: boolean
   readonly compact?: boolean
-  /** Called with a line of text for every effect and every fact, in order. */
+  /** Called with a line of text for every effect and every input event, in order. */
   readonly trace?: (line: string) => void
 }
 
@@ -314,7 +309,7 @@ export class SimulatedPeer {
     })
   }
 
-  /** Lets the peer receive a trusted order about a version. It receives the order again at every start. */
+  /** Delivers a halt, resume, fork or fork resolution to the peer, and stores it for replay at every start. */
   trust(word: TrustWord): void {
     const { words } = this.disk
     const kinds = word.fact === 'forked' || word.fact === 'decided' ? ['forked', 'decided'] : ['halt', 'resume']
@@ -327,7 +322,7 @@ export class SimulatedPeer {
     return words.some(word => word.fact === 'decided' && word.keep !== descriptorHash(descriptor))
   }
 
-  /** Lets the peer receive a decision of the root: the versions in `kept` replace all versions from `version` on. */
+  /** Delivers a fork resolution to the peer: the versions in `kept` replace all versions from `version` on. */
   decide(version: number, kept: readonly Descriptor[]): void {
     const { disk } = this
     const [first] = kept
@@ -544,14 +539,13 @@ export class SimulatedPeer {
         stateVersion: this.disk.meta?.current
       })
     }
-    // After going back from a patch, the old class gets a new process.
+    // Rolling back a twin upgrade reuses the host process. Rolling back a patch, which keeps the contract revision, starts a new process.
     const isBackFromTwin = plan.goBack === 'exact' && plan.object.revision !== this.disk.meta?.revision
     const isTakenOver = purpose === 'commit' || isBackFromTwin || plan.steps.some(step => step.transform === 'mapping')
     const stages: SwitchStage[] = isTakenOver
       ? ['activated']
       : ['spawned', 'loaded', 'holding', 'drained', 'closed', 'opened', 'transforming', 'transformed', 'activated']
-    // An upgrade through several versions builds the state of each version in turn. `meta` names the old version until the last state is
-    // complete.
+    // A multi-version upgrade builds one state per version. `meta` keeps the old version until the last state is complete.
     const passed = plan.steps.slice(0, -1).filter(step => step.to > (this.disk.walkedTo ?? 0))
     if (!isTakenOver) stages.splice(stages.indexOf('transformed'), 0, ...passed.map(() => 'transforming' as const))
     const advance = (i: number): void => {

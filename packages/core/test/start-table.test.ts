@@ -111,11 +111,11 @@ describe.each(table)('a start whose journal ends with version 2 %s (running %i)'
   })
 })
 
-// The same journals, but the last record says that an operator restores an old state (§8).
-// - If the state on disk has the restored version, the restore has happened. The peer then does not upgrade until its operator resumes it.
+// Repeats the restart cases with a journal that ends in a `restore` record (§8).
+//
+// - If the stored state is at the restored version, the restore has happened. Upgrades are then on hold until the operator resumes them.
 // - Otherwise, the record has no effect.
-// - If the operator restores an older state of the running version, the version number on disk does not change. So the peer cannot see
-//   whether the restore has happened, and assumes that it has.
+// - Restoring an older state of the running version leaves the version number unchanged. The peer then assumes that the restore happened.
 describe.each(table)(
   'a restore that was written to the journal when version 2 was %s (running %i)',
   (phase, running, old, moved) => {

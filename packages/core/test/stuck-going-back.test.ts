@@ -6,7 +6,7 @@ import { Simulation, type SimulatedPeer } from './simulation.js'
 const cause = 'its reverse transform threw'
 const log = versions(2, version => ({ classes: [classUpgrade(version, version > 1 ? { back: 'copy' } : {})] }))
 
-/** Creates a peer whose operator orders it to go back from version 2. The first `failures` attempts to go back fail. */
+/** Creates a peer whose operator requests a rollback from version 2. The first `failures` rollback attempts fail. */
 function goingBack(failures: number): [Simulation, SimulatedPeer] {
   let failed = 0
   const simulation = new Simulation({

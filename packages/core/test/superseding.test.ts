@@ -7,7 +7,7 @@ import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
 // Version 2 is faulty, and version 3 repairs it (§4). When version 3 arrives, each peer has a different relation to version 2: it has never
-// run it, has committed it, has it on trial, or has gone back from it.
+// run it, has committed it, has it on trial, or has rolled back from it.
 
 /**
  * Each peer's history with version 2, in setup order. `wentBack` comes last, because its failure reports would stop the other peers from

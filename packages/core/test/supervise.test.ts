@@ -51,7 +51,7 @@ describe('a host that cannot write to its disk any more', () => {
     expect(host.plan).toEqual({ ...plan, plan: plan!.plan + 1 })
     expect([host.crashes, host.failures, host.committedCrashes, host.isSpent]).toEqual([0, 0, 0, false])
     expect(phaseOf(peer, 2)).toBe('waiting')
-    // Ignore this report, because it is about a process that has already ended.
+    // The peer must ignore this report, because it comes from a host process that has already ended.
     peer.input({ fact: 'hostSpent', plan: plan!.plan })
     expect(serves(peer)).toBe(true)
   })
@@ -95,7 +95,7 @@ describe('a host that crashes in a committed version', () => {
       peer.input({ fact: 'restartHost' })
       simulation.run(() => peer.state.host.status === 'up')
       expect(peer.served()?.[0]).toBe(1)
-      // After the operator's order, the peer counts crashes from zero again.
+      // The operator's restart has reset the crash count.
       crash(simulation, peer, 1)
       simulation.run(() => peer.state.host.status === 'up')
       peer.kill()

@@ -13,7 +13,7 @@ export const announcementBytesMax = 16 * 1024
 export const certificateBytesMax = 4 * 1024
 const certificateCharactersMax = Math.ceil(certificateBytesMax / 3) * 4
 
-/** The highest allowed epoch. Restarts never reach this number in practice, so a peer can always increase its epoch. */
+/** The upper bound of `epoch`, a peer's restart counter. The bound is too high to reach in practice. */
 export const epochMax = 1_000_000_000_000
 
 /** The highest load that a peer announces. */
@@ -21,14 +21,14 @@ export const loadMax = 1_000_000
 
 const versionRef = z.strictObject({ version: versionNumber, chainId: chainIdPrefix })
 
-/** An announcement names at most this many of the peers that a version waits for. */
+/** When an upgrade is waiting for other peers, the announcement lists at most this many of those peers. */
 export const waitsForMax = 3
 
 const waitSchema = z.strictObject({
   kind: z.enum(waitKinds),
   /** When the wait ends, in milliseconds since 1970. Present only if the wait depends on time alone. */
   untilMs: z.int().min(0).optional(),
-  /** The peers that this version is waiting for. A long list is truncated. */
+  /** The ids of the peers that are holding up the upgrade. A long list is truncated. */
   for: z.array(peerIdText).min(1).max(waitsForMax).optional()
 })
 
@@ -51,14 +51,11 @@ const announcementSchema = z.strictObject({
   /** Identifies the process that made the announcement. If two processes use the same key, they are copies of one peer. */
   run: runSchema.optional(),
   running: versionRef,
-  /** The lowest version that the peer can still run. During a trial, this is the version that the peer would go back to. */
+  /** The lowest version that the peer can still run. During a trial, this is the version that the peer would roll back to. */
   floor: versionNumber,
   /** The lowest and highest version that the peer serves now. Absent if it serves no version. */
   served: z.tuple([versionNumber, versionNumber]).optional(),
-  /**
-   * All versions that are neither committed nor retired at this peer, in ascending order. `reason` explains why a version waits or has
-   * failed (R18).
-   */
+  /** All versions that this peer has neither committed nor retired, in ascending order. `reason` explains a delay or a failure (R18). */
   versions: z
     .array(
       z.strictObject({
@@ -66,7 +63,7 @@ const announcementSchema = z.strictObject({
         chainId: chainIdPrefix,
         phase: z.enum(phases),
         reason: z.string().max(300).optional(),
-        /** Why it waits, for programs. */
+        /** The machine-readable reason why the upgrade is delayed. */
         wait: waitSchema.optional()
       })
     )
@@ -89,7 +86,7 @@ export type AnnouncementContent = Omit<
   Announcement,
   'format' | 'network' | 'peer' | 'epoch' | 'seq' | 'run' | 'certificate'
 >
-/** The machine-readable reason why a version is waiting at a peer. */
+/** The machine-readable reason why a peer has not upgraded to a version yet. */
 export type AnnouncedWait = Readonly<z.infer<typeof waitSchema>>
 /** A version number with a prefix of its chain id, the hash that identifies the version's history (R1). */
 export type VersionRef = Readonly<z.infer<typeof versionRef>>

@@ -16,11 +16,11 @@ export const runSchema = z.strictObject({
    * neighbours.
    */
   startedMs: z.int().min(0),
-  /** How many times an operator has chosen this copy. The copy with the highest number takes commands. */
+  /** Increases when an operator picks this process among duplicates of a peer. The process with the highest value accepts commands. */
   chosen: z.int().min(0),
-  /** Whether this run refuses commands because another copy takes them. */
+  /** Whether this process refuses commands because a duplicate of the same peer is running. */
   refusesCommands: z.boolean(),
-  /** The id of another run of the same peer, if an announcement from such a run has arrived. */
+  /** The run id of another process that uses this peer's key, if such a process has announced itself. */
   other: runId.optional()
 })
 
@@ -37,7 +37,7 @@ export type Run = Readonly<z.infer<typeof runSchema>>
  */
 export type Standing = 'alone' | 'first' | 'second' | 'dismissed'
 
-/** What a run knows about itself and its copies. */
+/** The state that a peer process keeps to detect duplicates of itself and to decide which process accepts commands. */
 export interface OwnRun {
   readonly id: string
   readonly chosen: number
@@ -47,12 +47,12 @@ export interface OwnRun {
   readonly chosenHeard: number
 }
 
-/** Whether this run refuses commands because of a copy. */
+/** Whether this process refuses commands because a duplicate of the same peer exists. */
 export function refusesCommands({ standing }: Pick<OwnRun, 'standing'>): boolean {
   return standing === 'second' || standing === 'dismissed'
 }
 
-/** Updates what this run knows about its copies, after an announcement of another run of this peer. */
+/** Handles an announcement from another process with this peer's key, and decides whether this process still accepts commands. */
 export function meetRun(own: OwnRun, their: Run, startedMs: number): OwnRun {
   const met = { ...own, other: their.id, chosenHeard: Math.max(own.chosenHeard, their.chosen) }
   return their.other === own.id ? { ...met, standing: standingBeside(own, their, startedMs) } : met
@@ -66,7 +66,7 @@ function standingBeside(own: OwnRun, their: Run, startedMs: number): Standing {
   return isLater ? 'second' : 'first'
 }
 
-/** Records that the operator has chosen this run. This replaces all earlier choices. */
+/** Records that the operator has picked this process, among duplicates of the peer, to accept commands. Overrides earlier choices. */
 export function chooseRun(own: OwnRun): OwnRun {
   return { ...own, standing: 'alone', chosen: Math.max(own.chosen, own.chosenHeard) + 1 }
 }

@@ -42,8 +42,8 @@ export const callErrorCodes = [
   /** The call was forwarded too many times, probably in a loop. The last peer did not execute it. */
   'TooManyHops',
   /**
-   * The version number refers to different upgrades at the caller and the peer, or the root role has resolved a fork against the peer's
-   * version (§6). Not executed.
+   * The caller and the peer are on different forks of this version, or the root key holders have rejected the peer's fork (§6). Not
+   * executed.
    */
   'Diverged',
   /** The host of the peer has crashed too often, and stays down until the operator resumes it. Not executed. Try another peer. */
@@ -66,7 +66,7 @@ export interface CallErrorDetail {
   readonly message: string
   /** `no`: the call was not executed. `unknown`: it was possibly executed, so a retry must use the same request id. */
   readonly executed: 'no' | 'unknown'
-  /** True if this error is the stored outcome of an earlier attempt. If so, `executed` covers all attempts of the request (§12). */
+  /** True if the peer is replaying the stored error of an earlier attempt. `executed` then applies to all attempts of the request (§12). */
   readonly isStored?: true
   readonly retryAfterMs?: number
   readonly served?: readonly [low: number, high: number]

@@ -1,7 +1,10 @@
 import { fromString } from 'uint8arrays'
 
 const trailCharactersMax = 120
-/** The caller chooses the earlier hops, and can use characters of several bytes. A call whose trail is too long cannot be sent. */
+/**
+ * The size limit of a trail, which keeps a forwarded call small enough to send. It counts bytes, because callers can supply multi-byte
+ * characters.
+ */
 const trailBytesMax = 180
 const mark = ' → '
 const left = '…'

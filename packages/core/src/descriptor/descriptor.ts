@@ -36,7 +36,10 @@ const classUpgradeSchema = z.strictObject({
    * answers calls to both versions (§6).
    */
   compatible: z.boolean(),
-  /** The models of the future and the past simulation object (R11). Without them, a peer serves only the version that it runs. */
+  /**
+   * Which kind of simulation object serves the new version before the upgrade (`future`) and the old version after it (`past`) (R11). If
+   * both are omitted, a peer serves only the version that it runs.
+   */
   future: z.enum(simulationModels).optional(),
   past: z.enum(simulationModels).optional(),
   /** How the new state is created; see {@link transformKinds}. */
@@ -51,18 +54,18 @@ const classUpgradeSchema = z.strictObject({
   /** `os`: acknowledged changes survive a killed process. `disk`: they also survive a power failure. */
   durability: z.enum(['os', 'disk']),
   /**
-   * How a peer can go back from a trial, and what it loses (§8):
+   * How a peer can roll back from a trial, and what it loses (§8):
    *
    * - `exact`: nothing is lost. Possible for twins, and for compatible upgrades without a transform.
    * - `transform`: the reverse transform of the upgrade creates the old state. `loses` names what is lost.
    * - `copy`: the state before the upgrade is restored. Changes during the trial are lost.
-   * - `none`: the peer cannot go back.
+   * - `none`: the peer cannot roll back.
    */
   back: z.enum(['exact', 'transform', 'copy', 'none']),
   /** What the reverse transform loses, described by the author (R22). Only with `back: 'transform'`. */
   loses: z.string().min(1).max(losesLengthMax).optional(),
   schedule: scheduleSchema,
-  /** How long a peer watches the version on probation before the version counts as introduced (§2). */
+  /** How long the new version's code must stay loaded without a failure before the peer accepts calls to that version (§2). */
   probationMs: z.int().min(0).max(86_400_000),
   /** The period over which peers gradually introduce the version (§2b). With 0, all peers do so immediately. Default: 10 minutes. */
   introduceOverMs: z
@@ -70,11 +73,11 @@ const classUpgradeSchema = z.strictObject({
     .min(0)
     .max(30 * 86_400_000)
     .optional(),
-  /** The upgrade's system requirements, in addition to those that the peer derives from the size of its state. */
+  /** The upgrade's extra system requirements. The peer already estimates basic requirements from the size of its state. */
   needs: needsSchema.optional(),
   /** How long the new object must run without a crash before the upgrade is committed. */
   stableMs: z.int().min(0).max(86_400_000),
-  /** The rules for judging the trial (§15). Absent: the defaults. */
+  /** The health checks that decide whether the trial succeeds (§15). If omitted, the defaults apply. */
   health: healthSchema.optional(),
   /** When peers stop serving the previous version (§14). */
   retirement: z.strictObject({
@@ -83,7 +86,7 @@ const classUpgradeSchema = z.strictObject({
       .int()
       .min(0)
       .max(366 * 86_400_000),
-    /** After this date, a peer retires the previous version even if it still has callers, unless the peer can still go back to it. */
+    /** After this date, a peer retires the previous version even if it still has callers, unless a rollback is still possible. */
     notAfter: isoTime.optional()
   })
 })
@@ -135,7 +138,7 @@ export function descriptorHash(descriptor: Descriptor): string {
   return sha256Hex(encodeDescriptor(descriptor))
 }
 
-/** Returns all code that a class upgrade names: the module of the class, then the scheduling functions. */
+/** Returns all modules that a class upgrade refers to: the class module, then the scheduling functions. */
 export function codeOfUpgrade(upgrade: ClassUpgrade): readonly CodeRef[] {
   return [upgrade, ...functionsOf(upgrade.schedule.strategy)]
 }

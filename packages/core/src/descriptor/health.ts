@@ -13,49 +13,47 @@ const jsonArray = z.string().max(1000).refine(isJsonArray, 'not a JSON array')
 const probeSchema = z.strictObject({
   /** A query of the new class that the peer calls regularly, to check the version's health even when there are no callers. */
   method: z.string().min(1).max(255),
-  /** The arguments of the query, as a JSON array in text form. Absent: none. */
+  /** The arguments of the query, as a JSON array in text form. If omitted, the query gets no arguments. */
   args: jsonArray.optional(),
-  /** The time between two probes. Absent: 5 s. */
+  /** The time between two probes. Default: 5 s. */
   everyMs: milliseconds.min(100).optional(),
-  /** The time to wait for an answer. Later answers count as missed. Absent: 2 s. */
+  /** The time to wait for an answer. Later answers count as missed. Default: 2 s. */
   timeoutMs: milliseconds.min(10).optional(),
-  /** The trial fails after this many missed probes in a row. Absent: 3. */
+  /** The trial fails after this many missed probes in a row. Default: 3. */
   missesMax: z.int().min(1).max(1000).optional()
 })
 
 /** The rules for judging the trial of a class upgrade (§15). {@link healthPolicyOf} fills in absent fields. */
 export const healthSchema = z.strictObject({
-  /** *wait*: the warm-up period of a trial. Errors are ignored while caches fill and callers reconnect. Absent: 0. */
+  /** The warm-up period of a trial. Errors are ignored while caches fill and callers reconnect. Default: 0. */
   waitMs: milliseconds.optional(),
-  /**
-   * *retry*: how many times a peer repeats the upgrade automatically after it went back. Absent: 0, so the peer waits for `resume` (§4).
-   */
+  /** How many times a peer retries the upgrade automatically after a rollback. Default: 0, so the peer waits for `resume` (§4). */
   retry: z.int().min(0).max(100).optional(),
-  /** The pause before an automatic retry. Absent: 10 min. */
+  /** The pause before an automatic retry. Default: 10 min. */
   retryAfterMs: milliseconds.optional(),
   /**
-   * *timeout*: the trial fails if it is not committed within this time, unless the commit is only waiting for fresh trust metadata. Absent
-   * or 0: no limit.
+   * The trial fails if it is not committed within this time, unless the commit is only waiting for fresh trust metadata. If omitted or 0,
+   * there is no limit.
    */
   timeoutMs: milliseconds.optional(),
   /**
-   * What happens after a failed trial. `back`: the peer goes back. `hold`: the peer keeps the version, and the operator decides. Absent:
+   * What happens after a failed trial. `back`: the peer rolls back. `hold`: the peer keeps the version, and the operator decides. Default:
    * `back`.
    */
   onFailure: z.enum(['back', 'hold']).optional(),
   /**
    * The minimum number of answered calls before the error rate is evaluated. A commit also needs this many successful calls, unless
-   * `idleCommitMs` has passed. Absent: 20.
+   * `idleCommitMs` has passed. Default: 20.
    */
   minCalls: z.int().min(1).max(1_000_000).optional(),
-  /** The trial fails if the share of failed calls grows by more than this number of percentage points. Absent: 5. */
+  /** The trial fails if the share of failed calls grows by more than this number of percentage points. Default: 5. */
   errorPercent: percent.optional(),
-  /** *idleCommit*: after this time, a commit no longer needs `minCalls` successful calls. Absent: 0, so only `stableMs` must pass. */
+  /** After this time, a trial can commit without `minCalls` successful calls. Default: 0, so only `stableMs` must pass. */
   idleCommitMs: milliseconds.optional(),
-  /** The health probe. Absent: the peer sends no probes. */
+  /** The health probe. If omitted, the peer sends no probes. */
   probe: probeSchema.optional(),
   /**
-   * The roll-out stops once the version has failed at this percentage of the peers that tried it, and at two or more peers (§1). Absent:
+   * The roll-out stops once the version has failed at this percentage of the peers that tried it, and at two or more peers (§1). Default:
    * 20.
    */
   abortPercent: percent.optional()

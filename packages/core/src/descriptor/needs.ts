@@ -13,7 +13,7 @@ export const needsSchema = z.strictObject({
     .min(0)
     .max(1024 * 1024)
     .optional(),
-  /** Operating system and processor as Node names them, for example `linux-x64`. Absent: any. */
+  /** The supported platforms in Node's notation, for example `linux-x64`. If omitted, every platform is supported. */
   platforms: z
     .array(z.string().regex(/^[a-z0-9]{1,20}-[a-z0-9]{1,20}$/))
     .min(1)

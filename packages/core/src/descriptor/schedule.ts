@@ -58,7 +58,7 @@ const simpleStrategySchema = z.discriminatedUnion('type', [
   z.strictObject({ type: z.literal('afterClass'), class: className }),
   /** Upgrade only while the peer receives at most this many calls per second. */
   z.strictObject({ type: z.literal('whenIdle'), callsPerSecond: z.int().min(0).max(1_000_000) }),
-  /** Upgrade only while the state of every other member of the peer's groups is available. */
+  /** Upgrade only while all other members of this peer's groups are available, so that their copies of the state stay reachable. */
   z.strictObject({ type: z.literal('minimizeStateLoss') }),
   /** Upgrade when the author's function allows it. The function is the default export of the module `entry`, in a bundle of its own. */
   z.strictObject({ type: z.literal('function'), bundle: hexDigest, entry: z.string().min(1).max(200) })
@@ -117,7 +117,7 @@ export function partsOf(strategy: Strategy): readonly SimpleStrategy[] {
   }
 }
 
-/** The authors' functions within a strategy. */
+/** Returns the custom scheduling functions that a strategy contains. */
 export function functionsOf(strategy: Strategy): readonly FunctionStrategy[] {
   return partsOf(strategy).filter(part => part.type === 'function')
 }
@@ -137,8 +137,8 @@ export function soakMsOf(strategy: Strategy): number {
 }
 
 /**
- * Whether the strategy needs individual facts about every peer of the class. Other strategies need such facts only about the members of
- * this peer's groups, which is much cheaper in a large network.
+ * Whether the strategy needs details of every peer of the class. Other strategies read only the members of this peer's groups, which is
+ * much cheaper in a large network.
  */
 export function readsWholeClass(strategy: Strategy): boolean {
   if (strategy.type === 'firstThen' && 'peers' in strategy.peers) return true

@@ -23,8 +23,8 @@ export function startsOf({ version, supersedes }: Pick<Starting, 'version' | 'su
 }
 
 /**
- * Checks that exactly one class upgrade leads from each starting version to each class (§4). If a class did not exist at a starting
- * version, the upgrade from that version creates it and names no old class.
+ * Checks that each class has exactly one upgrade from each starting version (§4). If the class did not exist at that version, its upgrade
+ * has no `oldClass`.
  */
 export function flawOfStarts({ version, supersedes, classes }: Starting): string | undefined {
   const starts = startsOf({ version, supersedes })

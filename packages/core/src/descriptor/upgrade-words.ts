@@ -10,7 +10,7 @@ export interface UpgradeWords {
   readonly after: string
   /** How the new state is created, and how long calls wait for it. */
   readonly state: string
-  /** What going back from a trial keeps and loses (R22). */
+  /** Which data a rollback keeps, and which data it loses (R22). */
   readonly back: string
   /** What makes a trial succeed or fail (§15). */
   readonly health: string

@@ -6,7 +6,7 @@ export const gates = ['trust', 'health', 'limit', 'schedule'] as const
 /** The name of a gate. */
 export type GateName = (typeof gates)[number]
 
-/** The state of a gate. If it is closed, it names the rule, the reason in words, and the peers that this peer waits for (R18). */
+/** Whether a gate is open. A closed gate includes the blocking rule, a readable reason, and the peers being waited for (R18). */
 export type GateState =
   | { readonly open: true }
   | {

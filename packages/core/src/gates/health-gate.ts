@@ -64,8 +64,8 @@ function whoFailed(version: number, resumedMonoMs: number): Question<string> {
 }
 
 /**
- * Every admitted peer can report a failure. Successes count only if they come from trusted peers. So untrusted peers cannot hide failures
- * by claiming success.
+ * Selects the peers that tried the version. Any admitted peer's failure counts, but only a trusted peer's success does. Otherwise fake
+ * successes could dilute the failure rate.
  */
 function whoTried(version: number, resumedMonoMs: number): Question<string> {
   return {

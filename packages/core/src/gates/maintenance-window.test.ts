@@ -47,7 +47,7 @@ describe('a maintenance window', () => {
     const time = fc.integer({ min: 0, max: 23 }).map(hour => `${String(hour).padStart(2, '0')}:30`)
     const zone = fc.constantFrom('UTC', 'Asia/Kathmandu', 'America/New_York', 'Pacific/Auckland')
     const window = fc.record({ days: fc.subarray([...weekdays], { minLength: 1 }), from: time, to: time, zone })
-    // No clock change within a week.
+    // These dates are at least a week away from any daylight saving change.
     const moment = fc.integer({ min: at('2026-01-10T00:00:00Z'), max: at('2026-02-20T00:00:00Z') })
     fc.assert(
       fc.property(window, moment, (window, nowMs) => {

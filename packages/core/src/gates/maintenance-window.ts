@@ -66,7 +66,7 @@ function nextOpeningOf({ days, from, zone }: MaintenanceWindow, wallMs: number):
     const minutes = ahead * dayMinutes + minutesOf(from) - minute
     if (minutes <= 0) continue
     const guessMs = thisMinuteMs + minutes * minuteMs
-    // One correction is enough, because a clock change is shorter than a day.
+    // Correct the estimate for a daylight saving change. One correction is enough, because such a change is shorter than a day.
     return guessMs - differenceMs(timeIn(zone, guessMs).minute, minutesOf(from))
   }
   return undefined

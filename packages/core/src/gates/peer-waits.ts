@@ -6,7 +6,7 @@ import { phaseAt, type RosterEntry } from '../roster/entry.js'
 import { firstClosed } from './all-gates.js'
 import { overdueFromMs, scheduleOf } from './schedule-gate.js'
 
-/** Another peer for which this peer waits, before it introduces a version (§2b) or upgrades to it (§1). */
+/** Another peer that this peer is waiting for, before introducing a version (§2b) or upgrading to it (§1). */
 export interface PeerWait {
   readonly version: number
   readonly peer: string
@@ -43,7 +43,7 @@ function waitOf(state: Readonly<PeerState>, progress: VersionProgress, now: Now)
   const gate = schedule === undefined ? undefined : firstClosed(state, progress, now)
   if (schedule === undefined || gate?.gate !== 'schedule') return { ahead: [], untilMs: () => now.wallMs }
   const deadlineMs = overdueFromMs(state, schedule, version)
-  // The wait comes either from the strategy or from the rule that all other peers must serve the version first (§1).
+  // The timeout depends on what blocks the upgrade: the strategy (R15), or peers that do not serve the version yet (§1).
   const patienceMs = gate.rule === 'R15' ? unreachableAfterMs : introduceGraceMs
   return {
     ahead: gate.waitsFor,

@@ -18,7 +18,7 @@ export function toPlaced(peer: string, versionHash: string, known?: Placed): Pla
   return { peer, versionHash, place: parseInt(sha256Hex(peer, versionHash).slice(0, 8), 16) / 0x1_0000_0000 }
 }
 
-/** A peer and its place in the roll-out of one version. */
+/** A peer and its position in the roll-out order of one version. */
 export interface Placed {
   readonly versionHash: string
   readonly peer: string

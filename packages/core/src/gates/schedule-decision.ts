@@ -7,10 +7,10 @@ import { accept, reject, type Verdict } from '../verdict.js'
 import { waitKinds, type ScheduleDecision } from './schedule-inputs.js'
 
 const reason = z.string().transform(text => toOneLine(text.slice(0, 300)))
-/** Some thousand years. A date can still hold the sum of this and the current time. */
+/** The upper bound is about 3,000 years, so adding the current time still gives a valid `Date`. */
 const ms = z.number().min(0).max(1e14)
 
-// Peers announce the fields of a wait, and other peers refuse an announcement with an invalid field.
+// Validation is strict because these fields are copied into this peer's announcement, which other peers reject if a field is invalid.
 const decisionSchema = z.discriminatedUnion('decision', [
   z.strictObject({ decision: z.literal('upgrade'), reason }),
   z.strictObject({

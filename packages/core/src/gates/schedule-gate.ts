@@ -31,8 +31,8 @@ export function scheduleGate(state: PeerState, progress: VersionProgress, now: N
 }
 
 /**
- * Whether the strategy of the schedule no longer matters, because of `goNow` or the deadline (R16). The strategy `manual` always needs an
- * approval, even after the deadline.
+ * Whether the upgrade may bypass the schedule's strategy, because the operator forced it (`goNow`) or the deadline has passed (R16). The
+ * `manual` strategy needs approval even after the deadline.
  */
 export function isPastStrategy(state: PeerState, progress: VersionProgress, schedule: Schedule, now: Now): boolean {
   const goNow = progress.goNow || effectivePolicy(state).goNow
@@ -50,8 +50,8 @@ function isPastDeadline(state: PeerState, schedule: Schedule, version: number, n
 }
 
 /**
- * Checks the operator's policy. Only the operator can end a hold or raise the highest version. A closed maintenance window also delays the
- * upgrade, unless the operator has ordered `goNow` for this version.
+ * Checks the operator's policy: a hold, a version cap or a closed maintenance window blocks the upgrade. Forcing this version with `goNow`
+ * bypasses only the maintenance window.
  */
 export function policyGate(
   state: PeerState,
@@ -68,7 +68,7 @@ export function policyGate(
     const reason = `the policy of this peer allows no version above ${highestVersion}; \`instar policy set highest-version\` raises that`
     return closed('schedule', '§1', reason, [], { kind: 'approval' })
   }
-  // If the version does not change the class, no call has to wait. So maintenance windows do not matter.
+  // A version that does not change this peer's class causes no downtime, so it needs no maintenance window.
   if (windows === undefined || schedule === undefined || goNow || isInWindow(windows, now.wallMs)) return open
   const opensMs = nextOpeningMs(windows, now.wallMs)
   const opens =
@@ -103,12 +103,12 @@ export function overdueFromMs(state: PeerState, schedule: Schedule, version: num
 
 /**
  * Checks that the other peers serve the new version before this peer upgrades (§1). Otherwise this peer would call neighbours that are
- * still fetching the code. The check ignores peers that have been silent for `introduceGraceMs`, whose host keeps crashing, or at which the
- * version has failed or is stopped. Peers that never serve the version cause a delay only if they are a large enough share of their class
- * to stop an upgrade.
+ * still fetching the code. The check ignores:
  *
- * Once this peer has been ready for `introduceGraceMs`, it also ignores peers that start later. A large network always has a newly started
- * peer, so the upgrade would otherwise never begin.
+ * - peers that have been silent for `introduceGraceMs`, or whose host keeps crashing;
+ * - peers at which the version has failed or is stopped;
+ * - peers that are too small a share of their class to block an upgrade;
+ * - peers that started more than `introduceGraceMs` after this peer became ready, because a large network always has a newcomer.
  */
 export function othersServe(state: PeerState, { version, readyMs }: VersionProgress, now: Now): GateState {
   if (state.lineage === undefined || !isServableBefore(state, state.lineage, version)) return open
@@ -134,7 +134,7 @@ function isOnItsWay({ announcement }: RosterEntry, version: number): boolean {
   if (announcement.floor >= version || serves(announcement, version) || isBroughtDown(announcement)) return false
   const phase = phaseAt(announcement, version)
   if (phase === undefined) return true
-  // The other peer runs without the simulation object of the version (§2c). So it serves the version only after its own upgrade.
+  // The other peer has unloaded this version's simulation object (§2c), so it cannot serve the version before it upgrades.
   const isLeftOut = announcement.served !== undefined && (phase === 'introduced' || phase === 'waiting')
   return !isLeftOut && !isTrouble(phase) && !isStopped(phase)
 }

@@ -1,42 +1,42 @@
 import type { Labels } from '../announcement/labels.js'
 import type { Phase } from '../lifecycle/phase.js'
 
-/** Everything that a schedule may read (R15), as plain JSON. Peers with the same knowledge get the same facts about each other. */
+/** Everything that a schedule may read (R15), as plain JSON. Peers that have received the same announcements get the same peer data. */
 export interface ScheduleInputs {
   readonly version: number
   /** Wall clock, milliseconds since 1970. */
   readonly nowMs: number
   /** Whether the operator of this peer has approved the version (`instar upgrade approve`). */
   readonly approved: boolean
-  /** How long a peer watches the version on trial before it commits it. */
+  /** How long the new version must run on trial before the peer commits it. */
   readonly stableMs: number
   readonly self: SelfFacts
   /** The other members of this peer's groups, sorted by id. If `readsWholeClass` is true, all other peers of the class instead. */
   readonly members: readonly PeerFacts[]
   /** Whether `members` contains all other peers of the class. */
   readonly isWholeClass: boolean
-  /** Counts of the other admitted peers that are not in `members`. Peers with identical facts share one row. */
+  /** Counts of the other admitted peers that are not in `members`. Peers with identical attributes share one row. */
   readonly counts: readonly PeerCount[]
 }
 
-/** What a schedule knows about any peer. */
+/** The attributes of any peer that a schedule can read. */
 interface CommonFacts {
   /** The name of the peer's class in the version being scheduled. */
   readonly class: string
   readonly groups: readonly string[]
-  /** Short facts that the operator has given the peer, for example `region: 'eu'`. */
+  /** Key-value pairs that the operator has attached to the peer, for example `region: 'eu'`. */
   readonly labels: Labels
   readonly running: number
   /** The phase of the version at the described peer. Absent if that peer has not announced a phase. */
   readonly phase?: Phase
   /**
    * The peer's position in the roll-out order, from 0 to 1, evenly distributed by a hash. The first reachable peer of a class always gets
-   * position 0. The first vouched peer also gets position 0 if it comes before the peer that evaluates the schedule.
+   * position 0. So does the first trusted (`vouched`) peer, if it comes before the local peer.
    */
   readonly place: number
 }
 
-/** What a schedule knows about its own peer. */
+/** The attributes of the local peer that a schedule can read. */
 export interface SelfFacts extends CommonFacts {
   readonly peer: string
   /** The number of calls to the object per second, averaged over the last few seconds. */
@@ -47,7 +47,7 @@ export interface SelfFacts extends CommonFacts {
   readonly readyMs: number
 }
 
-/** What a schedule knows about one other peer. */
+/** The attributes of another peer that a schedule can read. */
 export interface PeerFacts extends CommonFacts {
   readonly peer: string
   /** Calls per second, in coarse steps: 0, 1, 3, 10, 30, 100, and so on. */
@@ -60,21 +60,21 @@ export interface PeerFacts extends CommonFacts {
   readonly overstays: boolean
 }
 
-/** How many other peers have the same facts. */
+/** A set of other peers with identical attributes, summarised as one row with a count. */
 export interface PeerCount extends CommonFacts {
   readonly reachable: boolean
   readonly vouched: boolean
   /** The roll-out position of the peers in this row, rounded up to one of {@link placeSteps}. Position 0 stays 0. */
   readonly place: number
   readonly count: number
-  /** The lowest peer ids in this row, at most `namedMax`. A schedule can name them when it explains a wait. */
+  /** The lowest peer ids in this row, at most `namedMax`. A schedule can list them to explain which peers it is waiting for. */
   readonly named: readonly string[]
 }
 
 /** The buckets into which {@link PeerCount} groups roll-out positions. With exact positions, each peer would need its own row. */
 export const placeSteps = [0.01, 0.02, 0.05, 0.1, 0.2, 0.25, 0.3, 0.4, 0.5, 0.6, 0.7, 0.75, 0.8, 0.9, 1] as const
 
-/** How many peers a row of {@link PeerCount} names. */
+/** The maximum number of peer ids listed in one {@link PeerCount} row. */
 export const namedMax = 3
 
 /**
@@ -97,12 +97,12 @@ export type ScheduleDecision =
   | {
       readonly decision: 'wait'
       readonly kind: WaitKind
-      /** A part of a sentence. */
+      /** Why the peer must wait, worded so that it can be embedded in a sentence. */
       readonly reason: string
       /** The ids of the peers that must act first. Operators see this list, and the wait for each peer has a time limit. */
       readonly waitsFor?: readonly string[]
       /** The wall clock time at which the wait ends. Present only if the wait depends on time alone. */
       readonly untilMs?: number
-      /** The peer evaluates the schedule again after this delay, or earlier if the facts about other peers change. */
+      /** The peer evaluates the schedule again after this delay, or earlier if the status of another peer changes. */
       readonly lookAgainMs?: number
     }

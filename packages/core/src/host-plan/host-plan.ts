@@ -18,27 +18,27 @@ export interface HostPlan {
   readonly past: readonly SimulationPlan[]
   readonly future: readonly SimulationPlan[]
   /**
-   * The upgrades that lead to this object, in ascending order. The host runs only the steps above the version of the stored state. A step
-   * without a transform keeps the state unchanged.
+   * The upgrade steps that lead to this object's version, oldest first. The host skips steps that the stored state has already been
+   * through. A step without a transform keeps the state unchanged.
    */
   readonly steps: readonly UpgradeStep[]
   /** How the host restores the state before the upgrade. Set if the object of this plan is older than the stored state. */
   readonly goBack: WayBack['by'] | undefined
   /**
-   * The reverse steps from the newer object to this one, in descending order. Only with `goBack: 'transform'`. The host runs only the steps
-   * below the version of the stored state.
+   * The rollback steps, newest first. Set only with `goBack: 'transform'`. The host skips steps that are already undone in the stored
+   * state.
    */
   readonly reverse?: readonly ReverseStep[]
-  /** How the object can still go back from the last upgrade (§8). Absent if it cannot go back. */
+  /** How the object can still roll back from the last upgrade (§8). Absent if it cannot roll back. */
   readonly wayBack?: WayBack
-  /** How many times the operator has changed the service's configuration since the peer started. Absent: 0. */
+  /** How many times the operator has changed the service's configuration since the peer started. Default: 0. */
   readonly configChanges?: number
   readonly durability: 'os' | 'disk'
   readonly limits: HostLimits
 }
 
 /**
- * How an object can go back.
+ * How an object can roll back.
  *
  * - `copy`: the host restores the saved state of version `to` (`StateMeta.before`).
  * - `exact`: the old class stays loaded and resumes without loss. It uses its twin state or, after a compatible upgrade, the current state.
@@ -54,14 +54,14 @@ export interface ObjectPlan extends CodeRef {
   readonly program?: ProgramPlan
   /** The newest version that changed the code of this object. `meta.current` has the same value. */
   readonly version: number
-  /** The chain id prefix of `version`, which identifies the history that the state belongs to (§6). */
+  /** A prefix of the hash of the version history up to `version`. It shows which fork the state belongs to (§6). */
   readonly chainId: string
   /** The version that introduced the contract of this object. */
   readonly revision: number
 }
 
 export interface SimulationPlan extends CodeRef {
-  /** The contract that this simulation object serves, named by its revision. */
+  /** The revision of the contract that this simulation object serves. */
   readonly revision: number
   readonly model: SimulationModel
 }
@@ -92,7 +92,7 @@ export interface UpgradeStep extends CodeRef {
   readonly toRevision: number
 }
 
-/** A step that goes back by one version, with the reverse transform of the upgrade (§8). */
+/** A rollback step, which undoes one upgrade by running its reverse transform (§8). */
 export interface ReverseStep extends CodeRef {
   /** The program of version `from`, if that version is a program. The step runs its command `reverse`. */
   readonly program?: ProgramPlan
@@ -154,9 +154,8 @@ export interface HostLimits {
 }
 
 /**
- * A record in the state database that decides which version runs (§10). The host writes it in one atomic batch with the changes that it
- * describes, and syncs it to the disk. The state is divided into *spaces*, each with its own key prefix. Spaces that this record does not
- * name are deleted.
+ * The record in the state database that determines which version runs (§10). The host writes it atomically with the changes that it
+ * describes, and syncs it to disk. Data under any key prefix that this record does not list is deleted.
  */
 export interface StateMeta {
   readonly format: 1
@@ -175,8 +174,8 @@ export interface StateMeta {
     readonly future: Readonly<Record<string, string>>
   }
   /**
-   * The new state that an entry-by-entry transform has prepared for the version with this chain id. The prepared state becomes invalid as
-   * soon as a process serves more calls (§8).
+   * The key prefixes of a state that an incremental transform has built in advance for the version `chainId`. That state becomes stale as
+   * soon as a host serves another call (§8).
    */
   readonly prepared?: { readonly chainId: string; readonly object: string; readonly past: string }
   /**
@@ -184,7 +183,7 @@ export interface StateMeta {
    * describes the original state. The checkpoint becomes invalid as soon as a process serves more calls.
    */
   readonly walked?: { readonly className: string; readonly meta: Omit<StateMeta, 'walked'> }
-  /** The state before the upgrade, if the upgrade can go back by `copy`. It is kept until the commit. */
+  /** The state before the upgrade, if the upgrade can roll back by `copy`. It is kept until the commit. */
   readonly before?: {
     readonly current: number
     readonly chainId: string
@@ -192,15 +191,15 @@ export interface StateMeta {
     readonly spaces: StateSpaces
   }
   /**
-   * After a twin upgrade, the old class keeps running on the old object's state. This field maps each such revision to the version of the
-   * object that previously owned the state.
+   * After a twin upgrade, the old class keeps running on its old state. This field records which version wrote that state, keyed by the old
+   * class's contract revision.
    */
   readonly outgrown?: Readonly<Record<string, { readonly current: number; readonly chainId: string }>>
   /** The states of earlier versions that the operator can restore, oldest first. The peer's policy limits how long they are kept. */
   readonly kept?: readonly KeptState[]
 }
 
-/** The state of an earlier version, as the object left it. */
+/** A backup of the state of an earlier version, which the operator can restore. */
 export interface KeptState {
   /** Identifies the kept state: the generation of the first `StateMeta` record that listed it. */
   readonly generation: number
@@ -208,7 +207,7 @@ export interface KeptState {
   readonly chainId: string
   readonly revision: number
   readonly spaces: StateSpaces
-  /** When the object stopped using this state. Wall clock. The state lacks all later changes. */
+  /** The wall clock time at which the object stopped using this state. Later changes are missing from it. */
   readonly sinceMs: number
 }
 

@@ -28,10 +28,10 @@ export type JournalEntry =
       readonly attempt?: number
       readonly readyMs?: number
     }
-  /** The transform to a version succeeded on a copy of the state. This result is valid as long as the state belongs to `stateVersion`. */
+  /** A dry run of the upgrade's transform succeeded on a copy of the state. The result stays valid while the state is at `stateVersion`. */
   | ({ readonly type: 'rehearsed'; readonly version: number; readonly chainId: string } & RehearsedState)
   /**
-   * The facts needed to continue a trial after a restart (§15). An entry with `beganAtMs` begins a new trial. Any other entry updates only
+   * The data needed to continue a trial after a restart (§15). An entry with `beganAtMs` begins a new trial. Any other entry updates only
    * the fields that it contains. `lastedMs` is the peer's uptime during the trial, stored as a duration so that clock jumps cannot affect
    * it.
    */
@@ -51,18 +51,18 @@ export type JournalEntry =
       readonly unreadable?: string
       /** An operator has approved the version. */
       readonly approved?: true
-      /** How many trials ended by going back. `retryAtMs` is the time of the next automatic retry. */
+      /** How many trials ended in a rollback. `retryAtMs` is the time of the next automatic retry. */
       readonly returns?: number
       readonly retryAtMs?: number
     }
-  /** The object now runs this version, after an upgrade or after going back. */
+  /** The object now runs this version, after an upgrade or after a rollback. */
   | { readonly type: 'running'; readonly version: number; readonly chainId: string }
   /**
-   * The peer begins to upgrade from `from` to `version` in a single host switch. Going back returns to `from` (§14). This entry is written
+   * The peer begins to upgrade from `from` to `version` in a single host switch. A rollback returns to `from` (§14). This entry is written
    * before the `preparing` phase.
    */
   | { readonly type: 'walk'; readonly from: number; readonly version: number; readonly chainId: string }
-  /** An operator's order about a version. */
+  /** An operator's command for one version, such as `approve` or `hold`. */
   | { readonly type: 'operator'; readonly word: OperatorWord; readonly version: number; readonly chainId?: string }
   /** All policy settings that the operator has made at run time. The entry replaces the previous one of this type. */
   | { readonly type: 'policy'; readonly set: PolicyOverrides }
@@ -88,8 +88,8 @@ export type JournalEntry =
   /** An operator has reset this peer. It joins the network like a new peer, even if it once created the network (§6). */
   | { readonly type: 'reset'; readonly atMs: number }
   /**
-   * A version was resumed at this wall clock time. `order` is the id of the signed order. It is absent if the operator of this peer resumed
-   * the version.
+   * A version was resumed at the wall clock time `atMs`. `order` is the id of the signed resume order, and is absent if the local operator
+   * resumed the version.
    */
   | {
       readonly type: 'resumed'
@@ -100,13 +100,13 @@ export type JournalEntry =
     }
 
 /**
- * The orders that an operator can give about one version.
+ * The commands that an operator can give for one version.
  *
- * - `approve`: approves the upgrade for the schedule, or lets a trial succeed.
+ * - `approve`: approves a manual upgrade, or lets a trial succeed.
  * - `goNow`: upgrades without waiting for the schedule.
  * - `hold`: prevents the upgrade, even after the deadline.
- * - `resume`: ends a hold, clears a failure, and restarts the judgement of a trial.
- * - `goBack`: ends a trial by going back.
+ * - `resume`: ends a hold, clears a failure, and restarts a trial's health checks.
+ * - `goBack`: ends a trial with a rollback.
  */
 export type OperatorWord = 'approve' | 'goNow' | 'hold' | 'resume' | 'goBack'
 

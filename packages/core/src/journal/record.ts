@@ -15,7 +15,7 @@ const typeBytesMax = 64
 /** The size limit for the type and the body of a record together. */
 export const journalRecordBytesMax = 16 * 1024 * 1024
 
-/** Disks write whole sectors. So if a write was interrupted, the rest of the record contains zeros from the start of a sector. */
+/** The size of a disk sector. Disks write whole sectors, so an interrupted write leaves zeros from a sector boundary onwards. */
 const sectorBytes = 512
 
 /** One record of the journal file. */

@@ -12,7 +12,7 @@ import type { Turn } from './turn.js'
 const reasonCharactersMax = 300
 const versionsMax = 16
 
-/** The lowest version that this peer can still run. During a trial, this is the version that the peer would go back to (§13). */
+/** The lowest version that this peer can still run. During a trial, this is the version that the peer would roll back to (§13). */
 export function floorOf(state: PeerState): number {
   const phase = state.versions.get(state.running)?.phase
   return phase === 'trial' || phase === 'goingBack' ? beforeIn(state, state.running) : state.running
@@ -66,7 +66,7 @@ function stepOfLoad(callsPerSecond: number): number {
   return step
 }
 
-/** 1, 3, 10, 30, 100, and so on. */
+/** Returns the next value in the series 1, 3, 10, 30, 100, and so on. */
 function nextStep(step: number): number {
   return String(step).startsWith('1') ? step * 3 : (step / 3) * 10
 }
@@ -75,7 +75,7 @@ function isSettled(phase: Phase): boolean {
   return phase === 'committed' || phase === 'retired' || phase === 'superseded'
 }
 
-/** A committed version is announced only while its host keeps crashing. */
+/** Reports the running version if its host is in a crash loop. Otherwise announcements do not list committed versions. */
 function inTrouble(state: PeerState, monoMs: number): Announcement['versions'] {
   const loop = crashLoopOf(state, monoMs)
   if (loop === undefined) return []

@@ -17,8 +17,8 @@ export interface PeerConfig {
   /** Whether the peer runs without neighbours. If so, it first starts at version 1 without waiting for announcements. */
   readonly alone: boolean
   /**
-   * The peers that the operator has named in the ticket or the configuration. In an open network, only their announcements can shorten this
-   * peer's waits.
+   * The peers listed in the operator's ticket or configuration. In an open network, only these peers are trusted to speed up this peer's
+   * upgrades.
    */
   readonly namedPeers: ReadonlySet<string>
   readonly timing: Timing
@@ -45,15 +45,18 @@ export interface Timing {
   readonly departedAfterMs: number
   /** An upgrade waits until the other peers serve the new version, but ignores peers that have been silent for longer than this (§1). */
   readonly introduceGraceMs: number
-  /** The maximum interval between runs of the rules. Some changes, such as another peer going silent, produce no event. */
+  /**
+   * The maximum interval between evaluations of the lifecycle rules. Polling is needed because some changes, such as another peer going
+   * silent, produce no event.
+   */
   readonly lookEveryMs: number
   readonly cleanEveryMs: number
   /** The pause before the first retry. It doubles with each further failure, up to `retryMaxMs`. */
   readonly retryMinMs: number
   readonly retryMaxMs: number
   /**
-   * The upgrade fails after this many failed attempts. To continue, the peer needs an operator's order, a signed `resume`, or a later
-   * version that fixes the upgrade.
+   * The upgrade fails after this many failed attempts. To continue, the peer needs an operator's command, a signed `resume`, or a later
+   * version with a fix.
    */
   readonly upgradeAttemptsMax: number
   /** When a switch begins, running calls get this much time to finish. */
@@ -70,7 +73,7 @@ export interface Timing {
   readonly memoryMiB: number
 }
 
-/** The default times. */
+/** The default timeouts, delays and limits. */
 export const defaultTiming: Timing = Object.freeze({
   unreachableAfterMs: 25 * 60_000,
   lostAfterMs: 30_000,

@@ -7,7 +7,7 @@ import type { SwitchPurpose } from './host/host-state.js'
 
 /**
  * The actions that the core asks the calling code to run. The calling code first writes `persist` to disk (§11), then starts the other
- * effects in order without awaiting them. If an effect has an id, its result returns as the fact `done`. Every effect except `persist` is
+ * effects in order without awaiting them. If an effect has an id, its result returns as a `done` event. Every effect except `persist` is
  * idempotent.
  */
 export type Effect =
@@ -35,7 +35,7 @@ export type Effect =
       readonly id: number
       readonly version: number
       readonly plan: HostPlan
-      /** The plan for going back, if going back also runs code. */
+      /** The host plan for the rollback, if the rollback runs a reverse transform. */
       readonly back?: HostPlan
     }
   /** Stop a `rehearse` or `rehearseState` whose result is no longer needed. */
@@ -67,11 +67,11 @@ export type Effect =
       readonly bundles: readonly string[] | 'all'
       /** The states to keep, by generation. */
       readonly states: readonly number[] | 'all'
-      /** The operator waits for the result. So remove unneeded files now, without the usual delay. */
+      /** True if the operator requested this cleanup. Unneeded files are then removed without the usual delay. */
       readonly isAsked: boolean
     }
   | { readonly effect: 'announce'; readonly content: AnnouncementContent }
   /** These peers have departed (§14). Delete their stored announcements. */
   | { readonly effect: 'forgetPeers'; readonly peers: readonly string[] }
-  /** Send the fact `tick` after this time. This effect replaces the previous `wake`. */
+  /** Send a `tick` event after this delay. This effect replaces the previous `wake`. */
   | { readonly effect: 'wake'; readonly afterMs: number }

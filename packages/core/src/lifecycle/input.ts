@@ -39,11 +39,10 @@ export type CausedBy =
       readonly isPassedOn?: boolean
     }
 
-/** An event that the core must know about. Facts about other peers are already verified. */
+/** An event that is fed into the core. The calling code must already have verified any data from other peers. */
 export type Fact =
   /**
-   * The first input after each start of the peer. `found` is the version that the stored state names (§10), or undefined if there is no
-   * state yet.
+   * The first input after each start of the peer. `found` is the version of the stored state (§10), or undefined if there is no state yet.
    */
   | {
       readonly fact: 'start'
@@ -65,15 +64,15 @@ export type Fact =
   /** The version is no longer forked, because the signers of one descriptor are no longer trusted. */
   | { readonly fact: 'unforked'; readonly version: number }
   /**
-   * The root role has decided which descriptor of a forked version is valid (§6). If this changes the history, `versionTrusted` facts for
-   * the new versions follow.
+   * The root key holders have chosen the valid descriptor of a forked version (§6). If this changes the history, `versionTrusted` events
+   * for the new versions follow.
    */
   | { readonly fact: 'decided'; readonly version: number; readonly keep: string }
   /** A signed halt. It takes effect at once, even if other trust metadata are stale (P1, §4). The peer might not know the version yet. */
   | { readonly fact: 'halt'; readonly version: number; readonly unload: boolean; readonly reason: string }
   /**
-   * The halt of this version has ended. `order` is the id of the signed order that ended it. This fact is repeated at every start, but the
-   * core applies each order only once.
+   * The halt of this version has ended. `order` is the id of the signed resume order. The event is repeated at every start, but the core
+   * applies each order only once.
    */
   | { readonly fact: 'resume'; readonly version: number; readonly order: string }
   /** Another peer's announcement, which arrived `ageMs` ago. At startup, the calling code replays the stored announcements. */
@@ -103,7 +102,7 @@ export type Fact =
   | { readonly fact: 'timers'; readonly revisions: readonly number[] }
   /** This peer has just run a call at this version. */
   | { readonly fact: 'used'; readonly version: number }
-  /** A complete bundle is now damaged or missing. The peer must fetch it again before it can use it. */
+  /** A bundle that was fully downloaded is now damaged or missing, and must be fetched again. */
   | { readonly fact: 'bundleLost'; readonly bundle: string }
   /**
    * The running host exited unexpectedly.
@@ -119,11 +118,11 @@ export type Fact =
       readonly by?: CausedBy
     }
   /**
-   * A simulation object of the running host failed (§7). The host has already removed it, or waits until the peer goes back. This fact can
+   * A simulation object of the running host failed (§7). The host has already removed it, or is waiting for a rollback. This event can
    * arrive more than once.
-   * - `revision` names the contract of the simulation object.
-   * - `transient` means that its state could not be built because the disk was full or failed. Its code is not at fault, so a retry can
-   *   help.
+   *
+   * - `revision` identifies the simulation object's contract.
+   * - `transient` means that a full or failing disk kept its state from being built. The code is not at fault, so a retry can help.
    */
   | {
       readonly fact: 'simulationFailed'
@@ -133,14 +132,15 @@ export type Fact =
       readonly transient?: boolean
       readonly by?: CausedBy
     }
-  /** The version on trial has written an entry that the previous version could not read after going back (§8). */
+  /** The version on trial has written an entry that the previous version could not read after a rollback (§8). */
   | { readonly fact: 'unreadable'; readonly plan: number; readonly cause: string }
   /** The state of a twin is complete, so its version can be served (§8). */
   | { readonly fact: 'simulationBuilt'; readonly plan: number; readonly revision: number }
   /**
    * Call statistics for the object on trial (§15), sent about once a second while they change.
+   *
    * - `before` contains the statistics from before the upgrade, if they were measured.
-   * - `round` is the trial round that the statistics belong to.
+   * - `round` increases when an operator restarts the health checks, so that stale statistics can be ignored.
    */
   | {
       readonly fact: 'health'
@@ -156,7 +156,7 @@ export type Fact =
   | { readonly fact: 'stateRehearsed'; readonly version: number; readonly outcome: RehearsalOutcome }
   /** The recent rate of calls to the object, per second. Sent whenever the rate changes. */
   | { readonly fact: 'load'; readonly callsPerSecond: number }
-  /** The kept states of earlier versions. Sent after each change. */
+  /** The current list of state backups from earlier versions. Sent whenever the list changes. */
   | { readonly fact: 'oldStates'; readonly states: readonly OldState[] }
   /** The operator asks the peer to remove unneeded bundles and states now. */
   | { readonly fact: 'clean' }
@@ -183,7 +183,7 @@ export type LoadOutcome =
       readonly transient: boolean
       /** A configuration value is missing or invalid. */
       readonly needsConfig?: boolean
-      /** If an upgrade through several versions failed: the version that caused the failure, if known. */
+      /** If a multi-version upgrade failed: the version that caused the failure, if known. */
       readonly step?: number
     }
 
@@ -213,14 +213,14 @@ export type SwitchOutcome =
       readonly stage: SwitchStage | undefined
       readonly restored: boolean
       readonly stateVersion: number | undefined
-      /** If an upgrade through several versions failed: the version that caused the failure, if known. */
+      /** If a multi-version upgrade failed: the version that caused the failure, if known. */
       readonly step?: number
     }
 
 /** The result of a rehearsal, which runs a transform on a copy of the real state (R13). */
 export type RehearsalOutcome =
   | { readonly of: 'rehearseState'; readonly ok: true; readonly rehearsed: RehearsedState }
-  /** `transient`: the rehearsal could not run, so its result says nothing about the transform. */
+  /** `transient` means that the rehearsal could not run, so the transform is not at fault. */
   | { readonly of: 'rehearseState'; readonly ok: false; readonly cause: string; readonly transient: boolean }
 
 export type ScheduleOutcome =
@@ -232,5 +232,5 @@ export type ProbeOutcome =
   | { readonly of: 'probe'; readonly ok: true }
   | { readonly of: 'probe'; readonly ok: false; readonly code: CallErrorCode; readonly cause: string }
 
-/** A fact with the time at which it arrived. */
+/** An event with the time at which it arrived. */
 export type Input = Fact & { readonly now: Now }

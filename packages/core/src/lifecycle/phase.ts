@@ -25,7 +25,7 @@ export const phases = [
   'diverged'
 ] as const
 
-/** The phase of one version at one peer. `diverged` means that the peer committed a version that the root role later rejected (§6). */
+/** The phase of one version at one peer. `diverged` means that the peer committed a fork that the root key holders later rejected (§6). */
 export type Phase = (typeof phases)[number]
 
 const rank: Readonly<Record<string, number>> = Object.fromEntries(phases.map((phase, i) => [phase, i]))

@@ -24,7 +24,7 @@ export interface PeerState {
   /** The id of the last effect. Ids can safely restart from 0 in each process, because results from an earlier process never arrive. */
   lastEffect: number
 
-  // What this peer knows of the network
+  // Knowledge about the network
   /**
    * The version history that this peer follows. It contains the running version, even if the network has since chosen another history (§6).
    */
@@ -33,21 +33,21 @@ export interface PeerState {
   trusted: VersionLog
   /** The trust metadata count as fresh until this wall clock time. 0 means that they have never been fresh. */
   freshUntilMs: number
-  /** The forked versions. Each has two valid descriptors, and the root role has not chosen one yet (R20). */
+  /** The forked versions. Each has two valid descriptors, and the root key holders have not chosen between them yet (R20). */
   forked: Set<number>
-  /** The root role's decision for each forked version: the hash of the valid descriptor, or `none`. */
+  /** How the root key holders resolved each forked version: the hash of the chosen descriptor, or `none`. */
   decided: Map<number, string>
   halted: Map<number, Halt>
   /** For each resumed version, the id of the newest signed order that ended its halt. */
   resumed: Map<number, string>
-  /** The resume orders that this peer has already applied, keyed by version. */
+  /** The most recent `resume` that this peer has applied to each version. */
   resumedHere: Map<number, ResumedHere>
   roster: Roster
   /** A counter that grows with each change to the data that schedules read. Schedules are then evaluated again. */
   rosterRevision: number
-  /** Until this time, changes at other peers cause no new evaluation of a schedule. Monotonic clock. */
+  /** Throttles schedule evaluation: changes at other peers trigger no evaluation before this monotonic time. */
   schedulesRestMonoMs: number
-  /** When to look for departed peers again. Monotonic clock. */
+  /** The monotonic time of the next check for departed peers. */
   forgetMonoMs: number
   /** Until this wall clock time, no certificate of a known peer starts or expires. */
   admissionChangesAtMs: number
@@ -56,13 +56,13 @@ export interface PeerState {
   /** The neighbours with which this peer has completed a sync. Recorded only until it joins the network; see `hasAskedGuide`. */
   readonly asked: Set<string>
 
-  // What this peer is
+  // This peer's own state
   /** An operator has reset this peer, and it has not joined the network again. It waits for its neighbours, like a new peer. */
   isReset: boolean
   lineage: Lineage | undefined
   /** The version at which this peer joined the network. Its object has never run a lower version. */
   joinedAt: number
-  /** The version that the object runs. While the phase of this version is `trial`, the peer can still go back. */
+  /** The version that the object runs. While the phase of this version is `trial`, the peer can still roll back. */
   running: number
   /** The progress of each known version above `joinedAt`, and of each version below `running` that this peer still serves. */
   versions: Map<number, VersionProgress>
@@ -72,8 +72,8 @@ export interface PeerState {
   policy: PolicyOverrides
 
   /**
-   * The versions for which the stored state may still contain a simulation object from another history (§6). A version is removed from this
-   * set once a host has started without that version.
+   * The versions whose stored simulation object may be left over from an abandoned fork (§6). A version leaves this set once a host has
+   * started without it.
    */
   foreign: Set<number>
 
@@ -82,7 +82,7 @@ export interface PeerState {
    * completed.
    */
   restoring: VersionRef | undefined
-  /** The kept states of earlier versions. Undefined until the host has reported them. */
+  /** The state backups from earlier versions. Undefined until the host has reported them. */
   oldStates: readonly OldState[] | undefined
   /** An upgrade through several versions in one switch (§14). Set from before its rehearsal until the end of its trial. */
   walk: Walk | undefined
@@ -96,7 +96,7 @@ export interface PeerState {
   /** The total time without a serving host, from the peer's start to the last call of `step`. */
   readonly downtime: { ms: number; lookMonoMs: number }
   startedMonoMs: number
-  /** The rules need not run before this monotonic time, unless their inputs change. */
+  /** The lifecycle rules need not run again before this monotonic time, unless their inputs change. */
   idleUntilMonoMs: number
   /** The recent rate of calls to the object, per second, as measured by the calling code. */
   callsPerSecond: number
@@ -107,31 +107,33 @@ export interface PeerState {
   announced: AnnouncementContent | undefined
 }
 
-/** A halt of one version, signed by the halt role (§4). */
+/** A signed order that stops the roll-out of one version (§4). */
 export interface Halt {
   /** Whether peers must also stop serving the simulation objects of the version. */
   readonly unload: boolean
   readonly reason: string
 }
 
-/** Records that this peer has resumed a version, after a signed order or an order of its operator. */
+/** Records that this peer has resumed a version, because of a signed resume order or an operator's command. */
 interface ResumedHere {
-  /** The id of the signed order, which the peer must apply only once. Absent if only the operator has resumed the version. */
+  /**
+   * The id of the signed resume order, kept so that the order is applied only once. Undefined if only the operator has resumed the version.
+   */
   readonly order: string | undefined
-  /** Failures that other peers reported before this time no longer count against the version (§1). Monotonic clock. */
+  /** Failures that other peers reported before this monotonic time no longer count against the version (§1). */
   readonly monoMs: number
 }
 
 /** An upgrade through several versions in one switch (§14). */
 export interface Walk {
-  /** The running version. If the trial fails, the peer goes back to it. */
+  /** The version at which the upgrade starts. If the trial fails, the peer rolls back to this version. */
   readonly from: number
   readonly to: number
-  /** True during the switch to the last version, and during its trial. */
+  /** True from the start of the host switch until the trial of the target version ends. */
   isBegun: boolean
   isRehearsed: boolean
   effect: number | undefined
-  /** How many rehearsals could not run. The next attempt starts at `retryMonoMs`, monotonic clock. */
+  /** How many rehearsals could not run. The next attempt starts at the monotonic time `retryMonoMs`. */
   attempt: number
   retryMonoMs: number
 }
@@ -144,7 +146,7 @@ export interface VersionProgress {
   sinceWallMs: number
   /** The wall clock time at which this peer had introduced the version and became ready to upgrade. */
   readyMs: number | undefined
-  /** Why the version waits, as a part of a sentence (R18). */
+  /** Why the version is still in its current phase, worded so that it can be embedded in a sentence (R18). */
   reason: string | undefined
   /** The machine-readable form of `reason`. Set only while a gate is closed. */
   wait: AnnouncedWait | undefined
@@ -163,7 +165,7 @@ export interface VersionProgress {
   schedule: ScheduleAnswer | undefined
   /** How long the schedule has made this peer wait for each other peer. Empty after a restart. */
   waited: Waited
-  /** The version has passed its rehearsal in a scratch process. It now waits for its turn to be introduced. */
+  /** Whether the version has passed its rehearsal, a dry run in a scratch process. */
   isRehearsed: boolean
   /** The introduction failed because the host kept crashing, and the faulty code could not be identified. */
   isSuspected: boolean
@@ -171,20 +173,20 @@ export interface VersionProgress {
   readonly witnesses: Set<string>
   /** Set after callers made the version's simulation object fail, so that the host runs without it (§2c); see `leaveOut`. */
   leftOut: LeftOut | undefined
-  /** This peer's wait for its turn to introduce the version (§2b). Set when the version is ready to be introduced. */
+  /** This peer's progress in the staggered introduction of the version (§2b). Set once the version is ready to be introduced. */
   ramp: Ramp | undefined
   /** The resources that this machine lacked at the last check for the next step. */
   lack: Lack | undefined
-  /** A sentence that lists the configuration values that the rehearsal lacked. The version waits until the operator changes a value. */
+  /** A message that lists the configuration values that the rehearsal lacked. The upgrade is paused until the operator changes a value. */
   neededConfig: string | undefined
-  /** When the probation, or the stable time of a trial, began. Monotonic clock. */
+  /** The monotonic time at which the probation, or the trial's `stableMs` period, began. */
   watchedMonoMs: number
   rehearsal: StateRehearsal
   /** The evidence on which the trial is judged (§15). Set only during the trial. */
   trial: TrialWatch | undefined
   /** How many trials of this version have failed. */
   returns: number
-  /** When the peer automatically tries the upgrade again after a failed trial (§15, *retry*). Monotonic clock. */
+  /** The monotonic time of the next automatic retry after a failed trial (§15). */
   retryTrialMonoMs: number | undefined
   /** The state of the health probe, a query that the peer calls regularly to check the version. */
   probe: ProbeState
@@ -207,7 +209,7 @@ interface ScheduleAnswer {
   /** When to evaluate the schedule again. If the wall clock is set back, the monotonic time applies. */
   readonly lookAgainAtMs: number
   readonly lookAgainMonoMs: number
-  /** Until this time, the answer stays valid even if other peers change. */
+  /** The schedule's decision stays cached until this time, even if the status of other peers changes. */
   readonly keptUntilMonoMs: number
   /** How many evaluations in a row have failed. */
   readonly failuresCount: number
@@ -221,7 +223,7 @@ interface ScheduleAnswer {
 export interface Waited {
   /** The total length of the waits that have ended. */
   readonly endedMs: Map<string, number>
-  /** When each current wait began, monotonic clock. */
+  /** The monotonic time at which each ongoing wait began. */
   readonly sinceMonoMs: Map<string, number>
 }
 
@@ -241,28 +243,27 @@ interface ProbeState {
   before: 'answered' | 'missed' | undefined
 }
 
-/** A peer's wait for its turn to introduce a version. */
+/** A peer's progress in the staggered introduction of a version. */
 interface Ramp {
-  /** When the version became ready to be introduced. Monotonic clock. */
+  /** The monotonic time at which the version became ready to be introduced. */
   readonly sinceMonoMs: number
   /** When this peer may introduce the version. Set once enough other peers have passed their probation. `wallMs` is for display only. */
   turn: { readonly monoMs: number; readonly wallMs: number } | undefined
-  /** The peers whose probation this peer waits for. At `untilMonoMs`, it continues without them. Monotonic clock. */
+  /** The peers that must pass probation first. This peer stops waiting for them at the monotonic time `untilMonoMs`. */
   waits: { readonly ahead: Iterable<string>; readonly untilMonoMs: number } | undefined
-  /** Whether this peer's turn to introduce the version has come. Once true, it stays true. */
+  /** Whether the staggered roll-out has reached this peer. Once true, it stays true. */
   isOpen: boolean
 }
 
 /** Records when calls last used one version. */
 export interface Quiet {
   /**
-   * The version has been unused since this time, on the `servingMs` clock. The time can be earlier than the peer's last start, because
-   * quiet time carries over restarts.
+   * When the version became idle, on the `servingMs` clock. This can precede the peer's last start, because idle time survives restarts.
    */
   fromMs: number
   /** The wall clock time of the last call, for people. Undefined if no call is known. */
   usedAtMs: number | undefined
-  /** When the peer last wrote this version's quiet time to the journal. */
+  /** When the peer last wrote this version's idle time to the journal. */
   writtenMs: number
   /** The value of `fromMs` in the last journal entry about this version. */
   writtenFromMs: number

@@ -78,7 +78,7 @@ function outdatesSchedule({ versions, rosterRevision }: PeerState, revisionBefor
   return false
 }
 
-/** Runs all rules in the order of an upgrade. Each rule lets the versions make as much progress as possible. */
+/** Runs all lifecycle rules, in the order in which an upgrade needs them. Each rule advances every version as far as possible. */
 function runRules(turn: Turn): void {
   followTrusted(turn)
   maybeJoin(turn)
@@ -92,7 +92,7 @@ function runRules(turn: Turn): void {
   driveHost(turn)
   endTrials(turn)
   retireVersions(turn)
-  // Run again, because the host may have just reached its goal, which unblocks versions. Retired versions can also leave the host now.
+  // A second pass is needed, because the rules above may have unblocked a version, or retired a version that the host can now unload.
   updateAndStop(turn)
   if (!isWalking) introduceVersions(turn)
   driveHost(turn)
@@ -127,7 +127,7 @@ function applyFact(turn: Turn, fact: Fact): void {
       state.freshUntilMs = fact.untilMs
       return
     case 'forked':
-      // A version can be forked again after a decision, because a later root document can withdraw the decision.
+      // A resolved fork can reopen, because a later root document can withdraw the resolution.
       state.decided.delete(fact.version)
       state.forked.add(fact.version)
       return

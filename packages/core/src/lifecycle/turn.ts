@@ -8,13 +8,15 @@ import { occupiesLimit, type Phase } from './phase.js'
 import type { PeerState, StateRehearsal, VersionProgress, Waited } from './state.js'
 import { defined } from '../defined.js'
 
-/** The data of one call of `step`. Rules change `state`, and add journal entries and effects. `step` then returns them. */
+/**
+ * The working context of one call of `step`. Lifecycle rules change `state` and append journal entries and effects, which `step` returns.
+ */
 export interface Turn {
   readonly state: PeerState
   readonly now: Now
   readonly entries: JournalEntry[]
   readonly effects: Effect[]
-  /** The earliest time at which the rules must run again. Monotonic clock. */
+  /** The monotonic time at which the lifecycle rules must next run. */
   wakeMonoMs: number
 }
 
@@ -87,7 +89,7 @@ export function newRehearsal(): StateRehearsal {
 /** Phases that the journal does not contain, because a restart can derive them from other records. */
 const transientPhases: ReadonlySet<Phase> = new Set<Phase>(['fetching', 'rehearsing', 'probation', 'waiting'])
 
-/** Ends an upgrade through several versions when its last version is committed, has failed or was stopped. */
+/** Ends a multi-version upgrade when its last version is committed, has failed or was stopped. */
 export function endWalk(state: PeerState, version: number, phase: Phase): void {
   if (state.walk?.isBegun === true && state.walk.to === version && !occupiesLimit(phase)) state.walk = undefined
 }

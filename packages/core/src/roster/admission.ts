@@ -1,6 +1,6 @@
 import { findLineage, type VersionLog } from '../version-log/version-log.js'
 
-/** Whether a peer's announcements affect decisions, and why (R21). The calling code derives this from the admission role's documents. */
+/** Whether a peer's announcements affect decisions, and why (R21). The calling code derives this from the signed admission documents. */
 export type Admission =
   /** The policy is `open`: every peer with a proven identity is admitted until it has been silent for too long. */
   | { readonly by: 'policy' }

@@ -10,10 +10,10 @@ import { byId, type Question } from './tally.js'
 import { stoppingShare } from './vouched.js'
 
 /**
- * Answers a question about the admitted peers by grouping them into one list per key. Only the first call scans all peers. The lists are
- * live views of the roster, so do not keep them.
+ * Runs a cached query that groups the admitted peers into one list per key. Only the first call scans all peers. The lists are live views
+ * of the roster, so do not keep them.
  *
- * Rules must use this function to read other peers, because an announcement reruns the rules only if it changes such an answer.
+ * Lifecycle rules must read other peers through this function, because an announcement reruns the rules only if a query result changes.
  */
 export function countPeers<Item>(
   state: Readonly<PeerState>,
@@ -35,17 +35,17 @@ export function peersWhere(
   return countPeers(state, now, { name, version, keyOf, listing: byId }).get(name) ?? new SortedList(byId.isBefore)
 }
 
-/** Updates and returns the cached answers to the rules' questions about other peers. */
+/** Updates and returns the cached results of queries about other peers. */
 export function talliesOf(state: Readonly<PeerState>, now: Now): Tallies {
   const { roster, config, log, lineage } = state
   return roster.talliesAt({ config, log, lineage, forks: forksOf(state) }, now)
 }
 
 /**
- * Returns each class in which enough peers object to stop a version, together with the objecting peers, sorted by class. The threshold is a
- * share of that class's vouched peers, including this peer, so a large class cannot outvote a small one.
+ * Returns the classes that have enough objecting peers to block an upgrade, each with those peers, sorted by class. The threshold is a
+ * share of the class's trusted peers, including this peer. Counting per class keeps a large class from outvoting a small class.
  *
- * @param objections the objecting peers, keyed by `objectsIn`
+ * @param objections a query for the objecting peers, keyed by `objectsIn`
  */
 export function stoppingClasses(
   state: Readonly<PeerState>,
@@ -66,7 +66,7 @@ export function stoppingClasses(
     .sort(([a], [b]) => (a < b ? -1 : 1))
 }
 
-/** Returns how many other vouched peers announce this peer's class, and follow its history up to this version. */
+/** Counts the other trusted peers that run this peer's class and share its history up to this version. */
 export function vouchedOfOwnClass(state: Readonly<PeerState>, version: number, now: Now): number {
   return peersWhere(state, now, 'vouched of own class', version, peer => peer.isVouched && peer.isOwnClass).length
 }

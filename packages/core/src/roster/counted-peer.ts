@@ -11,12 +11,12 @@ import { isVouchedFor } from './vouched.js'
 export interface Viewpoint {
   readonly config: PeerConfig
   readonly log: VersionLog
-  /** The versions at which the history has forked, with or without a decision. */
+  /** The versions at which the history has forked, including resolved forks. */
   readonly forks: readonly number[]
   readonly lineage: Lineage | undefined
 }
 
-/** An admitted peer as the rules see it at one moment. */
+/** A snapshot of an admitted peer, with the derived attributes that roster queries use. */
 export interface CountedPeer {
   readonly entry: RosterEntry
   readonly announcement: Announcement
@@ -25,11 +25,11 @@ export interface CountedPeer {
   readonly differsFrom: number
   /** The class that the peer announces. Undefined if no trusted version has this class. */
   readonly lineage: Lineage | undefined
-  /** Whether the peer announces the class of this peer, under any of its names. */
+  /** Whether the other peer runs the same class as the local peer, even if an upgrade has renamed the class. */
   readonly isOwnClass: boolean
   /**
-   * The class towards which the peer's objections count (see `classKey`), or undefined if unknown. The class in the peer's certificate
-   * overrides the announced class, so that a peer cannot claim a tiny class in which a few objections stop an upgrade.
+   * The class in which this peer's failure reports and delays are counted (see `classKey`), or undefined if unknown. The certificate's
+   * class overrides the announced class. Otherwise a peer could claim a tiny class, where a few reports stop an upgrade.
    */
   readonly objectsIn: string | undefined
   /** Whether the peer has announced itself within `unreachableAfterMs`. */
@@ -38,7 +38,7 @@ export interface CountedPeer {
   readonly isInGrace: boolean
 }
 
-/** Judges another peer. Returns undefined if the peer is not admitted (R21). */
+/** Derives the attributes of another peer that roster queries use. Returns undefined if the peer is not admitted (R21). */
 export function toCountedPeer(viewpoint: Viewpoint, entry: RosterEntry | undefined, now: Now): CountedPeer | undefined {
   if (entry === undefined || !isAdmitted(viewpoint, entry, now)) return undefined
   const { config, log, forks, lineage: own } = viewpoint
@@ -63,13 +63,13 @@ export function silenceLimitsMs({ config: { timing } }: Viewpoint): readonly num
   return [timing.introduceGraceMs, timing.unreachableAfterMs, timing.departedAfterMs]
 }
 
-/** Returns the place of a peer in a roll-out; see `placeOf`. */
+/** Returns a peer's position in the roll-out order; see `placeOf`. */
 export function placedIn(versionHash: string, { entry }: CountedPeer): Placed {
   entry.placed = toPlaced(entry.announcement.peer, versionHash, entry.placed)
   return entry.placed
 }
 
-/** Identifies a class under all of its names. */
+/** Returns a key for a class that stays the same when an upgrade renames the class. */
 export function classKey({ since, className }: Lineage): string {
   return `${since} ${className}`
 }

@@ -56,7 +56,7 @@ export function groupsOf({ announcement, admission }: RosterEntry): readonly str
   const { groups } = announcement
   if (admission.by !== 'certificate') return groups
   const allowed = groups.filter(group => admission.groups.includes(group))
-  // Many peers share the announced array, so returning it saves memory.
+  // If nothing was filtered out, return the original array. Many peers share that array, which saves memory.
   return allowed.length === groups.length ? groups : allowed
 }
 

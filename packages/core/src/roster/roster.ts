@@ -8,12 +8,12 @@ import { SharedParts } from './shared-parts.js'
 import { SortedList } from './sorted-list.js'
 import { Tallies } from './tallies.js'
 
-// Rules do not scan all known peers. They ask questions (count.ts), and the roster keeps each answer up to date (decision 81). Three things
-// can change an answer:
+// Lifecycle rules do not scan all known peers. They run queries (count.ts), whose results the roster caches and updates incrementally
+// (decision 81). Three things can change a result:
 //
 // - A peer's entry changes. The roster recounts only that peer.
 // - Time passes. The roster recounts the peers that have gone silent, or whose certificate has become valid or expired.
-// - This peer's `Viewpoint` changes, for example when a new version arrives. The roster drops all answers.
+// - This peer's `Viewpoint` changes, for example when a new version arrives. The roster drops all cached results.
 
 /** The maximum number of unadmitted peers whose announcements the roster keeps. Those announcements are for display only. */
 export const strangersMax = 1000
@@ -29,7 +29,7 @@ export class Roster {
   readonly #strangers = new SortedList(isHeardBefore)
   readonly #shared = new SharedParts()
   #tallies: Tallies | undefined
-  /** The time at which the tallies were last brought up to date. */
+  /** When the cached query results were last updated. */
   #now: Now = { wallMs: 0, monoMs: 0 }
   /** The wall clock interval around `#now` in which no certificate becomes valid or expires. */
   #steady = { fromMs: -Infinity, untilMs: Infinity }
@@ -61,7 +61,7 @@ export class Roster {
   /**
    * Stores a verified announcement. Returns undefined if the announcement is not newer than the stored one, or the roster is full.
    *
-   * @param isNamed whether the operator has named the peer. A full roster still accepts such a peer, so that strangers cannot hide it
+   * @param isNamed whether the operator has listed the peer as trusted. A full roster still accepts it, so fake peers cannot crowd it out
    */
   observe(
     { announcement, heardMonoMs, admission }: Omit<RosterEntry, 'troubleMonoMs'>,
@@ -125,12 +125,17 @@ export class Roster {
     this.#tallies?.update(before, this.#now, entry, this.#now)
   }
 
-  /** Recomputes a peer's items in all listings marked `isVolatile`. Call this when data outside the peer's entry has changed those items. */
+  /**
+   * Refreshes a peer in all cached query results marked `isVolatile`. Call this when they depend on data outside the roster that has
+   * changed.
+   */
   recount(peer: string): void {
     this.#tallies?.update(this.get(peer), this.#now, this.get(peer), this.#now)
   }
 
-  /** Returns the tallies, correct for this viewpoint and time. Both clocks may have moved in either direction. */
+  /**
+   * Returns the cached query results, updated for this viewpoint and time. Time may have moved forwards or backwards since the last call.
+   */
   talliesAt(viewpoint: Viewpoint, now: Now): Tallies {
     if (this.#tallies === undefined || !isSameViewpoint(this.#tallies.viewpoint, viewpoint))
       this.#tallies = new Tallies(viewpoint)

@@ -28,7 +28,7 @@ export class SharedParts {
     return copy
   }
 
-  /** Does the same as `copyOf` for an admission. */
+  /** Returns an equal admission that reuses cached parts to save memory. */
   admissionOf(admission: Admission, last: Admission | undefined): Admission {
     if (last !== undefined && isSameJson(admission, last)) return last
     return admission.by === 'certificate' ? { ...admission, groups: this.#share(admission.groups) } : admission

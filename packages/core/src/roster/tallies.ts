@@ -4,17 +4,19 @@ import type { RosterEntry } from './entry.js'
 import type { SortedList } from './sorted-list.js'
 import { Tally, type Question } from './tally.js'
 
-/** A tally is dropped if no rule has read it for this long. A shorter period would let other peers trigger frequent recounts. */
+/**
+ * A cached query result is dropped after going unread for this long. A shorter period would let other peers trigger frequent full scans.
+ */
 const unreadMsMax = 15 * 60_000
 
 interface Kept {
   readonly tally: Pick<Tally<unknown>, 'update'> & { readonly question: Pick<Question<unknown>, 'parameter'> }
   readMonoMs: number
-  /** Whether the tally was read since the last call of `watchReads`. */
+  /** Whether the query result was read since the last call of `watchReads`. */
   isWatched: boolean
 }
 
-/** The cached answers to the rules' recent questions about other peers. The answers are valid for one `Viewpoint`. */
+/** The cached results of recent queries about other peers. The results are valid for one `Viewpoint`. */
 export class Tallies {
   readonly viewpoint: Viewpoint
   readonly #kept = new Map<string, Kept>()
@@ -24,12 +26,12 @@ export class Tallies {
     this.viewpoint = viewpoint
   }
 
-  /** Whether any answer read since the last `watchReads` call has changed. */
+  /** Whether any query result read since the last `watchReads` call has changed. */
   get hasChanged(): boolean {
     return this.#hasChanged
   }
 
-  /** Resets the tracking of which answers were read, and drops long-unused answers. Call this method before the rules run. */
+  /** Resets the tracking of which query results were read, and drops long-unused results. Call this before the lifecycle rules run. */
   watchReads({ monoMs }: Now): void {
     this.#hasChanged = false
     for (const [id, kept] of this.#kept) {
@@ -38,7 +40,7 @@ export class Tallies {
     }
   }
 
-  /** Answers a question. Reads `entries` only if the question is new. */
+  /** Returns the result of a query. Scans `entries` only if the result is not cached. */
   answer<Item>(
     question: Question<Item>,
     entries: Iterable<RosterEntry>,
@@ -57,7 +59,9 @@ export class Tallies {
     return (kept.tally as Tally<Item>).lists
   }
 
-  /** Updates all answers for one peer. `before` and `then` are the entry and the time used when that peer was last counted. */
+  /**
+   * Updates all cached query results after one peer has changed. `before` and `then` are the entry and the time of that peer's last update.
+   */
   update(before: RosterEntry | undefined, then: Now, after: RosterEntry | undefined, now: Now): void {
     if (this.#kept.size === 0) return
     const was = toCountedPeer(this.viewpoint, before, then)

@@ -2,23 +2,24 @@ import type { CountedPeer } from './counted-peer.js'
 import { SortedList } from './sorted-list.js'
 
 /**
- * A rule's question about the admitted peers, for example "at which peers has version 7 failed, by class?". The roster stores the
- * question's functions and calls them whenever a peer changes. So those functions may read only their arguments, the viewpoint, `version`
- * and `parameter`.
+ * A query about the admitted peers, for example "at which peers has version 7 failed, by class?".
+ *
+ * The roster caches the result, and reruns the query's functions only for peers that change. To keep the cache correct, those functions may
+ * read only their arguments, the `Viewpoint`, `version` and `parameter`.
  */
 export interface Question<Item> {
-  /** Identifies the question, together with `version`. */
+  /** The query's cache key, together with `version`. */
   readonly name: string
-  /** The answer includes only peers that share this peer's history up to this version (§6). Use 0 to include all admitted peers. */
+  /** The result includes only peers that share this peer's history up to this version (§6). Use 0 to include all admitted peers. */
   readonly version: number
-  /** An extra value that the question's functions read. Changing the value forces a recount of all peers. */
+  /** An extra value that the query's functions read. Changing the value invalidates the cached result. */
   readonly parameter?: unknown
   /** Returns the key of the list to which a peer belongs, or undefined if it belongs to none. */
   readonly keyOf: (peer: CountedPeer) => string | undefined
   readonly listing: Listing<Item>
 }
 
-/** What the lists of an answer contain, and in which order. */
+/** Defines the items in a query's result lists, and their sort order. */
 export interface Listing<Item> {
   /**
    * Returns the list item for a peer, or undefined to omit the peer. The function need not be fast: it runs only when the peer's key
@@ -33,7 +34,7 @@ export interface Listing<Item> {
 /** Lists peer ids in ascending order, so that peers with the same knowledge produce the same list. */
 export const byId: Listing<string> = { itemOf: ({ announcement }) => announcement.peer, isBefore: (a, b) => a < b }
 
-/** The answer to a question, which is kept up to date one peer at a time. */
+/** The cached result of a roster query, updated incrementally as peers change. */
 export class Tally<Item> {
   /** The peers by key. No list is empty. */
   readonly lists = new Map<string, SortedList<Item>>()

@@ -8,12 +8,12 @@ import type { RosterEntry } from './entry.js'
 // - Stopping: every admitted peer can object to an upgrade, but the number of objections needed to stop it grows with the number of vouched
 // peers.
 
-/** The number of objections needed to stop an upgrade, as a fraction of the vouched peers. Each class is counted separately. */
+/** How many peers must report a problem to stop an upgrade, as a fraction of the trusted peers. Each class is counted separately. */
 export const stoppingShare = 0.05
 
 /**
  * Whether this peer trusts another one. In a network with certificates, the other peer needs a certificate. In an open network, this peer's
- * operator must have named it in the ticket or in the configuration.
+ * operator must have listed it in the ticket or in the configuration.
  */
 export function isVouchedFor(
   { namedPeers }: Pick<PeerConfig, 'namedPeers'>,

@@ -19,7 +19,7 @@ export interface Ticket {
 
 /** The invitation in a ticket. Peers verify it before they admit the new peer. */
 export interface TicketInvitation {
-  /** The invitation document, which the admission role has signed, in base64. */
+  /** The invitation document in base64, signed with the network's admission keys. */
   readonly document: string
   /** The private key that belongs to the invitation, in base64. */
   readonly secret: string

@@ -62,7 +62,7 @@ export function chainIdPrefix(log: VersionLog, version: number): string | undefi
   return log[version - 1]?.chainId.slice(0, chainIdPrefixLength)
 }
 
-/** A class through all its versions, even if upgrades rename it. It is identified by the version that created it, and by its first name. */
+/** The identity of a class across versions and renames: the version that created the class, and its original name. */
 export interface Lineage {
   readonly since: number
   readonly className: string
@@ -122,7 +122,7 @@ export function findLineage(log: VersionLog, className: string, version: number 
   return lineage
 }
 
-/** The results of searches in one log. The arrays are indexed by version. */
+/** The cached class lookups for one version log. The arrays are indexed by version. */
 interface Found {
   readonly lineages: Map<string, Lineage[]>
   readonly classes: WeakMap<Lineage, Array<ClassAt | undefined>>
@@ -143,8 +143,8 @@ function foundIn(log: VersionLog): Found {
 function searchLineage(log: VersionLog, className: string, version: number): Lineage | undefined {
   for (let v = version; v >= 1; v--) {
     const upgrades = entryOf(log, v).descriptor.classes.filter(each => each.newClass === className)
-    // Prefer the upgrade that starts from an earlier version of the class. A second upgrade may create the class from scratch, for peers
-    // that skipped that earlier version.
+    // Prefer the upgrade that has an `oldClass`, because it leads to the class's origin. Another upgrade may create the same class from
+    // scratch, for peers that skipped a superseded version.
     const upgrade = upgrades.find(each => each.oldClass !== undefined) ?? upgrades[0]
     if (upgrade !== undefined) return originOf(log, v, upgrade)
   }

@@ -61,11 +61,11 @@ export function goalAt(state: PeerState, object: number): Goal {
 
 function objectVersion(state: PeerState): number {
   const switching = [...state.versions.values()].filter(({ phase }) => isSwitching(phase))
-  // A later version with a fix can replace the failed version, even if going back has also failed (§4).
+  // An upgrade to a later version takes priority over a rollback, so a fix can still be installed when the rollback fails (§4).
   const next = switching.find(({ version }) => version > state.running)
   if (next !== undefined) return next.version
   const left = switching.find(({ phase }) => phase === 'goingBack')
-  // After a failed attempt to go back, the running version must serve again before the next attempt (P2).
+  // If a failed rollback left the host down, restart the current version before retrying the rollback (P2).
   if (left === undefined || (left.attempt > 0 && state.host.status === 'down')) return state.running
   return beforeIn(state, left.version)
 }
@@ -125,13 +125,13 @@ function lowestServable(state: PeerState, lineage: Lineage, object: number): num
   return lineage.since
 }
 
-/** Returns the models of the past simulation objects beside an object. The newest comes first. */
+/** Returns the models of the simulation objects that serve versions older than `object`, newest first. */
 function pastModels(state: PeerState, lineage: Lineage, object: number): SimulationModel[] {
   const low = Math.max(state.lowest, lowestServable(state, lineage, object))
   return pastUpgrades(state, lineage, object, low).map(each => each.upgrade.past)
 }
 
-/** Returns the host plan for a goal. `plan` is only its number and does not change what the host serves. */
+/** Returns the host plan for a goal. The `plan` parameter is only a sequence number. */
 export function planOf(state: PeerState, goal: Goal, plan: number): HostPlan {
   const lineage = state.lineage
   invariant(lineage !== undefined, 'a peer that has not joined has no plan')
@@ -158,7 +158,7 @@ export function planOf(state: PeerState, goal: Goal, plan: number): HostPlan {
 }
 
 /**
- * Returns the host plan that applies right after an upgrade to this version. The plan includes how to go back, so a rehearsal can test both
+ * Returns the host plan that applies right after an upgrade to this version. It includes the rollback, so a rehearsal can test both
  * directions.
  */
 export function upgradePlanOf(state: PeerState, version: number): HostPlan {
@@ -182,7 +182,7 @@ function wayBackFrom(state: PeerState, lineage: Lineage, to: ClassAt): Pick<Host
   return back === 'transform' ? { goBack: back, reverse: [reverseStep(state, from, to)] } : { goBack: back }
 }
 
-/** Returns the host plan for going back from a version by its reverse transform. */
+/** Returns the host plan for a rollback that runs the version's reverse transform. */
 export function planBack(state: PeerState, version: number, before: number): HostPlan {
   const { lineage, log } = state
   invariant(lineage !== undefined, 'a peer that has not joined has no plan')
@@ -204,7 +204,7 @@ function reverseStep({ log, config }: Readonly<PeerState>, from: ClassAt, to: Cl
   }
 }
 
-/** Returns how the object can go back. Undefined unless it is on trial or the host is switching versions. */
+/** Returns how the object can roll back. Undefined unless it is on trial or the host is switching versions. */
 function wayBackOf(state: PeerState, lineage: Lineage, object: ClassAt): WayBack | undefined {
   const phase = state.versions.get(object.codeVersion)?.phase
   if (phase === undefined || !occupiesLimit(phase)) return undefined
@@ -305,7 +305,7 @@ function upgradeSteps(state: PeerState, lineage: Lineage, object: number): Upgra
   )
 }
 
-/** Whether two host plans have the same content. Their numbers can differ. */
+/** Whether two host plans have the same content, ignoring their sequence numbers. */
 export function isSameHost(a: HostPlan, b: HostPlan): boolean {
   const shape = (plan: HostPlan): unknown[] => [
     plan.object,

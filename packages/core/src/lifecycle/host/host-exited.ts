@@ -45,8 +45,8 @@ export function hostExited(turn: Turn, fact: Extract<Fact, { fact: 'hostExited' 
 }
 
 /**
- * Handles a crash with an unknown cause. A version on probation becomes the suspect immediately, unless calls led to the crash. Any other
- * new version becomes the suspect after two consecutive crashes.
+ * Decides which version to blame for a crash of unknown cause. A version on probation is blamed immediately, unless calls led to the crash.
+ * Any other new version is blamed after two consecutive crashes.
  */
 function suspectNewest(turn: Turn, cause: string, by: CausedBy | undefined): void {
   const { state } = turn

@@ -28,7 +28,7 @@ export interface HostState {
   stateVersion: number | undefined
   /** The host can no longer write its state. Another process with the same plan must replace it. */
   isSpent: boolean
-  /** The value of `configChanges` in the next plan. */
+  /** How many times the service's configuration has changed. The next host plan copies this value. */
   configChanges: number | undefined
   /** The contract revisions that the object's timers will call. The list is incomplete until a host has started. */
   timerRevisions: readonly number[]
@@ -44,7 +44,7 @@ export interface HostState {
         stage: SwitchStage | undefined
         /** The core has asked the switch to stop, so its end does not count as a failure. */
         isCancelled: boolean
-        /** The cause from an `unreadable` fact that the new host reported before the switch finished. */
+        /** Why the previous version cannot read the state, if the new host reported this before the switch finished. */
         unreadable?: string
       }
     | undefined
@@ -52,7 +52,7 @@ export interface HostState {
   failures: number
   /** The contract revision whose code caused the last crash, and the number of consecutive crashes that it caused. */
   suspect: { readonly revision: number; readonly times: number } | undefined
-  /** When the host last started. Monotonic clock. */
+  /** When the host last started, on the monotonic clock. */
   upMonoMs: number
   /** Crashes since the start of the peer. */
   crashes: number

@@ -89,8 +89,8 @@ function purposeOf(state: PeerState, goal: Goal): { purpose: SwitchPurpose; vers
 }
 
 /**
- * Cancels the switch to a version that was stopped in the meantime. Also cancels an introduction when the peer must go back. The host stops
- * at its next safe point (§10, P1).
+ * Cancels the switch to a version that was stopped in the meantime. Also cancels an introduction when the peer must roll back. The host
+ * stops at its next safe point (§10, P1).
  */
 function cancelIfUnwanted(turn: Turn): void {
   const { state } = turn
@@ -136,7 +136,7 @@ const phaseOfStage: Readonly<Partial<Record<SwitchStage, Phase>>> = {
   transformed: 'activating'
 }
 
-/** Sets the phase that belongs to a stage of the upgrade, so that other peers can see it. */
+/** Updates the version's phase as the host switch progresses, so that other peers can see the progress. */
 export function switchStage(turn: Turn, effect: number, stage: SwitchStage): void {
   const { switching } = turn.state.host
   if (switching?.effect !== effect) return
@@ -152,7 +152,7 @@ export function switched(turn: Turn, outcome: SwitchOutcome): void {
   const { switching } = host
   if (switching === undefined) return
   host.switching = undefined
-  // A new host process can write the state again. If the old process keeps running instead, it repeats its `hostSpent` report.
+  // Assume that the host can write its state again. If the broken process is still running, it will report `hostSpent` again.
   host.isSpent = false
   if (outcome.ok) {
     host.status = 'up'
@@ -193,7 +193,7 @@ function switchFailed(
     const moved =
       outcome.stateVersion === switching.plan.object.version &&
       switching.plan.object.version !== codeOf(state, state.running)
-    // The stored state already names the new version. So the upgrade has taken place and can no longer be cancelled (R13).
+    // If the stored state is already at the new version, the upgrade has happened and can no longer be cancelled (R13).
     const walk = walkTo(state, version)
     if (moved) arriveAt(turn, version)
     else if (walk !== undefined && switching.isCancelled) setPhase(turn, version, 'known')
@@ -206,7 +206,7 @@ function switchFailed(
     // If the machine lacked resources, that must not count as a failure of the version (§1).
     if (!isMachines) setPhase(turn, version, 'introduceFailed', { cause: outcome.cause, reason: outcome.cause })
   }
-  // If the stored state is already at the old version, going back has succeeded. All that remains is to start that version's host.
+  // If the stored state is already at the old version, the rollback has succeeded. Only the host still needs to start.
   if (purpose === 'goBack' && outcome.stateVersion !== switching.plan.object.version)
     wayBackFailed(turn, outcome.cause, isMachines)
   if (host.status === 'down' || isMachines || (purpose !== 'upgrade' && purpose !== 'introduce')) {

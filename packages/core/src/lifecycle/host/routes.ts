@@ -26,7 +26,7 @@ export interface Routes {
   readonly entries: readonly Route[]
   readonly served: readonly [low: number, high: number] | undefined
   readonly newest: number
-  /** The peer refuses calls to this version and later ones, because it committed a fork that the root role has rejected (§6). */
+  /** The peer refuses calls to this version and later ones, because it committed a fork that the root key holders have rejected (§6). */
   readonly divergedAt?: number
 }
 

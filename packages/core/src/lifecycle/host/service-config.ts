@@ -21,8 +21,8 @@ export function configChanged(turn: Turn): void {
 const inHost: ReadonlySet<Phase> = new Set<Phase>(['introducing', 'probation', 'introduced', 'waiting'])
 
 /**
- * Handles a host that failed to start because of its configuration. Pending versions that are not served yet return to the rehearsal phase
- * until their configuration is valid, so that they cannot keep the running version from starting (P2).
+ * Handles a host that failed to start because of its configuration. Sends pending versions that are not served yet back to rehearsal.
+ * Otherwise their invalid configuration could keep the running version from starting (P2).
  */
 export function rehearsePendingAgain(turn: Turn): void {
   const { host, versions, running } = turn.state

@@ -13,7 +13,7 @@ import { newProgress, setPhase, type Turn } from '../turn.js'
  * Handles a failed simulation object (§7, P2) and announces the cause.
  *
  * - The host removes a failed *future* simulation object. If callers triggered the failure, the host loads it again after a pause.
- * - If a *past* simulation object fails during a trial, the peer goes back if it can. Otherwise the peer retires the versions that the
+ * - If a *past* simulation object fails during a trial, the peer rolls back if it can. Otherwise the peer retires the versions that the
  * simulation object served.
  */
 export function simulationFailed(turn: Turn, fact: Extract<Fact, { fact: 'simulationFailed' }>): void {
@@ -36,8 +36,8 @@ const blamedAfter = 2
  * Handles a host crash caused by the code of a known version.
  *
  * - If a *future* simulation object crashed, the peer removes it immediately, unless the peer can refuse the triggering calls.
- * - If a *past* simulation object crashed during a trial, the peer goes back (P2). Outside a trial, the peer retires the old versions after
- * the second crash.
+ * - If a *past* simulation object crashed during a trial, the peer rolls back (P2). Outside a trial, the peer retires the old versions
+ * after the second crash.
  * - If an object on trial crashed, the health policy decides (§15).
  */
 export function broughtDown(turn: Turn, revision: number, cause: string, by: CausedBy | undefined): void {
@@ -54,7 +54,11 @@ export function broughtDown(turn: Turn, revision: number, cause: string, by: Cau
     pastFailed(turn, lineage, revision, cause)
 }
 
-/** @param isRefused the peer now refuses the call that caused the failure, so the simulation object can stay */
+/**
+ * Handles a failure of the simulation object that serves a newer version.
+ *
+ * @param isRefused true if the peer now refuses the call that caused the failure, so the simulation object can stay loaded
+ */
 function futureFailed(turn: Turn, version: number, cause: string, by: CausedBy | undefined, isRefused = false): void {
   const progress = turn.state.versions.get(version)
   if (progress === undefined) return
@@ -64,7 +68,7 @@ function futureFailed(turn: Turn, version: number, cause: string, by: CausedBy |
 
 /**
  * Whether to leave this failure to the trial's health check. True if only one caller caused the failure, because a single caller must not
- * be able to make a peer go back (§15).
+ * be able to make a peer roll back (§15).
  */
 function isForTrial(turn: Turn, cause: string, by: CausedBy | undefined): boolean {
   const { versions, running } = turn.state
@@ -96,7 +100,7 @@ function postpone(turn: Turn, version: number, cause: string): void {
   progress.attempt++
   progress.retryMonoMs = now.monoMs + backoffMs(state.config.timing, progress.attempt)
   progress.isRehearsed = true
-  // The machine's free resources were last measured before the twin's build, so the measurement is stale.
+  // Discard the measurement of free resources, because it was taken before the failed attempt.
   state.machine.facts = undefined
   setPhase(turn, version, 'rehearsing', { cause, reason: cause })
   if (host.plan === undefined || host.goal === undefined) return
@@ -111,7 +115,7 @@ function pastFailed(turn: Turn, lineage: Lineage, revision: number, cause: strin
     goBack(turn, state.running, cause)
     return
   }
-  // The old version is needed for going back, so it cannot be retired. Until the peer has gone back, the failure can happen again.
+  // Do not retire the old version during a rollback to it, even though its simulation object may fail again in the meantime.
   if (state.versions.get(state.running)?.phase === 'goingBack') return
   // Retire all versions that depend on the failed simulation object.
   for (let version = state.lowest; version < state.running; version++) {

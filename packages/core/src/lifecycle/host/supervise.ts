@@ -10,12 +10,12 @@ const loopFrom = 5
 
 /**
  * Describes a host that keeps crashing although it runs only committed code. In this case there is no new version to remove, and no old one
- * to go back to.
+ * to roll back to.
  */
 export interface CrashLoop {
   readonly crashes: number
   readonly cause: string
-  /** The peer does not restart the host until an operator orders it. */
+  /** If true, the peer does not restart the host until an operator resumes it. */
   readonly staysDown: boolean
 }
 
@@ -37,9 +37,8 @@ export function crashLoopOf({ host, config }: Readonly<PeerState>, monoMs: numbe
 }
 
 /**
- * Whether committed code keeps crashing, so that only an upgrade can help. During such a crash loop, the host loads no new version beside
- * the failing one, because the new version could be blamed for the crashes. The peer can skip the introduction and upgrade directly,
- * because its host serves no calls anyway (decision 51).
+ * Whether committed code keeps crashing, so that only an upgrade can help. During a crash loop, the peer does not preload new versions,
+ * because they could be blamed for the crashes. It upgrades directly instead, since the host serves no calls anyway (decision 51).
  */
 export function isLooping({ state, now }: Turn): boolean {
   return crashLoopOf(state, now.monoMs) !== undefined
@@ -64,7 +63,7 @@ function lastCrashIsOver(host: PeerState['host'], runsWellAfterMs: number, monoM
 
 /**
  * Counts a crash of the host, or a failed start, if only committed code can have caused it. At the `restartLimit` of the local policy, the
- * host stays down. Crashes of code that is not committed do not count here, because the peer can remove that code or go back.
+ * host stays down. Crashes of code that is not committed do not count here, because the peer can remove that code or roll back.
  *
  * @param suspect the contract revision whose code caused the crash, if known
  */
@@ -104,7 +103,7 @@ function hasFuture({ goal }: PeerState['host']): boolean {
   return goal !== undefined && goal.high > goal.object
 }
 
-/** Resets the crash counts, so that the host restarts immediately. Called on an operator's order or when the running version changes. */
+/** Resets the crash counts, so that the host restarts immediately. Called at an operator's request or when the running version changes. */
 export function releaseHost(turn: Turn): void {
   const { host } = turn.state
   if (host.keptDown !== undefined) turn.entries.push({ type: 'hostReleased' })

@@ -20,9 +20,9 @@ import type { PeerState, VersionProgress } from '../state.js'
 import { nextEffectId, setPhase, wakeAtMono, type Turn } from '../turn.js'
 
 /**
- * Moves each pending version from `known` to `introduced` (§2). The peer fetches the code, rehearses it, waits for its turn, adds the
- * version to its host, and watches it on probation. The versions follow in order, because each one depends on the one before it. So a
- * failed version blocks all later ones (R4).
+ * Moves each pending version from `known` to `introduced` (§2). The peer fetches the code, rehearses it, waits for its roll-out slot, loads
+ * the code into its host, and monitors it during probation. Each version depends on its predecessor, so a failed version blocks all later
+ * versions (R4).
  */
 export function introduceVersions(turn: Turn): void {
   const { state } = turn
@@ -50,12 +50,12 @@ function isSettledIntroduction(progress: VersionProgress): boolean {
   )
 }
 
-/** Fetches the bundles of later versions early. Their code is loaded only when their turn comes. */
+/** Prefetches the bundles of later versions, without loading their code. */
 function prefetchAbove(turn: Turn, version: number): void {
   const { state } = turn
   for (let above = version + 1; above <= state.log.length; above++) {
     const upgrade = state.lineage === undefined ? undefined : upgradeAt(state.log, state.lineage, above)
-    // A stopped version has another phase, so its bundle is not fetched.
+    // Requiring the phase `known` also skips halted, forked and superseded versions.
     if (upgrade === undefined || state.versions.get(above)?.phase !== 'known') continue
     ensureClass(turn, upgrade)
     ensureFunctions(turn, upgrade.schedule)
@@ -99,8 +99,7 @@ function introduce(turn: Turn, progress: VersionProgress): void {
       isLeftOut(progress) && leftOut !== undefined
         ? leftOutWords(leftOut, now)
         : (closedGate(turn, version) ?? pauseOfHost(turn))
-    // If no simulation object can serve the version, the peer serves it only after the upgrade. So there is nothing to load or to watch
-    // now.
+    // If no simulation object can serve the version before the upgrade, there is nothing to load, so skip the probation.
     const isServable =
       isServableBefore(state, state.lineage, version) &&
       !isLooping(turn) &&
@@ -111,7 +110,10 @@ function introduce(turn: Turn, progress: VersionProgress): void {
   if (progress.phase === 'probation') watch(turn, progress, upgrade?.probationMs ?? 0)
 }
 
-/** Begins the introduction if the gates are open (P1), this peer's turn has come (§2b), and the machine has enough resources. */
+/**
+ * Begins the introduction if the gates are open (P1), the staggered roll-out has reached this peer (§2b), and the machine has enough
+ * resources.
+ */
 function maybeBegin(turn: Turn, progress: VersionProgress, upgrade: ClassUpgrade | undefined): void {
   if (turn.now.monoMs < progress.retryMonoMs) return wakeAtMono(turn, progress.retryMonoMs)
   const wait =
@@ -125,7 +127,7 @@ function closedGate({ state, now }: Turn, version: number): string | undefined {
   return gates.find(each => !each.open)?.reason
 }
 
-/** Whether the machine has enough resources for the next step. If not, the version keeps its phase and reports what is missing (R18). */
+/** Whether the machine has enough resources for the next step. If not, records the shortage as the reason for the delay (R18). */
 function isClear(turn: Turn, progress: VersionProgress, step: PreflightStep): boolean {
   const checked = preflight(turn, progress, step)
   if (typeof checked === 'object') progress.reason = checked.lacks
@@ -151,8 +153,8 @@ function rehearse(turn: Turn, progress: VersionProgress): void {
     effect: 'rehearse',
     id: progress.effect,
     version,
-    // These plans run in order on one state, which is initially empty. The first plan runs the old version and also serves the new one. The
-    // second plan upgrades. A third plan goes back, if going back runs any code.
+    // These plans run in order on one state, which is initially empty. The first plan runs the old version and also serves the new version.
+    // The second plan upgrades. A third plan tests the rollback, if the upgrade has a reverse transform.
     plans: [
       old,
       planOf(state, { object: version, high: version, low: before, goBack: false }, 0),

@@ -2,12 +2,12 @@ import { isIntroduced, isSwitching } from '../phase.js'
 import type { LeftOut, PeerState, VersionProgress } from '../state.js'
 import { setPhase, wakeAtMono, type Turn } from '../turn.js'
 
-// A simulation object can fail while it merely observes a call to the running version. The peer must still answer that call (P2), so the
-// host continues without the simulation object.
+// A new version's simulation object can fail while it merely observes a call to the running version. The peer must still answer that call
+// (P2), so the host unloads the simulation object. The upgrade continues, because one such failure does not prove the version faulty (see
+// evidence.ts).
 //
-// Such a failure alone is not evidence against the new version (see evidence.ts): the version keeps its phase, and the peer can still
-// upgrade. After a pause, the host rebuilds the simulation object. After the third failure, the peer stops serving the new version until
-// the upgrade. Callers therefore cannot stop the upgrade, and can disturb the old version at most three times.
+// After a pause, the host rebuilds the simulation object. After the third failure, it stays unloaded until the upgrade. So callers cannot
+// stop the upgrade, and can disturb the old version at most three times.
 
 const firstPauseMs = 60_000
 const timesMax = 3
@@ -40,7 +40,7 @@ export function maybeServeAgain(turn: Turn, progress: VersionProgress): void {
   setPhase(turn, version, 'introducing')
 }
 
-/** Lets a removed simulation object return early, because an operator or a signed order has resumed its version. */
+/** Ends the pause before a failed simulation object is reloaded, because its version was resumed. */
 export function endLeaveOut({ now }: Turn, progress: VersionProgress): void {
   const { leftOut } = progress
   if (leftOut === undefined) return

@@ -21,7 +21,7 @@ export interface Machine {
   measuredMonoMs: number
 }
 
-/** Describes what the machine lacks for a version. `times` counts the measurements in a row that found too few resources. */
+/** A resource shortage that blocks an upgrade. `times` counts the consecutive measurements that found a shortage. */
 export interface Lack {
   readonly words: string
   readonly times: number

@@ -14,8 +14,8 @@ import { rehearsalOf } from '../upgrade/rehearse-state.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { nextEffectId, wakeAtMono, type Turn } from '../turn.js'
 
-// The peer checks the machine's resources before it fetches, introduces or upgrades to a version. If resources are short, the version keeps
-// its phase and the peer reports the shortage. The peer repeats the check with backoff, so it notices freed disk space without a restart.
+// The peer checks the machine's resources before it fetches, introduces or upgrades to a version. If resources are short, the peer waits
+// and reports the shortage. It repeats the check with backoff, so it notices freed disk space without a restart.
 
 /**
  * The result of a check of the machine. `clear`: there are enough resources for the step. `asked`: the measurement has not finished yet.
@@ -41,7 +41,7 @@ export function preflight(turn: Turn, progress: VersionProgress, step: Preflight
 function judge(turn: Turn, progress: VersionProgress, step: PreflightStep): Preflight {
   const { state, now } = turn
   const { version } = progress
-  // If the release of Instar is too old, the machine is not measured (§16). Only an update of Instar and a restart help.
+  // If the installed Instar release is too old, skip the resource check. The operator must update Instar and restart the peer (§16).
   const { runtime } = entryOf(state.log, version).descriptor
   if (!canRun(runtime, state.config.instar))
     return { lacks: `it needs Instar ${runtime}, and this peer runs ${state.config.instar}: update Instar here` }
@@ -64,7 +64,10 @@ function judge(turn: Turn, progress: VersionProgress, step: PreflightStep): Pref
   return { lacks }
 }
 
-/** Whether a step needs a check of the machine. Fetching needs no resources, but is pointless if the machine can never run the version. */
+/**
+ * Whether the machine must be checked before this step. A download needs a check only if the upgrade restricts the platform or the Node
+ * release.
+ */
 function asksMachine({ needs }: ClassUpgrade, step: PreflightStep): boolean {
   return step !== 'fetch' || needs?.platforms !== undefined || needs?.node !== undefined
 }
@@ -122,8 +125,8 @@ function lacksOf(
 
 /**
  * Returns the free disk space that a step needs: the size of the new state plus some spare space. The size is known from the rehearsal.
- * Without a rehearsal, it is assumed to equal the size of the current state. The author can require more. An upgrade through several
- * versions can need space for two new states.
+ * Without a rehearsal, it is assumed to equal the size of the current state. The author can require more. A multi-version upgrade can need
+ * space for two new states.
  */
 function diskNeed(
   facts: MachineFacts,
@@ -184,7 +187,7 @@ function planToCome(state: PeerState, version: number): HostPlan {
   return planOf(state, { object: version, high: version, low, goBack: false }, 0)
 }
 
-/** Formats a size with two significant digits. The text is announced, so it must not change with every byte. */
+/** Formats a size, coarsely rounded. The text goes into announcements, and exact sizes would trigger a new announcement at every change. */
 function sizeWords(bytes: number): string {
   let size = bytes / (1024 * 1024)
   let unit = 'MiB'

@@ -12,23 +12,19 @@ import { comparePhases, isStopped, isTrouble, type Phase } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { wakeAtMono, type Turn } from '../turn.js'
 
-// Peers introduce a new version one after the other. Otherwise a bad module would run in every host before anyone has seen it fail.
+// Peers load a new version gradually. Otherwise a bad module would run in every host before its first failure is seen.
 //
-// A hash of the peer id and the descriptor determines the order, so no peer can choose its place. A small first group begins. After enough
-// peers have passed their probation, all others follow if their health gate is open, spread over `introduceOverMs`.
+// Peers queue in the order of a hash of their id and the descriptor, so no peer can choose its position. A small canary group begins. After
+// enough peers pass probation, the rest follow, spread over `introduceOverMs`, if their health gate is open.
 //
-// A waiting peer looks at each peer in front of it:
+// - A peer that fails leaves the queue. Enough failures close the health gate.
+// - A peer that has already begun counts as a canary, whatever its position.
+// - A peer that is silent for `unreachableAfterMs` leaves the queue.
+// - Idle peers cannot block the queue, because the number of peers allowed to begin doubles each period (`introduceOverMs` plus the
+// probation). A thousand idle peers cost ten periods.
 //
-// - It fails: it no longer counts, and the next peer in the order takes its place. Enough failures close the health gate.
-// - It introduces the version: it counts as a member of the first group, whatever its place in the order.
-// - It is silent: after `unreachableAfterMs`, it no longer counts.
-// - It neither starts nor fails: after each period, twice as many peers are allowed to begin. A period is `introduceOverMs` plus the
-//   probation.
-//
-// So each peer gets its turn within a limited time. For example, a thousand idle peers in front cost ten periods.
-//
-// Only trusted peers can let others begin early. The code calls them "vouched": they have a certificate, or this peer's operator has named
-// them. The success of any other peer is ignored (claims.md).
+// Only successes of trusted ("vouched") peers count (claims.md). A peer is trusted if it has a certificate or the local operator has listed
+// it.
 
 /** The default for `introduceOverMs`, the period over which all peers introduce a version (§2b). */
 export const introduceOverMsDefault = 600_000
@@ -43,7 +39,7 @@ const firstShare = 0.01
 export interface Line {
   /** How many trusted peers have committed the version. */
   readonly committed: number
-  /** How many other trusted peers have passed their probation. */
+  /** How many trusted peers have passed probation but not committed yet. */
   readonly passed: number
   /** The peers that are currently introducing the version. */
   readonly trying: Sequence<string>
@@ -54,7 +50,7 @@ export interface Line {
 /** Whether a peer is allowed to introduce the version now. If not, it waits for other peers. */
 export type Place =
   | { readonly may: 'goNow' | 'goSpread' }
-  /** `ahead` lists the peers that may go first. This peer gets its turn after `periods` waiting periods, even if no other peer succeeds. */
+  /** `ahead` lists the peers that may go first. This peer may begin after `periods` waiting periods, even if no other peer succeeds. */
   | { readonly may: 'wait'; readonly ahead: Sequence<string>; readonly first: number; readonly periods: number }
 
 /**
@@ -71,7 +67,7 @@ export function placeInLine(line: Line, first: number, periods: number): Place {
   const before = passed + trying.length + inFront.length
   const places = first * 2 ** periods
   if (before < first) return { may: 'goNow' }
-  // Spread out the introductions: many peers can get their turn in the same period, especially after untrusted peers have delayed them.
+  // Many peers can become eligible in the same period, so stagger their introductions.
   if (before < places) return { may: 'goSpread' }
   const length = places - passed
   const ahead = { length, [Symbol.iterator]: () => firstInLine(line, length) }
@@ -95,7 +91,7 @@ export function firstCount(vouched: number): number {
   return Math.max(1, Math.floor(firstShare * vouched))
 }
 
-/** Returns in words why this peer must still wait for its turn to introduce a version, or undefined if it can begin. */
+/** Explains why the staggered roll-out does not let this peer introduce the version yet. Returns undefined if the peer can begin. */
 export function waitForTurn(turn: Turn, progress: VersionProgress, upgrade: ClassUpgrade): string | undefined {
   const { state, now } = turn
   const overMs = upgrade.introduceOverMs ?? introduceOverMsDefault

@@ -2,8 +2,8 @@ import type { MaintenanceWindow } from '../../gates/maintenance-window.js'
 
 /**
  * What the operator allows a peer to do, set in the configuration file or at run time. This policy takes precedence over schedules and
- * their deadlines, but not over halts, health and limits (§1). It does not stop an upgrade that has already begun, and never prevents going
- * back.
+ * their deadlines, but not over halts, health and limits (§1). It does not stop an upgrade that has already begun, and never prevents a
+ * rollback.
  */
 export interface LocalPolicy {
   /** If true, the peer starts no upgrades. */
@@ -12,20 +12,20 @@ export interface LocalPolicy {
   readonly approve: boolean
   /** Whether the peer upgrades without waiting for schedules. `highestVersion` and `windows` still apply. */
   readonly goNow: boolean
-  /** The highest version that the peer is allowed to upgrade to. Absent: no limit. */
+  /** The highest version that the peer is allowed to upgrade to. Default: no limit. */
   readonly highestVersion?: number
   /**
    * If true, the peer loads no code from versions that `hold` or `highestVersion` block. Otherwise it still rehearses those versions and
    * serves them beside the running version.
    */
   readonly keepOut: boolean
-  /** The maintenance windows in which upgrades can begin. Absent: at any time. */
+  /** The maintenance windows in which upgrades can begin. If omitted, upgrades can begin at any time. */
   readonly windows?: readonly MaintenanceWindow[]
   /** How long to keep the states of earlier versions, and their total size limit. */
   readonly oldStates: { readonly keepMs: number; readonly bytesMax: number }
   /**
-   * After this many crashes of a committed version in a row, the host stays down until the operator resumes it. Absent: it is always
-   * restarted.
+   * After a committed version crashes this many times in a row, the host stays down until the operator resumes it. If omitted, the host is
+   * always restarted.
    */
   readonly restartLimit?: number
 }

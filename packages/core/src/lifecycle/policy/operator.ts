@@ -7,10 +7,7 @@ import { approveTrial, goBack, judgeAnew } from '../trial/trial.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { newProgress, type Turn } from '../turn.js'
 
-/**
- * Applies an order of this peer's operator. Orders take precedence over the schedule, but not over halts and limits. They stay valid after
- * a restart.
- */
+/** Applies a command from this peer's operator. Commands override the schedule, but not halts and limits. They persist across restarts. */
 export function applyOperatorOrder(turn: Turn, word: OperatorWord, version: number | undefined): void {
   const { state } = turn
   if (version === undefined) {
@@ -24,7 +21,7 @@ export function applyOperatorOrder(turn: Turn, word: OperatorWord, version: numb
   }
   const progress = state.versions.get(version)
   if (progress === undefined) return
-  // A schedule evaluation that is already running has not seen the operator's order, so its result must be ignored.
+  // Discard the result of any running schedule evaluation, because it predates the operator's command.
   state.rosterRevision++
   state.schedulesRestMonoMs = -Infinity
   progress.schedule = undefined
@@ -39,7 +36,9 @@ export function applyOperatorOrder(turn: Turn, word: OperatorWord, version: numb
   if (version > state.running && stopOf(state, version) === undefined) recordResume(turn, version)
 }
 
-/** Stores an order for a version that has no phase yet. This happens before the peer joins the network, and while it reads the journal. */
+/**
+ * Stores an operator's command for a version that may not be tracked yet. Used before the peer joins the network and during journal replay.
+ */
 export function foldOrder({ versions }: PeerState, version: number, word: OperatorWord, wallMs: number): void {
   const progress = versions.get(version) ?? newProgress(version, 'known', wallMs)
   versions.set(version, progress)
@@ -53,7 +52,7 @@ function applyOrder(progress: VersionProgress, word: OperatorWord): void {
   if (word === 'resume') progress.held = false
 }
 
-/** Returns the version with its chain id, so that an operator's order cannot affect another version with the same number (§6). */
+/** Returns the version with its chain id, so that an operator's command cannot affect a fork with the same version number (§6). */
 function ofVersion({ state }: Turn, version: number): { version: number; chainId?: string } {
   const chainId = chainIdPrefix(state.log, version)
   return chainId === undefined ? { version } : { version, chainId }

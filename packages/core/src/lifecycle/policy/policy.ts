@@ -21,7 +21,7 @@ export function changePolicy(turn: Turn, set: PolicyOverrides, unset: readonly P
   for (const progress of state.versions.values()) progress.schedule = undefined
 }
 
-/** Handles the orders `hold` and `resume` if they name no version. */
+/** Holds or resumes all upgrades. Handles the `hold` and `resume` commands when no version is given. */
 export function holdAll(turn: Turn, isHeld: boolean): void {
   if (isHeld || turn.state.config.policy.hold) changePolicy(turn, { hold: isHeld })
   else changePolicy(turn, {}, ['hold'])

@@ -7,7 +7,7 @@ import { nextEffectId, type Turn } from '../turn.js'
 /** The bundles and states that a clean-up would keep now. */
 export interface Staying {
   readonly bundles: NeededBundles
-  /** The old states to keep, named by generation. `all` if the host has not reported them yet. */
+  /** The generation numbers of the old states to keep, or `all` if the host has not listed its old states yet. */
   readonly states: readonly number[] | 'all'
 }
 

@@ -19,11 +19,11 @@ export interface NeededBundles {
  * Returns the bundles that any peer may still need (§14): those of the oldest needed version and of all later versions. The oldest needed
  * version is the lowest of:
  *
- * - the versions that this peer runs, serves, can go back to or can restore
- * - each admitted peer's last known `floor`, the lowest version that it can still run. Silent peers are included, because they may return
- * and fetch later versions from this peer.
+ * - the versions that this peer runs, serves, can roll back to or can restore
+ * - the lowest version that each admitted peer can still run (`floor`). Silent peers are included, because they may return.
  *
- * Bundles of superseded versions in this range are kept too. Another peer may still run them, and the root role can change its decision.
+ * Bundles of superseded versions in this range are kept too. Another peer may still run them, and the root key holders can reverse a
+ * decision.
  */
 export function neededBundles(state: Readonly<PeerState>, now: Now): NeededBundles {
   const { lineage, log, trusted, host } = state
@@ -43,7 +43,7 @@ export function neededBundles(state: Readonly<PeerState>, now: Now): NeededBundl
   return { bundles: needed, because: `everything from version ${from} on stays: ${lowest.because}` }
 }
 
-/** Explains why this peer knows too little to remove bundles safely. Returns undefined if removal is safe. */
+/** Explains which missing information makes it unsafe to remove bundles. Returns undefined if removal is safe. */
 function whyUnsure(state: Readonly<PeerState>, now: Now): string | undefined {
   if (state.damage !== undefined) return state.damage
   if (!state.started || state.lineage === undefined) return 'this peer has not joined its network yet'
@@ -52,12 +52,12 @@ function whyUnsure(state: Readonly<PeerState>, now: Now): string | undefined {
   return undefined
 }
 
-/** How long a peer postpones removing bundles while none of the peers that it knows responds. */
+/** How long a peer postpones removing bundles when it cannot reach any other peer. */
 const unansweredMs = 86_400_000
 
 /**
- * Returns how long an isolated peer keeps all bundles before it relies on stored announcements. Old announcements are safe to use, because
- * the lowest version that a peer can run never decreases. A peer that knows no other peers waits less long.
+ * Returns how long an isolated peer keeps all bundles before it relies on stored announcements. Stale announcements can only make it keep
+ * too much, because a peer's minimum version never decreases. The wait is shorter if no other peers are known.
  */
 function patienceMs(state: Readonly<PeerState>, now: Now): number {
   const knowsNobody = isAlone(state) && admittedPeers(state, now).length === 0
@@ -102,7 +102,7 @@ function stateFloors(state: Readonly<PeerState>, now: Now): Floor[] {
   }))
 }
 
-/** Returns the lowest `floor` among the admitted peers. In a tie, the reason names the peer with the lowest id. */
+/** Returns the oldest version that any admitted peer can still run. If several peers tie, the reason mentions the lowest peer id. */
 function admittedFloors(state: Readonly<PeerState>, now: Now): Floor[] {
   let lowest: RosterEntry | undefined
   for (const entry of state.roster.values()) {

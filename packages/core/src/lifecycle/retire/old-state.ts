@@ -1,10 +1,10 @@
-/** The kept state of an earlier version, which the operator can restore. */
+/** A backup of the state of an earlier version, which the operator can restore. */
 export interface OldState {
   readonly generation: number
   /** The version of the code that wrote the state (`ObjectPlan.version`). */
   readonly version: number
   readonly chainId: string
-  /** When the object stopped using this state. Wall clock. The state lacks all later changes. */
+  /** The wall clock time at which the object stopped using this state. Later changes are missing from it. */
   readonly sinceMs: number
   /** The approximate size on disk. */
   readonly bytes: number

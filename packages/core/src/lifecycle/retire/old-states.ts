@@ -32,8 +32,8 @@ export function whyNotRestored(state: Readonly<PeerState>, { version, chainId }:
 }
 
 /**
- * Completes a restore that the operator has ordered. The object now runs the version of the restored state. The peer serves no older
- * version, because the states of the old simulation objects do not match. It upgrades only after the operator has ended the hold.
+ * Completes the restore of an old state, so the object runs that state's version again. Even older versions are not served, because the
+ * states of their simulation objects no longer match. All upgrades are put on hold until the operator resumes them.
  */
 export function restored(turn: Turn, lineage: Lineage, code: number): void {
   const { state, entries } = turn

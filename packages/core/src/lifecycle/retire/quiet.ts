@@ -17,7 +17,7 @@ import { defined } from '../../defined.js'
 /** How often the peer writes a version's idle time to the journal. A restart loses at most this much idle time. */
 const quietWriteEveryMs = 3_600_000
 
-/** Returns the time of a clock that stops while no host serves calls. At the start of the process, it equals the monotonic clock. */
+/** Reads a monotonic clock that pauses while the host is down. It starts out equal to the ordinary monotonic clock. */
 export function servingMs({ downtime }: Readonly<PeerState>, { monoMs }: Now): number {
   return monoMs - downtime.ms
 }
@@ -48,7 +48,7 @@ export function noteUse(turn: Turn, version: number): void {
   state.quiet.set(version, quiet)
   // The running version cannot be retired, so the journal needs no record of its calls.
   if (version >= state.running) return
-  // This call invalidates the quiet time in the journal. Write a new entry, or a restart would restore the outdated quiet time.
+  // The call resets the version's idle time. Update the journal, or a restart would restore the old idle time.
   if (quiet.writtenMs > quiet.writtenFromMs) write(turn, version, quiet)
 }
 

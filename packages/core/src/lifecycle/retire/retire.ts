@@ -16,7 +16,7 @@ import { defined } from '../../defined.js'
 /**
  * Stops serving old versions, lowest first (§14). A version is retired when all of these conditions hold:
  *
- * - This peer no longer runs the version and cannot go back to it.
+ * - This peer no longer runs the version and cannot roll back to it.
  * - No admitted peer can still run the version, according to its announced `floor`.
  * - None of the object's timers needs the version.
  * - The version has been unused for long enough.
@@ -116,11 +116,11 @@ function needOf(
       reason: `${peers} may still run it (${names}): it is served until they have upgraded`
     }
   }
-  // After a compatible upgrade, the next version has the same contract and runs the timers.
+  // A compatible upgrade keeps the contract, so the next version can run the old version's timers.
   const timers = next.compatible ? undefined : timerReason(state, version)
   if (timers !== undefined) return { ...known, quietLeftMs, reason: timers }
   if (quietLeftMs === 0) return { ...known, reason: undefined }
-  // The reason does not name the time of the last call. Otherwise each call would change the announcement.
+  // Leave the time of the last call out of the reason, or each call would trigger a new announcement.
   return { ...known, quietLeftMs, reason: `it is retired after ${spanWords(rule.quietMs)} without a call` }
 }
 

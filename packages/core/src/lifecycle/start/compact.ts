@@ -14,7 +14,7 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
     return [...(state.isReset ? [{ type: 'reset', atMs: now.wallMs } as const] : []), ...policy]
   const chainId = (version: number): string => chainIdPrefix(log, version) ?? ''
   const entries: JournalEntry[] = [
-    // `lineage.ran` is left out, because a restart derives it from the phases.
+    // The list of versions that this peer has run (`lineage.ran`) is not stored, because a restart derives it from the phases.
     {
       type: 'joined',
       lineage: { since: lineage.since, className: lineage.className },

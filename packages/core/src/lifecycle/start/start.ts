@@ -18,21 +18,21 @@ import { endWalk, newProgress, newRehearsal, setPhase, type Turn } from '../turn
 
 /**
  * Starts a peer: rebuilds its state from the journal, and compares it with the state database (§11). The next step depends on
- * the last phase in the journal, and on the version in the database's `meta` record. This is the version of the old or of the new code.
+ * the last phase in the journal, and on the version in the database's `meta` record.
  *
  * | last phase in the journal                        | `meta`: old code                  | `meta`: new code             |
  * |--------------------------------------------------|-----------------------------------|------------------------------|
  * | preparing, draining, transforming, activating    | waiting: the upgrade starts again | trial: the upgrade succeeded |
  * | the same, with some of several steps done (§14)  | continue with the next step       | trial: the upgrade succeeded |
  * | trial, committed                                 | damaged: the state is too old     | continue                     |
- * | goingBack                                        | wentBack: going back succeeded    | continue to go back          |
+ * | goingBack                                        | wentBack: the rollback succeeded  | continue to roll back        |
  * | any other                                        | continue                          | damaged: the state is newer  |
  *
- * An upgrade through several versions has several steps. Until the last step is done, `meta` names the version at which the upgrade began.
+ * An upgrade through several versions has several steps. Until the last step is done, `meta` holds the version at which the upgrade began.
  * If no step is done, the upgrade starts again.
  *
  * The operator can restore an old state. A `restore` entry is written to the journal before this changes the state. The restore succeeded
- * if this is the last entry about the running version, and `meta` names the restored version. Then the peer runs that version, serves no
+ * if this is the last entry about the running version, and `meta` holds the restored version. Then the peer runs that version, serves no
  * older one, and holds all upgrades. Otherwise it continues as before.
  *
  * The state is also damaged in two more cases: it is missing although the object once had one (`began`), or its chain id belongs to another
@@ -179,7 +179,7 @@ function reconcile(turn: Turn, lineage: Lineage, found: FoundState | undefined):
     else if (underWay !== undefined)
       setPhase(turn, underWay.version, 'waiting', { reason: 'interrupted before it began' })
   } else if (found.chainId !== chainIdPrefix(state.log, found.version)) {
-    // The state belongs to another version with the same number (R20).
+    // The stored state belongs to another fork of this version (R20).
     state.damage = `the state directory holds version ${found.version} of another history (chain id ${found.chainId}): restore the one that belongs to this journal`
   } else if (state.restoring?.version === found.version) {
     restored(turn, lineage, found.version)

@@ -4,16 +4,16 @@ import type { CausedBy, Now } from '../input.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import type { Turn } from '../turn.js'
 
-// When a peer announces that a version has failed, the report affects the health gates of all peers (§1). But anyone can call a peer. A
-// caller that finds an input that breaks new code must not be able to stop an upgrade, even with many identities.
+// When a peer announces that a version has failed, the report affects the health gates of all peers (§1). But anyone can call a peer, and a
+// malicious caller must not be able to stop an upgrade, even with many identities.
 //
-// So a failure during a call is evidence against the version only if several trusted callers have each triggered a failure (decision 59). A
-// caller is trusted, or "vouched", if it has a certificate or this peer's operator has named it.
+// So failures during calls count against the version only if several trusted callers have triggered them (decision 59). A caller is trusted
+// ("vouched") if it has a certificate or the local operator has listed it.
 
 /** How many trusted callers must trigger a failure before it counts as evidence against the version. */
 const witnessesMin = 2
 
-/** Whether a caller is trusted now, because of a certificate or of this peer's operator. This peer itself is always trusted. */
+/** Whether a caller is trusted: it has a valid certificate, the operator has listed it, or it is this peer itself. */
 export function isVouchedCaller(state: Readonly<PeerState>, caller: string, now: Now): boolean {
   if (caller === state.config.peer) return true
   const entry = state.roster.get(caller)
@@ -23,7 +23,7 @@ export function isVouchedCaller(state: Readonly<PeerState>, caller: string, now:
 /** Whether a failure is evidence against the version, so that this peer announces it. Also records the caller if it is trusted. */
 export function isEvidence({ state, now }: Turn, { witnesses }: VersionProgress, by: CausedBy | undefined): boolean {
   if (by === undefined) return true
-  // If the caller made the call while it served another caller, the original caller is not known.
+  // A forwarded call does not count, because its original caller is unknown.
   if (by === 'unknown' || by.isPassedOn === true) return false
   if (by.caller === state.config.peer) return true
   if (isVouchedCaller(state, by.caller, now)) witnesses.add(by.caller)

@@ -3,7 +3,7 @@ import type { HealthPolicy } from '../../descriptor/health.js'
 
 // Decides whether a version on trial is healthy (§15), from the numbers of calls, errors, crashes and probes.
 //
-// A single caller must never be able to make a peer go back. So the error rate is computed once per failing caller, with that caller
+// A single caller must never be able to make a peer roll back. So the error rate is computed once per failing caller, with that caller
 // excluded, and the lowest result is used. Host crashes are also counted with one caller excluded.
 //
 // Each error rate is the lower of two averages: one weights all calls equally, and the other weights all callers equally. This keeps a few
@@ -44,9 +44,9 @@ export interface Before {
 export interface TrialWatch {
   /** When the trial began, on the monotonic clock. After a restart, this is the restart time minus the trial's duration so far. */
   begunMonoMs: number
-  /** When the trial began, wall clock, for people. */
+  /** The wall clock time at which the trial began, for display. */
   readonly beganAtMs: number
-  /** When the length of the trial was last written to the journal. Monotonic clock. */
+  /** The monotonic time at which the trial's duration was last written to the journal. */
   writtenMonoMs: number
   /** The call statistics from before the upgrade. Until this baseline arrives, it is undefined and the error rate is not judged. */
   before: Before | undefined
@@ -60,15 +60,15 @@ export interface TrialWatch {
   /** The number of successful calls of all callers since the trial began. */
   answered: number
   /**
-   * The times that the object crashed its host or failed to serve an older version. `callers` lists the callers that triggered such a
-   * failure, and `own` counts the failures without a known caller.
+   * Counts how often the object crashed its host or failed to serve an older version. `callers` lists the callers that triggered a failure,
+   * and `own` counts the failures without a known caller.
    */
   readonly crashes: { own: number; readonly callers: Set<string>; cause: string | undefined }
   /** The number of probes missed in a row, the number of all answered probes, and the last error. */
   readonly probes: { missed: number; answered: number; cause: string | undefined }
   /** Why the trial failed, if the peer still runs the version. */
   failure: string | undefined
-  /** Describes a state entry that the previous version cannot read. While this is set, the peer does not go back automatically (§8). */
+  /** Describes a state entry that the previous version cannot read. While this is set, the peer does not roll back automatically (§8). */
   unreadable: string | undefined
   /** Whether an operator has approved the version, which turns off the trial's health checks. */
   approved: boolean
@@ -78,7 +78,7 @@ export interface TrialWatch {
 
 export type Judgement =
   | { readonly is: 'healthy' }
-  /** `byOne` means that a single caller keeps the trial undecided. Such a trial does not fail at its timeout. */
+  /** `byOne` means that the result is unclear only because of one caller's errors. The trial's timeout then does not apply. */
   | { readonly is: 'undecided'; readonly missing: string; readonly byOne?: true }
   | { readonly is: 'unhealthy'; readonly cause: string }
 
@@ -200,7 +200,7 @@ function missingProbe({ probes, missedBefore }: TrialWatch, { probe }: HealthPol
 
 function missingCalls(watch: TrialWatch, policy: HealthPolicy, elapsedMs: number): string | undefined {
   const early = errorCause(watch, policy, 1)
-  // This text is announced, so it contains no numbers that change with every call.
+  // The text omits live call counts, because each change would trigger a new announcement.
   if (early !== undefined)
     return `fewer than ${policy.minCalls} calls to judge it by, and too many of them failed: more calls decide, or \`instar upgrade approve\``
   if (watch.answered >= policy.minCalls || elapsedMs >= policy.idleCommitMs) return undefined

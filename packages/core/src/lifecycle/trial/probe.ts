@@ -43,7 +43,7 @@ export function driveProbes(turn: Turn): void {
   })
 }
 
-/** Returns the version whose descriptor names the current probe: the version on trial, or the next one. */
+/** Returns the version whose health probe settings apply now: the version on trial, or else the next version. */
 function probed({ state }: Turn): VersionProgress | undefined {
   const running = state.versions.get(state.running)
   if (running?.phase === 'trial') return running

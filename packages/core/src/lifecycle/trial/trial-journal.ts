@@ -33,8 +33,8 @@ export function beginTrial(turn: Turn, progress: VersionProgress): void {
   const { version, probe } = progress
   if (state.lineage === undefined || progress.phase !== 'trial') return
   const lately = state.host.broughtDown.filter(each => each.monoMs >= now.monoMs - habitMs)
-  // As during a trial, crashes that a single caller caused do not count. Otherwise this caller could crash the old version on purpose, and
-  // crashes of the new version would then be ignored.
+  // Ignore crashes triggered by a single caller. If the old version counts as crashing, the trial ignores crashes, and an attacker could
+  // exploit that to hide a bad new version.
   const was = { crashed: standingCrashes(crashesOf(lately)) >= crashesMax, missed: probe.before === 'missed' }
   progress.trial = createTrialWatch(now, was)
   const upgrade = upgradeAt(state.log, state.lineage, version)

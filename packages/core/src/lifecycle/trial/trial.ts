@@ -16,7 +16,7 @@ import { setPhase, wakeAtMono, type Turn } from '../turn.js'
 /**
  * Decides the outcome of the current trial (§15).
  *
- * - If the version is unhealthy, the peer goes back or waits for the operator's decision.
+ * - If the version is unhealthy, the peer rolls back or waits for the operator's decision.
  * - If the version is healthy, the peer commits it after `stableMs`. The commit also requires fresh trust and an open health gate (P1), and
  * enough successful calls unless `idleCommitMs` has passed.
  */
@@ -84,8 +84,8 @@ function missingTrust({ state, now }: Turn, version: number): string | undefined
 }
 
 /**
- * Handles a failed trial. The peer either goes back, or keeps the new version and reports the failure once. If the old version cannot read
- * the state, going back would make even more calls fail, so the peer leaves the decision to the operator.
+ * Handles a failed trial. The peer either rolls back, or keeps the new version and reports the failure once. If the old version cannot read
+ * the state, rolling back would make even more calls fail, so the peer leaves the decision to the operator.
  */
 function trialFailed(turn: Turn, progress: VersionProgress, watch: TrialWatch, cause: string): void {
   const { state } = turn
@@ -112,14 +112,14 @@ function heldWords({ version }: VersionProgress, cause: string): string {
   return `it is held on trial because it failed: ${cause}; \`instar upgrade back ${version}\` sends it back, \`approve ${version}\` keeps it, \`resume ${version}\` judges it anew`
 }
 
-/** Starts to go back from a trial if the upgrade allows it (§8). Otherwise the peer keeps the version and reports the failure. */
+/** Starts to roll back from a trial if the upgrade allows it (§8). Otherwise the peer keeps the version and reports the failure. */
 export function goBack(turn: Turn, version: number, cause: string): void {
   const { state } = turn
   const progress = state.versions.get(version)
   if (progress?.phase !== 'trial' || version !== state.running || state.lineage === undefined) return
-  // The peer is already upgrading to the version that repairs this one (§4).
+  // No rollback is needed if the peer is already upgrading to a later version with a fix (§4).
   if (isSwitchingToLater(state)) return
-  // If the version did not change the class, going back changes only the version number.
+  // A version that did not change the class can always be rolled back, because only the version number changes.
   if (!canGoBack(state, version)) {
     progress.cause = cause
     progress.reason = `the upgrade has no way back, so it stays until another version takes its place: ${cause}`
@@ -129,7 +129,7 @@ export function goBack(turn: Turn, version: number, cause: string): void {
 }
 
 /**
- * Handles and reports a failed attempt to go back (R18). The new version keeps serving until a retry succeeds. A failure caused by the
+ * Handles and reports a failed attempt to roll back (R18). The new version keeps serving until a retry succeeds. A failure caused by the
  * machine rather than the code does not increase the attempt count.
  */
 export function wayBackFailed(turn: Turn, cause: string, isMachines: boolean): void {
@@ -140,7 +140,7 @@ export function wayBackFailed(turn: Turn, cause: string, isMachines: boolean): v
   progress.reason = `${progress.cause ?? 'it goes back'}; going back failed: ${cause}; it is retried`
 }
 
-/** Whether the peer has tried to go back and failed. In that case, a later version with a fix may replace the running version. */
+/** Whether the peer has tried to roll back and failed. In that case, a later version with a fix may replace the running version. */
 export function isStuckGoingBack({ versions, running }: PeerState): boolean {
   const progress = versions.get(running)
   return progress?.phase === 'goingBack' && progress.attempt > 0
@@ -158,7 +158,7 @@ function canGoBack({ lineage, log }: PeerState, version: number): boolean {
 export function keepUnreadable(turn: Turn, plan: number, cause: string): void {
   const { versions, running, host } = turn.state
   const progress = versions.get(running)
-  // The trial begins only when the switch is over.
+  // The trial does not exist until the host switch finishes, so save an early report for then.
   if (host.switching?.plan.plan === plan) host.switching.unreadable = cause
   if (host.plan?.plan !== plan || progress?.phase !== 'trial' || progress.trial === undefined) return
   if (progress.trial.unreadable !== undefined) return
@@ -196,7 +196,7 @@ export function failedOnTrial(
   if (caller === undefined) progress.watchedMonoMs = now.monoMs
 }
 
-/** Restarts the trial's health check on the operator's order. */
+/** Restarts the trial's health checks at the operator's request. */
 export function judgeAnew(turn: Turn, progress: VersionProgress): void {
   const { trial, version } = progress
   if (progress.phase !== 'trial' || trial === undefined) return

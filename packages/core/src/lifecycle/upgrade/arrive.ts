@@ -5,14 +5,14 @@ import { releaseHost } from '../host/supervise.js'
 import { beginTrial } from '../trial/trial-journal.js'
 import { progressOf, setPhase, type Turn } from '../turn.js'
 
-// These functions change the running version after an upgrade or after going back. They run when a host switch finishes, when a restart
+// These functions change the running version after an upgrade or after a rollback. They run when a host switch finishes, when a restart
 // finds a finished switch, or when a version needs no switch because the class is unchanged.
 
 /** Records that the object now runs this version, and begins its trial. */
 export function arriveAt(turn: Turn, version: number): void {
   const { state } = turn
-  // The new version may replace a faulty version that was on trial or could not go back (§4). Mark that faulty version as committed,
-  // because it is now the target for going back.
+  // The version being replaced may still be on trial or stuck in a rollback (§4). Mark it as committed, because it becomes the new
+  // version's rollback target.
   const left = state.versions.get(state.running)?.phase
   if (left === 'trial' || left === 'goingBack') setPhase(turn, state.running, 'committed')
   state.running = version

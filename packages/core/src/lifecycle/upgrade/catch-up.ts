@@ -55,10 +55,7 @@ export function catchUp(turn: Turn): boolean {
   return true
 }
 
-/**
- * Prepares an upgrade through several versions. Returns in words what is still missing before its switch, or undefined if the switch can
- * begin.
- */
+/** Prepares a multi-version upgrade. Returns in words what is still missing before its switch, or undefined if the switch can begin. */
 function prepareWalk(turn: Turn, walk: Walk): string | undefined {
   const { state, now } = turn
   const steps = stepsTo(state, walk.to)
@@ -135,8 +132,8 @@ function walkDestination(turn: Turn): number | undefined {
 }
 
 /**
- * Whether going back from a multi-version upgrade loses no more data than the last version's `back` mode allows (R22). Going back undoes
- * every step, so the step with the weakest `back` mode determines the loss.
+ * Whether a rollback of a multi-version upgrade loses no more data than the last version's `back` mode allows (R22). A rollback undoes
+ * every step, so the weakest `back` mode determines the loss.
  */
 function keepsPromise(backs: ReadonlyArray<ClassUpgrade['back']>): boolean {
   switch (backs.at(-1)) {
@@ -151,7 +148,7 @@ function keepsPromise(backs: ReadonlyArray<ClassUpgrade['back']>): boolean {
   }
 }
 
-/** Whether a multi-version upgrade can include this version. If not, the version waits on its own and reports its own reason. */
+/** Whether a multi-version upgrade can include this version. If not, the peer upgrades to the version separately. */
 function canBeWalked(turn: Turn, progress: VersionProgress): boolean {
   const { state, now } = turn
   const { version, phase } = progress
@@ -171,8 +168,8 @@ function canBeWalked(turn: Turn, progress: VersionProgress): boolean {
   const bundles = bundlesToRun(state.config, upgrade).flatMap(id => state.bundles.get(id) ?? [])
   if (bundles.some(each => each.status !== 'ready' && each.attempt > 0)) return false
   keepEvaluated(turn, progress)
-  // A multi-version upgrade can wait for a `rolling` schedule, because this peer's turn comes automatically. A version that needs an
-  // approval or a date is left out and waits on its own.
+  // Include a version that only a `rolling` schedule delays, because that delay ends by itself. Exclude a version that still needs an
+  // approval or a date.
   const isRow = upgrade.schedule.strategy.type === 'rolling'
   return isRow || progress.schedule?.decision !== 'wait' || timeGate(state, progress, upgrade, now).open
 }
@@ -224,7 +221,7 @@ function beginWalk(turn: Turn, to: number): Walk {
   return walk
 }
 
-/** Ends an upgrade through several versions before its switch has begun, when no version has changed yet. */
+/** Cancels a multi-version upgrade whose host switch has not begun yet. */
 function abandonWalk(turn: Turn): void {
   const { state } = turn
   const { walk } = state
@@ -250,7 +247,7 @@ function rehearse(turn: Turn, walk: Walk): void {
   })
 }
 
-/** After an upgrade through several versions is committed, marks the versions in between as committed too. */
+/** After a multi-version upgrade is committed, marks the versions in between as committed too. */
 function settlePassed(turn: Turn): void {
   const { state } = turn
   const phase = state.versions.get(state.running)?.phase

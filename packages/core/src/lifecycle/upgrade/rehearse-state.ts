@@ -14,15 +14,14 @@ import { isLooping } from '../host/supervise.js'
 import { nextEffectId, setPhase, wakeAtMono, type Turn } from '../turn.js'
 import { defined } from '../../defined.js'
 
-// A transform can fail at a single entry among a million. So the peer first runs the whole transform on a copy of its real state (R13, P2),
-// while the host continues to serve. The peer stores the result. It stays valid as long as the state belongs to the same version.
+// A transform can fail on a single entry among a million. So the peer first rehearses the whole transform on a copy of its real state (R13,
+// P2), while the host keeps serving. The stored result stays valid until the state's version changes.
 //
-// - If the rehearsal succeeds, the peer knows and announces how long calls will wait. The gates then decide about the upgrade.
-// - If the transform fails, the version is `failed`. The running version continues (P2), until an operator or a signed order resumes the
-//   new one (§4).
-// - If the rehearsal could not run, for example because the disk was full, the peer shows the reason and retries later.
+// - If the rehearsal succeeds, the peer announces how long the upgrade will pause calls.
+// - If the transform fails, the new version is `failed` until it is resumed (§4). The running version keeps serving (P2).
+// - If the rehearsal could not run, for example because the disk was full, the peer reports the reason and retries later.
 //
-// If the version is stopped, its rehearsal ends too (P1).
+// Stopping a version also cancels its rehearsal (P1).
 
 /**
  * Rehearses a version's transform if necessary, and returns why the upgrade must wait for the rehearsal. Returns undefined if no rehearsal
@@ -44,7 +43,7 @@ export function rehearseBeforeUpgrade(turn: Turn, progress: VersionProgress): st
     wakeAtMono(turn, rehearsal.retryMonoMs)
     return tried
   }
-  // If one of these gates is closed, it reports its own reason.
+  // Do not rehearse while the trust or health gate is closed. The caller reports the closed gate.
   if (!trustGate(state, version, now).open || !healthGate(state, version, now).open) return tried
   const plan = rehearsalPlan(state, version, now)
   if ('refused' in plan)
@@ -61,7 +60,7 @@ export function rehearseBeforeUpgrade(turn: Turn, progress: VersionProgress): st
   return tried ?? 'its transform is tried on a copy of the state (R13)'
 }
 
-/** Whether the upgrade, or going back from it, runs the author's code over the whole state. */
+/** Whether the upgrade or its rollback runs the author's code over the whole state. */
 function needsRehearsal({ log, lineage }: Readonly<PeerState>, version: number): boolean {
   const upgrade = lineage === undefined ? undefined : upgradeAt(log, lineage, version)
   return upgrade?.transform === 'whole' || upgrade?.transform === 'entries' || upgrade?.back === 'transform'
@@ -75,7 +74,7 @@ export function rehearsalOf(
   return passed?.stateVersion === host.stateVersion ? passed : undefined
 }
 
-/** The host plans that a rehearsal tests. `plan` applies right after the upgrade. `back` applies after going back, if that runs code. */
+/** The host plans that a rehearsal tests: `plan` for the upgrade, and `back` for the rollback if there is a reverse transform. */
 export interface RehearsedPlans {
   readonly plan: HostPlan
   readonly back?: HostPlan
@@ -116,7 +115,7 @@ function refused(reason: string): { readonly refused: string } {
   return { refused: reason }
 }
 
-/** Stores the result of a rehearsal, whether the rules or an operator requested it. */
+/** Stores the result of a rehearsal, whether it ran automatically or at an operator's request. */
 export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: RehearsalOutcome): void {
   const { state, now } = turn
   const { version, rehearsal } = progress

@@ -18,11 +18,11 @@ import { occupiesLimit, type Phase } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { turnMs, waitedMs } from './waited.js'
 
-// The roster keeps a schedule's `members` and `counts` inputs up to date. For each evaluation, this file adds two facts that no single
-// announcement provides: which peer of each class is first in the roll-out order, and which peers have kept this peer waiting too long.
+// Builds a schedule's `members` and `counts` inputs from the roster's cached lists. Each evaluation adds two things that announcements do
+// not contain: which peer of each class is first in the roll-out order, and which peers are taking too long.
 
 type Placed = Pick<PeerFacts, 'peer' | 'place'>
-/** The facts shared by all peers that one `PeerCount` row counts. */
+/** The attributes shared by all peers in one `PeerCount` row. */
 type Row = [
   className: string,
   groups: readonly string[],
@@ -34,7 +34,7 @@ type Row = [
   phase: Phase | null
 ]
 
-/** Returns the facts about peers that a schedule may read (R15). `self` gets roll-out position 0 if this peer is first in its class. */
+/** Returns the peer data that a schedule may read (R15). `self` gets roll-out position 0 if this peer is first in its class. */
 export function schedulePeers(
   state: Readonly<PeerState>,
   progress: VersionProgress,
@@ -67,8 +67,8 @@ type First = Pick<PeerFacts, 'peer' | 'place' | 'class' | 'vouched'>
 type Order = ReadonlyMap<string, SortedList<Placed>>
 
 /**
- * Returns the other peers that get roll-out position 0: the first peer and the first vouched peer of each class. Later stages wait only for
- * vouched peers, so an unvouched peer must not displace the first vouched one.
+ * Returns the other peers that get roll-out position 0: the first peer and the first trusted (vouched) peer of each class. Later stages
+ * wait only for trusted peers, so an untrusted peer must not push the first trusted peer out of the first stage.
  */
 function firstsOf(self: SelfFacts, vouched: Order, others: Order): readonly First[] {
   const firsts: First[] = []
@@ -83,14 +83,14 @@ function firstsOf(self: SelfFacts, vouched: Order, others: Order): readonly Firs
   return firsts
 }
 
-/** Whether a peer in the given phase has exceeded its turn, given how long this peer has waited for it. */
+/** Whether another peer has kept this peer waiting for longer than the timeout for its phase. */
 type Overstays = (phase: Phase | undefined, waitedMs: number) => boolean
 
 interface Questions {
   /** The reachable peers of each class, in the order of the roll-out. */
   readonly order: (isVouched: boolean) => Question<Placed>
   readonly members: Question<PeerFacts>
-  /** All peers that the schedule's `members` input omits, keyed by their shared facts as JSON. */
+  /** All peers that the schedule's `members` input omits, grouped by their attributes. The key is those attributes as JSON. */
   readonly rows: Question<string>
 }
 
@@ -184,7 +184,7 @@ function stepOf(place: number): number {
   return place === 0 ? 0 : (placeSteps.find(step => place < step) ?? 1)
 }
 
-/** Changes the facts of a peer if it is among the members, which are sorted by id. */
+/** Updates one peer's entry in `members`, if it has an entry. `members` must be sorted by id. */
 function amend(members: PeerFacts[], peer: string, change: (facts: PeerFacts) => PeerFacts): void {
   const index = prefixLength(members, each => each.peer < peer)
   const facts = members[index]
@@ -219,7 +219,7 @@ type Lists = ReadonlyMap<string, SortedList<string>>
 interface KeptRow {
   readonly row: Row
   readonly peers: SortedList<string>
-  /** The revision of `peers` that `count` describes. */
+  /** The value of `peers.revision` when `count` was computed, used to detect a stale `count`. */
   revision: number
   count: PeerCount
 }
@@ -228,7 +228,7 @@ interface KeptRow {
 const lastRows = new WeakMap<Lists, readonly KeptRow[]>()
 
 function currentRows(lists: Lists): readonly KeptRow[] {
-  // Drop the rows whose peer list is empty, because a tally never reuses an emptied list.
+  // Drop cached rows that have no peers left. If such peers appear again, the roster creates a new list for them.
   const rows = (lastRows.get(lists) ?? []).filter(({ peers }) => peers.length > 0)
   if (rows.length < lists.size) {
     const known = new Set(rows.map(({ peers }) => peers))

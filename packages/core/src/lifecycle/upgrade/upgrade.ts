@@ -23,9 +23,7 @@ import { nextEffectId, progressOf, setPhase, wakeAtMono, wakeAtWall, type Turn }
 import { scheduleInputs } from './schedule-inputs.js'
 import { noteWaits } from './waited.js'
 
-/**
- * Begins the upgrade to the next version if all four gates are open. Otherwise the version shows the reason why it waits (§1, R16, R18).
- */
+/** Begins the upgrade to the next version if all four gates are open. Otherwise records the reason for the delay (§1, R16, R18). */
 export function decideUpgrade(turn: Turn): void {
   const { state, now } = turn
   const version = nextVersion(state)
@@ -41,7 +39,7 @@ export function decideUpgrade(turn: Turn): void {
     })
     return
   }
-  // While the peer is going back, it may upgrade to a version with a fix only after an attempt to go back has failed.
+  // During a rollback, the peer may upgrade to a version with a fix only after a rollback attempt has failed.
   if (runs === 'goingBack' && !(isRepair && isStuckGoingBack(state))) {
     setPhase(turn, version, 'waiting', {
       reason: `it waits until version ${state.running}, which failed its trial here, has been left`
@@ -56,7 +54,7 @@ export function decideUpgrade(turn: Turn): void {
     return
   }
   keepEvaluated(turn, progress)
-  // Keep showing what the machine lacks. Otherwise the reason would change twice for each evaluation of the schedule.
+  // Keep reporting the resource shortage while the schedule is being evaluated, so that the status text does not flicker.
   if (progress.lack !== undefined && progress.effect !== undefined) return
   const rehearsal = rehearseBeforeUpgrade(turn, progress)
   const gate = firstClosed(state, progress, now)
@@ -132,13 +130,13 @@ function isResting({ state, now, effects }: Turn): boolean {
   return now.monoMs < state.schedulesRestMonoMs && !effects.some(({ effect }) => effect === 'evaluateSchedule')
 }
 
-/** The size of the state that a function reads is measured again after this time. */
+/** How long a measurement of the state's size stays valid as an input to scheduling functions. */
 const stateSizeAgeMsMax = 60_000
 
-/** Requests what the authors' functions in a schedule need: their code, and the size of the state. Returns whether to run them now. */
+/** Fetches the code of custom scheduling functions and measures the state's size for them. Returns whether the functions should run now. */
 function prepareFunctions(turn: Turn, progress: VersionProgress, schedule: Schedule): boolean {
   if (isPastStrategy(turn.state, progress, schedule, turn.now)) return false
-  // After a failed fetch, the evaluation goes ahead and fails too. So the operator sees which bundle is missing.
+  // Evaluate the schedule even after a failed download, so that the resulting error shows the operator which bundle is missing.
   const isFetched = ensureFunctions(turn, schedule).every(({ status, attempt }) => status === 'ready' || attempt > 0)
   return keepMeasured(turn, progress.version, stateSizeAgeMsMax) && isFetched
 }
@@ -163,16 +161,16 @@ export function scheduleEvaluated(turn: Turn, progress: VersionProgress, outcome
     const lookAgainMonoMs = monoMs + Math.max(0, lookAgainAtMs - wallMs)
     const schedule = scheduleOf(turn.state, progress.version)
     const hasFunction = schedule !== undefined && functionsOf(schedule.strategy).length > 0
-    // Keep the decision of an author's function for a second. In a large network, announcements would otherwise make it stale at once.
+    // Cache a custom scheduling function's decision for a second. In a large network, announcements would otherwise invalidate it at once.
     const keptUntilMonoMs = monoMs + (hasFunction ? lookAgainMsMin : 0)
     const times = { lookAgainAtMs, lookAgainMonoMs, keptUntilMonoMs }
     progress.schedule = { decision, reason, ...times, failuresCount: 0, rosterRevision, waitsFor, cause }
-    // Skip tracking waits if the schedule has no `members`: only members can lose their turn, and a stage may list a thousand peers.
+    // Waiting times are used only to time out slow peers in the schedule's `members`. Without members, skip this costly tracking.
     const isCounted =
       waitsFor.length > 0 && canHaveMembers(turn.state, progress.version) && waitsOnlyForStrategy(turn, progress)
     noteWaits(turn.state, progress.waited, isCounted ? waitsFor : [], monoMs)
   } else {
-    // The function probably fails at the other peers too, so they must not lose their turns meanwhile.
+    // Pause the timeouts of the peers being waited for, because the scheduling function is probably failing for them too.
     noteWaits(turn.state, progress.waited, [], monoMs)
     const failuresCount = (progress.schedule?.failuresCount ?? 0) + 1
     const pauseMs = backoffMs(turn.state.config.timing, failuresCount)
@@ -191,11 +189,11 @@ export function scheduleEvaluated(turn: Turn, progress: VersionProgress, outcome
 }
 
 /**
- * Whether the strategy is the only thing delaying this peer. Any other obstacle, such as a halt, probably delays the peers ahead of this
- * peer too. They must not lose their turns meanwhile, or all peers would upgrade simultaneously once the obstacle is gone.
+ * Whether the strategy is the only thing delaying this peer. Any other obstacle, such as a halt, probably also delays the peers ahead in
+ * the queue. Those peers must not time out meanwhile, or all peers would upgrade at once when the obstacle is gone.
  */
 function waitsOnlyForStrategy({ state, now }: Turn, progress: VersionProgress): boolean {
-  // An upgrade through several versions is planned only while the other gates are open.
+  // A planned multi-version upgrade (`walk`) implies that the other gates are open.
   return state.walk !== undefined || firstClosed(state, progress, now)?.rule === 'R15'
 }
 
@@ -220,7 +218,7 @@ const lookAgainMsDefault = 60_000
 /** The minimum interval between evaluations of a schedule whose inputs have not changed. */
 const lookAgainMsMin = 1000
 
-/** When to evaluate the schedule again, wall clock. */
+/** Returns the wall clock time of the schedule's next evaluation. */
 function lookAgainAt(decision: ScheduleDecision, nowMs: number): number {
   // An `upgrade` decision also expires, because the schedule's time window may close while another gate delays the upgrade.
   if (decision.decision === 'upgrade') return nowMs + lookAgainMsDefault

@@ -15,7 +15,7 @@ export function noteWaits({ roster }: PeerState, waited: Waited, waitsFor: reado
     const totalMs = waitedMs(waited, peer, monoMs)
     waited.sinceMonoMs.delete(peer)
     waited.endedMs.set(peer, totalMs)
-    // The other peer may have exceeded its turn, so refresh its facts in the schedule's inputs.
+    // The other peer may have timed out, so refresh its cached entry in the schedule's inputs.
     if (totalMs > beginMs) roster.recount(peer)
   }
   for (const peer of begun) waited.sinceMonoMs.set(peer, monoMs)
@@ -27,8 +27,8 @@ export function waitedMs({ endedMs, sinceMonoMs }: Waited, peer: string, monoMs:
 }
 
 /**
- * How long a peer can take to begin its upgrade when its turn has come. Normally, seconds are enough. But sometimes a peer must first
- * restart, or get more disk space.
+ * How long a peer may take to begin its upgrade once the schedule allows it. Seconds are normally enough, but a peer may first need a
+ * restart or more disk space.
  */
 const beginMs = 10 * 60_000
 

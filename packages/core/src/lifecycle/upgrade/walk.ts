@@ -4,12 +4,12 @@ import type { PeerState, Walk } from '../state.js'
 import { blockOf } from '../versions/stop.js'
 import { setPhase, type Turn } from '../turn.js'
 
-/** Returns the current upgrade through several versions if it leads to this version, and its switch or trial has begun (§14). */
+/** Returns the multi-version upgrade that targets this version, if its host switch or trial is in progress (§14). */
 export function walkTo({ walk }: Readonly<PeerState>, version: number): Walk | undefined {
   return walk?.isBegun === true && walk.to === version ? walk : undefined
 }
 
-/** A walk is an upgrade through several versions at once. It must stop if one of these versions is halted or forked (P1). */
+/** Whether a multi-version upgrade must stop because one of its versions is halted or forked (P1). */
 export function isWalkStopped(state: Readonly<PeerState>, { from, to }: Walk): boolean {
   const walked = [...state.versions.values()].filter(each => each.version > from && each.version <= to)
   return walked.some(({ version, phase }) => phase !== 'superseded' && blockOf(state, version) !== undefined)
@@ -25,9 +25,8 @@ export function walkRehearsed(turn: Turn, walk: Walk, outcome: LoadOutcome): voi
 }
 
 /**
- * Handles a failed walk (an upgrade through several versions in one switch). If the faulty version is known, it gets its own upgrade, and
- * the earlier versions can form a new walk. Otherwise the peer upgrades one version at a time. The failure is not persisted, so the peer
- * may retry the walk after a restart.
+ * Handles a failed multi-version upgrade. If the faulty version is known, only that version gets a separate upgrade. Otherwise the peer
+ * upgrades one version at a time. The failure is not persisted, so the peer may retry the multi-version upgrade after a restart.
  */
 export function walkFailed(turn: Turn, walk: Walk, step: number | undefined): void {
   const { state } = turn

@@ -14,20 +14,19 @@ import { isSwitching, type Phase } from '../phase.js'
 import type { PeerState } from '../state.js'
 import { newProgress, setPhase, type Turn } from '../turn.js'
 
-// A peer keeps two histories, because authors can sign two descriptors for one version (§6). `log` is the history that the peer follows,
-// and always contains the running version. `trusted` is the history of the network. They differ after the root role has decided against a
-// descriptor in `log`, or after a key rotation has ended the trust in it.
+// A peer keeps two version histories, because authors can fork a version by signing two descriptors for it (§6). `log` is the peer's own
+// history, which always contains the running version. `trusted` is the network's history. They differ if the root key holders reject a
+// descriptor in `log`, or a key rotation invalidates it.
 //
-// What the peer does about a difference depends on the version that it runs:
+// The peer's reaction depends on its running version:
 //
-// - The running version is older than the difference: the peer starts nothing of the old history, stops serving it, and then takes over
-//   `trusted`.
-// - It belongs to the old history, but did not change the class: the peer only sets its version number back.
-// - It belongs to the old history, is on trial and can go back: the peer goes back, and then takes over `trusted`.
-// - It belongs to the old history, and is committed or cannot go back: the peer is *diverged*. It answers no call from that version on, and
-//   waits for its operator. Its trust gate is closed, so it starts, commits and retires nothing.
+// - The version predates the fork: the peer unloads all rejected versions, and then adopts `trusted`.
+// - The version is rejected, but did not change the class: the peer only lowers its version number.
+// - The version is rejected and still on trial: the peer rolls back if it can, and then adopts `trusted`.
+// - The version is rejected and cannot be rolled back: the peer is *diverged*. It refuses calls to rejected versions and waits for its
+// operator. It starts, commits and retires nothing.
 //
-// The peer does not store which case applies. It compares the two histories each time, also after a restart.
+// The case is not stored. The peer derives it by comparing the two histories.
 
 /** Adds a version to the history of the network. A different descriptor for a known version replaces that version and all later ones. */
 export function trustVersion(state: PeerState, descriptor: Descriptor): void {
@@ -47,8 +46,8 @@ export function learnVersions(turn: Turn): void {
 }
 
 /**
- * Applies the root role's decision about a forked version. If the trusted history contains the rejected descriptor, the history is
- * truncated before that version until the valid descriptor arrives.
+ * Applies the root key holders' resolution of a fork. If the trusted history contains the rejected descriptor, the history is truncated
+ * before that version until the chosen descriptor arrives.
  */
 export function decide(state: PeerState, version: number, keep: string): void {
   state.decided.set(version, keep)
@@ -62,7 +61,8 @@ export function conflictAt({ log, trusted, decided }: Readonly<PeerState>): numb
   if (log === trusted) return undefined
   const common = Math.min(log.length, trusted.length)
   for (let i = 0; i < common; i++) if (log[i]?.descriptorHash !== trusted[i]?.descriptorHash) return i + 1
-  // A local history that merely extends the network's history is no conflict, unless the root role has rejected the first extra version.
+  // A local history that merely extends the network's history is no conflict, unless the root key holders have rejected the first extra
+  // version.
   const next = log[trusted.length]
   const kept = next === undefined ? undefined : decided.get(next.version)
   return kept === undefined || kept === next?.descriptorHash ? undefined : next?.version
@@ -70,7 +70,7 @@ export function conflictAt({ log, trusted, decided }: Readonly<PeerState>): numb
 
 /**
  * Returns the first version at which this peer is diverged (§6), or undefined. Diverged means that the peer runs a version that the network
- * does not accept, and cannot go back from it.
+ * does not accept, and cannot roll back from it.
  */
 export function divergedAt(state: Readonly<PeerState>): number | undefined {
   const at = conflictAt(state)
@@ -80,7 +80,8 @@ export function divergedAt(state: Readonly<PeerState>): number | undefined {
 }
 
 /**
- * Whether the peer can go back to a version before this one. This is possible only during a trial, or while the peer is already going back.
+ * Whether the peer can roll back to a version before this one. This is possible only during a trial, or while the peer is already rolling
+ * back.
  */
 function canLeave(state: Readonly<PeerState>, at: number): boolean {
   const { running, lineage, log, versions } = state
@@ -89,7 +90,7 @@ function canLeave(state: Readonly<PeerState>, at: number): boolean {
   return beforeIn(state, running) < at && upgradeAt(log, lineage, running)?.back !== 'none'
 }
 
-/** Returns the version that the peer would run after going back from this one. */
+/** Returns the version that the peer would run after a rollback from this one. */
 export function beforeIn({ versions, joinedAt, walk }: Readonly<PeerState>, version: number): number {
   if (walk?.isBegun === true && walk.to === version) return walk.from
   for (let v = version - 1; v > joinedAt; v--) if (versions.get(v)?.phase !== 'superseded') return v
@@ -108,8 +109,8 @@ export function followTrusted(turn: Turn): void {
   if (lineage !== undefined) {
     if (state.running >= at && classAt(log, lineage, state.running).codeVersion < at) setNumberBack(turn, at)
     if (!isClearOf(state, at)) return
-    // Mark the abandoned versions as not started in the journal. Otherwise a restart could resume them if the root role reverses its
-    // decision.
+    // Mark the abandoned versions as not started in the journal. Otherwise a restart could resume them if the fork's resolution is later
+    // reversed.
     for (const { version } of [...state.versions.values()].filter(each => each.version >= at)) {
       setPhase(turn, version, 'known')
       state.versions.delete(version)
@@ -151,7 +152,10 @@ export function recallLog(
   return trusted
 }
 
-/** Returns the versions whose code the object can run according to the journal, the highest first. */
+/**
+ * Returns the versions that the object may be running according to the journal, highest first. An interrupted upgrade leaves several
+ * candidates.
+ */
 function tipsOf(entries: readonly JournalEntry[]): VersionRef[] {
   let running: VersionRef | undefined
   const phases = new Map<number, VersionRef & { phase: Phase }>()
@@ -165,9 +169,7 @@ function tipsOf(entries: readonly JournalEntry[]): VersionRef[] {
   return [...underWay, running].sort((a, b) => b.version - a.version)
 }
 
-/**
- * Follows the chain of descriptors from the given version down to version 1. Each descriptor names the chain id of the version before it.
- */
+/** Rebuilds the history that ends at `tip`, by following each descriptor's `previous` link down to version 1. */
 function logThrough(trusted: VersionLog, others: readonly Descriptor[], tip: VersionRef): VersionLog | undefined {
   const held = new Map<string, VersionEntry>(trusted.map(each => [each.chainId, each]))
   for (const descriptor of others) {

@@ -76,7 +76,7 @@ export function noteAsked({ lineage, asked }: PeerState, peer: string): void {
   asked.add(peer)
 }
 
-/** Deletes any orders that the operator gave before this peer joined, if they concern its initial version or an earlier version. */
+/** Discards operator commands that were given before this peer joined, if they target its initial version or an earlier version. */
 export function forgetBelow({ versions, running }: PeerState): void {
   for (const version of [...versions.keys()]) if (version <= running) versions.delete(version)
 }

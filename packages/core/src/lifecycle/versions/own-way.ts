@@ -3,8 +3,8 @@ import { supersederOf, wayTo } from '../../version-log/version-log.js'
 import type { PeerState } from '../state.js'
 
 /**
- * Updates `lineage.ran`, the list of superseded versions that this object has run (§4). A superseded version that the object skipped or
- * went back from is not listed, and has the phase `superseded`.
+ * Updates `lineage.ran`, the list of superseded versions that this object has run (§4). Versions that were skipped or rolled back are not
+ * listed.
  */
 export function updateRanVersions(state: PeerState): void {
   const { lineage, log, versions, joinedAt, running } = state

@@ -59,10 +59,7 @@ export function decisionWords({ trusted, decided }: Readonly<PeerState>, version
     : `the network counts another descriptor as version ${version}`
 }
 
-/**
- * The message of a diverged peer to its operator and its callers. Diverged means that the peer has committed a version that the network
- * does not accept.
- */
+/** Returns the error message of a diverged peer, which has committed a version that the network does not accept. */
 export function divergedWords(state: Readonly<PeerState>, at: number): string {
   return `${decisionWords(state, at)}, and this peer has committed its own; it answers no call at version ${at} or above until \`instar peer reset\` lets it begin anew`
 }

@@ -12,8 +12,8 @@ import { defined } from '../../defined.js'
 const givenUp: ReadonlySet<Phase> = new Set<Phase>(['introduceFailed', 'failed', 'wentBack', 'withdrawn'])
 
 /**
- * Stops versions that must not continue, and lets them continue when nothing stops them any more (P1). The result depends only on the
- * halts, forks and decisions that are known now. The phase in which a halt arrived does not matter.
+ * Stops halted, forked and superseded versions, and restarts them once the cause is gone (P1). Only the currently known halts and forks
+ * matter, not when they arrived.
  */
 export function applyStops(turn: Turn): void {
   const { state } = turn
@@ -62,7 +62,10 @@ function startAgain(turn: Turn, progress: VersionProgress): void {
   setPhase(turn, progress.version, 'known')
 }
 
-/** Goes back from a trial if the version is halted or the root role has rejected it. During an unresolved fork, the trial continues (R20). */
+/**
+ * Rolls back from a trial if the version is halted or the root key holders have rejected it. During an unresolved fork, the trial continues
+ * (R20).
+ */
 function endTrial(turn: Turn): void {
   const { state } = turn
   const { running } = state
@@ -73,7 +76,7 @@ function endTrial(turn: Turn): void {
   else if (halt !== undefined) goBack(turn, running, `it was halted: ${halt.reason}`)
 }
 
-/** Sets the phase `diverged` if the root role has decided against a committed version. Ends this phase if the decision changes. */
+/** Marks a committed version as `diverged` if the root key holders have rejected it. Clears the mark if they reverse their decision. */
 function markDiverged(turn: Turn): void {
   const { state } = turn
   const at = divergedAt(state)
