@@ -13,7 +13,9 @@ import { rolling } from './strategies/rolling.js'
 import { whenIdle } from './strategies/when-idle.js'
 import { window } from './strategies/window.js'
 
-/** Returns the answer of an author's function. The caller runs such functions, because they need a sandbox. */
+/**
+ * Returns the decision of a custom scheduling function. The caller supplies this callback, because such functions must run in a sandbox.
+ */
 export type AnswerOf = (part: FunctionStrategy) => ScheduleDecision
 
 /**

@@ -4,7 +4,7 @@ import { createPeers, type Peers } from './peers.js'
 /** The only inputs of a scheduling function. It cannot access files, the network or the system clock (R15). */
 export interface ScheduleFacts {
   readonly version: number
-  /** Wall clock, milliseconds since 1970. */
+  /** The current wall clock time, in milliseconds since 1970. */
   readonly now: number
   /** Whether the operator of this peer has approved the version (`instar upgrade approve`). */
   readonly approved: boolean
@@ -19,7 +19,7 @@ export interface ScheduleFacts {
   readonly stages?: readonly Stage[]
 }
 
-/** Decides from facts whether a peer upgrades now. The same facts always give the same decision. */
+/** Decides whether a peer should upgrade now. The same inputs must always give the same decision. */
 export interface ScheduleFunction {
   (facts: ScheduleFacts): ScheduleDecision
   /** The stages in which a built-in strategy lets peers upgrade, if it has any. */

@@ -1,4 +1,5 @@
-// Peers load this package into the sandbox of scheduling functions. So it imports values only from `@instar/core/for-schedules`.
+// Peers load this package into the sandbox for scheduling functions. Its only run-time import must be `@instar/core/for-schedules`, which
+// the sandbox also provides.
 
 export { go, wait, type WaitOptions } from './decision.js'
 export { evaluate, type AnswerOf } from './evaluate.js'

@@ -1,38 +1,40 @@
 import type { Labels, PeerCount, ScheduleInputs } from '@instar/core'
 import { standingOf, type Standing } from './standing.js'
 
-// Peers can lie in announcements (docs/protocol/claims.md). These counts ensure that unvouched peers can delay an upgrade but never bring
-// it forward. For this to hold, a schedule must use `ready` and `committed` only as reasons to go, and all other standings only as reasons
-// to wait.
+// Peers can lie in announcements (docs/protocol/claims.md). These counts let untrusted peers delay an upgrade but never speed it up. To
+// keep that guarantee, a schedule must use the `ready` and `committed` counts only as reasons to upgrade, and all other counts only as
+// reasons to wait.
 
 /**
  * The other peers that a schedule can count: by default, all peers with this peer's class.
  *
- * Counts of `ready` and `committed` include only vouched peers. Other counts include all admitted peers. A silent peer is included only if
- * it was upgrading when it became silent.
+ * Counts of `ready` and `committed` include only trusted (vouched) peers. Other counts include all admitted peers. A silent peer is
+ * included only if it was upgrading when it became silent.
  */
 export interface Peers {
-  /** How many peers have this standing. `labels`: only those that have all of these labels. */
+  /** Counts the peers with this upgrade status. If `labels` is given, counts only peers that have all those labels. */
   count(standing: Standing, labels?: Labels): number
   /**
-   * The fraction of peers with this standing, from 0 to 1. The denominator is all vouched peers, plus any unvouched peers that `count`
-   * includes. With no such peers the result is 0, so `share('committed', { region: 'eu' }) < 0.9` holds until a vouched peer in that region
-   * is known.
+   * The fraction of peers with this upgrade status, from 0 to 1. The denominator is all trusted peers, plus any untrusted peers that
+   * `count` includes. If there are no such peers, the result is 0.
    */
   share(standing: Standing, labels?: Labels): number
-  /** The number of all vouched peers. */
+  /** Counts the trusted peers: those that have a certificate or that the operator has listed. */
   vouched(labels?: Labels): number
-  /** Sample ids of peers with this standing, for use in messages. Each set of peers with identical facts contributes at most three ids. */
+  /**
+   * Returns sample ids of peers with this upgrade status, for messages. Each set of peers with identical attributes contributes at most
+   * three ids.
+   */
   some(standing: Standing, labels?: Labels): readonly string[]
-  /** Only members of this group. */
+  /** Narrows the selection to the members of this group. */
   inGroup(group: string): Peers
   /** Selects the peers of another class. `name` is the class name in the version being scheduled. */
   ofClass(name: string): Peers
-  /** Only these peers. */
+  /** Narrows the selection to the peers that match the predicate. */
   only(matches: (peer: PeerRow) => boolean): Peers
 }
 
-/** A row represents peers with identical facts. Each member of this peer's groups gets a separate row. */
+/** A row represents peers with identical attributes. Each member of this peer's groups gets a separate row. */
 export type PeerRow = Omit<PeerCount, 'count' | 'named'> & { readonly peer?: string }
 
 interface Row {
@@ -75,7 +77,7 @@ function peersOf(all: readonly Row[], matches: (peer: PeerRow) => boolean): Peer
   }
 }
 
-/** Whether a claim to have this standing can make another peer upgrade earlier. */
+/** Whether this status counts only for trusted peers, because a false claim could make other peers upgrade early. */
 function needsVouched(standing: Standing): boolean {
   return standing === 'ready' || standing === 'committed'
 }

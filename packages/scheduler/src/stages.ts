@@ -4,9 +4,9 @@ import type { ScheduleFacts } from './facts.js'
 import { hasLabels, type PeerRow, type Peers } from './peers.js'
 import { nameSome } from './words.js'
 
-// Some strategies let peers upgrade in stages. A stage begins when nearly all vouched peers of the earlier stages have committed the version.
-// Announcements of strangers can make it begin later, but never earlier. A peer that joins during the roll-out belongs to one of the stages
-// like all others.
+// Some strategies let peers upgrade in stages. A stage begins when nearly all trusted peers of the earlier stages have committed the
+// version. Untrusted peers can delay a stage, but never start it early. A peer that joins during the roll-out is assigned a stage like any
+// other peer.
 
 /** The next stage begins when this share of the peers in earlier stages has committed. The rest may be offline or newly joined. */
 const doneShare = 0.9
@@ -37,7 +37,7 @@ export function waitForStage(
   if (own === 0) return undefined
   const stage = `${name}: stage ${own + 1} of ${stages.length + 1}`
   if (earlier.vouched() > 0) return waitUntilCommitted(`${stage} waits for`, earlier, doneShare)
-  // No vouched peer can confirm that the earlier stages succeeded. Wait two trial periods per stage, so that failures can be announced.
+  // No trusted peer can confirm that the earlier stages succeeded. Wait two trial periods per stage, so that failures can be announced.
   const fromMs = self.readyMs + own * 2 * inputs.stableMs
   if (now >= fromMs) return undefined
   return wait(`${stage} begins at ${new Date(fromMs).toISOString()}`, { kind: 'time', untilMs: fromMs })
@@ -60,7 +60,7 @@ export function comesBefore(other: PeerFacts, { self, stages = [] }: ScheduleFac
   return difference === 0 ? other.peer < self.peer : difference < 0
 }
 
-/** Sorts peers in the order of their turns. They must be sorted by id already. */
+/** Sorts peers into upgrade order: by stage, then by id. The input must already be sorted by id. */
 export function inOrderOfTurns(peers: readonly PeerFacts[], { stages }: ScheduleFacts): readonly PeerFacts[] {
   return stages === undefined ? peers : peers.toSorted((a, b) => stageOf(stages, a) - stageOf(stages, b))
 }
@@ -70,7 +70,7 @@ function stageOf(stages: readonly Stage[], peer: Placed): number {
   return found === -1 ? stages.length : found
 }
 
-/** The facts that decide to which stage a peer belongs. */
+/** The attributes that determine a peer's stage. */
 type Placed = Pick<PeerRow, 'place' | 'labels' | 'peer'>
 
 /** Whether a peer belongs to a stage. */

@@ -11,7 +11,7 @@ import { factsOf, type ScheduleFunction } from '../src/index.js'
 /** The version that all schedules of the tests are for. */
 export const version = 2
 
-/** Another peer of the same class, vouched and reachable. */
+/** Creates another peer of the same class, trusted and reachable. */
 export function other(peer: string, phase: Phase = 'introduced', over: Partial<PeerFacts> = {}): PeerFacts {
   return {
     peer,
@@ -29,7 +29,7 @@ export function other(peer: string, phase: Phase = 'introduced', over: Partial<P
   }
 }
 
-/** The peer that decides. */
+/** Creates the local peer, which evaluates the schedule. */
 export function self(peer = 'm', over: Partial<SelfFacts> = {}): SelfFacts {
   const facts = { peer, class: 'Set', groups: [], labels: {}, running: 1, phase: 'introduced', place: 0.5 } as const
   return { ...facts, callsPerSecond: 0, readyMs: 0, ...over }

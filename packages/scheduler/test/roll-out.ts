@@ -43,7 +43,9 @@ export interface RollOutInit {
   readonly callsPerSecond?: (peer: Member, nowMs: number) => number
   /** Whether the operator of a peer has approved the version. Default: never. */
   readonly isApproved?: (peer: Member, nowMs: number) => boolean
-  /** For how long a peer may wait after it has joined. Default: a bit more than 4 trials. */
+  /**
+   * A peer that joined within this period need not have upgraded for the roll-out to count as done. Default: two hours plus four trials.
+   */
   readonly patienceMs?: number
   /** Whether the upgrade fails at a peer. */
   readonly fails?: (peer: Member) => boolean
@@ -51,7 +53,7 @@ export interface RollOutInit {
   readonly churn?: number
   /** Whether two peers lie. Default: true. */
   readonly hasLiars?: boolean
-  /** Called after each step, for rules that must always hold. */
+  /** Called after each simulation step, to check invariants. */
   readonly look?: (nowMs: number, peers: readonly Member[]) => void
 }
 

@@ -9,15 +9,14 @@ import { standingOf } from '../standing.js'
 const stuckShare = 0.05
 
 /**
- * Lets at most `maxUnavailable` members of a group upgrade at the same time, in the order of their peer ids.
+ * Lets at most `maxUnavailable` members of a group upgrade at the same time, in the order of their peer ids. A peer upgrades when fewer
+ * than `maxUnavailable` members are upgrading or are ahead of it in the queue.
  *
- * A peer upgrades when fewer than `maxUnavailable` members are upgrading or come before it in the order:
+ * - A peer that goes silent during its upgrade still counts as upgrading, not as failed (R18).
+ * - A queued peer is skipped if it is unreachable or does not start in time.
+ * - Peers that are stuck in their upgrade are ignored, unless they make up at least 5 % of the group.
  *
- * - A silent peer that was upgrading still counts as upgrading, not as failed (R18).
- * - A peer that is unreachable, or does not use its turn, loses its turn.
- * - A peer whose upgrade takes too long still counts only in a small group, where it is a large share.
- *
- * This relies on announcements, so it is no safety limit (R17).
+ * The limit relies on announcements, so it is not a safety guarantee (R17).
  */
 export function rolling({
   maxUnavailable,
@@ -36,7 +35,7 @@ export function rolling({
     let count = 1
     for (const each of inputs.members) {
       if (group !== undefined && !each.groups.includes(group)) continue
-      // Count only vouched peers, so that strangers cannot inflate the group size.
+      // Count only trusted peers, so that fake peers cannot inflate the group size.
       if (each.vouched) count++
       const standing = standingOf(each)
       if (standing === 'upgrading') upgrading.push(each)
@@ -53,7 +52,7 @@ export function rolling({
     const away = upgrading.length - inTime.length < stuckShare * count ? inTime : upgrading
     const taken = away.length + before.length
     if (taken < maxUnavailable) return go(`rolling: ${taken} of ${maxUnavailable} places are taken`)
-    // Select the peers whose turn it is now. The turn timeout does not yet apply to peers later in the order.
+    // Wait only for the peers that may start now. Peers further back in the queue cannot start yet, so their timeout must not run.
     const next = inOrderOfTurns(before, facts).slice(0, Math.max(0, maxUnavailable - away.length))
     const [named, words] = away.length > 0 ? [away, 'upgrading now'] : [before, 'before this peer']
     return wait(`rolling: ${maxUnavailable} at a time; ${words}: ${namePeers(named.map(each => each.peer))}`, {

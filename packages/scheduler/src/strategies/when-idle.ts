@@ -1,7 +1,7 @@
 import { go, wait } from '../decision.js'
 import type { ScheduleFunction } from '../facts.js'
 
-/** The peer measures its load every ten seconds. */
+/** Re-evaluate every ten seconds, which is how often the peer measures its load. */
 const lookAgainMs = 10_000
 
 /** Upgrades while this peer gets at most this many calls in each second. */
