@@ -16,6 +16,7 @@ import { createStateTables } from '../host/state-tables.js'
 import { CallTally } from '../metrics/call-tally.js'
 import { createPeerMetrics } from '../metrics/peer-metrics.js'
 import { Launcher } from '../program/process/launcher.js'
+import { ProgramGate } from '../program/program-gate.js'
 import { CallerRecord } from '../rpc/caller-record.js'
 import { createRpc } from '../rpc/rpc.js'
 import { ScratchFolder } from '../store/scratch-folder.js'
@@ -201,7 +202,7 @@ export function createObjectParts(foundation: Foundation, parts: NetworkParts) {
 
   return {
     ...{ bundles, exchange, stateTables, stateSize },
-    ...{ health, load, host, launcher, spentHost, faults: faultRecord },
+    ...{ health, load, host, programGate, launcher, spentHost, faults: faultRecord },
     ...{ rpc, callers, metrics },
     ...{ garbage, stateRehearsals, performer }
   }
