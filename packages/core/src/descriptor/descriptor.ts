@@ -185,7 +185,7 @@ function flawOfProgramUpgrade({ newClass, program, state, transform, past, back 
   return undefined
 }
 
-/** A twin has a past and a future simulation object and a mapping (§8). */
+/** Checks that a twin upgrade is complete: `future` and `past` must both be `twin`, and `transform` must be `mapping` (§8). */
 function flawOfTwin({ newClass, future, past, transform, back }: ClassUpgrade): string | undefined {
   const parts = [future === 'twin', past === 'twin', transform === 'mapping']
   if (new Set(parts).size > 1)

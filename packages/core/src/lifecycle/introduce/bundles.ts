@@ -35,7 +35,7 @@ export function ensureClass(turn: Turn, upgrade: ClassUpgrade): BundleState | un
     .find(each => each.status !== 'ready')
 }
 
-/** Fetches the missing bundles of the authors' functions in a schedule. */
+/** Fetches the missing bundles of the custom scheduling functions in a schedule. */
 export function ensureFunctions(turn: Turn, { strategy }: Schedule): readonly BundleState[] {
   return functionsOf(strategy).map(({ bundle }) => ensureBundle(turn, bundle))
 }

@@ -76,7 +76,7 @@ function introduce(turn: Turn, progress: VersionProgress): void {
   }
   if (progress.phase === 'fetching' && upgrade !== undefined) {
     const missing = ensureClass(turn, upgrade)
-    // A scheduling function spreads together with the class, but the introduction does not wait for it.
+    // Fetch the scheduling functions along with the class's bundles, but do not wait for them.
     ensureFunctions(turn, upgrade.schedule)
     progress.reason =
       missing?.cause === undefined
