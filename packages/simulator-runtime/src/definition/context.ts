@@ -5,8 +5,8 @@ import type { TimerOptions } from './timer.js'
 /** Everything that the code of a class can use during a request. Each request gets a new instance of the class, with its own context. */
 export interface ObjectContext<Config = unknown> {
   /**
-   * The operator's configuration, as the validator `config` of the class returned it. Do not change it, because all requests share it. If
-   * the class has no validator, reading this field throws.
+   * The operator's configuration, parsed by the class's `config` validator. Do not change it, because all requests share it. If the class
+   * has no validator, reading this field throws.
    */
   readonly config: Config
   /** The state of this object or simulation object. Flows cannot use it. They read and change the state through {@link self}. */

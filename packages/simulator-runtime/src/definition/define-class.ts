@@ -13,8 +13,8 @@ export type Initialize = (state: StateView) => void | Promise<void>
 export type InitializeDirectory = (directory: string) => void | Promise<void>
 
 /**
- * Reads one entry in the same way as the class does, and throws if the class could not read the entry. Before a peer upgrades, this
- * function checks every entry of the new state (R13).
+ * Validates one stored entry, and throws if the class could not read it. Before a peer upgrades, it runs this function on every entry of
+ * the new state (R13).
  */
 export type ReadEntry = (entry: MappedEntry) => void | Promise<void>
 
@@ -69,7 +69,7 @@ export function defineClass<C extends Contract>(
   given: new (ctx: never) => ObjectOf<C>,
   options: ClassOptions | DirectoryClassOptions = {}
 ): ClassDefinition<C> {
-  // The overloads have checked that the class fits its kind of context.
+  // The cast is safe, because the overloads ensure that the constructor accepts the right context type.
   const implementation = given as ClassDefinition<C>['implementation']
   const { config, exampleConfig } = options
   const definition = {

@@ -117,7 +117,7 @@ export interface VerifiedStates {
   readonly futureState: ReadOnlyStateView
   readonly newState: ReadOnlyStateView
   readonly newDirectory: string
-  /** Empty if no simulation object will serve the old version. */
+  /** The state of the simulation object that will serve the old version. Empty if the upgrade has no such object. */
   readonly pastState: ReadOnlyStateView
 }
 
@@ -144,11 +144,14 @@ interface TwinUpgradeInit<
   readonly future?: never
   readonly past?: never
   readonly transform?: never
-  /** A twin upgrade needs no reverse transform, because it can always go back without losing data. */
+  /** A twin upgrade needs no reverse transform. It keeps the old state up to date, so a rollback loses no data. */
   readonly reverse?: never
 }
 
-/** An upgrade whose simulation objects call their delegate. A transform builds the new state during the upgrade. */
+/**
+ * An upgrade whose simulation objects serve the other version by translating calls to the running object. A transform builds the new state
+ * during the upgrade.
+ */
 interface SimulatedUpgradeInit<
   From extends Contract,
   To extends Contract,
@@ -204,10 +207,10 @@ export interface UpgradeDefinition<From extends Contract = Contract, To extends 
   readonly to: ClassDefinition<To>
   readonly future?: SimulationDefinition
   readonly past?: SimulationDefinition
-  /** At most one of `transform`, `entries` and `map` is present. */
+  /** Converts the whole state at once. At most one of `transform`, `entries` and `map` is present. */
   readonly transform?: Transform
   readonly entries?: EntriesTransform
-  /** Builds the state of a twin (§8). */
+  /** In a twin upgrade, builds the new class's state from the old state, entry by entry (§8). */
   readonly map?: Mapping
   readonly verify?: Verify
   readonly reverse?: ReverseDefinition

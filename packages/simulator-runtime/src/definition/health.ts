@@ -14,7 +14,7 @@ export interface HealthInit<To extends Contract> {
   /** The warm-up period at the start of the trial, during which calls do not count towards the result. Default: 0. */
   readonly waitMs?: number
   /**
-   * How many times a peer retries the upgrade after going back (default: 0). `retryAfterMs` is the delay before each retry (default: 10
+   * How many times a peer retries the upgrade after a rollback (default: 0). `retryAfterMs` is the delay before each retry (default: 10
    * minutes).
    */
   readonly retry?: number
@@ -22,7 +22,7 @@ export interface HealthInit<To extends Contract> {
   /** The trial fails if it is not successful within this time. Default: 0, which means no limit. */
   readonly timeoutMs?: number
   /**
-   * What happens after a failed trial. With `back`, the peer goes back by itself. With `hold`, it waits for the operator's decision.
+   * What happens after a failed trial. With `back`, the peer rolls back automatically. With `hold`, it waits for the operator's decision.
    * Default: `back`.
    */
   readonly onFailure?: 'back' | 'hold'

@@ -9,10 +9,12 @@ import type { MappedEntry, MappingReads, MappingWrites } from './twin.js'
 export interface ReverseInit {
   /** Pass a function to convert the whole state in one step while calls are paused, or an object to convert entry by entry. */
   readonly transform: ReverseTransform | ReverseEntries
-  /** One short sentence that says what is lost when a peer goes back. The people who plan, sign or operate the upgrade read it (R22). */
+  /**
+   * One short sentence that describes the data lost in a rollback. It is shown to the people who plan, sign or operate the upgrade (R22).
+   */
   readonly loses: string
   /**
-   * Methods of the old version whose answers may differ after going back. `instar upgrade check` verifies that all other methods answer as
+   * Methods of the old version whose answers may differ after a rollback. `instar upgrade check` verifies that all other methods answer as
    * before. Default: none.
    */
   readonly changes?: readonly string[]
@@ -67,6 +69,6 @@ export interface ReverseDefinition {
   readonly entries?: ReverseEntries
   readonly loses: string
   readonly changes?: readonly string[]
-  /** Writes the initial state of the old class. Present if the upgrade names that class. */
+  /** Writes the initial state of the old class. Available only if the upgrade's `from` is a class rather than a contract. */
   readonly initialize?: Initialize
 }

@@ -19,8 +19,8 @@ export interface Shadowed<Delegate extends Contract, M extends CommandNames<Dele
 }
 
 /**
- * Expresses another version's command as an equivalent call at the simulation object's own version. The call is never executed: it only
- * tells the next versions what has changed. Create it with {@link callsOf}.
+ * A call that a shadow method returns to describe its change in terms of its own version. The call is never executed. It is the input for
+ * the next version's shadows. Create it with {@link callsOf}.
  */
 export interface EquivalentCall<C extends Contract = Contract> {
   readonly contract: C

@@ -19,8 +19,9 @@ export interface TwinSideInit<Serves extends Contract, Other extends Contract, I
 }
 
 /**
- * The old and the new class run side by side, each with a complete state (§8). A command changes the state of its own version. Then its
- * shadow changes the other state, in the same atomic step. So upgrading and going back are fast, and no data is lost (R22).
+ * An upgrade in which the old and the new class run side by side, each with a complete state (§8). A command changes its own version's
+ * state, and a shadow method updates the other state in the same atomic step. Because both states stay current, upgrade and rollback are
+ * fast and lose no data (R22).
  */
 export interface TwinInit<From extends Contract, To extends Contract, FutureRefuses, PastRefuses, Future, Past> {
   /** Builds the new state from the old one, entry by entry, when the new version is introduced. */

@@ -58,7 +58,7 @@ export function createHostRuntime(init: HostRuntimeInit): HostRuntime {
   /** Background state builds run between commands, never concurrently with a command. */
   const building = { lane, deadlines, limits, calls: () => commands.begun + queries.begun }
   const counts = { disallowed: 0, faults: 0 }
-  /** The code that this process has imported. After `load`, it imports no other code. */
+  /** Caches the imported bundle modules. After `load`, this process imports no further modules. */
   const imported = new Map<string, Promise<unknown>>()
   let plan = init.plan
   let code: LoadedCode | undefined
@@ -162,10 +162,10 @@ export function createHostRuntime(init: HostRuntimeInit): HostRuntime {
       if (configs.flawIn(loaded) !== undefined) return undefined
       const taken = await lane.alone(async () => {
         const begunMs = performance.now()
-        // The caller may have stopped waiting, and started another process instead.
+        // Give up if draining began while this job was queued. The peer may have stopped waiting and started another host process.
         if (draining) return undefined
-        // Use a new process if the new plan drops a version whose state is being built. The current process would keep running that
-        // version's code (P1).
+        // Require a new process if the plan drops a version whose state is still being built. Otherwise the background build would keep
+        // running the dropped version's code (P1).
         if (builds.underWay.some(revision => !next.future.some(each => each.revision === revision))) return undefined
         const moved = takenOver(next, simulations.meta, simulations.chain.building, init.now())
         if (moved === undefined) return undefined
@@ -406,7 +406,7 @@ interface OpenState extends Serving {
   readonly leftOvers: LeftOvers
 }
 
-/** Describes what this host serves. The object is on trial if the plan allows going back to the old version. */
+/** Describes what this host serves. The object is on trial if the plan allows a rollback to the old version. */
 function served(plan: HostPlan, code: LoadedCode, meta: StateMeta): Served {
   return { code, className: plan.className, meta, onTrial: plan.wayBack !== undefined }
 }

@@ -35,12 +35,12 @@ export interface HostRuntimeInit {
    */
   readonly onBroken?: (error: InstarError) => void
   /**
-   * Called when a simulation object fails and is withdrawn (§7). If it serves the old version during a trial, the peer must go back
+   * Called when a simulation object fails and is withdrawn (§7). If it serves the old version during a trial, the peer must roll back
    * instead. The host reports these failures again each time it starts.
    */
   readonly onSimulationFailed?: (failed: SimulationFailed) => void
   /**
-   * Called if the version on trial writes an entry that the old class could not read after going back (§8). `cause` is a sentence without a
+   * Called if the version on trial writes an entry that the old class could not read after a rollback (§8). `cause` is a sentence without a
    * full stop.
    */
   readonly onUnreadable?: (cause: string) => void
@@ -72,7 +72,7 @@ export interface TakenOver {
 export interface SimulationFailed {
   readonly revision: number
   readonly role: 'past' | 'future'
-  /** One sentence that names class, version and method. */
+  /** A one-sentence description of the failure, including class, version and method. */
   readonly cause: string
   /** The call that caused the failure. Absent if there was no call, for example if the code failed while its state was built. */
   readonly by?: CausedBy
@@ -106,7 +106,7 @@ export interface HostRuntimeLimits {
   readonly sessionWindow: number
   /** The maximum size of a stored answer. Retrying a call whose answer was larger fails with `AnswerTooOld` (§12). */
   readonly keptAnswerBytesMax: number
-  /** How many commands can wait for their turn. Further commands get `Busy`. */
+  /** The maximum number of queued commands. Further commands get `Busy`. */
   readonly commandsWaitingMax: number
   /** The maximum number of concurrent queries. Further queries get `Busy`. */
   readonly queriesMax: number
@@ -133,11 +133,11 @@ export interface HostRuntimeLimits {
   readonly outboxBytesMax: number
   /** How long the host tries to deliver a call before dropping it. Dropped calls are logged and counted. */
   readonly outboxAgeMsMax: number
-  /** The host makes at least this many attempts, even if they take longer than `outboxAgeMsMax`. */
+  /** The minimum number of delivery attempts for an outbox call, even if they take longer than `outboxAgeMsMax`. */
   readonly outboxAttemptsMin: number
-  /** Time limit for one attempt. */
+  /** The timeout for one attempt to deliver an outbox call. */
   readonly outboxAttemptMs: number
-  /** The pause between the first and the second attempt. It doubles after each further attempt. */
+  /** The delay before the first retry of an outbox call. It doubles after each further attempt. */
   readonly outboxRetryMsMin: number
   readonly outboxRetryMsMax: number
 }
@@ -187,7 +187,7 @@ interface CallerSignal {
 export interface CallRequest {
   /** The version in which the called contract last changed (§6). It is derived from `version`. */
   readonly revision: number
-  /** The version that the caller named. Used in messages. */
+  /** The version that the caller requested. Used in error messages. */
   readonly version: number
   readonly className?: string
   readonly method: string
@@ -218,9 +218,11 @@ export interface CallRequest {
 export interface HostRuntime {
   /** Imports and checks all code of the plan. @throws InstarError BundleLoadFailed, which names class, version and cause; ConfigNeeded */
   load(): Promise<void>
-  /** Names the configuration values that are missing or invalid for the loaded code. Returns `undefined` if the configuration is valid. */
+  /**
+   * Describes the configuration values that are missing or invalid for the loaded code. Returns `undefined` if the configuration is valid.
+   */
   checkConfig(values: ConfigValues): string | undefined
-  /** Names the values in this configuration that no validator of the loaded code reads. */
+  /** Lists the keys of this configuration that no validator of the loaded code reads. */
   unreadConfig(values: ConfigValues): readonly string[]
   /**
    * Opens the state and upgrades it to the version in the plan. If the process is killed, the next call continues from the state that it
@@ -248,9 +250,9 @@ export interface HostRuntime {
   /** Resolves when all twins in the plan are being served, or when any twin has failed. */
   built(): Promise<void>
   /**
-   * Builds the new state for an upgrade in advance, while calls continue (§8). The next process then has less to do while calls wait. This
-   * works for transforms that convert one entry after the other, if their code is already loaded. `close` adds the last changes. If there
-   * is nothing to prepare, this resolves immediately.
+   * Builds an upgrade's new state in advance while calls continue, which shortens the pause during the upgrade (§8). This works only for
+   * entry-by-entry transforms whose code is already loaded. `close` converts the last changes. Resolves immediately if there is nothing to
+   * prepare.
    *
    * @param signal discards the new state when it aborts
    * @throws InstarError TransformFailed
@@ -289,7 +291,7 @@ export interface HostRuntime {
 
 interface CopyOptions {
   readonly signal: AbortSignal
-  /** Called after every part. */
+  /** Called after each batch of the state has been copied. */
   readonly onProgress: (progress: CopyProgress) => void
 }
 

@@ -154,7 +154,7 @@ export class BuildBeside {
       for (;;) {
         const part = await entries.next(entriesAtOnce)
         if (part.length === 0) {
-          // All entries of this state are converted. If a command adds an entry later, it counts as changed.
+          // This source state is fully converted, so move on to the next. Entries added to it later are converted with the changed entries.
           this.#cursor.next()
           return
         }
@@ -206,7 +206,7 @@ export class BuildBeside {
       await this.#run.map(key, value, this.#cursor.isBehind)
     } catch (error) {
       this.#assertRead()
-      // The conflict may be stale, because the entry that first wrote this key has changed since. Reconvert both entries in the next round.
+      // Two source entries wrote the same key. If the first entry has changed since, the conflict may be gone, so retry in the next round.
       if (!isLast && error instanceof MappingConflict && this.#dirty.has(error.owner)) this.#dirty.add(key)
       else if (error instanceof MappingConflict) throw error
       else throw new Error(`the mapping of ${shown(key)} failed: ${messageOf(error)}`, { cause: error })

@@ -1,6 +1,6 @@
 import type { ByteKey } from '../state/layer.js'
 
-/** Tracks the position of a build. The build converts the source states in sequence, each in key order. */
+/** Tracks how far a state conversion has got. The source states are converted in sequence, each in key order. */
 export class Cursor {
   readonly #sources: readonly ByteKey[]
   #source = 0
@@ -29,7 +29,7 @@ export class Cursor {
     this.#last = undefined
   }
 
-  /** Returns whether the build has already passed this key. */
+  /** Returns whether the initial conversion pass has already covered this key. */
   readonly isBehind = (key: ByteKey): boolean => {
     const at = this.#sources.findIndex(prefix => key.startsWith(prefix))
     if (at === -1 || at > this.#source) return false

@@ -135,7 +135,10 @@ export class MappingRun {
     return home === undefined ? [] : [home]
   }
 
-  /** Returns the key of the old entry that has written a key of the new state. Returns `undefined` if both keys are the same. */
+  /**
+   * Returns the key of the old entry whose conversion wrote `written`. Returns `undefined` if none is recorded, as for entries that keep
+   * their key.
+   */
   #ownerOf(written: ByteKey): ByteKey | undefined {
     return this.#noted ? this.#notes(`o!${written}`)?.toString('latin1') : undefined
   }

@@ -40,12 +40,15 @@ const lookAgainMs = 20
 export class Preparation {
   readonly #init: PreparationInit
   readonly #made: { readonly object: string; readonly past: string }
-  /** The source states of the build. The result is unusable if the host has switched to other states by the end. */
+  /** The names of the states that the host used when the build began. If they have changed by the end, the built state is unusable. */
   readonly #spaces: StateMeta['spaces']
   readonly #stopping = new AbortController()
   readonly #build: Promise<BuildBeside>
   readonly #caughtUp: Promise<void>
-  /** Resolves after {@link finish} or {@link abandon}. Rejects if the result cannot be used. */
+  /**
+   * The background task that keeps the new state up to date. Resolves after {@link finish} or {@link abandon}. Rejects if the state is
+   * unusable.
+   */
   readonly #kept: Promise<void>
   #isReady = false
   #isFinishing = false

@@ -7,7 +7,7 @@ import type { ByteKey, Layer } from '../state/layer.js'
 import { View } from '../state/view.js'
 import { EntryOfState } from './mapped-entry.js'
 
-/** Says how to build a new state from an old one, entry by entry (§8). All keys are complete database keys. */
+/** Defines how to build a new state from an old one, entry by entry (§8). All keys are full database keys, including the prefix. */
 export interface StateMapping {
   /** Key prefixes of the states that are read, in this order. */
   readonly sources: readonly ByteKey[]
@@ -61,7 +61,7 @@ export function entriesMapping(
 ): StateMapping {
   return {
     ...homes(prefixes),
-    // Both versions usually store data about the same thing under the same key.
+    // Converting an entry of the old state usually reads the same key in the future simulation object's state, and vice versa.
     usuallyReadBy: source =>
       moved(source, prefixes.old, prefixes.future) ?? moved(source, prefixes.future, prefixes.old),
     sources: futureEntries === undefined ? [prefixes.old] : [prefixes.old, prefixes.future],
@@ -79,13 +79,13 @@ export function entriesMapping(
   }
 }
 
-/** Rebuilds the old object's state, so that the peer can go back. Reads the states of the new object and the past simulation object. */
+/** Rebuilds the old object's state for a rollback. Reads the states of the new object and the past simulation object. */
 export function reverseMapping(
   { entries, pastEntries }: ReverseEntries,
   prefixes: BuildPrefixes & { readonly past: ByteKey },
   initial: Layer
 ): StateMapping {
-  // When the peer goes back, the new state is read and the old one is built.
+  // A rollback swaps the roles: the new state is the source, and the old state is the target.
   const { new: source, old: made, past, notes } = prefixes
   return {
     ...homes({ old: source, new: made, notes }),

@@ -96,7 +96,9 @@ export class Command implements LaneJob {
     return isFuture ? scope.deadlines.add(futureCommandMsMax, () => this.overrun()) : undefined
   }
 
-  /** Ends the command at its deadline. Returns `unknown` if the command can still take effect, or has changed files. */
+  /**
+   * Times the command out, and returns the `executed` value for the error: `unknown` if it is already committing or may have changed files.
+   */
   overrun(): 'no' | 'unknown' {
     if (this.#state === 'committing') return 'unknown'
     const { facade, method } = this.#init
@@ -256,7 +258,8 @@ export class Command implements LaneJob {
   #commit(outcome: Outcome, attempt?: Attempt, failures: readonly SimulationFailure[] = []): void {
     this.#state = 'committing'
     const { simulations, store, outbox, turn } = this.#init
-    // Ignore shadow failures if the command itself failed, because there is no change to mirror. A failed interceptor is always withdrawn.
+    // If the command failed, ignore failures of its shadows, because there is no change to mirror. Still withdraw failed interceptors
+    // (`again`).
     const given = outcome instanceof CallError ? failures.filter(each => each.again) : failures
     const layer = outcome instanceof CallError || attempt === undefined ? new Layer() : attempt.written
     if (given.length > 0) simulations.adopt(simulations.without(given), layer)

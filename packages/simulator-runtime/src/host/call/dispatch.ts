@@ -41,8 +41,8 @@ function facadeOf(chain: Chain, request: CallRequest): Facade {
 }
 
 /**
- * Returns the façade that currently serves a version, which may have changed since the request arrived. A call made directly to the object
- * is never rerouted.
+ * Looks up a version's façade again, because it may have been replaced since the request arrived. A request that was not addressed to an
+ * interceptor is never rerouted to one.
  */
 export function currentFacade(chain: Chain, facade: Facade): Facade | undefined {
   const found = chain.facades.get(facade.revision)

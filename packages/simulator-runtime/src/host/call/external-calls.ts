@@ -15,9 +15,9 @@ export interface ExternalCallsInit {
   readonly request: ChainedRequest
   readonly remainingMs: () => number
   readonly outgoing: (call: OutgoingCall) => Promise<Uint8Array>
-  /** Present only for a command. */
+  /** Queues the calls that are sent to other peers after the commit. Present only for a command. */
   readonly outbox?: Outbox
-  /** Present only for a flow, which is a method with several steps. */
+  /** Runs the steps of a flow, which is a multi-step method. Present only for a flow. */
   readonly steps?: FlowSteps
 }
 

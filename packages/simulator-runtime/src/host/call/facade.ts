@@ -11,7 +11,7 @@ export interface FacadeCode {
   /** The version at which this code calls other peers (R2). */
   readonly version: number
   readonly role: 'object' | 'past' | 'future'
-  /** How a simulation object keeps its answers correct (R11). Always `direct` for the object itself. */
+  /** The kind of simulation object, which determines the calls that it sees (R11). Always `direct` for the object itself. */
   readonly model: SimulationModel
   readonly className: string
   readonly implementation: new (ctx: object) => object
@@ -88,8 +88,8 @@ export interface Facade extends FacadeCode {
 export interface Listener extends ShadowCode {
   readonly facade: Facade
   /**
-   * The simulation object to withdraw if the shadow fails. This is usually the owner of the state that the shadow updates. But if the
-   * shadow mirrors a twin's command to the old object, the twin is withdrawn, because the shadow is part of the twin's upgrade.
+   * The simulation object to withdraw if the shadow method fails. Usually this is `facade`. If the shadow mirrors a twin's command to the
+   * old object, it is the twin, whose upgrade supplied the shadow's code.
    */
   readonly blamed: Facade
 }

@@ -133,8 +133,8 @@ export class Flow {
 }
 
 /**
- * Corrects the error of a flow that fails after some of its steps. The error must not ask for a retry, because that would run these steps
- * again. It must not say `executed: no` either.
+ * Adjusts the error of a flow that failed after some steps had run. Makes the error non-retryable, because a retry would repeat those
+ * steps, and sets `executed` to `unknown`.
  */
 function inTheMiddle({ code, detail }: CallError): CallError {
   if (!isRetryable(code)) return new CallError(code, { ...detail, executed: 'unknown' })

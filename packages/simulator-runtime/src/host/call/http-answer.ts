@@ -1,7 +1,7 @@
 import { isHttpAnswer, type HttpAnswer } from '@instar/core'
 import { HttpFailed } from '../../definition/call-refusal.js'
 
-/** The HTTP side of a call that came from the peer's HTTP listener. */
+/** Passes HTTP headers and status between the caller and the program, for a call that arrived over HTTP. */
 export interface HttpExchange {
   /** The caller's headers, to be sent with each request to the program. Headers about the connection and the body are already removed. */
   readonly headers: Readonly<Record<string, string>>
@@ -9,11 +9,13 @@ export interface HttpExchange {
   answered(verb: string, status: number, headers: HttpFailed['headers']): void
 }
 
-/** A call error must fit into 16 KiB, together with its message. */
+/** The size limit for an HTTP response carried inside a `CallError`. The whole error, including its message, must fit into 16 KiB. */
 const answerBytesMax = 8 * 1024
 const headersMax = 20
 
-/** Returns the answer in an `HttpFailed`. An answer that is too large loses its body, and then its headers. Never throws. */
+/**
+ * Extracts the HTTP response from an `HttpFailed`. If the response is too large, drops its body and, if needed, its headers. Never throws.
+ */
 export function httpAnswerOf(thrown: unknown): HttpAnswer | undefined {
   try {
     if (!(thrown instanceof HttpFailed)) return undefined
@@ -30,7 +32,7 @@ export function httpAnswerOf(thrown: unknown): HttpAnswer | undefined {
     ].find(each => Buffer.byteLength(JSON.stringify(each)) <= answerBytesMax)
     return isHttpAnswer(answer) ? answer : undefined
   } catch {
-    // The author's value cannot be read, or is not JSON. The caller still gets `Failed` with the reason.
+    // The thrown error cannot be read or serialized as JSON. Omit the HTTP response; the caller still gets `Failed` with the reason.
     return undefined
   }
 }

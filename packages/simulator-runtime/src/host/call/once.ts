@@ -22,8 +22,8 @@ export function createSession({ store, sessions }: Serving, { caller }: CallRequ
 }
 
 /**
- * Checks whether a request has run before in its session (§12). Returns the answer for a repeated request. Returns a turn for a new
- * request, which is the permission to run it. Returns `undefined` for a request without a session.
+ * Deduplicates a request within its session (§12). A retry gets the answer of the first run. A new request gets a `Turn`, which permits it
+ * to run. A request without a session gets `undefined`.
  *
  * @throws CallError if the request is not allowed to run, or if its first run ended with this error
  */

@@ -58,7 +58,7 @@ export class Queries {
     }
   }
 
-  /** Tells the queries that wait for other peers that the host is about to stop. */
+  /** Warns queries that the host is about to stop. Only queries that are waiting for another peer are affected. */
   notifyStop(why: string): void {
     for (const [, each] of this.#underWay) each.notifyStop(why)
   }

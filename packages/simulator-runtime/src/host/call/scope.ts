@@ -27,7 +27,10 @@ export interface ScopeInit extends ExternalCallsInit {
   readonly simulationMsMax: number
 }
 
-/** The options that differ between the scopes of one request. They are separate, because merging two objects would slow down each call. */
+/**
+ * The options that differ between a request's main scope and its child scopes. They are passed separately from the shared options, to avoid
+ * an object merge on every call.
+ */
 type ScopeRole = Pick<ScopeInit, 'kind' | 'access' | 'outbox' | 'steps'>
 
 type RequestAccess = QueryAccess | CommandAccess | ShadowAccess | ViewAccess | FlowAccess
@@ -152,7 +155,7 @@ export class Scope implements RequestScope {
     this.#externalCalls?.end(why)
   }
 
-  /** Creates a scope for a part of this request. The caller must end it. */
+  /** Creates a child scope in which a shadow method or its read-only queries run. The caller must end the scope. */
   lend(kind: 'shadow' | 'view', access: ShadowAccess | ViewAccess): Scope {
     return new Scope(this.#init, { ...this.#role, kind, access })
   }
@@ -215,7 +218,7 @@ export class Scope implements RequestScope {
   }
 
   #run(given: Facade, method: FacadeMethod, args: readonly unknown[]): unknown {
-    // Do not let an interceptor handle the object's flows. If it failed in the middle, the object could not run the flow again (P2).
+    // Flows bypass the interceptor. If an interceptor failed halfway through a flow, the object could not safely rerun that flow (P2).
     const facade = method.kind === 'flow' ? withoutInterceptor(given) : given
     if (facade !== given) return facade.methods.get(method.name)?.run.apply(this.instance(facade), args as unknown[])
     if (facade.interceptorRevision !== undefined) return this.#runInterceptor(facade, method, args)
@@ -313,7 +316,7 @@ export class Scope implements RequestScope {
       mark = access.mark()
       return await this.execute(delegate, method, args, maker)
     } catch (error) {
-      // The calling simulation object may be writing at the same time. Keep its writes.
+      // Roll back the failed command, but keep the writes that the calling simulation object made concurrently.
       const kept = maker?.ownAndOuterPrefixes ?? []
       if (mark !== undefined) access.rollBack(mark, [...kept, ...kept.map(stagePrefixOf)])
       throw error

@@ -13,7 +13,7 @@ export interface RecordHead {
   readonly use: number
 }
 
-/** What a record says about a request: that it has begun, or how it ended. */
+/** The status that a session record stores for a request: that it has begun, or its outcome. */
 export type Content =
   | readonly [kind: 'opened' | 'begun' | 'undone']
   | readonly [kind: 'answer', answer: Uint8Array]
@@ -22,7 +22,7 @@ export type Content =
 
 /** The stored record of one request. Format: `u48 doneBelow | u48 use | MessagePack [version, method, ...content]`. */
 interface SessionRecord extends RecordHead {
-  /** The version of the object when the request ran. If the peer goes back to an older version, this shows which effects are lost (§8). */
+  /** The object's version when the request ran. After a rollback, it identifies the requests whose effects were lost (§8). */
   readonly version: number
   readonly method: string
   readonly content: Content
@@ -31,7 +31,7 @@ interface SessionRecord extends RecordHead {
 /** The key range of all session records. Upgrades replace only object states, which lie outside this range, so sessions survive upgrades. */
 const recordSpace = { lower: 's!', lowerInside: true, upper: 's"', upperInside: false }
 const headBytes = 12
-/** The same limit as in `encodeFailure` of the rpc package, so that a stored error is not longer than a sent one. */
+/** The maximum length of a stored error text. It matches the limit that `encodeFailure` in the rpc package applies when sending errors. */
 const textCharactersMax = 1000
 
 const nameAt = 2
@@ -96,10 +96,10 @@ export async function eachRecord(
 }
 
 /**
- * Marks the stored answers whose effects are lost when the peer goes back to an earlier state. A retry of such a request gets an error,
- * because rerunning the request would send its calls to other peers twice.
+ * Marks the stored answers whose effects are lost in a rollback. A retry of such a request gets an error, because rerunning it would send
+ * its calls to other peers twice.
  *
- * @param version the version of the earlier state. Answers from later versions are marked.
+ * @param version the version that the peer rolls back to. Answers from later versions are marked.
  */
 export async function undoneAnswers(db: Database, version: number): Promise<Layer> {
   const layer = new Layer()

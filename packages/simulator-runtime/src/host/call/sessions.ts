@@ -38,12 +38,12 @@ export type Begun = { readonly answer: Outcome } | { readonly join: Promise<Uint
 export interface Turn {
   /** Records that the request has begun. From then on the request never runs again. A flow needs this before its first effect (§9). */
   begin(layer: Layer): void
-  /** If the caller repeats the request while it runs, the repeat waits for this promise. */
+  /** Registers the request's pending answer, so that a retry that arrives while the request runs can wait for it. */
   answeredBy(answer: Promise<Uint8Array>): void
   /** Adds the outcome to the batch that stores the command's effects. */
   keep(outcome: Outcome, layer: Layer): void
   committed(): void
-  /** Releases the turn without storing an outcome. The caller can retry the request unless `begin` was called. */
+  /** Releases the request without storing an outcome. The caller can retry the request unless `begin` was called. */
   drop(): void
 }
 
@@ -54,10 +54,10 @@ interface Session {
   caller: string | undefined
   lastUse: number
   doneBelow: number
-  /** Numbers of the requests that have a stored record. */
+  /** The sequence numbers of the requests that have a stored record. */
   readonly kept: Set<number>
   readonly running: InFlightMap<number, Promise<Uint8Array> | undefined>
-  /** Numbers of the records that can be deleted. The next request of the session deletes them. */
+  /** The sequence numbers of records that are no longer needed. The session's next request deletes these records. */
   stale: number[]
 }
 

@@ -4,7 +4,10 @@ import type { DelegateCalls, Facade, FacadeMethod, Listener, ShadowCode } from '
 import { failureOf, AttemptFailed, missingEquivalent, type SimulationFailure } from './simulation-failure.js'
 import { validate } from './validate.js'
 
-/** A command that has run, or a call of another version that would have the same effect. Contains the arguments and the result. */
+/**
+ * A command for shadow methods to mirror, with its arguments and result. It either ran, or was returned by another shadow as an equivalent
+ * call.
+ */
 export interface ExecutedCall {
   readonly facade: Facade
   readonly method: FacadeMethod

@@ -7,8 +7,8 @@ export interface SimulationFailure {
   readonly facade: FacadeCode
   readonly cause: string
   /**
-   * True if the neighbouring version could not express a command as equivalent calls. This simulation object needs those calls to mirror
-   * the command, so it is not to blame.
+   * True if the neighbouring version's shadow returned `opaque`, which left this simulation object no calls to mirror. Its own code is not
+   * at fault.
    */
   readonly lacksEquivalent: boolean
   /** True if the request must run again without this simulation object. */

@@ -11,7 +11,7 @@ export interface SimulationsInit {
   readonly className: string
   readonly meta: StateMeta
   /**
-   * True while the peer can still go back from its last upgrade. During this time, failures of new code must not harm callers of the old
+   * True while the peer can still roll back its last upgrade. During this time, failures of new code must not harm callers of the old
    * version (P2).
    */
   readonly onTrial: boolean
@@ -79,8 +79,8 @@ export class Simulations {
   }
 
   /**
-   * Returns whether the peer must go back because of a failure (§7). During a trial, it must go back if the old version can no longer be
-   * served. The failed call is then rolled back completely.
+   * Returns whether a failure forces the peer to roll back its upgrade (§7). That happens if the old version's simulation object fails
+   * during the trial. The failed call then has no effect.
    */
   endsTrial(failure: SimulationFailure): boolean {
     return this.#served.onTrial && failure.facade.role === 'past' && !failure.lacksEquivalent
@@ -114,7 +114,7 @@ export class Simulations {
     putMeta(layer, { className: this.#served.className, meta: without.meta })
   }
 
-  /** Reports failures to the peer. Call this method once the withdrawal is stored, or immediately if the failure forces the peer to go back. */
+  /** Reports failures to the peer. Call this once the withdrawal is stored, or immediately if the failure forces a rollback. */
   report(failures: readonly SimulationFailure[]): void {
     for (const failure of failures) {
       const { facade, cause } = failure

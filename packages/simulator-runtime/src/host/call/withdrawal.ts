@@ -4,7 +4,10 @@ import type { LaneJob } from './lane.js'
 import { revisionOf, type SimulationFailure } from './simulation-failure.js'
 import type { Simulations } from './simulations.js'
 
-/** Withdraws the simulation objects that have failed in a query. Queries cannot write, so this job waits for its turn like a command. */
+/**
+ * Withdraws the simulation objects that failed in a query. This needs a write, which queries cannot do, so the job is queued with the
+ * commands.
+ */
 export class Withdrawal implements LaneJob {
   readonly #store: Store
   readonly #simulations: Simulations

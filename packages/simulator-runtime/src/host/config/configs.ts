@@ -25,7 +25,7 @@ export class Configs {
     return result.value
   }
 
-  /** Names the configuration values that are missing or invalid for this code. Returns `undefined` if the configuration is valid. */
+  /** Describes the configuration values that are missing or invalid for this code. Returns `undefined` if the configuration is valid. */
   flawFor({ className, version, config }: ConfiguredCode): string | undefined {
     const issues = config && this.#validate(config).issues
     return issues && `${this.#describe(issues)} for ${className} version ${version}`
@@ -36,7 +36,7 @@ export class Configs {
     return [object, ...past, ...future, old].map(each => each && this.flawFor(each)).find(flaw => flaw !== undefined)
   }
 
-  /** Names the values that no validator of this code reads. A Standard Schema does not list its keys, so a proxy records the reads. */
+  /** Lists the configuration keys that no validator reads. A Standard Schema does not expose its keys, so a proxy records the reads. */
   unreadBy({ object, past, future, old }: LoadedCode): readonly string[] {
     const unread = new Set(Object.keys(this.#values))
     const get = (values: ConfigValues, name: string): string | undefined => {
@@ -47,7 +47,7 @@ export class Configs {
       if (code?.config === undefined) continue
       const watched = new Proxy({ ...this.#values }, { get })
       const result = runValidator(code.config, watched)
-      // If a validator returns its input, the class can read any value later.
+      // Report no unused keys if validation failed, or if the validator returned its input, from which the class could read any key later.
       if (result.issues !== undefined || result.value === watched) return []
     }
     return [...unread]
