@@ -118,7 +118,7 @@ describe('the parts of a contract that a method can call', () => {
 
   it('are commands in `after`, everything in a flow of another peer, and commands and queries of its own object', () => {
     const use = (ctx: ObjectContext): void => {
-      // `after` has no queries, because they change nothing and their answer would be lost.
+      // `ctx.after` offers no queries, because it discards answers and a query has no other effect.
       expectTypeOf(ctx.after('other', shop)).toEqualTypeOf<{ readonly add: (amount: number) => void }>()
       expectTypeOf(ctx.peer('other', shop).restock).toEqualTypeOf<(name: string) => Promise<void>>()
       expectTypeOf(ctx.self(shop).add).toEqualTypeOf<(amount: number) => Promise<void>>()

@@ -37,7 +37,7 @@ class Desk {
     this.#remembered++
   }
   unlock(password: string): void {
-    // This also checks that a synchronous method stays synchronous when the check watches it.
+    // Calling `remembered()` without `await` also tests that the checker's instrumentation keeps synchronous methods synchronous.
     if (this.remembered() === 0 && password !== 'sesame') throw new Failed('wrong password')
   }
   remembered(): number {
@@ -101,7 +101,7 @@ describe('a class that throws for an empty name', { timeout: 60_000 }, () => {
   }
   const [throwing, mended] = [defineClass(names, Names), defineClass(names, People)]
   const upgrade = defineUpgrade({ from: names, to: defineClass(people, People), future: FuturePeople })
-  // The second history is the first one with empty texts.
+  // Run two generated tests, because empty strings first appear as arguments in the second.
   const init = { seed: 1, budget: { histories: 2 } }
 
   it('is blamed, and not the simulation object that called it', async () => {

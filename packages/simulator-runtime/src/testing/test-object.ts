@@ -66,7 +66,7 @@ export interface TestCall {
   readonly signal?: AbortSignal
 }
 
-/** An object that runs in the process of a test. The test can upgrade it, go back, and cause other events. */
+/** An object that runs inside the test process. The test can call it, upgrade it, roll it back, restart it and crash it. */
 export interface TestObject {
   readonly current: number
   /** Returns the methods of one version, as a caller sees them. */
@@ -94,11 +94,11 @@ export interface TestObject {
   /** Upgrades through all versions up to `version` in one operation. */
   upgrade(version?: number): Promise<StateMeta>
   /**
-   * Goes back to the version before the upgrade. This needs `keepBefore`, unless the upgrade is a twin or a patch. With `transform` it uses the
-   * upgrade's reverse transform.
+   * Rolls back to the version before the upgrade. This needs `keepBefore`, unless the upgrade is a twin or a patch. Pass `transform` to use
+   * the upgrade's reverse transform instead.
    */
   goBack(version: number, by?: 'transform'): Promise<StateMeta>
-  /** Ends the trial. After that, the object cannot go back. */
+  /** Ends the trial. After that, the upgrade cannot be rolled back. */
   commit(): Promise<StateMeta>
   /** Stops serving this version and all older ones. */
   retire(version: number): Promise<StateMeta>
@@ -151,7 +151,7 @@ export async function createTestObject(init: TestObjectInit): Promise<TestObject
       log: { info: () => undefined, warn: () => undefined },
       onProgress: step => progress.push(step),
       ...init.overrides,
-      // A killed process makes no calls.
+      // After a simulated crash the old host still runs, so block its outgoing calls as if it were dead.
       outgoing: call => (dropped.includes(next) ? new Promise(() => undefined) : outgoing(call))
     })
     await next.load()
@@ -249,7 +249,7 @@ export async function createTestObject(init: TestObjectInit): Promise<TestObject
     upgrade: (version = servedVersions.current + 1) => switchHost(afterUpgrade(servedVersions, version)),
     goBack: (version, by) =>
       switchHost(
-        // If the object goes back by a reverse transform, it stops serving the newer version, as a peer does.
+        // After a rollback with a reverse transform, stop serving the newer version, as a real peer does.
         { current: version, onTrial: false, ...defined({ highest: by === undefined ? undefined : version }) },
         by ?? plans.backOf(version + 1)
       ),

@@ -26,17 +26,19 @@ export interface ServedVersions {
   readonly lowest: number
   readonly highest: number
   readonly onTrial: boolean
-  /** The version to which the object would go back. */
+  /** The version to which the object would roll back. */
   readonly before: number
 }
 
 /** Creates the plans that a peer would give to its host. A plan lists the versions to run and to serve. */
 export interface TestPlans {
   planOf(served: ServedVersions, goBack?: WayBack['by']): HostPlan
-  /** Returns the plan for going back from the given version, if the author has written a reverse transform. */
+  /** Returns the plan for rolling back the given version, if the author has written a reverse transform. */
   backFrom(version: number, served: ServedVersions): { readonly back?: HostPlan }
   revisionOf(version: number): number
-  /** Returns how the object goes back from this version, without a reverse transform. */
+  /**
+   * Returns how this version is rolled back without a reverse transform: losslessly (`exact`), or by restoring a `copy` of the old state.
+   */
   backOf(version: number): 'exact' | 'copy'
   /** Loads the definition that a plan names. */
   load(ref: CodeRef): Promise<unknown>
@@ -145,7 +147,7 @@ function ref(version: number): CodeRef {
   return { bundle: `${version}`.padStart(64, '0'), entry: `${version}` }
 }
 
-/** Returns the id of a version. Tests have only one history, so the version number is enough. */
+/** Derives a version's chain id from its number. That is unique enough, because versions never fork in these tests. */
 function chainIdOf(version: number): string {
   return version.toString(16).padStart(16, '0')
 }

@@ -39,7 +39,7 @@ export async function bringToPlan(init: BringInit): Promise<StateMeta> {
   } else {
     await markDirectory(init.directory)
     now = plan.goBack !== undefined ? await goBack(init, stored) : await upgrade(init, stored)
-    // Discard any state that was built in advance. It becomes stale as soon as the host serves calls.
+    // Discard leftover work for an unfinished upgrade (`prepared`, `walked`). It becomes stale as soon as the host serves calls.
     if (now.meta.prepared !== undefined || now.meta.walked !== undefined)
       now = await write(init, { ...now, meta: withoutWalked(withoutPrepared(now.meta)) })
   }
@@ -83,7 +83,7 @@ async function beginState(init: BringInit): Promise<StoredMeta> {
 async function goBack(init: BringInit, stored: StoredMeta): Promise<StoredMeta> {
   const { plan } = init
   const { before, ...meta } = stored.meta
-  // An earlier process has already gone back, and was killed afterwards.
+  // Nothing to do if an earlier process completed the rollback before it was killed.
   if (meta.current === plan.object.version) return stored
   const kept = plan.goBack === 'exact' ? wentBack(meta, plan.object) : undefined
   if (kept !== undefined) return write(init, { className: plan.className, meta: kept })
@@ -111,8 +111,8 @@ async function goBack(init: BringInit, stored: StoredMeta): Promise<StoredMeta> 
 }
 
 /**
- * Goes back version by version. The reverse transform of each version builds the state of the version before, and a batch stores each step
- * (R13).
+ * Rolls back one version at a time. Each version's reverse transform builds the previous version's state, and each step is stored
+ * separately (R13).
  */
 async function goBackByTransform(init: BringInit, stored: StoredMeta): Promise<StoredMeta> {
   let now = stored
@@ -142,8 +142,7 @@ async function upgrade(init: BringInit, stored: StoredMeta): Promise<StoredMeta>
 }
 
 /**
- * Keeps the state from before the upgrade, so that the operator can restore it. This is not needed if the peer already keeps a copy of this
- * state for going back.
+ * Retains the state from before the upgrade, so that the operator can restore it. Skipped if the peer already keeps a copy for rollback.
  */
 function keepOldState({ plan, rehearsal, nowMs }: BringInit, start: StoredMeta, taken: StoredMeta): StoredMeta {
   if (rehearsal !== undefined || plan.wayBack?.by === 'copy') return taken
@@ -182,10 +181,10 @@ function missingUpgrade(current: number, { object }: HostPlan): InstarError {
 }
 
 /**
- * Adds and removes simulation objects until they fit the plan. New ones get an initial state, and removed ones lose theirs. The old state
- * that was kept for going back is released if the plan does not need it.
+ * Adds and removes simulation objects to match the plan, creating or dropping their states. Releases the rollback copy of the old state if
+ * the plan no longer needs it.
  *
- * A simulation object that has failed stays withdrawn until a plan no longer contains it (§7).
+ * A failed simulation object stays withdrawn for as long as the plan lists it (§7).
  */
 async function conformFacades(init: BringInit, stored: StoredMeta): Promise<StoredMeta> {
   const { code, plan } = init

@@ -17,7 +17,7 @@ export async function initialState(db: Database, initialize: Initialize | undefi
     await initialize(new View(access, prefix))
   } catch (error) {
     if (isOfDatabase(error)) throw error
-    // Blame the author's code and not the disk, because restoring the state would not help.
+    // Report this as a failure of the author's code, not as a damaged state, because restoring a backup would not help.
     const what = `The code that writes the initial state (\`initialize\`) failed: ${messageOf(error)}.`
     throw new InstarError('HostFailed', what, { cause: error })
   }

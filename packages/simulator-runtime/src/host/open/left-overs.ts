@@ -8,7 +8,7 @@ import { deleteOtherSpaces, spacesOf } from './spaces.js'
 export interface LeftOversInit {
   readonly store: Store
   readonly directory: string
-  /** Returns the record that says which states are in use. This record may not be on the disk yet. */
+  /** Returns the current `meta` record, which lists the states in use. It may not be on disk yet. */
   readonly meta: () => StateMeta
   /** Returns whether a state is still being built. Such a state must not be deleted, although `meta` does not list it yet. */
   readonly isBuilding: (space: string) => boolean

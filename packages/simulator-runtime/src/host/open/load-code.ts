@@ -29,9 +29,9 @@ export interface LoadedCode {
   readonly mappings: ReadonlyMap<number, Mapping>
   /** The functions that convert a state back to the version before, keyed by the version that they start from. */
   readonly reverse: ReadonlyMap<number, ReverseCode>
-  /** The `readEntry` function of the old class. Present if that class would reuse the current state after going back (§8). */
+  /** The `readEntry` function of the old class. Present if that class would reuse the current state after a rollback (§8). */
   readonly readByOld: ReadEntry | undefined
-  /** The old class, if the peer can go back to it without any loss. Its configuration must stay valid until the trial ends. */
+  /** The old class, if the peer can roll back to it without data loss. Its configuration must stay valid until the trial ends. */
   readonly old: Pick<FacadeCode, 'className' | 'version' | 'config'> | undefined
 }
 
@@ -42,7 +42,7 @@ export interface StepCode {
   /** At most one of `transform`, `entries` and `map` is defined. If none is, the new class uses the old state unchanged. */
   readonly transform: Transform | undefined
   readonly entries: EntriesTransform | undefined
-  /** Defined only if the upgrade is a twin. */
+  /** Builds the new class's state from the old state, entry by entry. Defined only for twin upgrades. */
   readonly map: Mapping | undefined
   /** Creates the initial state of the new class. Needed by twins and by transforms that convert one entry after the other. */
   readonly initialize: Initialize | undefined
@@ -75,7 +75,7 @@ export async function loadCode(plan: HostPlan, load: (ref: CodeRef) => Promise<u
     future.push(await read(each, name, definition => futureCode(definition, each, future.at(-1) ?? object)))
     if (each.model === 'twin') mappings.set(each.revision, await read(each, name, mappingOf))
   }
-  // Import the old class now, because going back from a twin upgrade reuses this process and needs the class to be loaded (§8).
+  // Import the old class now, because rolling back a twin upgrade reuses this process and needs the class to be loaded (§8).
   let readByOld: ReadEntry | undefined
   let old: LoadedCode['old']
   if (plan.wayBack?.by === 'exact') {
@@ -84,7 +84,7 @@ export async function loadCode(plan: HostPlan, load: (ref: CodeRef) => Promise<u
     if (before.revision === plan.object.revision) readByOld = readEntry
     old = { className: contract.name, version: before.version, config }
   }
-  // Fail early if the code for going back is missing, rather than when the peer needs it.
+  // Check now that the reverse transform exists, rather than failing during a rollback.
   if (plan.wayBack?.by === 'transform') {
     await read(plan.object, `The way back from version ${plan.object.version}`, reverseOf)
   }

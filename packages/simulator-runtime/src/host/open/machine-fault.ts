@@ -9,8 +9,8 @@ const errorCodes: ReadonlySet<ErrorCode> = new Set(['DiskFull', 'ProcessNotStart
 const causesMax = 8
 
 /**
- * Finds out whether an error was caused by the disk or the machine, even if it was wrapped several times. Returns that cause. Returns
- * `undefined` if the author's code is at fault. A version must not count as bad because a machine failed (§1).
+ * Returns the disk or operating system error in an error's `cause` chain, or `undefined` if there is none. Such failures must not be blamed
+ * on the version's code (§1).
  */
 export function machineFaultIn(error: unknown): Error | undefined {
   let each = error

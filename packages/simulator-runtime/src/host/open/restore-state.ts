@@ -10,7 +10,7 @@ import { putMeta, readMeta } from './meta.js'
 export interface RestoreInit {
   /** The directory of the state database. No host may have it open. */
   readonly directory: string
-  /** The number of the old state to restore. */
+  /** The generation number that identifies the retained state to restore. */
   readonly generation: number
   /** The name of the class at the version of the old state. */
   readonly className: string
@@ -50,7 +50,7 @@ export async function restoreState({
       chainId: chosen.chainId,
       revision: chosen.revision,
       generation: stored.meta.generation + 1,
-      // The old states of the simulation objects are missing, so the peer serves no older versions from the restored state.
+      // Only the object's state is restored. Without states for its simulation objects, the peer serves no older versions.
       spaces: { object: chosen.spaces.object, past: {}, future: {} },
       kept: rest
     }

@@ -14,8 +14,8 @@ interface SetApartInit {
 }
 
 /**
- * Copies every state that the new version would otherwise modify in place, so that the peer can go back to the unchanged data (§8). This
- * includes the states of simulation objects, and states that the upgrade does not convert.
+ * Copies every state that the new version would otherwise modify in place, so that a rollback finds the data unchanged (§8). This includes
+ * the states of simulation objects, and states that the upgrade does not convert.
  */
 export async function setApart(init: SetApartInit, meta: StateMeta, before: StateSpaces): Promise<StateMeta> {
   const kept = new Set([before.object, ...Object.values(before.past), ...Object.values(before.future)])

@@ -10,7 +10,7 @@ export function prefixOf(space: string): ByteKey {
   return `${dataPrefix}${space}!`
 }
 
-/** Removes the prefix from a database key. The prefix says to which state the entry belongs. */
+/** Strips the prefix that identifies the state from a database key. */
 export function withinSpace(key: ByteKey): ByteKey {
   return key.slice(key.indexOf('!', dataPrefix.length) + 1)
 }
@@ -32,7 +32,7 @@ export function spaceNamer(
   return (role, revision) => `${generation}.${attempt}.${role}.${revision}`
 }
 
-/** Names the key space that holds the original values of timers changed during a trial. The space is deleted once the peer cannot go back. */
+/** Returns the name of the key range that backs up timers changed during a trial. It is deleted once a rollback is no longer possible. */
 export function timerUndoSpaceOf({ spaces }: StateMeta): string {
   return `${spaces.object}.timers`
 }

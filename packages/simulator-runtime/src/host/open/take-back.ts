@@ -10,8 +10,8 @@ import { transform, write, type BringInit } from './take-step.js'
 import { assertKind, entryByEntry, type TransformWork } from './transform.js'
 
 /**
- * Goes back by one version (§8). The reverse transform of the upgrade reads the new state and builds the old one separately. One synced
- * batch then makes the old state current. If the process is killed before this batch, the next start runs the transform again (R13).
+ * Rolls back one version (§8). The upgrade's reverse transform reads the new state and builds the old state separately. One synced batch
+ * then makes the old state current. If the process is killed before this batch, the next start runs the transform again (R13).
  */
 export async function takeBack(init: BringInit, step: ReverseStep, stored: StoredMeta): Promise<StoredMeta> {
   const code = init.code.reverse.get(step.from)

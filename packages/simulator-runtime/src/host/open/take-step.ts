@@ -31,7 +31,7 @@ export interface BringInit {
 
 /** Functions that a rehearsal adds to the steps of an upgrade. */
 interface RehearsalHooks {
-  /** Returns whether to keep a part of the database that no state uses. */
+  /** Returns whether the rehearsal still needs a stored state that would otherwise be deleted as unused. */
   readonly keeps: (space: string) => boolean
   readonly onAccess: () => void
   /** Called after each step. The next step waits for it. */
@@ -66,11 +66,12 @@ async function runStep(
   const code = init.code.steps.get(step.to)
   const isTwin = code?.map !== undefined
   const { prepared, ...found } = stored.meta
-  // The state of a twin was built when the peer introduced its version (§8).
+  // A twin usually needs no transform here, because its state was built when the peer introduced its version (§8).
   const meta = (isTwin ? upgraded(found, step) : undefined) ?? (await built(init, step, code, found, prepared))
   const { current, chainId, revision, spaces } = found
   const here = { current, chainId, revision, spaces }
-  // A multi-step upgrade goes back to the version that it started from. Any copy that an earlier upgrade kept for going back is obsolete.
+  // Choose the state to keep for rollback. Later steps of a multi-step upgrade keep the first step's copy. A copy from an earlier upgrade
+  // is replaced.
   const before = plan.wayBack?.by === 'copy' && found.before?.current === plan.wayBack.to ? found.before : here
   const taken: StoredMeta = {
     className: code?.className ?? stored.className,

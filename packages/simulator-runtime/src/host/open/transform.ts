@@ -62,8 +62,8 @@ export function whole(
 }
 
 /**
- * Throws if the transform asks for entries, but the class keeps its state in files, or the other way round. Otherwise the transform would
- * read an empty state, or write a state that is never used.
+ * Throws if the transform uses the database state of a file-based class, or the directory of a database-backed class. Without this check,
+ * it would read an empty state, or write a state that is never used.
  */
 export function assertKind(which: 'old' | 'new', kind: 'managed' | 'directory', directory: string | undefined): string {
   if ((directory === undefined) === (kind === 'managed')) return directory ?? ''

@@ -12,7 +12,7 @@ export function underWay(start: StoredMeta, taken: StoredMeta): StoredMeta {
 
 /**
  * Returns the progress that an earlier process made on a multi-version upgrade. Returns `undefined` if the plan now has different steps, or
- * keeps a different state for going back.
+ * keeps a different state for rollback.
  */
 export function walkedSoFar({ plan }: BringInit, { meta: { current, walked } }: StoredMeta): StoredMeta | undefined {
   if (walked === undefined || !leadsThrough(plan.steps, current, walked.meta)) return undefined

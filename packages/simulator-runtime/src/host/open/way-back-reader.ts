@@ -15,7 +15,7 @@ const waitingMax = 1000
 /** The maximum share of CPU time spent on checking entries, so that calls are not slowed down. */
 const shareMax = 0.02
 
-/** Other peers show only the beginning of a long message. */
+/** The maximum length of the reported `readEntry` error. It is short because other peers truncate long messages. */
 const errorLengthMax = 100
 
 interface WayBackReaderInit {
@@ -28,13 +28,13 @@ interface WayBackReaderInit {
 }
 
 /**
- * Checks that the old class could read the entries written during a trial, because it would reuse them after going back (§8). The check
+ * Checks that the old class could read the entries written during a trial, because it would reuse them after a rollback (§8). The check
  * runs in the background and passes the latest value of each written key to the old class's `readEntry`. It ends at the first unreadable
  * entry. Returns a function that stops the check.
  */
 export function readForWayBack({ store, prefix, readEntry, onUnreadable }: WayBackReaderInit): () => void {
-  // Each key is checked in the async context of the call that wrote it, so the peer blames that caller if `readEntry` stalls the host. Only
-  // keys are queued, because queued values could exhaust memory.
+  // The keys waiting to be checked. Values are not queued, to save memory. Each key carries the async context of the call that wrote it, so
+  // that the peer blames that caller if `readEntry` hangs.
   const waiting = new Map<ByteKey, AsyncResource>()
   let timer: NodeJS.Timeout | undefined
   let isStopped = false

@@ -38,7 +38,7 @@ export interface Waiting {
 
 interface Receiver {
   readonly queue: Waiting[]
-  /** The session at the receiver. It is opened before the first call of this process. */
+  /** The session with the receiving peer. Each process opens a new session before sending its first call. */
   session: { readonly name: string; nextSeq: number } | undefined
   sending: boolean
 }
@@ -222,7 +222,7 @@ export class Outbox {
     try {
       if (!isNumbered) {
         await this.#openSession(receiver, waiting.send)
-        // The receiver is reachable again, so count only the attempts that it refused.
+        // The receiver is reachable again, so reset the attempt count. Keep only the attempts that ended in a new sequence number.
         waiting.attempts = waiting.renumbered
         return undefined
       }

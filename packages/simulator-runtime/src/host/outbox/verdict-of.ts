@@ -21,12 +21,13 @@ export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
     case 'AnswerTooOld':
       return 'delivered'
     case 'MethodBanned':
-      // The receiver has banned the method because of an earlier call. This call can still succeed later.
+      // The receiver has temporarily banned the method because of an earlier call. Retry, because the ban will expire.
       return 'retry'
     case 'DeadlineExceeded':
       // The receiver has stored the timeout, so every retry with this sequence number would get the same error.
       if (thrown.detail.isStored === true) return thrown.detail.executed === 'no' ? 'renumber' : 'lost'
-      // The receiver may have stored this timeout as the answer for the call's sequence number.
+      // Prefer a new sequence number, in case the receiver stored this timeout under the old one. But keep the number if the call may have
+      // run, so that it cannot run twice.
       return maybeRan || thrown.detail.executed === 'unknown' ? 'retry' : 'renumber'
     case 'Retired':
     case 'Superseded':

@@ -30,7 +30,7 @@ export async function differencesOf(
     if (found.count++ < namedMax) found.named.push(what)
   }
   for (const [of, one, other] of pairsOf(first, second)) {
-    // Both runs use the old state unchanged.
+    // Nothing to compare if both runs reused the same old state without converting it.
     if (one === other) continue
     const report = (what: string): void => add(of === 'object' ? what : `${what} in the state of the ${of}`)
     await compareEntries(place.db, one, other, report, signal)

@@ -6,22 +6,21 @@ import { spacesOf } from '../open/spaces.js'
 import { differencesOf, type Differences } from './differences.js'
 import { examineSpace, type Place } from './examine-state.js'
 
-/** The results of going back immediately after the upgrade. Times are in milliseconds. Sizes are the bytes of keys and values. */
+/** The results of a rehearsed rollback, run right after the upgrade. Times are in milliseconds. Sizes are the bytes of keys and values. */
 export interface BackRun {
-  /** How long callers would have to wait. */
+  /** How long the rollback took. In a real rollback, calls would be paused for this long. */
   readonly tookMs: number
   readonly entries: number
   readonly bytes: number
   /**
-   * Differences from the state before the upgrade. They are not always mistakes, because an author can declare that going back loses some
-   * data.
+   * Differences from the state before the upgrade. They are not always bugs, because an author can declare that a rollback loses some data.
    */
   readonly differences: Differences
 }
 
 interface RunBackInit extends Pick<HostRuntimeInit, 'network' | 'random'> {
   readonly signal: AbortSignal
-  /** The plan for going back. */
+  /** The host plan for the rollback. */
   readonly plan: HostPlan
   readonly code: LoadedCode
   readonly place: Place
@@ -31,8 +30,8 @@ interface RunBackInit extends Pick<HostRuntimeInit, 'network' | 'random'> {
 }
 
 /**
- * Goes back on a copy of the state, exactly as after a failed trial. Then it checks that the old class can read every entry of the result.
- * The next run deletes this result.
+ * Rolls back a copy of the state, exactly as after a failed trial. Then checks that the old class can read every entry of the result. The
+ * next rehearsal run deletes this result.
  *
  * @throws InstarError TransformFailed, TransformTimeout, DiskFull, StateDamaged, Stopped
  */

@@ -17,7 +17,7 @@ export interface TransformRehearsalInit extends Pick<
   HostRuntimeInit,
   'plan' | 'network' | 'load' | 'stateDirectory' | 'random' | 'onProgress'
 > {
-  /** The plan for going back. Present if the peer would run a reverse transform after a failed trial (§8). */
+  /** The host plan for the rollback. Present if the peer would run a reverse transform after a failed trial (§8). */
   readonly back?: HostPlan
   readonly signal: AbortSignal
 }
@@ -37,7 +37,7 @@ export interface RehearsalRun {
   readonly bytes: number
   /** Classes without a function `readEntry`. The entries of their states could not be checked. */
   readonly unread: readonly string[]
-  /** The results of going back. Present only in the first run, and only if there is a reverse transform. */
+  /** The results of the rehearsed rollback. Present only in the first run, and only if there is a reverse transform. */
   readonly back?: BackRun
   /** The differences from an earlier run. */
   readonly differences?: Differences
@@ -90,7 +90,7 @@ export function createTransformRehearsal(init: TransformRehearsalInit): Transfor
       db,
       directory,
       code,
-      // The time is needed only for retained old states, and a rehearsal retains none.
+      // `nowMs` only timestamps retained old states, and a rehearsal retains none.
       nowMs: 0,
       onProgress: progress => {
         watch.onProgress(progress)
@@ -126,7 +126,7 @@ export function createTransformRehearsal(init: TransformRehearsalInit): Transfor
         const examined = await examine(place, meta)
         const differences = first === undefined ? undefined : await differencesOf(place, first, meta.spaces, signal)
         const pauseMs = tookMs - beforeThePause(watch, before.meta)
-        // Test going back only in the first run, because the result is the same in every run.
+        // Test the rollback only in the first run, because the result is the same in every run.
         const back = first === undefined ? await goBack(place, before.meta, meta) : undefined
         const record = new Layer()
         putMeta(record, before)
@@ -152,7 +152,7 @@ export function createTransformRehearsal(init: TransformRehearsalInit): Transfor
       })
   }
 
-  /** Goes back immediately after the upgrade, as if the trial had failed. */
+  /** Rolls back immediately after the upgrade, as if the trial had failed. */
   async function goBack(place: Place, before: StateMeta, { spaces }: StateMeta): Promise<BackRun | undefined> {
     if (init.back === undefined || backCode === undefined) return undefined
     return runBack({ ...init, plan: init.back, code: backCode, place, stay: spacesIn(spaces), before })

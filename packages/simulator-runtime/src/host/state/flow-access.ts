@@ -28,6 +28,6 @@ export class FlowAccess implements Access {
   }
 
   revoke(): void {
-    // Nothing to do, because a flow never has access.
+    // Nothing to do, because a flow never gets direct access to the state.
   }
 }

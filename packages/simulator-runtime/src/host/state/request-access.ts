@@ -108,7 +108,7 @@ export class CommandAccess extends Revocable implements Access {
     return this.entriesUnder(none, range, reverse, limit)
   }
 
-  /** Returns a point to which {@link rollBack} can return. */
+  /** Returns a mark: a savepoint in this command's writes, for use with {@link rollBack}. */
   mark(): number {
     this.#undo ??= []
     return this.#undo.length
@@ -168,7 +168,7 @@ export class ShadowAccess extends Revocable implements Access {
   }
 }
 
-/** Read-only access to the state in the middle of a command: the current state, or the state at a mark. */
+/** Read-only access to the state during a command. It shows either the current state or the state at an earlier savepoint (`mark`). */
 export class ViewAccess extends Revocable implements Access {
   readonly #command: CommandAccess
   readonly #mark: number | undefined
@@ -201,7 +201,10 @@ export class ViewAccess extends Revocable implements Access {
     )
   }
 
-  /** Computed on first use. This is safe because no other code of the command runs at the same time. */
+  /**
+   * Returns the values that changed keys had at the savepoint `#mark`. Caching them is safe, because no other code of the command runs
+   * concurrently.
+   */
   #asOfMark(): Layer | undefined {
     if (this.#mark !== undefined) this.#then ??= this.#command.asOf(this.#mark)
     return this.#then

@@ -23,7 +23,7 @@ type TimerChange = readonly [name: string, timer: Timer | undefined]
  */
 export class StagedTimers {
   readonly #changes = new Map<ByteKey, TimerChange>()
-  /** The results of `ctx.setTimer` on which the author's code has not chosen a command yet. */
+  /** The stubs returned by `ctx.setTimer` on which the author's code has not called a command yet. */
   readonly #unusedStubs = new Map<object, Facade>()
   readonly #access: CommandAccess
   readonly #nowMs: number
@@ -56,7 +56,8 @@ export class StagedTimers {
       }
     }
     this.#unusedStubs.set(stub, facade)
-    // Reading a method counts as a use. The call may never happen, because computing its arguments can throw.
+    // Mark the stub as used when a method is accessed, not when it is called. Otherwise an argument expression that throws would look like
+    // a forgotten call.
     return new Proxy(stub, {
       get: (_stub, method: string) => {
         if (Object.hasOwn(stub, method)) this.#unusedStubs.delete(stub)
@@ -66,9 +67,9 @@ export class StagedTimers {
   }
 
   /**
-   * Checks that a command followed each `ctx.setTimer`.
+   * Checks that the author's code called a command on every stub that `ctx.setTimer` returned.
    *
-   * @param only limits the check to this facade
+   * @param only limits the check to this façade
    * @throws CallError OutOfContract
    */
   assertComplete(only?: Facade): void {

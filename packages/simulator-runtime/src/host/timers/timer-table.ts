@@ -81,7 +81,7 @@ export class TimerTable {
     return own === undefined ? this.#store.read(key) : (own ?? undefined)
   }
 
-  /** Writes a key. If the peer can go back to a copy of the state, also saves the key's original value for {@link undoneTimers}. */
+  /** Writes a key. If a rollback would restore a copy of the state, also saves the key's original value for {@link undoneTimers}. */
   #write(layer: Layer, key: ByteKey, value: Buffer | null): void {
     const meta = this.#meta()
     const undoKey = prefixOf(timerUndoSpaceOf(meta)) + key
@@ -91,7 +91,7 @@ export class TimerTable {
   }
 }
 
-/** Returns the writes that restore the timers from before the upgrade, so that the timers match the state that the peer goes back to. */
+/** Returns the writes that restore the timers from before the upgrade, so that they match the rolled-back state. */
 export async function undoneTimers(db: Database, meta: StateMeta): Promise<Layer> {
   const prefix = prefixOf(timerUndoSpaceOf(meta))
   const layer = new Layer()

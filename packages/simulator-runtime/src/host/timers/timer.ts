@@ -16,7 +16,7 @@ export interface Timer {
   readonly attempts: number
   /** The moment of the next attempt. */
   readonly nextMs: number
-  /** What the clock showed when this record was written. */
+  /** The system time when this record was written. Used to correct the timer if the clock is set back. */
   readonly writtenMs: number
 }
 

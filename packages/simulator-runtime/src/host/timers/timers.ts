@@ -86,7 +86,7 @@ export class Timers implements TimerControl {
     return timer
   }
 
-  /** Whether a timer is still the one that `taken` returned. */
+  /** Returns whether the stored timer is unchanged since `taken` returned it. */
   isUnchanged({ name, attempts, nextMs }: Timer): boolean {
     const stored = this.#table.get(name)
     return stored?.attempts === attempts && stored.nextMs === nextMs

@@ -19,9 +19,9 @@ export function upgraded(meta: StateMeta, step: UpgradeStep): StateMeta | undefi
 }
 
 /**
- * Returns the `meta` record after going back without data loss (R22). After a compatible upgrade, the old class reuses the current state.
- * After a twin upgrade, the old version's past simulation object becomes the object again. Simulation objects between the two versions
- * become future simulation objects.
+ * Returns the `meta` record after a lossless rollback (R22). After a compatible upgrade, the old class reuses the current state. After a
+ * twin upgrade, the old version's past simulation object becomes the object again. Simulation objects between the two versions become
+ * future simulation objects.
  */
 export function wentBack(meta: StateMeta, object: ObjectPlan): StateMeta | undefined {
   const { version: current, chainId, revision } = object

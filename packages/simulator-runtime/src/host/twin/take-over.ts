@@ -20,16 +20,15 @@ export function takenOver(
   const future = plan.future.filter(each => !building.has(each.revision))
   const isSame = sameKeys(moved.spaces.past, plan.past) && sameKeys(moved.spaces.future, future)
   if (!isSame || moved.withdrawn !== undefined) return undefined
-  // After some upgrades, the peer keeps a copy of the old state, so that it can go back. A running host can continue to keep an existing
-  // copy, but only a new process can create one.
+  // If the plan needs a copy of the old state for rollback, that copy must already exist. Only a new process can create it.
   if (plan.wayBack?.by === 'copy') return before === undefined ? undefined : moved
   return before === undefined ? rest : keep(rest, before, nowMs)
 }
 
 function movedTo({ object, steps, goBack }: HostPlan, meta: StateMeta): StateMeta | undefined {
   if (object.version === meta.current) return meta
-  // Going back from a compatible upgrade needs a new process, to unload the faulty code. A twin's code would keep running even in a new
-  // process.
+  // Only a twin upgrade is rolled back within this process, because a new process would run the twin's code too. Other rollbacks need a new
+  // process, which also unloads the faulty code.
   if (goBack !== undefined)
     return goBack === 'exact' && object.revision !== meta.revision ? wentBack(meta, object) : undefined
   let moved: StateMeta | undefined = meta

@@ -36,7 +36,7 @@ export interface TwinBuildsInit {
 export class TwinBuilds {
   readonly #init: TwinBuildsInit
   readonly #stopping = new AbortController()
-  /** The names of the new states in the database. They must not be deleted, although the stored record does not contain them yet. */
+  /** The names of the states being built. Cleanup must not delete them, although the `meta` record does not list them yet. */
   #spaces: readonly string[] = []
   #done: Promise<void> = Promise.resolve()
   #isUnderWay = false

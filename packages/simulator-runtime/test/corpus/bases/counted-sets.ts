@@ -48,7 +48,7 @@ class CountedSet extends ColorSet implements ObjectOf<typeof countedSet> {
   }
 }
 
-/** Has no state of its own. It refuses `count` before the upgrade, because version 2 cannot count. */
+/** Serves version 3 before the upgrade, without a state of its own. It refuses `count`, because version 2 cannot count its elements. */
 class FutureCountedSet {
   constructor(protected readonly ctx: SimulationContext<typeof colorSet>) {}
 
@@ -161,7 +161,7 @@ function show(set: Colours): string {
   return JSON.stringify(Object.entries(set).sort())
 }
 
-/** Three versions in which all simulation objects follow the commands of their delegates. */
+/** Builds three versions of the set class in which every simulation object shadows its delegate's commands. */
 export function countedSets(parts: Partial<Parts> = {}): Checked {
   const under = parts.under ?? shadowedUpgrade()
   const upgrade = countedUpgrade(parts)

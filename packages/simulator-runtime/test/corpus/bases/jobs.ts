@@ -34,7 +34,7 @@ interface Job {
   readonly takenMs?: number
 }
 
-/** The class of both versions. */
+/** The job queue implementation, shared by both versions. */
 export class Jobs {
   protected readonly leaseMs: number = 600_000
 
@@ -139,7 +139,7 @@ export function jobQueue({
     invariant: (old, next) => isDeepStrictEqual(old, next) || 'other jobs',
     map: old => old,
     shadows: { old: { add: same, take: same, finish: same }, new: { add: same, take: same, complete: same } },
-    // The author cannot know a cursor in advance.
+    // Generate only `null` as the cursor for `list`, because valid cursors come from earlier results.
     arguments: { list: fc => fc.tuple(fc.constant(null)) }
   })
   return { versions: [defineClass(jobs, Jobs), upgrade], specifications: [specification] }

@@ -16,7 +16,7 @@ import { defineSpecification, type Lens } from '@instar/simulator-runtime/check'
 import * as z from 'zod'
 import type { Checked } from '../mistake.js'
 
-// Things that are lent for a limited time. Version 2 also stores the borrower.
+// A test upgrade of a class that lends items for a limited time. Version 2 also stores the borrower.
 
 const thing = z.enum(['bike', 'boat'])
 type Thing = z.infer<typeof thing>
@@ -24,7 +24,7 @@ const ms = z.int().min(1).max(1e6)
 const person = z.string().max(20)
 
 export const loans = defineContract('Loans', {
-  /** Lends a thing that is free, and returns the end of the loan. */
+  /** Lends an available item, and returns the time when the loan expires. */
   lend: command(z.tuple([thing, ms]), z.int()),
   giveBack: command(z.tuple([thing]), z.void()),
   isLent: query(z.tuple([thing]), z.boolean())
@@ -41,7 +41,7 @@ export const somebody = 'somebody'
 const v1 = callsOf(loans)
 export const v2 = callsOf(namedLoans)
 
-/** The state contains the end of the loan for each thing. */
+/** Version 1. Its state maps each item to the time when its loan expires. */
 class Loans implements ObjectOf<typeof loans> {
   constructor(protected readonly ctx: ObjectContext) {}
 
@@ -66,7 +66,7 @@ interface Loan {
   readonly until: number
 }
 
-/** The state contains the borrower and the end of the loan for each thing. */
+/** Version 2. Its state maps each item to its borrower and the time when the loan expires. */
 export class NamedLoans implements ObjectOf<typeof namedLoans> {
   constructor(protected readonly ctx: ObjectContext) {}
 
@@ -95,7 +95,7 @@ export class NamedLoans implements ObjectOf<typeof namedLoans> {
   }
 }
 
-/** The state contains the borrower of each thing that was lent at version 2. */
+/** Serves version 2 before the upgrade. Its state holds the borrower of each item lent through version 2. */
 export class FutureNamedLoans implements ObjectOf<typeof namedLoans> {
   constructor(protected readonly ctx: SimulationContext<typeof loans>) {}
 

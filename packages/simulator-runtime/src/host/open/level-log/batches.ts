@@ -33,7 +33,7 @@ export function readerOf(record: Buffer, from: number) {
       const next = byte()
       value += (next & 127) * factor
       if (next < 128) {
-        // LevelDB always uses the shortest encoding.
+        // LevelDB always writes the shortest varint, so a trailing zero byte means corruption.
         if (next === 0 && factor > 1) throw new RangeError('a number that is longer than necessary')
         return value
       }

@@ -9,13 +9,15 @@ const headerBytes = 7
 const sectorBytes = 512
 const whole = 1
 const first = 2
-// Kind 3 is a middle piece.
+// The kind code of a record's last piece. Code 3, a middle piece, needs no constant.
 const last = 4
 
 export interface LogReading {
   /** All complete records before `endsAt`. */
   readonly records: readonly Buffer[]
-  /** `cutOff` means that the last write is incomplete: the writer is still writing, the writer was killed, or the machine lost power. */
+  /**
+   * How the log ends. `cutOff` means that the last write is incomplete: it is still in progress, or a crash or power loss interrupted it.
+   */
   readonly end: 'whole' | 'cutOff' | 'damaged'
   readonly endsAt: number
 }

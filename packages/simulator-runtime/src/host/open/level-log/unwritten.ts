@@ -63,8 +63,8 @@ export async function assureWritten(
 ): Promise<boolean> {
   const next = nextSequence(batches)
   if (next === undefined) return false
-  // LevelDB stores the number of the last operation that it has read. If this number is higher than expected, another process has written
-  // in the meantime.
+  // Nothing was skipped if the manifest's last sequence number covers all the batches. It can be higher if another process has written
+  // since.
   const manifest = await readManifest(directory, damaged)
   if (manifest === undefined || manifest.lastSequence >= next - 1) return false
   // Replay all batches. Replaying a batch that LevelDB has already applied is harmless.
