@@ -90,7 +90,7 @@ class PastStock {
   take(name: string): Promise<void> {
     return this.ctx.delegate.take(name)
   }
-  /** Returns the label that the transform has stored for an item. */
+  /** Returns the item's quantity, which the transform copied into this simulation object's state. */
   count(name: string): Promise<number | undefined> {
     return this.ctx.state.get<string, number>(name)
   }
@@ -115,7 +115,7 @@ const v2 = defineUpgrade({
   past: PastStock,
   transform: {
     entries: onEntry,
-    // Keep labels of items that do not exist yet.
+    // Carry over items that were assigned a shelf through version 2 but have no entry in version 1.
     futureEntries: async ({ key, value }, { oldState, newState }) => {
       if (!(await oldState.has(key))) await newState.put(key, { count: 0, shelf: value })
     }

@@ -91,8 +91,7 @@ describe("the build of a twin's state", () => {
   })
 
   it('blames a failed read on the disk, fails no call, and starts again', async () => {
-    // The build of the new state must fail, even if the author's function catches the error. The function has not seen the entry, so its
-    // result is wrong.
+    // The state build must fail even though the mapping function catches the read error, because its result is based on a failed read.
     await create(async ({ key }, { oldState, newState }) => {
       const other = await oldState.get('1').catch(() => undefined)
       await newState.put(key, other === true ? 'blue' : 'red')

@@ -26,7 +26,7 @@ export const ledger = defineContract('Ledger', {
   moment: query(z.tuple([]), z.array(z.number()))
 })
 
-/** With these variables, tests control hanging calls from outside and observe them. */
+/** Lets tests release a hanging call and inspect what it did afterwards. */
 export const late: { write: Promise<unknown> | undefined; release: () => void; aborted: boolean } = {
   write: undefined,
   release: () => undefined,

@@ -82,7 +82,7 @@ describe('a call that a command sends after its commit', () => {
     }
     await pay(1)
     await settled()
-    // The first batch stores the command. The second batch stores the call's sequence number.
+    // Two batches are committed before the call is sent: one for the command, and one for the call's sequence number.
     expect(seen).toBe(2)
   })
 
@@ -182,7 +182,7 @@ describe('a call in the outbox', () => {
     }
     await pay(1, 2)
     await until(() => arrived > 0)
-    // The earlier attempt still hangs. The next process sends the call as soon as it has opened the state.
+    // Leave the first attempt hanging, but let later attempts through. The restarted sender resends the call immediately.
     post.after = () => undefined
     await sender.crash()
     await settled()
@@ -309,7 +309,7 @@ describe('a call in the outbox', () => {
 
   it('runs once if it timed out behind other commands at the receiver, and that answer was lost', async () => {
     post.before = async ({ request, method, args, signal }) => {
-      // If the call never gets a new sequence number, the outbox drops it after a day.
+      // If the outbox keeps retrying, advance the clock until the call expires, so that the test fails instead of hanging.
       if (post.sent.length > 10) wallMs += 48 * 3_600_000
       if (post.sent.length > 1) return
       const call = { revision: 1, version: 1, args, signal, seq: 0, doneBelow: 0 }

@@ -69,7 +69,7 @@ describe('going back from a patch', () => {
     expect([await add(2), await add(3)]).toEqual([3, 4])
     await object.crash()
     expect([await add(2), await add(4)]).toEqual([3, 5])
-    // Neither going back nor retrying the upgrade copies the state.
+    // Neither the rollback nor the second upgrade copies the state.
     expect((await object.upgrade()).spaces).toEqual(spaces)
     expect(await add(5)).toBe(7)
   })

@@ -105,7 +105,7 @@ describe('a copy of the state', () => {
         if (name.startsWith('name')) rewritten.push(amount === -1)
     }
     await rehearsal.run()
-    // The calls rewrote the names in reverse order. So if one name is rewritten in the copy, all names after it must be rewritten too.
+    // Check that the copy is a consistent snapshot. The names were updated from last to first, so the updated names must all be at the end.
     expect(rewritten).toHaveLength(600)
     expect(rewritten.slice(rewritten.indexOf(true)).every(each => each)).toBe(true)
   })
@@ -285,8 +285,8 @@ describe('a rehearsal of an upgrade with directory state', () => {
     const first = await rehearsal.run()
     expect(first).toMatchObject({ operations: 0, bytes: copied.bytes })
     expect((await rehearsal.run(first.spaces)).differences).toEqual({ count: 0, named: [] })
-    // The commands ran one after the other. So if the copy lacks the second write of a command, it must lack those of all later commands
-    // too.
+    // Check that the copy is a consistent snapshot. The files got their second write in order, so the files that have it must all come
+    // first.
     const twice = files.slice(0, 20).map(each => each.split('\n').length === 3)
     expect(twice.lastIndexOf(true)).toBe(twice.filter(each => each).length - 1)
   })

@@ -147,7 +147,7 @@ it.each([
   expect(meta).toMatchObject({ current: 1, revision: 1, spaces: { past: {}, future: {} } })
   expect(await made.call(1, 'all', [])).toEqual(afterTrial)
   await made.call(1, 'put', ['later', 9])
-  // Go back a second time. A peer does this if it was killed immediately after going back.
+  // Repeat the rollback, as a peer does if it is killed right after rolling back.
   await made.goBack(1, 'transform')
   expect(await made.call(1, 'all', [])).toEqual([...afterTrial, ['later', 9]].sort(byName))
   await made.upgrade()

@@ -79,7 +79,7 @@ class FoldedNames implements ObjectOf<typeof foldedNames> {
   }
 }
 
-/** Needs no state, because it gets everything from the names of version 1. */
+/** Serves version 2 before the upgrade. It needs no state, because it derives every answer from version 1's names. */
 export class FutureFoldedNames implements ObjectOf<typeof foldedNames> {
   constructor(protected readonly ctx: SimulationContext<typeof spelledNames>) {}
 

@@ -8,7 +8,7 @@ export default {
     shadowedUpgrade({
       transform: async states => {
         await transform(states)
-        // The author wants to assign a colour to the elements that are still uncoloured.
+        // The mistake: the transform colours some uncoloured elements using `Math.random`, so its runs give different results.
         for await (const x of states.oldState.keys()) {
           if ((await states.futureState.has(x)) || Math.random() < 0.5) continue
           await states.newState.put(x, 'green')
