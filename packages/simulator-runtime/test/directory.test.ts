@@ -1,7 +1,20 @@
 import { defined } from '@instar/core'
-import { appendFile, mkdir, mkdtemp, readdir, readFile, rename, rm, symlink, writeFile } from 'node:fs/promises'
+import {
+  appendFile,
+  cp,
+  mkdir,
+  mkdtemp,
+  readdir,
+  readFile,
+  rename,
+  rm,
+  stat,
+  symlink,
+  writeFile
+} from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { DatabaseSync } from 'node:sqlite'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { z } from 'zod'
 import {
@@ -203,18 +216,36 @@ describe('an upgrade of a class with directory state', () => {
 
   it.each([
     ['writes into the old file', (old: string) => appendFile(join(old, 'notes.txt'), 'wrong\n')],
-    ['adds a file there', (old: string) => writeFile(join(old, 'more.txt'), '')]
-  ])('fails if its transform %s, and the old object continues (R13)', async (_what, harm) => {
+    ['moves the old file', (old: string) => rename(join(old, 'notes.txt'), join(old, 'moved'))]
+  ])('continues with unchanged files after a transform that %s and fails (R13)', async (_what, harm) => {
     const wrong = upgradeBy(async states => {
       await harm(states.oldDirectory)
-      await toCards(states)
+      throw new Error('cannot open the store')
     })
     await start([v1, wrong])
     await object.at(1, notes).add('one')
-    await expect(object.upgrade()).rejects.toMatchObject({ code: 'TransformFailed' })
-    expect(object.current).toBe(1)
-    expect((await object.at(1, notes).all())[0]).toBe('one')
-    expect(await object.at(1, notes).add('two')).toBeGreaterThan(1)
+    await expect(object.upgrade()).rejects.toThrow('cannot open the store')
+    expect(await object.at(1, notes).all()).toEqual(['one'])
+  })
+
+  it('lets a transform open SQLite in WAL mode, and copy folders that stay writable', async () => {
+    const initialize = async (path: string) => {
+      await mkdir(join(path, 'cards'))
+      const db = new DatabaseSync(join(path, 'db'))
+      db.exec("pragma journal_mode = wal; create table notes as select 'one' as note")
+      db.close()
+    }
+    const copying = upgradeBy(async ({ oldDirectory, newDirectory }) => {
+      await cp(oldDirectory, newDirectory, { recursive: true })
+      // Root can write to any folder, so the test looks at the mode.
+      expect((await stat(join(newDirectory, 'cards'))).mode & 0o200).toBe(0o200)
+      const db = new DatabaseSync(join(oldDirectory, 'db'), { readOnly: true })
+      await writeFile(join(newDirectory, 'cards', '1'), String(db.prepare('select note from notes').get()?.['note']))
+      db.close()
+    })
+    await start([defineClass(notes, Notes, { state: 'directory', initialize }), copying])
+    await object.upgrade()
+    expect(await object.at(2, cards).all()).toEqual(['one'])
   })
 
   it('starts again with an empty directory after an interrupted transform', async () => {

@@ -88,7 +88,7 @@ export interface TransformStates {
    * rule applies to `newState` and `newDirectory`.
    */
   readonly oldState: ReadOnlyStateView
-  /** The directory of an old class that keeps its state in files. It is read-only. */
+  /** A temporary copy of the old class's directory. The transform may change it, and may move files out of it. */
   readonly oldDirectory: string
   /** The state of the simulation object that has served the new version so far. Empty if there was none. */
   readonly futureState: ReadOnlyStateView

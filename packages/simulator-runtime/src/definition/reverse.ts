@@ -30,7 +30,7 @@ export interface ReverseStates {
    * rule applies to `oldState` and `oldDirectory`.
    */
   readonly newState: ReadOnlyStateView
-  /** The directory of a new class that keeps its state in files. It is read-only. */
+  /** A temporary copy of the new class's directory. The transform may change it, and may move files out of it. */
   readonly newDirectory: string
   /** The state of the simulation object that has served the old version during the trial. Empty if there was none. */
   readonly pastState: ReadOnlyStateView

@@ -33,7 +33,7 @@ export async function findDirectory(stateDirectory: string, space: string): Prom
   }
 }
 
-/** Makes the directory of an object writable and returns its path. @throws InstarError StateDamaged if it is missing */
+/** Returns the path of an object's directory. @throws InstarError StateDamaged if it is missing */
 export async function openDirectory(stateDirectory: string, space: string): Promise<string> {
   const path = await findDirectory(stateDirectory, space)
   if (path === undefined)
@@ -42,7 +42,6 @@ export async function openDirectory(stateDirectory: string, space: string): Prom
       `The state in ${stateDirectory} is damaged: the directory ${folder}/${space} with the object's files is missing. Restore it from a copy.`,
       { detail: { directory: stateDirectory } }
     )
-  await unlock(path)
   return path
 }
 
@@ -57,29 +56,6 @@ export async function syncDirectory(path: string, signal: AbortSignal): Promise<
   await syncOne(path)
 }
 
-/**
- * Runs a transform that may only read the old object's files (R13). The directory is write-protected during the transform, so only root can
- * create, rename or remove files. The files keep their modes and stay writable, so this function checks them for changes afterwards.
- *
- * @throws InstarError TransformFailed if a file has changed
- */
-export async function withReadOnly<T>(path: string, work: () => Promise<T>): Promise<T> {
-  await lock(path)
-  try {
-    const before = await filesOf(path)
-    const result = await work()
-    const after = await filesOf(path)
-    const changed = [...new Set([...before.keys(), ...after.keys()])].find(each => before.get(each) !== after.get(each))
-    if (changed === undefined) return result
-    throw new InstarError(
-      'TransformFailed',
-      `The transform changed ${changed} of the old object's directory, which is read-only for it. The upgrade was not made.`
-    )
-  } finally {
-    await unlock(path)
-  }
-}
-
 /** Deletes every directory for which `isNamed` returns false. Stops when `signal` aborts. */
 export async function deleteOtherDirectories(
   stateDirectory: string,
@@ -89,39 +65,29 @@ export async function deleteOtherDirectories(
   for (const space of await namesIn(join(stateDirectory, folder))) {
     if (signal.aborted) return
     if (isNamed(space)) continue
-    const path = join(stateDirectory, folder, space)
-    if ((await lstat(path)).isDirectory()) await unlock(path)
+    await removeDirectory(join(stateDirectory, folder, space))
+  }
+}
+
+/** Deletes a directory, even if a class or a program has write-protected some of its folders. */
+export async function removeDirectory(path: string): Promise<void> {
+  try {
+    await rm(path, { recursive: true, force: true })
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'EACCES') throw error
+    await makeWritable(path)
     await rm(path, { recursive: true, force: true })
   }
 }
 
-/** Write-protects a directory tree, starting at the top. So `unlock` can tell from the top directory alone whether anything is locked. */
-async function lock(path: string): Promise<void> {
-  const { mode } = await lstat(path)
-  await chmod(path, mode & 0o7777 & ~0o222)
-  for (const each of await directoriesIn(path)) await lock(join(path, each))
-}
-
-async function unlock(path: string): Promise<void> {
-  const { mode } = await lstat(path)
-  if ((mode & 0o200) !== 0) return
-  for (const each of await directoriesIn(path)) await unlock(join(path, each))
-  await chmod(path, (mode & 0o7777) | 0o200)
-}
-
-/** Returns size, modification time and inode of each file. They show whether a file has changed. */
-async function filesOf(path: string, prefix = ''): Promise<Map<string, string>> {
-  const files = new Map<string, string>()
-  for await (const each of opendirEach(path)) {
-    const name = `${prefix}${each.name}`
-    if (each.isDirectory()) {
-      for (const [inside, mark] of await filesOf(join(path, each.name), `${name}/`)) files.set(inside, mark)
-      continue
-    }
-    const { size, mtimeNs, ino } = await lstat(join(path, each.name), { bigint: true })
-    files.set(name, `${size} ${mtimeNs} ${ino}`)
+async function makeWritable(path: string): Promise<void> {
+  try {
+    await chmod(path, ownerOnly)
+    for (const each of await directoriesIn(path)) await makeWritable(join(path, each))
+  } catch (error) {
+    // A failed `rm` goes on deleting other folders in the background.
+    if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
   }
-  return files
 }
 
 async function directoriesIn(path: string): Promise<string[]> {

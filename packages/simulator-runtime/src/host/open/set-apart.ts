@@ -1,5 +1,5 @@
 import type { StateMeta, StateSpaces } from '@instar/core'
-import { cp } from 'node:fs/promises'
+import { copyDirectory } from '../directory/copy-directory.js'
 import { findDirectory, makeDirectory, syncDirectory } from '../directory/directories.js'
 import { storedEntries, type Database } from '../state/merged-entries.js'
 import { afterPrefix } from '../state/view.js'
@@ -52,6 +52,6 @@ async function copySpace({ db, directory, signal }: SetApartInit, from: string, 
   const files = await findDirectory(directory, from)
   if (files === undefined) return
   const copy = await makeDirectory(directory, to)
-  await cp(files, copy, { recursive: true, verbatimSymlinks: true })
+  await copyDirectory(files, copy, signal)
   await syncDirectory(copy, signal)
 }

@@ -1,6 +1,7 @@
 import { InstarError, type ReverseStep, type StateMeta } from '@instar/core'
 import { reverseMapping } from '../build/state-mapping.js'
-import { findDirectory, makeDirectory, withReadOnly, syncDirectory } from '../directory/directories.js'
+import { withCopyOf } from '../directory/copy-directory.js'
+import { findDirectory, makeDirectory, syncDirectory } from '../directory/directories.js'
 import { View } from '../state/view.js'
 import { initialState } from './initial-state.js'
 import type { ReverseCode } from './load-code.js'
@@ -55,14 +56,14 @@ async function workOf(
   const newDirectory = await findDirectory(directory, spaces.object)
   const oldDirectory = object.directory === undefined ? undefined : await makeDirectory(directory, made)
   return async ({ old: access, built, signal }) => {
-    const run = async (): Promise<void> =>
+    const run = async (copy: string | undefined): Promise<void> =>
       code.transform?.({
         get newState() {
           assertKind('new', 'managed', newDirectory)
           return new View(access, prefixOf(spaces.object))
         },
         get newDirectory() {
-          return assertKind('new', 'directory', newDirectory)
+          return assertKind('new', 'directory', copy)
         },
         pastState: new View(access, past),
         get oldState() {
@@ -74,7 +75,7 @@ async function workOf(
         },
         signal
       })
-    await (newDirectory === undefined ? run() : withReadOnly(newDirectory, run))
+    await withCopyOf(newDirectory, signal, run)
     if (oldDirectory !== undefined) await syncDirectory(oldDirectory, signal)
   }
 }

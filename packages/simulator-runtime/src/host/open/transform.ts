@@ -4,7 +4,8 @@ import { BuildAccess, OldAccess } from '../build/build-access.js'
 import { Cursor } from '../build/cursor.js'
 import type { StateMapping } from '../build/state-mapping.js'
 import { MappingRun } from '../build/mapping-run.js'
-import { withReadOnly, syncDirectory } from '../directory/directories.js'
+import { withCopyOf } from '../directory/copy-directory.js'
+import { syncDirectory } from '../directory/directories.js'
 import type { Database } from '../state/merged-entries.js'
 import { afterPrefix, View } from '../state/view.js'
 import { stateError } from './database.js'
@@ -36,14 +37,14 @@ export function whole(
   directories: { readonly old: string | undefined; readonly new: string | undefined }
 ): TransformWork {
   return async ({ old, built, signal }) => {
-    const run = async (): Promise<void> =>
+    const run = async (copy: string | undefined): Promise<void> =>
       transform({
         get oldState() {
           assertKind('old', 'managed', directories.old)
           return new View(old, prefixOf(spaces.old))
         },
         get oldDirectory() {
-          return assertKind('old', 'directory', directories.old)
+          return assertKind('old', 'directory', copy)
         },
         futureState: new View(old, prefixOf(spaces.future)),
         get newState() {
@@ -56,7 +57,7 @@ export function whole(
         pastState: new View(built, prefixOf(spaces.past)),
         signal
       })
-    await (directories.old === undefined ? run() : withReadOnly(directories.old, run))
+    await withCopyOf(directories.old, signal, run)
     if (directories.new !== undefined) await syncDirectory(directories.new, signal)
   }
 }
