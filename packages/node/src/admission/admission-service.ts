@@ -30,10 +30,7 @@ export interface AdmissionServiceInit {
   readonly onChange: () => Promise<void>
   /** Runs when the certificate that this peer includes in its announcements changes. */
   readonly onOwnChange: () => void
-  /**
-   * Exchanges documents with a peer, and connects to it first if necessary. This also delivers the certificates that are stored for that
-   * peer.
-   */
+  /** Syncs trust documents with a peer, connecting first if necessary. The sync also delivers any certificate queued for that peer. */
   readonly reach: (peer: string) => Promise<void>
 }
 
@@ -57,7 +54,7 @@ export interface AdmissionService {
   start(): Promise<void>
   stop(): Promise<void>
   judge(announcer: Announcer): Admission
-  /** Resolves once all peers have been checked against the current admission rules. A new peer waits for this before it decides anything. */
+  /** Resolves once all peers have been checked against the current admission rules. A new peer makes no decisions until then. */
   settled(): Promise<void>
   own(): OwnCertificate | undefined
   /** Returns whether other peers admit this one, and why. */
@@ -80,8 +77,8 @@ export interface AdmissionService {
    */
   submit(bytes: Uint8Array): Promise<SubmittedCertificate>
   /**
-   * Reads the certificate in another peer's announcement. A certificate queued for that peer is dropped unless it expires later than the
-   * announced certificate.
+   * Handles another peer's announcement. If that peer already has a certificate that lasts as long as the certificate queued for it, the
+   * queued certificate is dropped.
    */
   heard(statement: Announcement): void
 }

@@ -58,7 +58,7 @@ export function isNewcomer(state: Readonly<PeerState>): boolean {
   return log.length === 0 || (lineage === undefined && !synced && !isAlone(state))
 }
 
-/** Whether a peer has started again after it was declared gone. */
+/** Whether an excluded peer has restarted since it was declared gone. */
 function hasReturned(
   { peer, upToEpoch = Infinity }: Exclusion,
   { config, epoch, roster }: Readonly<PeerState>
@@ -116,7 +116,7 @@ interface Ending {
   readonly untilMs: number
 }
 
-/** Warns about every peer's certificate that expires soon, because the admission key holder may read the status of any one peer. */
+/** Warns about certificates that expire soon. Other peers' certificates are included, so that any peer's status shows all due renewals. */
 function renewal({ certificate }: AdmissionStatus, state: Readonly<PeerState>, now: Now): readonly string[] {
   const own = certificate === undefined ? [] : [{ peer: state.config.peer, ...timesOf(certificate) }]
   const others = [...state.roster.values()].flatMap(entry => {

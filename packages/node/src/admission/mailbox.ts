@@ -78,7 +78,7 @@ export class Mailbox {
   #forget(peer: string): void {
     if (!this.#waiting.delete(peer)) return
     this.#save().catch((thrown: unknown) => {
-      // Continue. After a restart the certificate is sent again, which does no harm.
+      // A failed deletion is harmless: the certificate is only sent again after a restart.
       this.#init.log.warn({ cause: messageOf(thrown) }, 'could not delete a certificate that was delivered')
     })
   }

@@ -22,7 +22,7 @@ export interface OwnCertificatesInit {
   readonly log: Logger
 }
 
-/** Stores the certificates for this peer, and selects the one for its announcements. */
+/** Stores this peer's certificates, and selects which certificate to announce. */
 export interface OwnCertificates {
   start(): Promise<void>
   /**
@@ -36,7 +36,8 @@ export interface OwnCertificates {
    */
   adopt(bytes: Uint8Array): Promise<void>
   /**
-   * Verifies the certificates in memory again. Call it after the trust documents have changed. @returns whether one of them was accepted
+   * Retries the certificates that could not be verified earlier. Call it after the trust documents have changed.
+   * @returns whether any certificate was accepted
    */
   retry(): Promise<boolean>
   /** Returns the certificate to announce. Prefers a valid certificate, and breaks ties by the latest expiry. */
@@ -55,8 +56,8 @@ class StoredCertificates implements OwnCertificates {
   readonly #init: OwnCertificatesInit
   #kept: readonly Uint8Array[] = []
   /**
-   * Certificates that cannot be verified yet. They stay in memory so that they cannot displace valid certificates on disk. The sender
-   * resends any that are lost.
+   * Certificates that cannot be verified yet. They are not written to disk, where they could displace valid certificates. A restart loses
+   * them, but the sender resends them.
    */
   #waiting: readonly Uint8Array[] = []
   #verified: { readonly under: TrustState | undefined; readonly texts: Map<string, boolean> } = {

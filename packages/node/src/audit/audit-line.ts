@@ -20,7 +20,7 @@ export const auditEvents = [
   'trusted',
   /** The peer crashed after it had stored new trust documents and before it wrote them to the log. */
   'recovered',
-  /** `refused`: a document can never become valid. `refusedMore`: the number of further refusals that have no line of their own. */
+  /** `refused`: a permanently invalid document was received. `refusedMore`: a count of refusals that the rate limit kept out of the log. */
   'refused',
   'refusedMore',
   'signed',
@@ -100,7 +100,7 @@ export function readLine(before: Pick<AuditHead, 'hash'> & Partial<AuditHead>, b
   return { seq, hash, entry: entry as AuditEntry }
 }
 
-/** Returns the hash at the end of a line without checking it. If a line is invalid, the check of the next line continues with this hash. */
+/** Returns the hash at the end of a line, unverified. It lets verification continue past a damaged line. */
 export function claimedHash(bytes: Buffer): string | undefined {
   return ending.exec(bytes.toString('latin1', Math.max(0, bytes.length - endingLength)))?.[1]
 }

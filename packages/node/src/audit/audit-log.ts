@@ -34,7 +34,7 @@ export interface AuditLog {
   close(): Promise<void>
 }
 
-/** The result of checking the newest file. It says where to continue writing. */
+/** The condition of the newest log file at startup, and the position at which writing continues. */
 interface Found {
   readonly file: AuditFile | undefined
   /** The size of the valid part of the file. All bytes after it are cut off. */
@@ -137,7 +137,7 @@ class AuditFiles implements AuditLog {
     await onDisk(file.path, async () => {
       const handle = await open(file.path, 'a', 0o600)
       if (mark !== undefined) await handle.truncate(bytes)
-      // The process that wrote these lines may have ended before they were on disk.
+      // Flush the existing lines, because the previous process may have crashed before its fsync.
       await handle.sync()
       await this.#file.switchTo(file.path, handle, bytes)
     })

@@ -59,7 +59,7 @@ export class Refusals {
 
   #refill(nowMs: number): void {
     const passedMs = nowMs - this.#filledAtMs
-    // If the clock is set back, restart the refill interval. This costs at most one line of the log's allowance.
+    // If the clock was set back, restart the rate limiter's refill interval. At most one token is lost.
     if (passedMs < 0) this.#filledAtMs = nowMs
     const more = Math.floor(Math.max(0, passedMs) / refillMs)
     this.#tokens = Math.min(burst, this.#tokens + more)

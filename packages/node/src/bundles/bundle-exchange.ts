@@ -255,7 +255,7 @@ async function fetchChunks(
         if (!(await provider.reached())) return
         await Promise.all(Array.from({ length: limits.window }, () => work(provider)))
       } catch (thrown) {
-        // The disk of this peer failed, so other peers cannot help.
+        // A local disk error ends the round, because downloading from another peer would fail too.
         board.end()
         throw thrown
       } finally {

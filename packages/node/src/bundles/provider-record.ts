@@ -7,8 +7,8 @@ interface Experience {
 }
 
 /**
- * Tracks which peers have delivered bundle data. Peers that recently sent nothing are asked last, so that peers that falsely claim to have
- * a bundle cannot crowd out the others. Peers that sent wrong bytes are skipped for a while.
+ * Ranks peers as download sources for bundles. Peers that recently delivered nothing are asked last, so falsely advertising a bundle cannot
+ * crowd out working sources. Peers that sent wrong bytes are skipped for a while.
  */
 export class ProviderRecord {
   readonly #now: () => number

@@ -138,7 +138,7 @@ test('removes unneeded things at once when an operator asks, except those of the
   const keep = { bundles: [], states: 'all', isAsked: true } as const
   const one = cleaner()
   const waiting = one.nextAsked()
-  // This cleanup is automatic, so the promise for the cleanup that the operator requested must stay pending.
+  // An automatic cleanup must not resolve `waiting`, which waits for a cleanup requested by the operator.
   expect((await one.clean({ ...keep, isAsked: false })).removed).toEqual([])
   const cleaned = await one.clean(keep)
   expect(cleaned).toMatchObject({ removed: [{ name: old }], later: [{ name: young }] })

@@ -55,8 +55,8 @@ export class ControlServer {
   }
 
   /**
-   * Ends event streams, waits up to a second for unfinished answers, and removes the socket and the secret. Callers that wait until the
-   * peer has ended stay connected. They are disconnected by `release` or when the process ends.
+   * Ends event streams, waits up to a second for unfinished responses, and removes the socket and the secret. Clients waiting for the peer
+   * to exit stay connected until `release` is called or the process exits.
    */
   async stop(): Promise<void> {
     for (const stream of this.#streams) stream.end()
@@ -73,7 +73,7 @@ export class ControlServer {
     await removeAuthorization(this.#init.dataDirectory)
   }
 
-  /** Answers the callers that wait until the peer has ended. Call it if the process continues after the peer has stopped. */
+  /** Completes the responses of clients that are waiting for the peer to exit. Call it if the process outlives the peer. */
   release(): void {
     for (const response of this.#untilEnded) response.end()
   }

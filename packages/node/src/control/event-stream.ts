@@ -46,7 +46,7 @@ export function streamEvents(control: PeerControl, response: ServerResponse, now
   return { end }
 }
 
-/** The text of each event. All clients get the same events, so the text is created only once. */
+/** Caches each serialized event, because all clients receive the same events. */
 const frames = new WeakMap<ControlEvent, string>()
 
 function toFrame(event: ControlEvent): string {

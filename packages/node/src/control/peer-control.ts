@@ -17,7 +17,7 @@ import type { ShownTimer, TimerTarget } from './schema/timers.js'
  * aborts when the caller disconnects.
  */
 export interface PeerControl {
-  /** Returns the status of the peer. It names only the most important other peers, so that it stays small in a large network. */
+  /** Returns the peer's status. To stay small in a large network, the status lists only the most important other peers. */
   status(): PeerStatus
 
   peers(query: PeerQuery): PeerPage
@@ -198,7 +198,7 @@ export interface DocumentVerdict {
   readonly detail?: string | undefined
 }
 
-/** The newest trust documents of a connected peer. */
+/** The versions and hashes of a connected peer's newest trust documents. */
 export interface NeighbourHeads {
   readonly peer: string
   /** The newest document of each role, with the hash of its canonical body. Absent if the peer did not answer. */
@@ -236,9 +236,9 @@ export interface BundleState {
 export interface CallRequest {
   /** The peer to call. Default: any reachable peer of `class`, or this peer if `class` is absent too. */
   readonly peer?: string | undefined
-  /** Default: the class that the called peer runs. */
+  /** The class to call. Defaults to the class that the called peer runs. */
   readonly class?: string | undefined
-  /** Default: the version that this peer runs. */
+  /** The version to call. Defaults to the version that this peer runs. */
   readonly version?: number | undefined
   readonly method: string
   readonly args: readonly Json[]

@@ -22,12 +22,12 @@ export interface EngineInit {
   readonly config: PeerConfig
   readonly journal: Pick<OpenJournal, 'append' | 'compact' | 'bytes'>
   /**
-   * Starts an effect (an action that the core requested) and returns immediately. The result reaches the core later as a fact. The engine
-   * handles the effects `persist` and `wake` itself.
+   * Starts an effect (an action that the core requested) and returns immediately. The result reaches the core later through `input`. The
+   * engine handles the effects `persist` and `wake` itself.
    */
   readonly perform: (effect: Effect) => void
   readonly onEntries?: (entries: readonly JournalEntry[]) => void
-  /** Runs after every step, because other peers may need to know the new state. */
+  /** Runs after the core has handled each input, so that state changes can be announced to other peers. */
   readonly onChange: () => void
   readonly wallMs: () => number
   /** Returns the monotonic time in milliseconds. */
@@ -43,7 +43,7 @@ const journalRetryMsDefault = 2000
 
 /**
  * Connects the core to the outside world (§11). The core is the pure function `step`, which makes all of the peer's decisions. The engine
- * feeds facts to the core, writes the decisions to the journal, and then carries them out.
+ * feeds input events (`Fact`) to the core, writes the decisions to the journal, and then carries them out.
  */
 export class Engine {
   readonly #init: EngineInit
@@ -56,7 +56,7 @@ export class Engine {
   #wake: NodeJS.Timeout | undefined
   #last: Promise<void> = Promise.resolve()
 
-  /** @throws InvariantViolation from `input` if a fact contradicts the core's state. The process must restart after this error. */
+  /** `input` throws InvariantViolation if an event contradicts the core's state. The process must restart after this error. */
   constructor(init: EngineInit) {
     this.#init = init
     this.#journalRetryMs = init.journalRetryMs ?? journalRetryMsDefault
@@ -64,14 +64,14 @@ export class Engine {
   }
 
   /**
-   * Handles a fact. First writes the resulting journal entries to disk, and then starts the other actions in order. Data from another peer
-   * never make this throw.
+   * Passes an input event to the core. Writes the resulting journal entries to disk, and then starts the other effects in order. Data from
+   * another peer never makes this method throw.
    */
   input(fact: Fact): void {
     for (const each of this.#init.faults?.filter(fact) ?? [fact]) this.#handle(each)
   }
 
-  /** The current state of the core. Do not change it, and do not keep it: the next fact makes it invalid. */
+  /** The core's current state. Do not modify or cache it: the next call of `input` invalidates it. */
   get state(): Readonly<PeerState> {
     return this.#state
   }
@@ -92,7 +92,7 @@ export class Engine {
   }
 
   /**
-   * Does the same as {@link settled}, but rejects if the journal cannot be written. So a caller gets an answer even if the disk is full.
+   * Like {@link settled}, but rejects if the journal cannot be written, so that the caller does not hang on a full disk.
    *
    * @throws InstarError DiskFull, DataDirectoryDamaged
    */
@@ -112,7 +112,7 @@ export class Engine {
     )
   }
 
-  /** Ignores all further facts. Resolves when all earlier decisions are on disk. */
+  /** Ignores all further input. Resolves when all earlier decisions are on disk. */
   async stop(): Promise<void> {
     this.#stopped = true
     clearTimeout(this.#wake)

@@ -21,7 +21,7 @@ import { InstarError, type Effect, type Fact, type Phase } from '@instar/core'
 export interface FaultInjector {
   before(effect: Effect): void
   after(effect: Effect): void
-  /** Returns the facts to handle now, normally just `fact`. During an injected delay, facts are held back and returned together at the end. */
+  /** Returns the input events to handle now, normally just `fact`. An injected delay buffers events and returns them all when it ends. */
   filter(fact: Fact): readonly Fact[]
   /** Call it after each step of the core. It starts a delay if a version has reached the chosen phase. */
   stepped(phaseOf: (version: number) => Phase | undefined): void
@@ -56,7 +56,7 @@ const hostFault = /^kill-host:after:command:([1-9][0-9]{0,5})$/
 const holdFault = /^hold:([A-Za-z]+)@([0-9]+)$/
 const killFault = /^kill(-all|-hosts)?:(?:(before|after):([A-Za-z]+)(?:@([0-9]+))?|(before):(stage-[a-z]+))$/
 
-/** @throws InstarError BadInput for a fault that it does not know */
+/** Parses the value of `INSTAR_FAULTS`. @throws InstarError BadInput for an unknown fault */
 export function parseFaults(
   text: string | undefined,
   { kill, print }: Acts = { kill: killNow, print: printNow }

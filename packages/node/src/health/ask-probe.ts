@@ -4,7 +4,7 @@ import type { HostPort } from '../host/host-port.js'
 
 type Probe = Extract<Effect, { effect: 'probe' }>
 
-/** If the host needs more than this share of the timeout for a trivial call, it is busy with other calls. */
+/** The host counts as busy if a trivial call takes longer than this fraction of the probe's timeout. */
 const promptShare = 0.1
 
 /**
@@ -39,7 +39,7 @@ export async function askProbe(
     caller: self,
     isProbe: true
   } as const
-  // The host answers this call itself, without running the service's code.
+  // Test whether the host is busy by also requesting the contract, a trivial call that runs no service code.
   const prompt = host.call({ ...call, revision, method: contractMethod }, encodeValue([]), signal)
   const isPrompt = answeredWithin(prompt, promptShare * timeoutMs)
   try {

@@ -25,7 +25,7 @@ export class CallWindow {
   #previous: Half | undefined
   #droppedSuccesses = 0
 
-  /** Counts calls in two periods, and forgets the older period as a whole. So nothing has to be stored for each call. */
+  /** The window consists of two time buckets. The older bucket is dropped as a whole, so no per-call data is stored. */
   constructor(now: () => number) {
     this.#now = now
     this.#current = createHalf(now())

@@ -13,7 +13,7 @@ export class LoadWatch {
   constructor(init: {
     readonly calls: () => number
     readonly report: (callsPerSecond: number) => void
-    /** Monotonic milliseconds. */
+    /** Returns the monotonic time in milliseconds. */
     readonly now: () => number
   }) {
     this.#last = { calls: init.calls(), atMs: init.now() }

@@ -26,8 +26,8 @@ export interface CallGate {
   /** Settles the calls that were running when `host` exited. Calls that caused the exit fail. Other calls are resent if resending is safe. */
   ended(host: HostChannel, isGuilty: (call: HostCallHeader) => boolean, cause: string): void
   /**
-   * The calls that this host may still have been working on when it ended, one for each caller and method. They include calls that passed
-   * their deadline after the host's last answer.
+   * Returns the calls that may have been running when `host` exited, deduplicated by caller and method. Timed-out calls are included unless
+   * the host has answered another call since.
    */
   underWay(host: HostChannel): readonly HostCallHeader[]
   /** Refuses all calls from now on. The gate cannot be opened again. */
@@ -69,7 +69,7 @@ interface Waiting extends PendingCall {
 /** Calls to one host that cannot be answered until the cause of the host's exit is known. */
 interface UnsettledCalls {
   readonly interrupted: Array<{ readonly call: Waiting; readonly error: CallError }>
-  /** Calls that passed their deadline after the last answer of the host. The host may still be busy with them. */
+  /** Calls that timed out since the host last responded. The host may still be running them. */
   readonly overrun: HostCallHeader[]
   /** Why the host ended. Undefined until that is known. */
   ending: { readonly isGuilty: (call: HostCallHeader) => boolean; readonly cause: string } | undefined
@@ -171,7 +171,7 @@ export function createCallGate({ limits, now, retryAfterMs, onFailed, health }: 
 
   function failed(call: Waiting, from: HostChannel, error: CallError, elapsedMs: number): void {
     if (error.code === 'Unreachable') {
-      // The connection to a process breaks before its exit is reported. Send nothing more to this host.
+      // The host's socket closed, so its exit event will follow. Stop sending calls to this host now.
       if (state === 'open' && host === from) down()
       const { interrupted, ending } = unsettledOf(from)
       if (ending === undefined) interrupted.push({ call, error })

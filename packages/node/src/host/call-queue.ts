@@ -28,7 +28,7 @@ export interface PendingCall {
   readonly signal: Cancellation
   readonly arrivedAt: number
   sends: number
-  /** `unknown` if a host ended without answering the call. */
+  /** Whether the call has run. It is `unknown` if a host exited without answering the call. */
   executed: 'no' | 'unknown'
 }
 

@@ -9,8 +9,8 @@ interface ChildRehearsal {
   load(): Promise<void>
   run(first: StateSpaces | undefined): Promise<RehearsalRun>
   /**
-   * Repeats the last run, and kills this process after the given share (0 to 1) of its operations. Resolves if the transform has no
-   * operations.
+   * Simulates a crash: reruns the transform and kills this process after the fraction `share` (0 to 1) of its operations. Resolves only if
+   * the transform has no operations.
    */
   dieOnTheWay(share: number): Promise<void>
 }
@@ -38,8 +38,7 @@ export function createChildRehearsal(init: Omit<TransformRehearsalInit, 'signal'
       try {
         await rehearsal.begin(last.first, at, die)
       } catch (thrown) {
-        // The same transform has succeeded before in this process. Ignore the error here: the next process reports whether the transform
-        // fails.
+        // This run only simulates a crash, so just log the error. If the transform is faulty, the next full run reports it.
         process.stderr.write(`the interrupted run failed before it was interrupted: ${messageOf(thrown)}\n`)
         die()
       }

@@ -35,7 +35,7 @@ let preparing = new AbortController()
 let onStage: (report: StageReport) => void = () => undefined
 let simulationFailed: SimulationFailed | undefined
 let commands = 0
-/** Undefined if the operator has set no configuration values. */
+/** Removes configuration values from text. Undefined if the operator has set no values. */
 let redact: Redact | undefined
 
 const crashExitCode = 70
@@ -94,8 +94,8 @@ async function open(signal: AbortSignal): Promise<StateMeta> {
 }
 
 /**
- * Waits until all simulation objects with their own state are complete. So a rehearsal also finds errors that would otherwise occur only
- * after the introduction (§2).
+ * Waits until the simulation objects have built their states, and throws if a build failed. The rehearsal thus catches these errors before
+ * the peer serves the new version (§2).
  */
 async function rehearseBuilds(opened: HostRuntime): Promise<void> {
   await opened.built()

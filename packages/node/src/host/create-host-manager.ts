@@ -56,7 +56,10 @@ export function createHostManager(init: HostManagerInit): HostManager {
     })
   }
 
-  /** Finds out why a host process ended. Answers the calls that were running, and bans the call that ended the process. */
+  /**
+   * Determines why a host process exited, and fails or resends its unanswered calls. If a call crashed the host, bans its caller from that
+   * method.
+   */
   function handleHostExit(host: HostProcess, exit: ProcessExit): HostEnding {
     const ending = judge(exit, host.plan, host.facades, gate.underWay(host.channel))
     // A host that was not serving calls was stopped by the peer, so its exit is not a fault in the service's code.
@@ -70,7 +73,7 @@ export function createHostManager(init: HostManagerInit): HostManager {
   }
 
   function banCause({ refused, blame, by, kind, cause }: HostEnding, { facades }: HostProcess): void {
-    // If it is unknown which caller ended the host, ban the method for all callers without a certificate.
+    // If the failing method is known but its caller is not, ban the method for all callers without a certificate.
     const call = refused ?? (by === 'unknown' && kind !== 'crashed' ? blame?.entries.at(-1) : undefined)
     const facade = facades.find(each => each.revision === call?.revision)
     if (call === undefined || facade === undefined) return
@@ -102,7 +105,7 @@ export function createHostManager(init: HostManagerInit): HostManager {
       dieAfterCommand,
       now
     })
-    // `watch` handles the exit of the host that answers calls.
+    // Skip the serving host, because the function `watch` handles its exit.
     void host.exited.then(exit => {
       if (serving?.host !== host) handleHostExit(host, exit)
     })
@@ -157,7 +160,7 @@ export function createHostManager(init: HostManagerInit): HostManager {
     const inAnotherProcess = (): Promise<SwitchResult> =>
       runSwitch({
         plan,
-        // `take` clears `serving`. After that, `watch` no longer reports the end of the host.
+        // After `take` has cleared `serving`, the host's exit is no longer reported as unexpected.
         serving: () => serving,
         take: () => {
           const taken = serving
@@ -204,13 +207,12 @@ export function createHostManager(init: HostManagerInit): HostManager {
   }
 
   /**
-   * Refuses commands if `init.refuseCommands` returns an error. Without a running host, queries cannot be told from commands and are
-   * refused too.
+   * Returns the error from `init.refuseCommands`, unless the call is a query. Only a running host can identify queries, so without a host
+   * they are refused too.
    */
   function refuseCommand({ revision, method }: HostCallHeader): CallError | undefined {
     const refusal = init.refuseCommands?.()
-    // Always allow reading the contract and opening a session. A caller that does not know whether a method is a query opens a session
-    // first.
+    // Always allow reading the contract and opening a session, because a client may need both before it sends a query.
     if (refusal === undefined || method === contractMethod || method === openSessionMethod) return undefined
     const facade = serving?.host.facades.find(each => each.revision === revision)
     return facade?.methods.find(each => each.name === method)?.kind === 'query' ? undefined : refusal

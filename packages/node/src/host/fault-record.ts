@@ -5,7 +5,7 @@ export interface Fault {
   readonly className: string
   readonly revision: number
   readonly role: FacadeDescription['role'] | undefined
-  /** Empty if the method is unknown. */
+  /** The name of the failed method, or an empty string if unknown. */
   readonly method: string
   /** The error code that the callers got, or the way in which the host process ended. */
   readonly kind: string

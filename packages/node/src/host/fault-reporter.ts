@@ -6,8 +6,8 @@ import type { HostCallHeader } from './host-port.js'
 import type { HostProcess } from './host-process.js'
 
 /**
- * A failed call is considered too slow if it used at least this fraction of its timeout. The fraction is below 1 because the caller's timer
- * starts earlier.
+ * A timeout is blamed on the service if the call ran for at least this fraction of its time limit. The fraction is below 1 because the
+ * caller's timer starts, and so expires, earlier than this peer's.
  */
 const lateShare = 0.75
 const reportedMax = 100

@@ -28,11 +28,10 @@ export interface HostEnding {
   /** The caller whose call caused the host's exit. Undefined if the exit was not caused by a call. */
   readonly by: CausedBy | undefined
   /**
-   * The call to ban.
+   * The call to ban for crashing the host.
    *
-   * Undefined if the failure was in a shadow (a method that repeats another version's call on a simulation object's state). Withdrawing the
-   * simulation object is enough to make such a call work again. The exception is a past simulation object during a trial: it cannot be
-   * withdrawn (P2), so the call is banned.
+   * Undefined if the crash was in a shadow, the method that replays a call on a simulation object's state. The peer withdraws that
+   * simulation object instead. A past simulation object cannot be withdrawn during a trial (P2), so in that case the call is banned.
    */
   readonly refused: ServedCall | undefined
 }
@@ -47,8 +46,8 @@ interface Blame {
 }
 
 /**
- * Determines why a host process exited, preferably from the process's last report. Without a report, the running calls are blamed only if
- * they all target one method and only one version's code could have handled them.
+ * Determines why a host process exited, preferably from its watchdog's last report. Without a report, the unanswered calls are blamed only
+ * if they point to a single method of a single version.
  *
  * @param underWay - the calls that the host had not answered
  */
@@ -94,7 +93,7 @@ function wasIdle(
   return wasSeenElsewhere || underWay.length === 0
 }
 
-/** Whether this call has to fail because it ended the host. */
+/** Whether this call crashed the host, and so must fail instead of being resent. */
 export function isGuilty({ kind, blame, by, refused }: HostEnding, call: Omit<ServedCall, 'hops'>): boolean {
   if (refused !== undefined) return isSame(call, refused)
   // Any of the running calls to this method may have brought down the host, so all of them fail.
@@ -128,8 +127,8 @@ function onlyCaller([first, ...others]: readonly RunningCall[], { object }: Host
 }
 
 /**
- * Whether the failed code was a shadow of the call, not the method answering it. `HostEnding.refused` describes the exception for past
- * simulation objects.
+ * Whether the crash happened while a simulation object was replaying a call made to another version. For the exception during trials, see
+ * `HostEnding.refused`.
  */
 function ranAsShadow(call: ServedCall, blame: Blame | undefined, plan: HostPlan): boolean {
   if (blame?.role === 'past') return call.revision > blame.revision && plan.wayBack === undefined
@@ -163,7 +162,7 @@ function isHeapFull({ lastStderr }: ProcessExit): boolean {
   return /heap out of memory|Reached heap limit/.test(lastStderr)
 }
 
-/** The watch thread writes a `seen` report when memory use grows. That report explains the exit only if the process later ran out of memory. */
+/** The watchdog writes a `seen` report when memory use grows. That report explains the exit only if the process later ran out of memory. */
 function snapshotOf(exit: ProcessExit): StackSnapshot | undefined {
   return exit.watch?.type === 'seen' && !isHeapFull(exit) ? undefined : exit.watch
 }
@@ -189,7 +188,7 @@ function fromStack(frames: readonly StackFrame[], facades: readonly FacadeDescri
   return { ...toRunning(innermost), role: innermost.facade.role, entries: found.map(toRunning) }
 }
 
-/** A shadow is named after its method, with a `$` prefix. */
+/** A `$` prefix marks a shadow: `$add` replays calls of `add` on a simulation object's state. */
 function isMethod(facade: FacadeDescription, name: string): boolean {
   return facade.methods.some(each => each.name === name) || /^\$./.test(name)
 }
@@ -205,7 +204,7 @@ function fromCalls(
   const facade = facades.find(each => each.revision === only.revision)
   if (facade === undefined) return undefined
   const { role } = facade
-  // Simulation objects can also have run code for this call: a shadow runs after each command, and an interceptor for every method.
+  // Find simulation objects that may also have run during this call. Interceptors see every call, and shadow methods run after commands.
   const isQuery = facade.methods.find(each => each.name === only.method)?.kind === 'query'
   const others = [...plan.past, ...plan.future].filter(
     ({ revision, model }) => revision !== only.revision && (model === 'interceptor' || (model !== 'direct' && !isQuery))

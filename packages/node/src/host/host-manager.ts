@@ -43,9 +43,12 @@ export interface HostManager extends HostPort {
   copyState(to: string, options: CopyOptions): Promise<CopiedState>
   /** Returns an error if the host can no longer write its state. Such a host refuses commands but still answers queries. */
   broken(): InstarError | undefined
-  /** Names the configuration values that the running code finds missing or invalid. Undefined if all are valid or no host is running. */
+  /**
+   * Returns a message listing the configuration values that are missing or invalid for the running code. Undefined if all are valid or no
+   * host is running.
+   */
   checkConfig(values: ConfigValues): Promise<string | undefined>
-  /** Names the configuration values that the running code does not read. Empty if no host is running. */
+  /** Lists the configuration values that the running code does not read. Empty if no host is running. */
   unreadConfig(values: ConfigValues): Promise<readonly string[]>
   /** Returns the timers of the object. @throws InstarError Stopped if no host is running */
   timers(): HostProcess['timers']
@@ -90,11 +93,11 @@ export interface HostManagerInit {
   readonly onSimulationFailed?: (plan: HostPlan, failed: SimulationFailed) => void
   /** Runs when the version on trial has written an entry that the old class cannot read; see `HostRuntimeInit`. */
   readonly onUnreadable?: (plan: HostPlan, cause: string) => void
-  /** Runs when a method broke its contract or ended the host. */
+  /** Runs when a method has violated its contract or crashed the host. */
   readonly onFault?: (fault: Omit<Fault, 'count' | 'lastWallMs'>) => void
   /** How long a host's event loop may be blocked, and how much memory the process may use. Default: 10 s and 1.5 GiB. */
   readonly watch?: WatchLimits
-  /** Runs when a simulation object with its own state has built that state, so that the host now serves its version. */
+  /** Runs when a simulation object has finished building its state and starts serving its version. */
   readonly onBuilt?: (plan: HostPlan, revision: number) => void
   /** Reports which contract revisions have timers; see `HostRuntimeInit.onTimers`. */
   readonly onTimers?: (revisions: readonly number[]) => void
@@ -132,7 +135,7 @@ export interface HostStats {
   readonly switching: boolean
   readonly uptimeMs?: number
   readonly memory?: HostMemory
-  /** Calls to other peers that commands of the service have queued since this host started (§9). */
+  /** Statistics on the outgoing calls that the service's commands have queued since this host started (§9). */
   readonly outbox?: OutboxStats
   /** The number of the object's timers. */
   readonly timers?: number

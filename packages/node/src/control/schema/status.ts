@@ -170,7 +170,6 @@ const peerCountsSchema = z.object({
   connected: z.int().min(0).meta({ description: 'Known peers that are connected to this one now.' })
 })
 
-/** Another peer, according to its last announcement and the connections of this peer. */
 const labels = z
   .record(z.string(), z.string())
   .meta({ description: 'What the operator says about the peer. Schedules can read it.' })

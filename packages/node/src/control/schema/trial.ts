@@ -2,7 +2,7 @@ import * as z from 'zod'
 
 const count = z.int().min(0)
 
-/** The progress of a trial at this peer. A trial is the time after an upgrade in which the peer can still go back (§15). */
+/** The progress of a trial at this peer. A trial is the period after an upgrade in which the peer can still roll back (§15). */
 export const trialReportSchema = z.object({
   calls: count.meta({
     description:

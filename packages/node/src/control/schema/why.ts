@@ -71,7 +71,7 @@ const versionReasonSchema = z.object({
   })
 })
 
-/** The object that runs, or a simulation object, with the version that it serves. */
+/** Describes a façade: the running object or a simulation object, each of which serves one version. */
 const facadeReasonSchema = z.object({
   version: z
     .int()
