@@ -1,9 +1,6 @@
 import type { CallHeader, Cancellation } from '@instar/rpc'
 
-/**
- * The part of the host manager that the router for calls uses (§10). The router reads only the headers of calls and does not decode their
- * bodies.
- */
+/** The part of the host manager that the call router uses (§10). The router reads only call headers and never decodes bodies. */
 export interface HostPort {
   /**
    * Resolves with the bytes of the result. The call waits if the peer is replacing its host process. The waiting time counts against
@@ -12,7 +9,7 @@ export interface HostPort {
    * @throws CallError, and nothing else
    */
   call(header: HostCallHeader, body: Uint8Array, signal: Cancellation): Promise<Uint8Array>
-  /** Whether a host answers calls now. False if calls wait or are refused. */
+  /** Whether a host is answering calls. False while calls are queued or refused. */
   readonly serving: boolean
 }
 

@@ -38,9 +38,9 @@ export interface HostRequests {
   takeOver: Request<HostPlan, (TakenOver & { readonly facades: readonly FacadeDescription[] }) | undefined>
   /** Builds the new state for the next host process, while this one answers calls. */
   prepare: Request<HostPlan, void>
-  /** Names the configuration values that the loaded code finds missing or invalid. */
+  /** Returns a message listing the configuration values that are missing or invalid for the loaded code. */
   checkConfig: Request<ConfigValues, string | undefined>
-  /** Names the configuration values that the loaded code does not read. */
+  /** Lists the configuration values that the loaded code does not read. */
   unreadConfig: Request<ConfigValues, readonly string[]>
   giveUp: Request<void, void>
   /** Moves entries from the log of the database into its tables, so that the next process can open the state faster. */
@@ -71,7 +71,7 @@ export interface HostRequests {
 
 /** The events that a host process sends without a request. */
 export interface HostEvents {
-  /** A simulation object has completely built its own state. The value is its class revision. */
+  /** A simulation object has finished building its state. The value is its class revision. */
   built: number
   /** The progress of a simulation object that is building its own state. The host reports every unfinished build before it answers `open`. */
   building: BuildProgress
@@ -114,7 +114,7 @@ export interface StageReport {
 
 export interface HostMeasures {
   readonly memory: HostMemory
-  /** Absent if the state is not open. */
+  /** Statistics on the service's queued outgoing calls. Absent if the state is not open. */
   readonly outbox?: OutboxStats
   /** The number of the object's timers. Absent if the state is not open. */
   readonly timers?: number

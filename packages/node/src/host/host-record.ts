@@ -95,7 +95,7 @@ function isSame(pid: number, recorded: string): boolean {
   return entry !== undefined && JSON.stringify(entry) === recorded
 }
 
-/** Undefined if the process does not exist or has ended (a zombie). */
+/** Reads a process's identifying data from /proc. Undefined if the process does not exist or is a zombie. */
 function entryOf(pid: number): Entry | undefined {
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, 'utf8')

@@ -263,7 +263,7 @@ describe('switching hosts', () => {
     await up()
     await call('add', [3])
     const old = (await manager.stats()).pid
-    // The transform of this version never ends. So the new process cannot get past the stage at which the test kills it.
+    // This version's transform hangs, so the switch cannot finish before the test kills the new process.
     const result = await manager.switchHost(upgradePlan('hanging'), {
       onStage: stage => {
         if (stage === at) for (const pid of childrenNow()) if (pid !== old) process.kill(pid, 'SIGKILL')
@@ -405,7 +405,7 @@ describe('clients whose calls are refused because too many are held', () => {
       Array.from({ length: 12 }, (_, i) => i + 1)
     )
     expect(caller.counters).toMatchObject({ calls: 12, answered: 12, failed: 0 })
-    // Two calls have to wait. They are refused when they have waited too long.
+    // At least ten of the twelve calls were refused. The other two fit in the queue, but may have timed out there.
     expect(caller.counters.byCode.Upgrading).toBeGreaterThanOrEqual(10)
     expect(await state()).toEqual([12, 1])
   })

@@ -13,7 +13,7 @@ export function canLockHosts(release: string): boolean {
 
 /**
  * Adds restrictions that Node's permission model lacks; see {@link lockDown}. Also forbids new threads, which could bypass these
- * restrictions. The watch thread must therefore be started first.
+ * restrictions. The watchdog thread must therefore be started first.
  */
 export function lockHost(network: 'open' | 'refused'): void {
   const permission = process.permission as unknown as DroppablePermissions

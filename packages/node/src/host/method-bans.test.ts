@@ -55,7 +55,7 @@ describe('a call that ended the host process', () => {
     })
     expect(refuse('d', 'get')).toBeUndefined()
     expect(refuse(certified)).toBeUndefined()
-    // After each ban, callers with new identities end the host again. The bans become longer, but never longer than ten minutes.
+    // After each ban expires, a new caller crashes the host again. The ban doubles each time, up to ten minutes.
     const pausesMin = Array.from({ length: 6 }, (_, i) => {
       pass(30 * minute)
       expect(refuse('d')).toBeUndefined()

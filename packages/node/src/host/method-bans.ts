@@ -12,7 +12,7 @@ import type { Running } from './host-ending.js'
  */
 export interface MethodBans {
   refuse(call: HostCallHeader): CallError | undefined
-  /** Bans a call. @param call - the call that ended the host; without `caller` if only the method is known */
+  /** Bans a call. @param call - the call that crashed the host. `caller` is omitted if only the method is known. */
   add(call: Running & { readonly caller?: string }, cause: string, isFuture: boolean): void
   /** Lifts all bans. Call it when the host switches to different code. */
   clear(): void
@@ -33,7 +33,7 @@ const longestMs = 6 * 3_600_000
  * callers have no other version to use.
  */
 const longestForAllMs = 10 * 60_000
-/** After this many callers have ended the host, the ban covers all callers without a certificate. */
+/** Once this many callers have crashed the host, the ban covers all callers without a certificate. */
 const callersMax = 3
 const bansMax = 1024
 

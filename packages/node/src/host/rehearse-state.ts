@@ -65,10 +65,7 @@ export interface StateRehearsalReport {
   readonly pauseMs: number
   readonly elapsedMs: number
   readonly runs: number
-  /**
-   * The names of the states whose entries the rehearsal counted but could not check, because the code has no decoder for individual
-   * entries.
-   */
+  /** The states whose entries were counted but not validated, because their class has no decoder for single entries. */
   readonly unread: readonly string[]
   /** The result of rehearsing a rollback with the reverse transform. `differs` counts the entries and files that the round trip changed. */
   readonly back?: { readonly pauseMs: number; readonly entries: number; readonly differs: number }
@@ -189,7 +186,8 @@ async function runAll(init: StateRehearsalInit, scratch: string, copied: CopiedS
       assertSame(init.plan, run)
       if (i === 0) diskBytes = Math.max(0, (await sizeOfFolder(scratch)) - before)
       if (dieAt !== undefined) {
-        // If the transform has no operations to count, kill the process after a fraction of the full run's duration.
+        // Normally the process kills itself after a number of state operations. If the transform performs none, this timeout kills it
+        // midway.
         const patienceMs = run.operations === 0 ? run.tookMs * dieAt : run.tookMs * 10 + 10_000
         await host.dieRehearsing(dieAt, patienceMs, init.signal)
         init.signal.throwIfAborted()
@@ -290,7 +288,7 @@ function toBack({
   return { pauseMs: tookMs, entries, differs: differences.count }
 }
 
-/** The rehearsal could not try the upgrade. `cause` is the reason. */
+/** Thrown when a rehearsal fails for a reason unrelated to the upgrade. `cause` holds that reason. */
 class NotTried extends Error {
   constructor(override readonly cause: unknown) {
     super(messageOf(cause))

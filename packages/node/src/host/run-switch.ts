@@ -6,9 +6,11 @@ import type { HostProcess, OpenOptions } from './host-process.js'
 import { howItEnded } from './process-exit.js'
 import type { StageDetail, SwitchResult, SwitchTimings } from './switch-result.js'
 
-/** The maximum number of `settle` rounds before a host switch. The switch then begins even under heavy write load. */
+/**
+ * The maximum number of rounds of flushing the state before a host switch. Without a limit, constant writes would delay the switch forever.
+ */
 const settleRoundsMax = 20
-/** A `settle` round shorter than this is the final round, because little new data can have been written during it. */
+/** Flushing stops once a round takes less than this, because little new data can have been written in that time. */
 const briefMs = 50
 
 /** The host that answers calls now. */
@@ -98,7 +100,10 @@ export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
     }
   }
 
-  /** Lets the running host build the new state. If a call ends that host in the meantime, the error does not blame the new version. */
+  /**
+   * Asks the running host to build the new state. If an unrelated call crashes that host, throws `Stopped` so that the new version is not
+   * blamed.
+   */
   async function prepare(): Promise<void> {
     const host = init.serving()?.host
     try {

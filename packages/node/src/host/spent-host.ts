@@ -52,8 +52,8 @@ export class SpentHost {
     this.#looking = setTimeout(() => void this.#look(), ms).unref()
   }
 
-  // Whether starting a new host may help. False if the free space cannot be measured. `ProcessNotStarted` means that too many files were
-  // open, a condition that only a retry can test.
+  // Whether a new host may succeed. After `DiskFull`, that requires free disk space. After `ProcessNotStarted` (too many open files), the
+  // only way to find out is to retry.
   async #mayHelp(code: ErrorCode | undefined): Promise<boolean> {
     return (
       code === 'ProcessNotStarted' ||

@@ -136,7 +136,7 @@ export function startHostProcess(init: HostProcessInit): HostProcess {
     await exited
   }
 
-  /** Sends a request to end, and kills the process if it still runs afterwards. Resolves when the process has ended. */
+  /** Waits for a request that should make the process exit, and then kills the process if it is still alive. Resolves after the exit. */
   async function endBy(request: Promise<unknown>): Promise<void> {
     // If the request fails, the process has already ended, or `kill` ends it.
     await request.catch(() => undefined)
@@ -205,7 +205,7 @@ export function startHostProcess(init: HostProcessInit): HostProcess {
     },
     async prepare(next, signal) {
       prepared = next.steps.find(each => each.transform === 'entries')?.toRevision
-      // This request needs no timeout, because each function of the author has its own time limit (§8).
+      // This request needs no timeout, because the host limits the duration of each call to the upgrade's code (§8).
       await host.ask('prepare', next, { task: 'build the new state', timeoutMs: anyMs, signal, graceMs: cancelMs })
     },
     checkConfig: values => host.ask('checkConfig', values, { task: 'check the configuration', timeoutMs: openMs }),
@@ -251,7 +251,7 @@ export function startHostProcess(init: HostProcessInit): HostProcess {
       clear: selection => host.ask('clearTimers', selection, { task: 'clear timers', timeoutMs: anyMs })
     },
     close: () => host.ask('close', undefined, { task: 'close its state', timeoutMs: closeMs }),
-    // Ignore errors. The next request deletes what is left.
+    // Ignore errors, because the next cleanup deletes any remaining old states.
     keepStates: stay =>
       host.ask('keepStates', stay, { task: 'delete old states', timeoutMs: keepMs }).catch(() => undefined),
     // Ignore errors. If the host is too busy to answer, the status shows no measurements.

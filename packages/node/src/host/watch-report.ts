@@ -8,9 +8,9 @@ export interface StackFrame {
   readonly of?: string
 }
 
-/** What the host's main thread was doing when the watch thread paused it. */
+/** What the host's main thread was doing when the watchdog thread paused it. */
 export interface StackSnapshot {
-  /** The innermost function comes first. Empty if the thread could not be stopped. */
+  /** The stack, innermost function first. Empty if the thread could not be paused. */
   readonly frames: readonly StackFrame[]
   /** The call that the code was serving. Null if the code ran outside any call, and absent if unknown. */
   readonly call?: ServedCall | null
@@ -29,7 +29,7 @@ export type WatchReport =
   | (StackSnapshot & { readonly type: 'seen' })
   | (StackSnapshot & { readonly type: 'ending' })
 
-/** The limits of a host process. A second thread of the process, the watch, enforces them. */
+/** The limits that the watchdog thread enforces on a host process. */
 export interface WatchLimits {
   /** How long the event loop is allowed to be blocked while the host answers calls. */
   readonly stallMs: number
@@ -44,23 +44,23 @@ export interface WatchInit extends WatchLimits {
   readonly shared: Int32Array
 }
 
-/** The positions of the values in the memory that the main thread and the watch share. */
+/** Indexes into the array that the main thread shares with the watchdog thread. */
 export const watchIndex = { beats: 0, serving: 1, length: 2 } as const
 
-/** How often the watch checks a host that has work. */
+/** How often the watchdog checks a busy host. */
 export const busyLookMs = 100
 
-/** The file descriptor of the pipe for reports. The watch can write to it even if the main thread is blocked. */
+/** The file descriptor of the pipe for reports. The watchdog thread can write to it even if the main thread is blocked. */
 export const reportDescriptor = 5
 
-/** The name of the global function through which the watch thread reads `servedCall` while the main thread is paused. */
+/** The name of the global function through which the watchdog thread reads `servedCall` while the main thread is paused. */
 export const servedCallName = 'instar.servedCall'
 
 export function writeReport(report: WatchReport): void {
   try {
     writeSync(reportDescriptor, `${JSON.stringify(report)}\n`)
   } catch {
-    // The peer has exited. The watch thread will soon detect the exit and stop this host.
+    // The peer has exited. The watchdog thread will soon detect the exit and stop this host.
   }
 }
 

@@ -16,21 +16,21 @@ import {
 } from './watch-report.js'
 
 /**
- * The watch is the watchdog of a host process. It has its own thread, because the main thread may be stuck in a loop. It kills the process
- * in three cases:
+ * The watchdog of a host process. It has its own thread, because the main thread may be stuck in a loop. It kills the process in three
+ * cases:
  *
  * - The peer has exited. An orphaned host would keep the state locked and block the next host (R13).
  * - The event loop is blocked for too long.
  * - The process uses too much memory.
  *
- * In the last two cases, the watch first pauses the main thread through V8 and reports its stack.
+ * In the last two cases, the watchdog first pauses the main thread through V8 and reports its stack.
  */
 const init = workerData as WatchInit
 const { shared, parent, stallMs, memoryMiB, heapMiB } = init
 
 /** How long to wait for the main thread to pause. Pausing is slow only if native code is running or the machine is busy. */
 const stackMs = { stalled: 5000, memory: 500 }
-/** The watch writes the next report of type `seen` only when memory has grown by this much. */
+/** How much memory use must grow before the watchdog sends another memory warning (a `seen` report). */
 const seenStepMiB = 32
 const bytesPerMiB = 1024 * 1024
 
@@ -88,8 +88,8 @@ function end(waitMs: number, toReport: (snapshot: StackSnapshot) => WatchReport)
 }
 
 /**
- * Reads the name of a class from the class itself, because a bundler may have shortened the name that V8 reports. The options keep V8 from
- * running code of the author.
+ * Reads a class's `name` property, because V8 reports the identifier, which may be minified. The options prevent side effects from the
+ * service's code.
  */
 const className = {
   expression: 'this?.constructor?.name',

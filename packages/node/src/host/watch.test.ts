@@ -38,7 +38,7 @@ class Counter {
   fillHeap () { const all = []; while (true) all.push({ n: all.length }) }
   fillBuffers () { const all = []; while (true) all.push(Buffer.alloc(4 * 1024 * 1024, 1)) }
 }
-// In bundles, the name of the class in the source is shortened.
+// Imitates a minified bundle, in which only the `name` property keeps the real class name.
 class e extends Counter {
   static { Object.defineProperty(this, 'name', { value: 'FutureCounter' }) }
   constructor (ctx) { super(ctx) }
@@ -149,7 +149,7 @@ describe('a host whose code blocks the main thread', () => {
 
       expect(await manager.switchHost(planOf())).toMatchObject({ ok: true })
       expect(await call('add', [1])).toBe('answered')
-      // The method is banned for this caller, so the call does not end the next host.
+      // This caller is now banned from the method, so it cannot crash the next host.
       expect(await call(method)).toMatchObject({
         code: 'MethodBanned',
         message: expect.stringMatching(
@@ -231,7 +231,7 @@ describe('a host that is brought down by one of many callers', () => {
 
   it('finds the caller also if the method fails after its deadline', async () => {
     await start()
-    // The deadlines of all calls share one timer. The report must still name the call whose code was running.
+    // One shared timer handles all call deadlines. A crash triggered by that timer must still be attributed to the right caller.
     const others = callAll('wait')
     expect(await call('throwWhenTold', [], 300)).toMatchObject({ code: 'DeadlineExceeded' })
     for (const each of others) expect(await each).toMatchObject({ code: 'Upgrading' })

@@ -9,14 +9,14 @@ import {
   type WatchLimits
 } from './watch-report.js'
 
-/** Controls the watch from the main thread. The watch is a second thread, which enforces the limits of the process. */
+/** The main thread's handle on the watchdog thread, which enforces the limits of the process. */
 export interface Watch {
   /**
-   * Tells the watch thread whether the host is serving calls. The limit on blocking the event loop applies only while serving, because
-   * transforms have their own time limit.
+   * Sets whether the host is serving calls. Only then does the watchdog check for a blocked event loop, because transforms have their own
+   * time limit.
    */
   serving(isServing: boolean): void
-  /** Call this before work begins. The watch checks an idle host less often, to save processor time. */
+  /** Returns the watchdog to its full check rate, which drops while the host is idle. Call it before work begins. */
   wake(): void
   /** Reports which call the current code is serving. Call it before the process exits because of an uncaught error. */
   ending(): void
@@ -27,7 +27,7 @@ const idleAfterLooks = 30
 const idleLookMsMax = 1000
 
 /**
- * Starts the watch. It ends the process when the peer has ended, or when the process exceeds a limit.
+ * Starts the watchdog thread, which kills this process if the peer exits or a limit is exceeded.
  *
  * @param hasWork returns whether earlier work, such as a call, is still running
  */

@@ -1,6 +1,6 @@
 import { bundlesOfUpgrade, parseDescriptor } from '@instar/core'
 
-/** Returns the ids of all bundles that the descriptors name, each with the first version that uses it. */
+/** Maps the id of each bundle in the descriptors to the first version that uses the bundle. */
 export function bundlesOf(descriptors: Iterable<Uint8Array>): ReadonlyMap<string, number> {
   const bundles = new Map<string, number>()
   for (const bytes of descriptors) {

@@ -6,8 +6,8 @@ import { errorCodeOf } from '../store/disk-errors.js'
 import type { MirrorFetcher, MirrorPlace } from './mirror-place.js'
 
 /**
- * Reads a mirror from a directory, for example on a USB stick. The directory is not trusted. So links that lead out of it are refused.
- * Pipes and devices are refused too, because reading them might never end.
+ * Reads a mirror from an untrusted directory, such as a USB stick. Refuses symbolic links that point outside the directory. Also refuses
+ * pipes and devices, because reading them could block forever.
  */
 export function createDirectoryFetcher(directories: Readonly<Record<MirrorPlace, string>>): MirrorFetcher {
   return {

@@ -52,7 +52,7 @@ export function createHttpFetcher(init: HttpFetcherInit): MirrorFetcher {
         throw toFetchError(thrown, url, init.signal?.aborted === true, signal.aborted)
       } finally {
         clearTimeout(timer)
-        // Cancel the rest of an answer that was refused.
+        // Abort the request, in case its response was rejected before being fully read.
         silent.abort()
       }
     }

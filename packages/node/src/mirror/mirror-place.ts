@@ -1,6 +1,8 @@
 import type { RepositoryFetcher } from '@instar/signer'
 
-/** The directories of a mirror. `metadata` and `targets` form a TUF repository. `bundles` contains the code that the repository names. */
+/**
+ * The directories of a mirror. `metadata` and `targets` form a TUF repository. `bundles` contains the code that the repository refers to.
+ */
 export type MirrorPlace = 'metadata' | 'targets' | 'bundles'
 
 export interface MirrorFetcher extends RepositoryFetcher {

@@ -8,7 +8,7 @@ const backoffFirstMs = 1000
 const backoffMaxMs = 60_000
 
 interface Entry extends KnownPeer {
-  /** Whether this peer has ever been connected to the other one. If not, the addresses are unconfirmed, and are dropped first. */
+  /** Whether this peer has ever connected to the listed peer. If not, the addresses are unconfirmed and are evicted first. */
   readonly met: boolean
   readonly failures: number
   /** When the last connection to the peer ended. Undefined if it is connected now, or if this process has never been connected to it. */
@@ -106,7 +106,7 @@ export class AddressBook {
     return lost
   }
 
-  /** Returns a peer whose connection has ended and that was not dialled again yet. It may still be running. */
+  /** Returns a disconnected peer that has not been redialled yet, and so may still be running. */
   unsure(): KnownPeer | undefined {
     const nowMs = this.#now()
     for (const { peer, addresses, lastSeenMs, leftMs, failures, notBeforeMs } of this.#entries.values())

@@ -22,8 +22,8 @@ export interface AnnouncementPublisherInit {
   readonly keepEpoch: (epoch: number) => Promise<void>
   readonly run: RunRecord
   /**
-   * Runs after this peer has answered another process with the same identity. The two processes exchange announcements until they agree on
-   * which of them accepts commands.
+   * Runs after this process has replied to an announcement from a duplicate of this peer. The two copies exchange announcements until they
+   * agree on which copy accepts commands.
    */
   readonly onAnswer?: () => void
   readonly rates: AnnouncementRates

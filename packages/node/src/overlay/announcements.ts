@@ -24,7 +24,7 @@ import { AnnouncementPublisher } from './announcement-publisher.js'
 import { announcementTopicName } from './topics.js'
 
 interface HeardAnnouncement {
-  /** The content of the envelope. It may lack the certificate. */
+  /** The decoded announcement. Its certificate may have been stripped to save memory. */
   readonly statement: Announcement
   /** When the peer sent the announcement, by this peer's clock: the time of arrival minus the age that the sender gave (§13). */
   readonly receivedAtMs: number
@@ -34,9 +34,9 @@ interface HeardAnnouncement {
 
 export interface AnnouncementsInit {
   readonly overlay: Overlay
-  /** The core decides which announcements are kept, and which of them count. */
+  /** Gives access to the core, which decides which announcements to keep and which may influence decisions. */
   readonly engine: Pick<Engine, 'state' | 'input'>
-  /** The monotonic clock of the engine. */
+  /** Returns the engine's monotonic time in milliseconds. */
   readonly monoMs: () => number
   readonly identity: PrivateKey
   readonly network: string
@@ -44,8 +44,8 @@ export interface AnnouncementsInit {
   readonly keepEpoch: (epoch: number) => Promise<void>
   readonly run: RunRecord
   /**
-   * Runs after this peer has answered another process with the same identity (§13). The callback should sync with neighbours, because
-   * syncing also carries announcements between the two processes.
+   * Runs after this process has replied to a duplicate of this peer (§13). The callback should sync with neighbours, so that they pass the
+   * reply on to the duplicate.
    */
   readonly onAnswer?: () => void
   readonly store: {
@@ -59,7 +59,7 @@ export interface AnnouncementsInit {
   readonly log: Logger
   /** Decides whether the peer of an announcement is admitted, and why (R21). */
   readonly judge: (announcer: Announcer) => Admission
-  /** The peers that the operator has listed. In an open network, only listed peers count as vouched for. */
+  /** The peers in the operator's bootstrap list. They are trusted to relay announcements even without a certificate. */
   readonly namedPeers: ReadonlySet<string>
   readonly ownCertificate?: () => string | undefined
   /** Runs for each new announcement from a peer, and for each announcement restored at startup. */
@@ -67,8 +67,8 @@ export interface AnnouncementsInit {
 }
 
 /**
- * The signed form of every announcement in the core's roster, and the announcements of this peer. An announcement is a signed message with which a peer
- * describes its own state (§13).
+ * Publishes this peer's announcements, and keeps the signed originals of other peers' announcements. An announcement is a signed message
+ * with which a peer describes its own state (§13).
  */
 export interface Announcements {
   /** Restores the stored announcements. Call it before the overlay starts. */
@@ -110,18 +110,22 @@ export interface Announcements {
    */
   submit(envelope: Uint8Array, from: string, ageMs?: number): Promise<Verdict<Announcement>>
   /**
-   * Handles an announcement received while syncing with a neighbour; see `submit`. A neighbour that is not admitted may report only on
-   * itself. Otherwise it could make other peers appear offline, and this peer would stop waiting for them. Likewise, only vouched
-   * neighbours may report on vouched peers.
+   * Like `submit`, for an announcement received during a sync. A neighbour could lie about `ageMs` to make other peers look offline, so
+   * relaying is restricted:
+   *
+   * - A neighbour that is not admitted may not relay other peers' announcements.
+   * - Announcements of `namedPeers` may be relayed only by such a peer, or by a neighbour with a certificate.
    */
   hearFrom(neighbour: string, envelope: Uint8Array, ageMs: number): Promise<Verdict<Announcement>>
   /** Adds a listener for newer announcements. It also gets the id of the neighbour that sent the announcement. */
   onHeard(listener: (statement: Announcement, from: string, admission: Admission) => void): () => void
 }
 
-/** `rejudge` checks this many announcements, and then lets other work run. */
+/** `rejudge` yields to the event loop after checking this many announcements. */
 const judgedAtOnce = 64
-/** The most announcements per minute that are accepted from one peer. A correct peer sends at most 12 + 6 (§13). */
+/**
+ * The rate limit for announcements received from one peer. A correct peer sends at most 12 urgent and 6 other announcements a minute (§13).
+ */
 const acceptedRates: AnnouncementRates = { ...defaultRates, urgentPerMinute: 30 }
 
 export function createAnnouncements(init: AnnouncementsInit): Announcements {
@@ -136,7 +140,7 @@ interface Signed extends Pick<HeardAnnouncement, 'envelope' | 'receivedAtMs'> {
 
 class GossipedAnnouncements implements Announcements {
   readonly #init: AnnouncementsInit
-  /** The key is the announcement in the roster. So an envelope is freed when the core replaces or forgets that announcement. */
+  /** The signed data of each announcement in the core's roster. Weak keys free the data when the core drops the announcement. */
   readonly #signed = new WeakMap<Announcement, Signed>()
   readonly #listeners = new Set<Parameters<Announcements['onHeard']>[0]>()
   readonly #topic: Topic
@@ -233,10 +237,10 @@ class GossipedAnnouncements implements Announcements {
 
   async forget(peers: readonly string[]): Promise<void> {
     try {
-      // A peer may have returned since the core forgot it.
+      // Skip peers that have reappeared since the core removed them from its roster.
       for (const peer of peers) if (this.#roster.get(peer) === undefined) await this.#init.store.dropAnnouncement(peer)
     } catch (thrown) {
-      // After the next start, the core forgets these peers again.
+      // A failed deletion is harmless, because it is repeated after the next restart.
       this.#init.log.warn({ cause: messageOf(thrown) }, 'could not delete a stored announcement')
     }
   }

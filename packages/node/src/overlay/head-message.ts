@@ -11,12 +11,12 @@ import {
 import { encodeContainer, type Container } from './container.js'
 
 export const headMessageBytesMax = 16 * 1024
-/** The number of bytes in a message that are reserved for halts and evidence of forks. */
+/** The bytes reserved in each message for signed halt orders and evidence of forks. */
 const urgentBytesMax = 4 * 1024
 
 /**
- * A gossip message about new trust documents. It names the newest documents of the sender, and contains the most important ones if they
- * fit.
+ * A gossip message about new trust documents. It lists the versions and hashes of the sender's newest documents, and includes the most
+ * important documents that fit.
  */
 export interface HeadMessage {
   readonly heads: Heads
@@ -64,7 +64,7 @@ export function composeHeadMessage(state: TrustState): Uint8Array {
 
 const usualRoles: ReadonlySet<DocumentRole> = new Set(['targets', 'snapshot', 'timestamp', 'descriptor'])
 
-/** Selects as many halts and as much fork evidence as fit in the message. Halts that are still valid have priority. */
+/** Selects the halt orders and fork evidence that fit in the message. Halt orders that are still valid have priority. */
 function urgentOf(documents: readonly TrustedDocument[]): readonly TrustedDocument[] {
   const isHalt = ({ info }: TrustedDocument) => info.role === 'halt'
   const evidence = documents.filter(({ info }) => info.as === 'evidence')

@@ -42,7 +42,7 @@ test('every peer that receives a halt obeys it, even with expired metadata and w
   const network = await makeNetwork()
   const peers = await startGossiping(5, network)
   const next = await network.next()
-  // There is no snapshot and no timestamp for the new targets document, so the trust documents are not fresh.
+  // Deliver version 2 without its snapshot and timestamp, so that the peers' trust documents count as expired.
   for (const peer of peers) for (const document of [next[0]!, next.at(-1)!]) await peer.trust.submit(document, 'x')
   await until(() => peers.every(each => each.versions().length === 2), 'everyone knows version 2')
   for (const peer of peers) expect(peer.trust.freshUntilMs()).toBe(0)
@@ -70,7 +70,8 @@ test('a peer that lacks the targets for a halt pulls them from the sender, and t
   const knows = await startPeer(init)
   const lacks = await startPeer({ ...init, bootstrap: [knows.address] })
   await until(() => knows.heads.followers().length + lacks.heads.followers().length === 2, 'they follow the topic')
-  // Gossip carries no root documents, and these peers sync only hourly. So only the halt can prompt the peer to fetch the documents.
+  // Root documents are never gossiped, and the periodic sync is an hour away. The second peer gets them only if the gossiped halt order
+  // triggers a sync.
   const documents = [...network.documents, ...(await network.next()), await haltOf(network, 2)]
   for (const document of documents) await knows.trust.submit(document, 'the operator')
   await until(() => isHalted(lacks, 2) && lacks.versions().length === 2, 'it has pulled what it lacked')

@@ -36,7 +36,7 @@ const topicScore = createTopicScoreParams({
   firstMessageDeliveriesWeight: 0.1,
   firstMessageDeliveriesDecay: 0.9,
   firstMessageDeliveriesCap: 50,
-  // A topic can be silent for hours. So a neighbour that delivers nothing keeps its score.
+  // Do not penalize neighbours that deliver no messages, because a topic can be quiet for hours.
   meshMessageDeliveriesWeight: 0,
   meshFailurePenaltyWeight: 0,
   // The penalty is the square of the number of rejected messages, and decays over time. gossipsub stops gossiping with a peer after 4
@@ -83,7 +83,7 @@ export async function createNode(init: NodeInit): Promise<Node> {
       maxConnections: openMax + spareConnections,
       maxIncomingPendingConnections: init.sameHost ? sameHost.pendingMax : pendingMax,
       inboundUpgradeTimeout: handshakeMs,
-      // Effectively no limit. The connection gater limits the connections of each host, and also counts those that it refuses.
+      // Effectively disables libp2p's per-host rate limit. `ConnectionLimiter` enforces its own limit, and counts the refusals.
       inboundConnectionThreshold: 10_000
     },
     services: {
