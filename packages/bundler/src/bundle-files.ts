@@ -1,7 +1,7 @@
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { InstarError, parseManifest, type Manifest } from '@instar/core'
-import { manifestOf, sha256 } from './manifest-of.js'
+import { hashFile, sha256 } from './manifest-of.js'
 
 export interface Bundle {
   /** The id of the bundle, which is the hash of its manifest. */
@@ -21,39 +21,45 @@ export async function writeBundle(dir: string, bundle: Pick<Bundle, 'manifestByt
   await writeFile(join(dir, 'manifest.json'), bundle.manifestBytes)
 }
 
-/** Reads a bundle from a folder and verifies every file in it. @throws InstarError BundleInvalid */
+/** Reads a bundle of modules into memory and verifies every file in it. @throws InstarError BundleInvalid */
 export async function readBundle(dir: string): Promise<Bundle> {
-  const manifestBytes = await readOr(join(dir, 'manifest.json'), `${dir} holds no bundle: it has no manifest.json.`)
+  const verified = await verifyBundle(dir)
+  const files = new Map<string, Uint8Array>()
+  for (const file of verified.manifest.files) {
+    const bytes = await readFile(join(dir, 'files', file.path))
+    // The file may have changed since it was verified.
+    if (sha256(bytes) !== file.sha256) throw mismatch(dir, file.path)
+    files.set(file.path, bytes)
+  }
+  return { ...verified, files }
+}
+
+/** Verifies every file of the bundle in a folder, without keeping the files in memory. @throws InstarError BundleInvalid */
+export async function verifyBundle(dir: string): Promise<Omit<Bundle, 'files'>> {
+  const manifestBytes = await readFile(join(dir, 'manifest.json')).catch(
+    failWith(`${dir} holds no bundle: it has no manifest.json.`)
+  )
   const parsed = parseManifest(manifestBytes)
   if (parsed.verdict !== 'accept')
     throw new InstarError('BundleInvalid', `The manifest in ${dir} is not valid: ${parsed.detail}.`)
-  const files = new Map<string, Uint8Array>()
   for (const file of parsed.value.files) {
-    const bytes = await readOr(join(dir, 'files', file.path), `The bundle in ${dir} lacks its file ${file.path}.`)
-    if (bytes.byteLength !== file.bytes || sha256(bytes) !== file.sha256)
-      throw new InstarError(
-        'BundleInvalid',
-        `The file ${file.path} of the bundle in ${dir} does not match its manifest.`
-      )
-    files.set(file.path, bytes)
+    const found = await hashFile(join(dir, 'files', file.path)).catch(
+      failWith(`The bundle in ${dir} lacks its file ${file.path}.`)
+    )
+    if (found.bytes !== file.bytes || found.sha256 !== file.sha256) throw mismatch(dir, file.path)
+    // Check the chunk hashes too, because peers fetch files in chunks and verify each chunk.
+    if (found.chunks.join() !== file.chunks.join())
+      throw new InstarError('BundleInvalid', `The manifest in ${dir} has chunk digests that do not match its files.`)
   }
-  // Check the chunk hashes too, because peers fetch files in chunks and verify each chunk.
-  if (JSON.stringify(manifestOf(files)) !== JSON.stringify(sortFields(parsed.value)))
-    throw new InstarError('BundleInvalid', `The manifest in ${dir} has chunk digests that do not match its files.`)
-  return { bundle: sha256(manifestBytes), manifest: parsed.value, manifestBytes, files }
+  return { bundle: sha256(manifestBytes), manifest: parsed.value, manifestBytes }
 }
 
-async function readOr(path: string, otherwise: string): Promise<Uint8Array> {
-  try {
-    return await readFile(path)
-  } catch (cause) {
-    throw new InstarError('BundleInvalid', otherwise, { cause })
-  }
+function mismatch(dir: string, path: string): InstarError {
+  return new InstarError('BundleInvalid', `The file ${path} of the bundle in ${dir} does not match its manifest.`)
 }
 
-function sortFields(manifest: Manifest): Manifest {
-  return {
-    format: manifest.format,
-    files: manifest.files.map(({ path, bytes, sha256: digest, chunks }) => ({ path, bytes, sha256: digest, chunks }))
+function failWith(message: string): (cause: unknown) => never {
+  return cause => {
+    throw new InstarError('BundleInvalid', message, { cause })
   }
 }

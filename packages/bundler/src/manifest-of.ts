@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto'
-import { chunkBytes, type Manifest } from '@instar/core'
+import { open } from 'node:fs/promises'
+import { chunkBytes, type Manifest, type ManifestFile } from '@instar/core'
 
 /** Creates the manifest of a bundle. It lists the files, sorted by path, with their sizes, their hashes and the hash of every chunk. */
 export function manifestOf(files: ReadonlyMap<string, Uint8Array>): Manifest {
@@ -13,6 +14,27 @@ export function manifestOf(files: ReadonlyMap<string, Uint8Array>): Manifest {
         chunks.push(sha256(bytes.subarray(from, from + chunkBytes)))
       return { path, bytes: bytes.byteLength, sha256: sha256(bytes), chunks }
     })
+  }
+}
+
+/** Returns the size and the hashes of a file. Keeps only one chunk in memory. */
+export async function hashFile(path: string): Promise<Pick<ManifestFile, 'bytes' | 'sha256' | 'chunks'>> {
+  const file = await open(path)
+  try {
+    const { size } = await file.stat()
+    const buffer = Buffer.allocUnsafe(Math.min(size, chunkBytes))
+    const whole = createHash('sha256')
+    const chunks = []
+    for (let from = 0; from < size; from += chunkBytes) {
+      const chunk = buffer.subarray(0, size - from)
+      const { bytesRead } = await file.read(chunk, 0, chunk.byteLength, from)
+      if (bytesRead < chunk.byteLength) throw new Error(`${path} changed while it was read`)
+      whole.update(chunk)
+      chunks.push(sha256(chunk))
+    }
+    return { bytes: size, sha256: whole.digest('hex'), chunks }
+  } finally {
+    await file.close()
   }
 }
 

@@ -9,6 +9,7 @@ import {
 } from '@instar/core'
 import type { ClassDefinition, Contract, SimulationDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
 import { compareContracts, contractFacts, type ContractFacts } from './contract-facts.js'
+import { programFacts, type ProgramFacts } from './program-facts.js'
 
 /** The facts about a module's default export that go into the descriptor. */
 export interface ModuleFacts {
@@ -28,6 +29,8 @@ export interface ModuleFacts {
   readonly reverse?: { readonly loses: string }
   /** How the new class stores its state: as keys and values, or as files. */
   readonly state: StateKind
+  /** Present if the new class is a program. */
+  readonly program?: ProgramFacts
   /** The policy that decides whether a trial has failed (§15). */
   readonly health?: Health
   /**
@@ -56,7 +59,8 @@ export function factsOf(exported: unknown): ModuleFacts {
   if (definition.instar === 'class') {
     const contract = classFacts(definition)
     const state = stateOf(definition)
-    return { kind: 'class', newClass: contract.name, contract, transform: 'none', state, compatible: false }
+    const program = defined({ program: programFacts(definition) })
+    return { kind: 'class', newClass: contract.name, contract, transform: 'none', state, ...program, compatible: false }
   }
   const { from, to, future, past, map } = definition as Partial<UpgradeDefinition>
   if (from === undefined || to === undefined) throw new TypeError('the upgrade lacks its `from` or its `to`')
@@ -73,6 +77,7 @@ export function factsOf(exported: unknown): ModuleFacts {
     contract,
     oldContract,
     ...defined({
+      program: programFacts(to, definition as Partial<UpgradeDefinition>),
       future: future && modelOf(future, to.contract, from),
       past: past && modelOf(past, from, to.contract)
     }),

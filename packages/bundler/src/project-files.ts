@@ -22,21 +22,7 @@ export function ownPackages(): string[] {
  * @param source absolute path of the module
  */
 export function onlyProjectFiles(source: string): Plugin {
-  // The module itself can be a link. Use the folder that contains the link, and not the folder of its target.
-  const folder = realpathSync(dirname(source))
-  const project = projectOf(folder)
-  const isOpen = isReadByOthers(source)
-  const isLinked = linkCheck([...foldersFrom(folder).map(each => join(each, 'node_modules')), ...ownPackages()])
-
-  /** Says why a file cannot be part of a bundle. Returns undefined if it can. */
-  function flawOf(path: string): string | undefined {
-    if (path.includes(`${sep}node_modules${sep}`)) return undefined
-    if (isOpen && !isReadByOthers(path))
-      return `${path} can be read by its owner alone, as private keys are: a bundle is public, so it takes no such file`
-    if (isWithin(project, path) || isLinked(path)) return undefined
-    return `${path} lies outside of the project ${project}: a bundle takes only files of the project and of installed packages`
-  }
-
+  const flawOf = projectFileCheck(source)
   return {
     name: 'only-project-files',
     setup: build => {
@@ -45,6 +31,23 @@ export function onlyProjectFiles(source: string): Plugin {
         return text === undefined ? undefined : { errors: [{ text }] }
       })
     }
+  }
+}
+
+/** Creates a function that says why a file cannot be part of a bundle of the module `source`. It returns undefined if the file can. */
+export function projectFileCheck(source: string): (path: string) => string | undefined {
+  // The module itself can be a link. Use the folder that contains the link, and not the folder of its target.
+  const folder = realpathSync(dirname(source))
+  const project = projectOf(folder)
+  const isOpen = isReadByOthers(source)
+  const isLinked = linkCheck([...foldersFrom(folder).map(each => join(each, 'node_modules')), ...ownPackages()])
+
+  return path => {
+    if (path.includes(`${sep}node_modules${sep}`)) return undefined
+    if (isOpen && !isReadByOthers(path))
+      return `${path} can be read by its owner alone, as private keys are: a bundle is public, so it takes no such file`
+    if (isWithin(project, path) || isLinked(path)) return undefined
+    return `${path} lies outside of the project ${project}: a bundle takes only files of the project and of installed packages`
   }
 }
 
@@ -65,7 +68,7 @@ function isReadByOthers(path: string): boolean {
   return (statSync(path).mode & 0o044) !== 0
 }
 
-function isWithin(folder: string, path: string): boolean {
+export function isWithin(folder: string, path: string): boolean {
   return relative(folder, path).split(sep)[0] !== '..'
 }
 

@@ -15,7 +15,9 @@ export { chooseRun, refusesCommands, meetRun, type OwnRun, type Run, type Standi
 export {
   bundleBytes,
   bundleBytesMax,
+  bundleFilesMax,
   bundleId,
+  bundlePathLengthMax,
   chunkBytes,
   encodeManifest,
   manifestBytesMax,

@@ -154,7 +154,7 @@ describe('a manifest', () => {
     ['unsorted paths', [file('b'), file('a')]],
     ['one path twice', [file('a'), file('a')]],
     ['too few chunk digests', [{ ...file('a', chunkBytes + 1), chunks: [sha] }]],
-    ['more bytes than a bundle may have', [file('a', 200 * 1024 * 1024), file('b', 200 * 1024 * 1024)]]
+    ['more bytes than a bundle may have', [file('a', 1024 ** 3), file('b', 1024 ** 3 + 1)]]
   ])('with %s is refused', (_what, files) => {
     expect(parseManifest(encodeManifest({ format: 1, files }))).toMatchObject({ verdict: 'reject' })
   })

@@ -1,13 +1,15 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
 import type { BuiltBundle, ModuleFacts } from '@instar/bundler'
 import { InstarError, messageOf } from '@instar/core'
 import { describeAttempts } from '@instar/simulator-runtime/confinement'
+import { buildProgram, type BuiltProgram } from './build-program.js'
 
 export interface BuiltClass {
   readonly built: BuiltBundle
   readonly facts: ModuleFacts
+  readonly builtProgram?: BuiltProgram | undefined
   readonly source: string
   readonly hints: readonly string[]
 }
@@ -27,7 +29,8 @@ export async function buildClass(entry: string): Promise<BuiltClass> {
     const facts = await inspectModule(path)
     const { attempts = [] } = facts
     const hints = attempts.length === 0 ? [] : [`When ${entry} was loaded, ${describeAttempts(attempts)}.`]
-    return { built, facts, source: entry, hints }
+    const builtProgram = facts.program && (await buildProgram(facts.program, resolve(entry)))
+    return { built, facts, builtProgram, source: entry, hints }
   } catch (cause) {
     if (!(cause instanceof InstarError)) throw cause
     // Name the author's source file in the error message, instead of the temporary bundle.

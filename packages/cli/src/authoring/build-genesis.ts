@@ -1,11 +1,12 @@
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { BuiltBundle } from '@instar/bundler'
-import { encodeManifest, InstarError, type ClassUpgrade, type Descriptor, type StateKind } from '@instar/core'
-import { createFirstIdentity, instarVersion, writeGenesisSeed } from '@instar/node/control'
+import { defined, encodeManifest, InstarError, type ClassUpgrade, type Descriptor, type StateKind } from '@instar/core'
+import { createFirstIdentity, instarVersion, storeProgramFiles, writeGenesisSeed } from '@instar/node/control'
 import type { AdmissionPolicy, NewProtection } from '@instar/signer'
 import { admissionLedgerFile, signCertificate } from './admission-keys.js'
 import { buildClass } from './build-class.js'
+import type { BuiltProgram } from './build-program.js'
 
 export interface GenesisInit {
   readonly modules: ReadonlyArray<{ readonly name: string | undefined; readonly entry: string }>
@@ -26,6 +27,7 @@ interface GenesisClass {
   readonly built: BuiltBundle
   readonly className: string
   readonly state: StateKind
+  readonly builtProgram: BuiltProgram | undefined
 }
 
 /** Builds and checks the classes of version 1. It writes no files; the returned `write` does. */
@@ -33,12 +35,12 @@ export async function buildGenesis(init: GenesisInit): Promise<Genesis> {
   const classes: GenesisClass[] = []
   const hints: string[] = []
   for (const { name, entry } of init.modules) {
-    const { built, facts, hints: found } = await buildClass(entry)
+    const { built, facts, builtProgram, hints: found } = await buildClass(entry)
     if (facts.kind !== 'class')
       throw new InstarError('BadInput', `${entry} defines an upgrade, but version 1 needs a class (defineClass).`)
     if (name !== undefined && name !== facts.newClass)
       throw new InstarError('BadInput', `${entry} defines the class ${facts.newClass}, not ${name}.`)
-    classes.push({ built, className: facts.newClass, state: facts.state })
+    classes.push({ built, builtProgram, className: facts.newClass, state: facts.state })
     hints.push(...found)
   }
   return {
@@ -61,6 +63,8 @@ export async function buildGenesis(init: GenesisInit): Promise<Genesis> {
       })
       // Create the data directory first. A failure after the keys are written would block a retry, because keys are never overwritten.
       await mkdir(dataDirectory, { recursive: true, mode: 0o700 })
+      for (const files of classes.flatMap(each => each.builtProgram?.bundles ?? []))
+        await storeProgramFiles(dataDirectory, files)
       const keystore = await createKeystore(keysDirectory, protection)
       const { nowMs, policy } = init
       const created = await createNetwork({ keystore, descriptor, nowMs, policy })
@@ -92,7 +96,7 @@ export async function buildGenesis(init: GenesisInit): Promise<Genesis> {
   }
 }
 
-function genesisClass({ className, built, state }: GenesisClass, init: GenesisInit): ClassUpgrade {
+function genesisClass({ className, built, builtProgram, state }: GenesisClass, init: GenesisInit): ClassUpgrade {
   return {
     newClass: className,
     bundle: built.bundle,
@@ -100,6 +104,7 @@ function genesisClass({ className, built, state }: GenesisClass, init: GenesisIn
     compatible: false,
     transform: 'none',
     state,
+    ...defined({ program: builtProgram?.program }),
     durability: init.durability,
     back: 'none',
     // Version 1 needs no schedule, but the descriptor format requires these fields.

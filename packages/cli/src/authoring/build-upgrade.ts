@@ -12,7 +12,7 @@ import {
   type Needs,
   type VersionLog
 } from '@instar/core'
-import type { BuiltBundle } from '@instar/bundler'
+import type { BuiltBundle, ProgramFiles } from '@instar/bundler'
 import { instarVersion } from '@instar/node/control'
 import type { Proposal } from '@instar/signer'
 import { buildClass, type BuiltClass } from './build-class.js'
@@ -63,6 +63,7 @@ export interface BuiltUpgrade {
   readonly descriptor: Descriptor
   readonly proposal: Proposal
   readonly bundles: readonly BuiltBundle[]
+  readonly programFiles: readonly ProgramFiles[]
   readonly hints: readonly string[]
 }
 
@@ -78,8 +79,10 @@ export async function buildUpgrade(init: UpgradeInit): Promise<BuiltUpgrade> {
   const { version } = nextPlace(trusted.state)
   const lowest = version - 1 - supersededBy(init, version).length
   const built: BuiltStart[] = []
+  const programFiles: ProgramFiles[] = []
   for (const start of starts) {
     const each = await buildClass(start.entry)
+    programFiles.push(...(each.builtProgram?.bundles ?? []))
     const change =
       init.kind === 'patch' && start.from === undefined
         ? await patchOf(each, init.contractOf)
@@ -126,6 +129,7 @@ export async function buildUpgrade(init: UpgradeInit): Promise<BuiltUpgrade> {
     descriptor,
     proposal,
     bundles,
+    programFiles,
     hints: built
       .flatMap(({ change }) => [
         ...change.hints,

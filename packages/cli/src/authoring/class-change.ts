@@ -7,7 +7,7 @@ import type { RunningContract } from './running-contracts.js'
 export interface ClassChange {
   readonly fields: Pick<
     ClassUpgrade,
-    'oldClass' | 'newClass' | 'compatible' | 'future' | 'past' | 'transform' | 'state'
+    'oldClass' | 'newClass' | 'compatible' | 'future' | 'past' | 'transform' | 'state' | 'program'
   >
   /**
    * Present if the module has a reverse transform, with which the upgrade can go back. `loses` describes the
@@ -26,7 +26,7 @@ export interface ClassChange {
  * @throws InstarError `BadInput` if the network does not have the old class, or if the module changes a contract that it must keep
  */
 export function changeOf(
-  { facts, source }: BuiltClass,
+  { facts, source, builtProgram }: BuiltClass,
   known: ReadonlyMap<string, StateKind>,
   compatible: boolean,
   version?: number
@@ -54,7 +54,7 @@ export function changeOf(
       ...defined({ oldClass }),
       newClass,
       compatible,
-      ...defined({ future, past }),
+      ...defined({ future, past, program: builtProgram?.program }),
       transform,
       state
     },
@@ -69,7 +69,7 @@ export function changeOf(
  * @throws InstarError `BadInput` if the contract differs
  */
 export async function patchOf(
-  { facts, source }: BuiltClass,
+  { facts, source, builtProgram }: BuiltClass,
   contractOf: (className: string) => Promise<RunningContract>
 ): Promise<ClassChange> {
   const { compareContracts } = await import('@instar/bundler')
@@ -98,7 +98,14 @@ export async function patchOf(
       ? 'Check yourself that conditions in code, such as refine, have not changed.'
       : `Check yourself that conditions in code, such as refine, have not changed, and neither have the validators of ${uncompared.join(', ')}, which have no JSON Schema.`
   return {
-    fields: { oldClass: newClass, newClass, compatible: true, transform: 'none', state: facts.state },
+    fields: {
+      oldClass: newClass,
+      newClass,
+      compatible: true,
+      transform: 'none',
+      state: facts.state,
+      ...defined({ program: builtProgram?.program })
+    },
     hints: [`${compared} ${vouched}`]
   }
 }

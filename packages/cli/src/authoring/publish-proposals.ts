@@ -115,7 +115,7 @@ async function upload(
 ): Promise<void> {
   if (proposal.kind !== 'upgrade') return
   const folder = resolve(io.cwd, options.bundles ?? join(dirname(path), 'bundles'))
-  await uploadBundles(client, proposal.change.manifests, folder, (id, uploaded) =>
+  await uploadBundles(client, proposal.change.descriptor, folder, (id, uploaded) =>
     output.result({ bundle: id, uploadedFiles: uploaded }, () =>
       uploaded === 0 ? `The peer already has bundle ${id.slice(0, 16)}.` : `Uploaded bundle ${id.slice(0, 16)}.`
     )

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
-import { bundleId, defined, InstarError, type Manifest } from '@instar/core'
+import { bundlesOfUpgrade, defined, InstarError, type Descriptor } from '@instar/core'
 import type { Keystore, Ledger, Proposal, Signer, TrustState } from '@instar/signer'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
@@ -15,7 +15,7 @@ import { readProposal, writeProposal } from './proposal-file.js'
 import { catchUp } from './publish-proposals.js'
 import { scheduleCodeOf } from './schedule-code.js'
 import { readTrustAfter } from './trust-after.js'
-import { readNamedBundle } from './upload-bundles.js'
+import { verifyNamedBundle } from './upload-bundles.js'
 import { askIfIrreversible, type IrreversibleOptions } from './way-back.js'
 
 export interface SignProposalOptions extends WriteOptions, SigningOptions, IrreversibleOptions {
@@ -52,7 +52,7 @@ export async function signProposalFile(file: string, options: SignProposalOption
       'KeyNotAuthorized',
       `${options.keys} contains no key that may sign this proposal (${proposal.kind}).`
     )
-  if (proposal.kind === 'upgrade') await assertBundles(proposal.change.manifests, join(dirname(path), 'bundles'))
+  if (proposal.kind === 'upgrade') await assertBundles(proposal.change.descriptor, join(dirname(path), 'bundles'))
   const words = [...describeProposal(proposal, trusted), ...(await scheduleCodeOf(proposal, path))]
   output.line(words)
   output.line()
@@ -85,9 +85,9 @@ export async function signProposalFile(file: string, options: SignProposalOption
 }
 
 /** Verifies the bundles stored beside the proposal. The folder may be missing, because a signer may receive only the proposal file. */
-async function assertBundles(manifests: readonly Manifest[], folder: string): Promise<void> {
+async function assertBundles({ classes }: Descriptor, folder: string): Promise<void> {
   if (!existsSync(folder)) return
-  for (const id of manifests.map(bundleId)) await readNamedBundle(id, join(folder, id))
+  for (const id of new Set(classes.flatMap(bundlesOfUpgrade))) await verifyNamedBundle(id, join(folder, id))
 }
 
 /** Returns the signers of a keystore that may sign this proposal. */

@@ -8,6 +8,7 @@ export const waysBack = ['exact', 'transform', 'copy', 'none'] as const satisfie
 
 /**
  * Chooses the `back` mode of a class upgrade. The default is:
+ * - `copy` for a program without a reverse transform, because many programs convert their files when they start
  * - `exact` for a twin, or a compatible upgrade without a transform
  * - `transform` for an upgrade with a reverse transform
  * - `none` otherwise
@@ -18,12 +19,21 @@ export const waysBack = ['exact', 'transform', 'copy', 'none'] as const satisfie
 export function wayBackOf(
   { fields, reverse }: Pick<ClassChange, 'fields' | 'reverse'>,
   chosen: ClassUpgrade['back'] | undefined
-): Pick<ClassUpgrade, 'back' | 'loses'> {
-  const back = chosen ?? (reverse !== undefined ? 'transform' : isExact(fields) ? 'exact' : 'none')
+): Pick<ClassUpgrade, 'back' | 'loses' | 'program'> {
+  const back = chosen ?? (reverse === undefined ? defaultWayBack(fields) : 'transform')
   const flaw = flawOf(back, fields, reverse !== undefined)
   if (flaw !== undefined)
     throw new InstarError('BadInput', `The upgrade to ${fields.newClass} does not support --back ${back}: ${flaw}.`)
-  return back === 'transform' ? { back, ...reverse } : { back }
+  if (back === 'transform') return { back, ...reverse }
+  if (fields.program === undefined) return { back }
+  // Signers should not see a reverse migration that will never run.
+  const { reverse: _unused, ...program } = fields.program
+  return { back, program }
+}
+
+function defaultWayBack(fields: ClassChange['fields']): ClassUpgrade['back'] {
+  if (fields.program !== undefined && fields.oldClass !== undefined) return 'copy'
+  return isExact(fields) ? 'exact' : 'none'
 }
 
 /** Whether a peer can go back to the old class without losing data that the new class wrote. */
@@ -42,7 +52,7 @@ function flawOf(back: ClassUpgrade['back'], fields: ClassChange['fields'], hasRe
 
 /** Returns a warning for the author if the upgrade cannot go back and `--back` was not given. */
 export function wayBackHint({ fields, reverse }: Pick<ClassChange, 'fields' | 'reverse'>): string | undefined {
-  if (isExact(fields) || reverse !== undefined || fields.oldClass === undefined) return undefined
+  if (defaultWayBack(fields) !== 'none' || reverse !== undefined || fields.oldClass === undefined) return undefined
   const price =
     fields.transform === 'none'
       ? 'callers wait while the state is copied'

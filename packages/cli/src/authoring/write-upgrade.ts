@@ -1,5 +1,5 @@
 import { join, resolve } from 'node:path'
-import { encodeDescriptor, encodeManifest, type Descriptor } from '@instar/core'
+import { bundleBytes, encodeDescriptor, encodeManifest, type Descriptor } from '@instar/core'
 import type { Io } from '../io.js'
 import type { UpgradeOptions } from '../options/upgrade.js'
 import { createOutput } from '../output/output.js'
@@ -16,10 +16,10 @@ export async function writeUpgrade(built: BuiltUpgrade, options: UpgradeOptions,
   if (!isDry) await writeAll(out, built)
   const { descriptor, hints } = built
   const functions = functionsIn(descriptor)
-  const bundles = [...descriptor.classes, ...functions].map(each => each.bundle)
+  const bundles = [...descriptor.classes, ...functions, ...built.programFiles].map(each => each.bundle)
   output.result({ dryRun: isDry, version: descriptor.version, out, bundles, descriptor, hints }, () => [
     `Version ${descriptor.version}, ${descriptor.title}:`,
-    ...descriptor.classes.map(each => `  ${classWords(each)}`),
+    ...descriptor.classes.flatMap(each => [`  ${classWords(each)}`, ...programLines(each, built)]),
     ...functions.map(({ entry, bundle }) => `  scheduling function ${entry}, bundle ${bundle.slice(0, 16)}`),
     ...hints.map(hint => output.style('yellow', `Note: ${hint}`)),
     '',
@@ -42,10 +42,20 @@ function classWords(each: Descriptor['classes'][number]): string {
   return `${from} ${each.newClass}${start} (${parts.join(', ') || 'code only'}), bundle ${each.bundle.slice(0, 16)}`
 }
 
-async function writeAll(out: string, { proposal, descriptor, bundles }: BuiltUpgrade): Promise<void> {
-  const { writeBundle } = await import('@instar/bundler')
+function programLines({ program }: Descriptor['classes'][number], { programFiles }: BuiltUpgrade): readonly string[] {
+  return Object.entries(program?.files ?? {}).flatMap(([platform, bundle]) => {
+    const manifest = programFiles.find(each => each.bundle === bundle)?.manifest
+    if (manifest === undefined) return []
+    const size = `${manifest.files.length} file(s), ${bundleBytes(manifest).toLocaleString('en')} bytes`
+    return `    program for ${platform === 'any' ? 'any platform' : platform}: ${size}, bundle ${bundle.slice(0, 16)}`
+  })
+}
+
+async function writeAll(out: string, { proposal, descriptor, bundles, programFiles }: BuiltUpgrade): Promise<void> {
+  const { writeBundle, writeProgramFiles } = await import('@instar/bundler')
   for (const { bundle, manifest, files } of bundles)
     await writeBundle(join(out, 'bundles', bundle), { manifestBytes: encodeManifest(manifest), files })
+  for (const files of programFiles) await writeProgramFiles(join(out, 'bundles', files.bundle), files)
   await writeAtomically(join(out, 'descriptor.json'), encodeDescriptor(descriptor))
   await writeProposal(join(out, 'proposal.json'), proposal)
 }

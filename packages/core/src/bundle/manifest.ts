@@ -7,29 +7,36 @@ import { accept, reject, type Verdict } from '../verdict.js'
 /** Files are transferred and verified in chunks of this size. Only the last chunk of a file can be shorter. */
 export const chunkBytes = 256 * 1024
 /** The size limit of a manifest. */
-export const manifestBytesMax = 1024 * 1024
+export const manifestBytesMax = 16 * 1024 * 1024
 /** The size limit for all files of a bundle together. */
-export const bundleBytesMax = 256 * 1024 * 1024
+export const bundleBytesMax = 2 * 1024 ** 3
+/** The maximum number of files in a bundle. */
+export const bundleFilesMax = 50_000
+/** The maximum length of a path in a bundle. */
+export const bundlePathLengthMax = 500
 
-/** A path that cannot lead out of the folder of the bundle. It has no `..`, no leading slash, no backslash and no drive name. */
-const bundlePath = z
-  .string()
-  .max(200)
-  .regex(/^(?!\.{1,2}(\/|$))[A-Za-z0-9._-]+(\/(?!\.{1,2}(\/|$))[A-Za-z0-9._-]+)*$/)
+const bundlePath = z.string().max(bundlePathLengthMax)
 
 const manifestSchema = z.strictObject({
-  format: z.literal(1),
+  /** Format 1 contains modules, with names that every file system can store. Format 2 contains the files of a program. */
+  format: z.literal([1, 2]),
   files: z
     .array(
       z.strictObject({
         path: bundlePath,
         bytes: z.int().min(0).max(bundleBytesMax),
         sha256: hexDigest,
-        chunks: z.array(hexDigest).max(Math.ceil(bundleBytesMax / chunkBytes))
+        chunks: z.array(hexDigest).max(Math.ceil(bundleBytesMax / chunkBytes)),
+        executable: z.literal(true).exactOptional()
       })
     )
     .min(1)
-    .max(1000)
+    .max(bundleFilesMax),
+  /** Symbolic links. Each `target` is the path of a file or folder of this bundle, so no link can lead out of it. */
+  links: z
+    .array(z.strictObject({ path: bundlePath, target: bundlePath }))
+    .max(bundleFilesMax)
+    .exactOptional()
 })
 
 /** The list of all files in a bundle with their hashes, sorted by path. The hash of the manifest is the id of the bundle. */
@@ -43,7 +50,7 @@ export function parseManifest(bytes: Uint8Array, bundle?: string): Verdict<Manif
     return reject('TooLarge', `a manifest of ${bytes.byteLength} bytes, at most ${manifestBytesMax} are read`)
   if (bundle !== undefined && sha256Hex(bytes) !== bundle)
     return reject('WrongHash', 'the manifest is not the one that the bundle id names')
-  const json = parseBoundedJson(bytes, { bytesMax: manifestBytesMax, depthMax: 6, itemsMax: 40_000 })
+  const json = parseBoundedJson(bytes, { bytesMax: manifestBytesMax, depthMax: 6, itemsMax: 14 * bundleFilesMax })
   if (json.verdict !== 'accept') return json
   const parsed = manifestSchema.safeParse(json.value)
   if (!parsed.success) return reject('NotAManifest', z.prettifyError(parsed.error).replace(/\n/g, ' ').slice(0, 500))
@@ -75,31 +82,45 @@ function flawOf(manifest: Manifest): string | undefined {
   }
   return bundleBytes(manifest) > bundleBytesMax
     ? `the files are larger than ${bundleBytesMax} bytes together`
-    : flawOfNames(manifest)
+    : (flawOfModules(manifest) ?? flawOfNames(manifest))
 }
 
 /** Windows reserves some names for devices, with any extension, and removes a dot at the end of a name. */
-const strangeName = /^(con|prn|aux|nul|com\d|lpt\d)(\.|$)|\.$/
+const unportableName = /^(con|prn|aux|nul|com\d|lpt\d)(\.|$)|\.$|[^\w.-]/i
+
+function flawOfModules({ format, files, links }: Manifest): string | undefined {
+  if (format !== 1) return undefined
+  if (links !== undefined || files.some(file => file.executable === true))
+    return 'only the files of a program can be links or executables'
+  const unportable = files.find(
+    ({ path }) => path.length > 200 || path.split('/').some(name => unportableName.test(name))
+  )
+  return unportable && `${unportable.path} cannot be stored on every file system`
+}
+
+/** Matches a path that could lead out of the bundle's folder, or that has a backslash, a control character or invalid Unicode. */
+const unsafePath = /(^|\/)\.{0,2}(\/|$)|^[A-Za-z]:|[\\\p{Cc}\p{Cs}]/u
 
 /**
- * Checks that every file system can store the files. Some file systems do not distinguish upper and lower case. And no file system allows a
- * file and a folder with the same name.
+ * Checks that all paths are safe, and that each path is only one of a file, a folder and a link. Modules must also fit on file systems that
+ * do not distinguish upper and lower case.
  */
-function flawOfNames({ files }: Manifest): string | undefined {
-  const known = new Map<string, { readonly name: string; readonly isFile: boolean }>()
-  for (const { path } of files) {
-    const parts = path.split('/')
-    for (let end = 1; end <= parts.length; end++) {
-      const name = parts.slice(0, end).join('/')
-      const folded = name.toLowerCase()
-      if (strangeName.test(folded.slice(folded.lastIndexOf('/') + 1)))
-        return `${path} cannot be stored on every file system`
-      const isFile = end === parts.length
-      const before = known.get(folded)
-      if (before === undefined) known.set(folded, { name, isFile })
-      else if (before.name !== name || before.isFile || isFile)
-        return `${path} and ${before.name} cannot both be stored`
+function flawOfNames({ format, files, links = [] }: Manifest): string | undefined {
+  const known = new Map<string, { readonly name: string; readonly isFolder: boolean }>()
+  for (const { path } of [...files, ...links]) {
+    if (unsafePath.test(path)) return `the path ${JSON.stringify(path)} is not allowed in a bundle`
+    for (let end = path.length; end > 0; end = path.lastIndexOf('/', end - 1)) {
+      const name = path.slice(0, end)
+      const key = format === 1 ? name.toLowerCase() : name
+      const isFolder = end < path.length
+      const before = known.get(key)
+      if (before === undefined) known.set(key, { name, isFolder })
+      else if (before.name === name && before.isFolder && isFolder) break
+      else return `${path} and ${before.name} cannot both be stored`
     }
+    if (known.size > 3 * bundleFilesMax) return 'there are too many folders'
   }
-  return undefined
+  for (const { path } of links) known.delete(path)
+  const broken = links.find(({ target }) => !known.has(target))
+  return broken && `the link ${broken.path} leads neither to a file of the bundle nor to a folder with files`
 }

@@ -19,7 +19,11 @@ const timeLimitMs = z.int().min(1).max(3_600_000)
 export const programSchema = z.strictObject({
   /** The id of the bundle with the program's files, for each platform such as `linux-x64`. The key `any` covers all other platforms. */
   files: z
-    .record(z.string().regex(/^(any|[a-z0-9]{1,20}-[a-z0-9]{1,20})$/), hexDigest)
+    .record(
+      z.string().regex(/^(any|[a-z0-9]{1,20}-[a-z0-9]{1,20})$/),
+      hexDigest,
+      'must be `any` or a platform such as linux-x64'
+    )
     .refine(files => Object.keys(files).length > 0 && Object.keys(files).length <= 16, 'name 1 to 16 platforms'),
   /** The command that starts the program. */
   run: command,

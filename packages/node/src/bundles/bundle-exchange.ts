@@ -1,8 +1,9 @@
 import { setTimeout as wait } from 'node:timers/promises'
-import { defined, InstarError, invariant, parseManifest } from '@instar/core'
+import { defined, InstarError, invariant } from '@instar/core'
 import { bundleLimits } from '../overlay/limits.js'
 import type { Overlay } from '../overlay/overlay.js'
 import type { Refusals } from '../overlay/refusals.js'
+import { sha256 } from './bundle-folder.js'
 import { createBundleServer, bundleProtocol } from './bundle-server.js'
 import type { BundleStore } from './bundle-store.js'
 import { ChunkBoard } from './chunk-board.js'
@@ -140,8 +141,8 @@ async function fetchRounds(fetch: Fetch): Promise<void> {
   let backoffMs = firstMs
 
   function report(providers: number, reason?: string): void {
-    const total = partial?.manifest.files.reduce((sum, file) => sum + file.bytes, 0)
-    const missing = partial?.missing().reduce((sum, ref) => sum + ref.bytes, 0)
+    const total = partial?.bytesTotal
+    const missing = partial?.missingBytes()
     options.onProgress?.({
       bytes: (total ?? 0) - (missing ?? 0),
       ...defined({ bytesTotal: total }),
@@ -159,10 +160,10 @@ async function fetchRounds(fetch: Fetch): Promise<void> {
     try {
       partial ??= await firstManifest(fetch, providers)
       if (partial !== undefined) {
-        const before = partial.missing().length
+        const before = partial.missingBytes()
         await fetchChunks(fetch, partial, providers, report)
-        if (partial.missing().length < before) backoffMs = firstMs
-        if (partial.missing().length === 0) {
+        if (partial.missingBytes() < before) backoffMs = firstMs
+        if (partial.missingBytes() === 0) {
           await partial.finish()
           return
         }
@@ -189,7 +190,7 @@ function whyIncomplete(known: number, reached: number, liars: number): string {
 async function openEarlier({ bundle, store }: Fetch): Promise<PartialBundle | undefined> {
   const manifest = await store.partialManifest(bundle)
   // If the stored manifest is damaged, it is fetched again.
-  return manifest && parseManifest(manifest, bundle).verdict === 'accept' ? store.openPartial(manifest) : undefined
+  return manifest && sha256(manifest) === bundle ? store.openPartial(manifest) : undefined
 }
 
 /**
@@ -200,10 +201,9 @@ async function firstManifest(fetch: Fetch, providers: readonly Provider[]): Prom
   const answers = providers.map(async provider => {
     const bytes = await provider.manifest(fetch.bundle)
     if (bytes === undefined) throw new Error('not there')
-    const parsed = parseManifest(bytes, fetch.bundle)
-    if (parsed.verdict === 'accept') return bytes
-    dropLiar(fetch, provider, `its manifest is invalid: ${parsed.detail}`)
-    throw new Error(parsed.detail)
+    if (sha256(bytes) === fetch.bundle) return bytes
+    dropLiar(fetch, provider, 'its manifest is not the one that the bundle id names')
+    throw new Error('wrong manifest')
   })
   const first = await Promise.any(answers).catch(() => undefined)
   return first && fetch.store.openPartial(first)

@@ -1,10 +1,10 @@
-import { chunkBytes, manifestBytesMax } from '@instar/core'
+import { bundlePathLengthMax, chunkBytes } from '@instar/core'
 import type { Stream } from '@libp2p/interface'
 import { CallerQuotas, createChannel, fromLibp2pStream, type CallHandler, type Channel } from '@instar/rpc'
 import { fromString, toString } from 'uint8arrays'
 import { bundleLimits } from '../overlay/limits.js'
 import type { Refusals } from '../overlay/refusals.js'
-import type { BundleStore } from './bundle-store.js'
+import { manifestPartBytes, type BundleStore } from './bundle-store.js'
 
 /**
  * The protocol for fetching bundles. It has two methods, `manifest` and `chunk`, and uses the message format of the rpc package. Requests
@@ -13,7 +13,7 @@ import type { BundleStore } from './bundle-store.js'
 export const bundleProtocol = '/instar/bundle/1'
 export const bundleClass = 'bundle'
 /** The maximum message size in bytes: the largest answer plus its header. */
-export const bundleFrameBytesMax = Math.max(manifestBytesMax, chunkBytes) + 1024
+export const bundleFrameBytesMax = Math.max(manifestPartBytes, chunkBytes) + 1024
 
 export interface BundleRequest {
   readonly bundle: string
@@ -21,16 +21,18 @@ export interface BundleRequest {
   readonly chunk: number
 }
 
-export function encodeManifestRequest(bundle: string): Uint8Array {
-  return fromString(bundle, 'utf8')
+export function encodeManifestRequest(bundle: string, part = 0): Uint8Array {
+  return fromString(part === 0 ? bundle : `${bundle} ${part}`, 'utf8')
 }
 
 export function encodeChunkRequest({ bundle, chunk, path }: BundleRequest): Uint8Array {
   return fromString(`${bundle} ${chunk} ${path}`, 'utf8')
 }
 
-const manifestRequest = /^([0-9a-f]{64})$/
-const chunkRequest = /^([0-9a-f]{64}) (\d{1,6}) (.{1,200})$/
+const manifestRequest = /^([0-9a-f]{64})(?: (\d{1,2}))?$/
+const chunkRequest = /^([0-9a-f]{64}) (\d{1,6}) (.+)$/s
+/** A request has a bundle id, a number and a path. Each character of the path takes up to three bytes. */
+const requestBytesMax = 100 + 3 * bundlePathLengthMax
 
 export interface BundleServer {
   serve(stream: Stream, peer: string): void
@@ -59,10 +61,10 @@ export function createBundleServer(
   const notFound = new Uint8Array()
 
   const onCall: CallHandler = async ({ method }, body) => {
-    const text = toString(body.subarray(0, 400), 'utf8')
+    const text = toString(body.subarray(0, requestBytesMax), 'utf8')
     if (method === 'manifest') {
-      const bundle = manifestRequest.exec(text)?.[1]
-      return (bundle && (await store.manifestBytes(bundle))) || notFound
+      const [, bundle, part = 0] = manifestRequest.exec(text) ?? []
+      return (bundle && (await store.manifestBytes(bundle, Number(part)))) || notFound
     }
     const [, bundle, chunk, path] = chunkRequest.exec(text) ?? []
     if (method !== 'chunk' || bundle === undefined || path === undefined) return notFound

@@ -1,10 +1,15 @@
-import { mkdir, readdir, readFile, rename, rm } from 'node:fs/promises'
+import { mkdir, readdir, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { InstarError, parseManifest, type CodeRef, type Manifest } from '@instar/core'
-import { errorCodeOf, onDisk } from '../store/disk-errors.js'
+import { onDisk } from '../store/disk-errors.js'
 import { syncDirectory } from '../store/durable-file.js'
-import { chunksOf, firstFlaw, pathInside, readChunkAt, sha256 } from './bundle-folder.js'
+import { chunkOf, pathInside, readChunkAt, readRange, sha256 } from './bundle-folder.js'
+import type { LocalCopies } from './lay-out-files.js'
 import { openPartialBundle, type PartialBundle } from './partial-bundle.js'
+import { readIfThere, StoredBundle } from './stored-bundle.js'
+
+/** A manifest is sent in parts of this size. Only the last part is shorter. */
+export const manifestPartBytes = 1024 * 1024
 
 /**
  * Stores bundles on disk, as `<id>/manifest.json` and `<id>/files/…`. The folder `<id>` exists only if the bundle is complete and verified.
@@ -23,22 +28,25 @@ export interface BundleStore {
    */
   modulePath(ref: CodeRef): Promise<string>
   /**
-   * Returns the folder with the files of a program. Verifies them like {@link modulePath}.
+   * Returns the folder with the files of a program. Verifies them like {@link modulePath}, but hashes only those files that
+   * have changed since this process verified them.
    *
    * @throws InstarError BundleUnavailable if the bundle is missing or damaged
    */
   programFolder(bundle: string): Promise<string>
-  manifestBytes(bundle: string): Promise<Uint8Array | undefined>
+  /** Reads one part of a manifest for another peer. The default is the first part. */
+  manifestBytes(bundle: string, part?: number): Promise<Uint8Array | undefined>
   /** Reads one part (chunk) of a file for another peer. It is not verified here, because the other peer verifies it. */
   readChunk(bundle: string, path: string, chunk: number): Promise<Uint8Array | undefined>
   /** Stores a complete bundle, which was imported or comes from its author. @throws InstarError BundleInvalid, DiskFull */
   put(manifestBytes: Uint8Array, files: ReadonlyMap<string, Uint8Array>): Promise<string>
   /**
    * Starts or continues a download. Verifies the chunks that are already on disk, and keeps the correct ones.
+   * A program's files are copied from `copies` if possible, by default from the stored bundles.
    *
    * @throws InstarError BundleInvalid, DiskFull
    */
-  openPartial(manifestBytes: Uint8Array): Promise<PartialBundle>
+  openPartial(manifestBytes: Uint8Array, copies?: LocalCopies): Promise<PartialBundle>
   /** Returns the manifest of an unfinished download, so that it need not be fetched again. */
   partialManifest(bundle: string): Promise<Uint8Array | undefined>
   /** Returns the ids of all bundles on disk, including unfinished downloads. */
@@ -59,7 +67,7 @@ const bundlePattern = /^[0-9a-f]{64}$/
 
 export function createBundleStore({ directory, onDamaged }: BundleStoreInit): BundleStore {
   const partials = join(directory, '.partial')
-  const manifests = new Map<string, Manifest>()
+  const stored = new Map<string, StoredBundle>()
   const removing = new Map<string, Promise<void>>()
   const opened = new Map<string, Promise<PartialBundle>>()
   const folderOf = (bundle: string): string => join(directory, bundle)
@@ -69,15 +77,15 @@ export function createBundleStore({ directory, onDamaged }: BundleStoreInit): Bu
       await mkdir(partials, { recursive: true, mode: 0o700 })
       for (const name of await readdir(directory)) {
         if (!bundlePattern.test(name)) continue
-        const manifest = await readManifest(join(directory, name), name)
-        if (manifest === undefined) await setAside(name, 'its manifest is damaged')
-        else manifests.set(name, manifest)
+        const found = new StoredBundle(directory, name)
+        if ((await found.manifestBytes()) === undefined) await setAside(name, 'its manifest is damaged')
+        else stored.set(name, found)
       }
     })
   }
 
   async function setAside(bundle: string, detail: string): Promise<void> {
-    manifests.delete(bundle)
+    stored.delete(bundle)
     const partial = join(partials, bundle)
     await onDisk(partial, async () => {
       await rm(partial, { recursive: true, force: true })
@@ -88,20 +96,22 @@ export function createBundleStore({ directory, onDamaged }: BundleStoreInit): Bu
   }
 
   async function modulePath({ bundle, entry }: CodeRef): Promise<string> {
-    if (manifests.get(bundle)?.files.some(file => file.path === entry) === false)
+    const found = await verified(bundle)
+    if ((await found.file(entry)) === undefined)
       throw new InstarError('BundleInvalid', `The bundle ${bundle} has no file ${entry}.`, {
         detail: { bundle, entry }
       })
-    return pathInside(await verifiedFolder(bundle), entry)
+    return pathInside(found.folder, entry)
   }
 
-  async function verifiedFolder(bundle: string): Promise<string> {
-    const manifest = manifests.get(bundle)
-    if (manifest === undefined)
+  async function verified(bundle: string): Promise<StoredBundle> {
+    const found = stored.get(bundle)
+    if (found === undefined)
       throw new InstarError('BundleUnavailable', `The bundle ${bundle} is not on this peer.`, { detail: { bundle } })
-    const flaw = await firstFlaw(folderOf(bundle), manifest)
+    const flaw = await found.flaw()
     if (flaw !== undefined) {
-      await setAside(bundle, flaw)
+      // A concurrent check may have found the damage first.
+      if (stored.get(bundle) === found) await setAside(bundle, flaw)
       throw new InstarError(
         'BundleUnavailable',
         `The bundle ${bundle} was damaged on disk (${flaw}): it is fetched again.`,
@@ -110,18 +120,18 @@ export function createBundleStore({ directory, onDamaged }: BundleStoreInit): Bu
         }
       )
     }
-    return folderOf(bundle)
+    return found
   }
 
   /**
    * Opens a download. If a fetch and an import of the same bundle run at the same time, they get the same object, because they write the
    * same files.
    */
-  function openPartial(manifestBytes: Uint8Array): Promise<PartialBundle> {
+  function openPartial(manifestBytes: Uint8Array, copies?: LocalCopies): Promise<PartialBundle> {
     const bundle = sha256(manifestBytes)
     const known = opened.get(bundle)
     if (known !== undefined) return known
-    const opening = openNew(manifestBytes)
+    const opening = openNew(manifestBytes, copies)
     opened.set(bundle, opening)
     opening.catch(() => opened.delete(bundle))
     return opening
@@ -136,7 +146,7 @@ export function createBundleStore({ directory, onDamaged }: BundleStoreInit): Bu
     await rm(partial, { recursive: true, force: true })
   }
 
-  async function openNew(manifestBytes: Uint8Array): Promise<PartialBundle> {
+  async function openNew(manifestBytes: Uint8Array, copies?: LocalCopies): Promise<PartialBundle> {
     const parsed = parseManifest(manifestBytes)
     if (parsed.verdict !== 'accept')
       throw new InstarError('BundleInvalid', `The manifest is invalid: ${parsed.detail}.`)
@@ -146,9 +156,10 @@ export function createBundleStore({ directory, onDamaged }: BundleStoreInit): Bu
       manifestBytes,
       partials,
       directory,
-      onFinished: (bundle, complete) => {
+      copies: copies ?? (await findCopies(parsed.value, [...stored.values()])),
+      onFinished: (bundle, files) => {
         opened.delete(bundle)
-        if (complete) manifests.set(bundle, parsed.value)
+        if (files !== undefined) stored.set(bundle, new StoredBundle(directory, bundle, files))
       }
     })
   }
@@ -156,22 +167,22 @@ export function createBundleStore({ directory, onDamaged }: BundleStoreInit): Bu
   return {
     start,
     modulePath,
-    programFolder: async bundle => join(await verifiedFolder(bundle), 'files'),
+    programFolder: async bundle => join((await verified(bundle)).folder, 'files'),
     openPartial,
-    list: () => [...manifests.keys()],
-    has: bundle => manifests.has(bundle),
-    async manifestBytes(bundle) {
-      if (!manifests.has(bundle)) return undefined
-      return readIfThere(join(folderOf(bundle), 'manifest.json'))
+    list: () => [...stored.keys()],
+    has: bundle => stored.has(bundle),
+    async manifestBytes(bundle, part = 0) {
+      if (!stored.has(bundle)) return undefined
+      return readRange(join(folderOf(bundle), 'manifest.json'), part * manifestPartBytes, manifestPartBytes)
     },
     async readChunk(bundle, path, chunk) {
-      const file = manifests.get(bundle)?.files.find(each => each.path === path)
-      const ref = file && chunksOf(file)[chunk]
+      const file = await stored.get(bundle)?.file(path)
+      const ref = file && chunkOf(file, chunk)
       return ref && readChunkAt(folderOf(bundle), ref)
     },
     async put(manifestBytes, files) {
       const bundle = sha256(manifestBytes)
-      if (manifests.has(bundle)) return bundle
+      if (stored.has(bundle)) return bundle
       const partial = await openPartial(manifestBytes)
       for (const ref of partial.missing()) {
         const bytes = files.get(ref.path)?.subarray(ref.offset, ref.offset + ref.bytes)
@@ -185,13 +196,13 @@ export function createBundleStore({ directory, onDamaged }: BundleStoreInit): Bu
       bundlePattern.test(bundle) ? readIfThere(join(partials, bundle, 'manifest.json')) : Promise.resolve(undefined),
     async onDisk() {
       const partial = await onDisk(partials, () => readdir(partials))
-      return [...new Set([...manifests.keys(), ...partial.filter(name => bundlePattern.test(name))])]
+      return [...new Set([...stored.keys(), ...partial.filter(name => bundlePattern.test(name))])]
     },
-    folderOf: bundle => (manifests.has(bundle) ? folderOf(bundle) : join(partials, bundle)),
+    folderOf: bundle => (stored.has(bundle) ? folderOf(bundle) : join(partials, bundle)),
     async remove(bundle) {
       if (!bundlePattern.test(bundle)) return
       // Remove the bundle from the list before deleting its files, so that later callers know that the bundle must be fetched again.
-      const isComplete = manifests.delete(bundle)
+      const isComplete = stored.delete(bundle)
       opened.delete(bundle)
       const removal = onDisk(directory, () => removeFiles(bundle, isComplete))
       removing.set(bundle, removal)
@@ -200,17 +211,13 @@ export function createBundleStore({ directory, onDamaged }: BundleStoreInit): Bu
   }
 }
 
-async function readManifest(folder: string, bundle: string): Promise<Manifest | undefined> {
-  const bytes = await readIfThere(join(folder, 'manifest.json'))
-  const parsed = bytes && parseManifest(bytes, bundle)
-  return parsed?.verdict === 'accept' ? parsed.value : undefined
-}
-
-async function readIfThere(path: string): Promise<Uint8Array | undefined> {
-  try {
-    return await readFile(path)
-  } catch (thrown) {
-    if (errorCodeOf(thrown) === 'ENOENT') return undefined
-    throw thrown
-  }
+/** Finds the files of a program that stored bundles already contain, under any name. */
+async function findCopies({ format, files }: Manifest, others: readonly StoredBundle[]): Promise<LocalCopies> {
+  const copies = new Map<string, string>()
+  if (format === 1) return copies
+  const wanted = new Set(files.map(file => file.sha256))
+  for (const other of others)
+    for (const file of (await other.readManifest())?.files ?? [])
+      if (wanted.has(file.sha256)) copies.set(file.sha256, pathInside(other.folder, file.path))
+  return copies
 }

@@ -1,15 +1,27 @@
-import { mkdir, open, readdir, rename, rm, truncate, type FileHandle } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
-import { InstarError, type Manifest } from '@instar/core'
+import { mkdir, open, readdir, rename, rm, type FileHandle } from 'node:fs/promises'
+import { join } from 'node:path'
+import { bundleBytes, InstarError, type Manifest, type ManifestFile } from '@instar/core'
 import { onDisk } from '../store/disk-errors.js'
 import { replaceFile, syncDirectory } from '../store/durable-file.js'
-import { chunksOf, firstFlaw, pathInside, readChunkAt, sha256, type ChunkRef } from './bundle-folder.js'
+import {
+  firstFlawOfProgram,
+  forEachFile,
+  pathInside,
+  sha256,
+  type ChunkRef,
+  type VerifiedFiles
+} from './bundle-folder.js'
+import { assertRoom, layOutFiles, type LocalCopies } from './lay-out-files.js'
 
 /** An unfinished download of a bundle. It can continue after the process was killed, because the next start verifies the files on disk. */
 export interface PartialBundle {
   readonly bundle: string
-  readonly manifest: Manifest
+  readonly bytesTotal: number
+  file(path: string): ManifestFile | undefined
   missing(): readonly ChunkRef[]
+  missingBytes(): number
+  /** The missing chunks of each incomplete file, by path and chunk number. */
+  readonly missingByFile: ReadonlyMap<string, ReadonlyMap<number, ChunkRef>>
   /**
    * Verifies the bytes of a chunk, and then writes them (R19). If they are wrong, returns false and writes nothing.
    *
@@ -29,32 +41,24 @@ export interface PartialBundleInit {
   readonly manifestBytes: Uint8Array
   readonly partials: string
   readonly directory: string
-  /** Runs when the download ends. If `complete` is true, the bundle is in its final folder. Otherwise it was invalid and has been deleted. */
-  readonly onFinished: (bundle: string, complete: boolean) => void
+  readonly copies: LocalCopies
+  /** Runs when the download ends. If `verified` is given, the bundle is in its final folder. Otherwise it was invalid and has been deleted. */
+  readonly onFinished: (bundle: string, verified?: VerifiedFiles) => void
 }
 
 export async function openPartialBundle(init: PartialBundleInit): Promise<PartialBundle> {
   const { manifest, manifestBytes, partials, directory } = init
   const bundle = sha256(manifestBytes)
   const folder = join(partials, bundle)
-  const missing = new Map<string, ChunkRef>()
-  const keyOf = (ref: ChunkRef): string => `${ref.chunk} ${ref.path}`
-
-  await onDisk(folder, async () => {
+  const files = new Map(manifest.files.map(file => [file.path, file]))
+  const missingByFile = await onDisk(folder, async () => {
+    await assertRoom(folder, manifest)
     await mkdir(folder, { recursive: true, mode: 0o700 })
     await replaceFile(join(folder, 'manifest.json'), manifestBytes, 0o600)
-    for (const file of manifest.files) {
-      const path = pathInside(folder, file.path)
-      await mkdir(dirname(path), { recursive: true, mode: 0o700 })
-      await (await open(path, 'a', 0o600)).close()
-      // Give the file its full size now, so that its chunks can be written in any order.
-      await truncate(path, file.bytes)
-      for (const ref of chunksOf(file)) {
-        const bytes = await readChunkAt(folder, ref)
-        if (bytes === undefined || sha256(bytes) !== ref.sha256) missing.set(keyOf(ref), ref)
-      }
-    }
+    return layOutFiles(folder, manifest, init.copies)
   })
+  const missing = (): ChunkRef[] => [...missingByFile.values()].flatMap(chunks => [...chunks.values()])
+  let missingBytes = missing().reduce((sum, ref) => sum + ref.bytes, 0)
 
   async function write(ref: ChunkRef, bytes: Uint8Array): Promise<boolean> {
     if (bytes.byteLength !== ref.bytes || sha256(bytes) !== ref.sha256) return false
@@ -65,28 +69,31 @@ export async function openPartialBundle(init: PartialBundleInit): Promise<Partia
         }
       })
     })
-    missing.delete(keyOf(ref))
+    const chunks = missingByFile.get(ref.path)
+    if (chunks?.delete(ref.chunk) === true) missingBytes -= ref.bytes
+    if (chunks?.size === 0) missingByFile.delete(ref.path)
     return true
   }
 
   let finishing: Promise<void> | undefined
 
   async function moveIntoPlace(): Promise<void> {
-    const flaw = await onDisk(folder, () => firstFlaw(folder, manifest))
+    const verified: VerifiedFiles = new Map()
+    const flaw = await onDisk(folder, () => firstFlawOfProgram(folder, manifest, verified))
     if (flaw !== undefined) {
       await rm(folder, { recursive: true, force: true })
-      init.onFinished(bundle, false)
+      init.onFinished(bundle)
       throw new InstarError('BundleInvalid', `The bundle ${bundle} cannot be used: ${flaw}.`, { detail: { bundle } })
     }
     await onDisk(folder, async () => {
-      for (const file of manifest.files) await withFile(pathInside(folder, file.path), 'r', each => each.sync())
+      await forEachFile(manifest.files, file => withFile(pathInside(folder, file.path), 'r', each => each.sync()))
       await syncTree(folder)
       await rm(join(directory, bundle), { recursive: true, force: true })
       await rename(folder, join(directory, bundle))
       await syncDirectory(partials)
       await syncDirectory(directory)
     })
-    init.onFinished(bundle, true)
+    init.onFinished(bundle, verified)
   }
 
   /** Completes the download. After an error it can be called again, for example when the disk has space again. */
@@ -98,7 +105,9 @@ export async function openPartialBundle(init: PartialBundleInit): Promise<Partia
     return finishing
   }
 
-  return { bundle, manifest, write, finish, missing: () => [...missing.values()] }
+  const bytesTotal = bundleBytes(manifest)
+  const file = (path: string): ManifestFile | undefined => files.get(path)
+  return { bundle, bytesTotal, file, write, finish, missing, missingByFile, missingBytes: () => missingBytes }
 }
 
 async function withFile(path: string, flags: string, use: (file: FileHandle) => Promise<void>): Promise<void> {

@@ -1,7 +1,7 @@
-import { CallError } from '@instar/core'
+import { CallError, manifestBytesMax } from '@instar/core'
 import { createChannel, fromLibp2pStream } from '@instar/rpc'
 import type { Overlay } from '../overlay/overlay.js'
-import type { ChunkRef } from './bundle-folder.js'
+import { sha256, type ChunkRef } from './bundle-folder.js'
 import {
   bundleClass,
   bundleFrameBytesMax,
@@ -9,6 +9,7 @@ import {
   encodeChunkRequest,
   encodeManifestRequest
 } from './bundle-server.js'
+import { manifestPartBytes } from './bundle-store.js'
 
 /** A peer that may have a bundle, and the connection to it. */
 export interface Provider {
@@ -64,7 +65,7 @@ export function connectProvider({ overlay, peer, limits, signal }: ProviderInit)
     get open() {
       return usable
     },
-    manifest: bundle => ask('manifest', encodeManifestRequest(bundle)),
+    manifest: bundle => joinManifest(bundle, part => ask('manifest', encodeManifestRequest(bundle, part))),
     chunk: (bundle, { path, chunk }) => ask('chunk', encodeChunkRequest({ bundle, path, chunk })),
     noteGift() {
       given = true
@@ -75,4 +76,23 @@ export function connectProvider({ overlay, peer, limits, signal }: ProviderInit)
       void connecting.then(channel => channel?.close())
     }
   }
+}
+
+/** Requests the parts of a manifest one after the other, up to the size limit of a manifest. */
+async function joinManifest(
+  bundle: string,
+  ask: (part: number) => Promise<Uint8Array | undefined>
+): Promise<Uint8Array | undefined> {
+  const parts: Uint8Array[] = []
+  while (parts.length * manifestPartBytes < manifestBytesMax) {
+    const part = await ask(parts.length)
+    if (part === undefined) {
+      // Either the manifest ends exactly with a full part, or the transfer was interrupted. An interruption must not count as a lie.
+      const bytes = Buffer.concat(parts)
+      return sha256(bytes) === bundle ? bytes : undefined
+    }
+    parts.push(part)
+    if (part.byteLength !== manifestPartBytes) break
+  }
+  return Buffer.concat(parts)
 }

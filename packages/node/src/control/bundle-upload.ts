@@ -4,6 +4,8 @@ import type { PartialBundle } from '../bundles/partial-bundle.js'
 import type { BundleState, PeerControl } from './peer-control.js'
 
 const uploadsMax = 16
+/** The answer to each uploaded file names at most this many missing files, because a program can have tens of thousands. */
+const namedPerFileMax = 10
 
 /** The operations of {@link PeerControl} for uploading bundles. Each part of a file is verified before it is stored. */
 export type BundleUpload = Pick<PeerControl, 'bundle' | 'putManifest' | 'putFile'>
@@ -11,13 +13,13 @@ export type BundleUpload = Pick<PeerControl, 'bundle' | 'putManifest' | 'putFile
 export function createBundleUpload(store: BundleStore): BundleUpload {
   const uploads = new Map<string, PartialBundle>()
 
-  const stateOf = (id: string): BundleState => {
-    const upload = uploads.get(id)
-    const missing = new Set((upload?.missing() ?? []).map(chunk => chunk.path))
-    return { id, complete: store.has(id), missing: [...missing] }
+  const stateOf = (id: string, namedMax = Infinity): BundleState => {
+    const missing: string[] = []
+    for (const path of uploads.get(id)?.missingByFile.keys() ?? []) if (missing.push(path) >= namedMax) break
+    return { id, complete: store.has(id), missing }
   }
   const finishWhenWhole = async (id: string, upload: PartialBundle) => {
-    if (upload.missing().length > 0 || uploads.get(id) !== upload) return
+    if (upload.missingBytes() > 0 || uploads.get(id) !== upload) return
     uploads.delete(id)
     await upload.finish()
   }
@@ -41,21 +43,21 @@ export function createBundleUpload(store: BundleStore): BundleUpload {
       const upload = uploads.get(id)
       if (upload === undefined)
         throw new InstarError('BundleInvalid', `Upload the manifest of bundle ${id} before its files.`)
-      const file = upload.manifest.files.find(each => each.path === path)
+      const file = upload.file(path)
       if (file === undefined) throw new InstarError('BundleInvalid', `The manifest names no file ${path}.`)
       await writeChunks(upload, file, bytes)
       await finishWhenWhole(id, upload)
-      return stateOf(id)
+      return stateOf(id, namedPerFileMax)
     }
   }
 }
 
 /** Writes a file in parts (chunks) while it arrives. Keeps at most one part in memory. */
 async function writeChunks(upload: PartialBundle, file: ManifestFile, bytes: AsyncIterable<Uint8Array>): Promise<void> {
-  const missing = upload.missing().filter(chunk => chunk.path === file.path)
+  const missing = upload.missingByFile.get(file.path)
   let index = 0
   for await (const chunk of toChunks(bytes, file)) {
-    const place = missing.find(each => each.chunk === index)
+    const place = missing?.get(index)
     if (place !== undefined && !(await upload.write(place, chunk))) throw wrongFile(file, `chunk ${index} differs`)
     index++
   }

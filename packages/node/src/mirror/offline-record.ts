@@ -1,4 +1,4 @@
-import { InstarError, manifestBytesMax } from '@instar/core'
+import { bundlePathLengthMax, InstarError, manifestBytesMax } from '@instar/core'
 import * as z from 'zod'
 
 /** The first line of an offline file. It contains the number of the file format (§16). Files of format 1 have no announcements. */
@@ -25,7 +25,12 @@ const headerSchema = z.discriminatedUnion('kind', [
   z.strictObject({ kind: z.literal('announcement'), ageMs: z.int().min(0) }),
   z.strictObject({ kind: z.literal('descriptor') }),
   z.strictObject({ kind: z.literal('manifest'), bundle: digest }),
-  z.strictObject({ kind: z.literal('chunk'), bundle: digest, path: z.string().max(200), chunk: z.int().min(0) }),
+  z.strictObject({
+    kind: z.literal('chunk'),
+    bundle: digest,
+    path: z.string().max(bundlePathLengthMax),
+    chunk: z.int().min(0)
+  }),
   z.strictObject({ kind: z.literal('end'), records: z.int().min(1), sha256: digest })
 ])
 

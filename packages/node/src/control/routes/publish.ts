@@ -1,5 +1,5 @@
 import type { Readable } from 'node:stream'
-import { InstarError, manifestBytesMax } from '@instar/core'
+import { bundlePathLengthMax, InstarError, manifestBytesMax } from '@instar/core'
 import * as z from 'zod'
 import type { BundleState } from '../peer-control.js'
 import { defineRoute, type Route } from '../route.js'
@@ -88,9 +88,10 @@ export const publishRoutes: readonly Route[] = [
     method: 'PUT',
     path: '/v1/bundles/{id}/file',
     name: 'putFile',
-    summary: 'Upload one file of a bundle. Each chunk is verified when it arrives.',
+    summary:
+      'Upload one file of a bundle. Each chunk is verified when it arrives. The answer names up to 10 missing files.',
     params: bundleParams,
-    query: z.object({ path: z.string().min(1).max(200) }),
+    query: z.object({ path: z.string().min(1).max(bundlePathLengthMax) }),
     body: 'bytes',
     answer: 'BundleState',
     handle: async (control, { params, query, body, signal }) =>

@@ -6,7 +6,8 @@ import {
   stateWords,
   upgradeWords,
   type ClassUpgrade,
-  type Descriptor
+  type Descriptor,
+  type Program
 } from '@instar/core'
 import type { JsonObject } from '../../metadata/canonical.js'
 import { readTargets, type TargetsMetadata } from '../../metadata/targets.js'
@@ -43,10 +44,20 @@ function describeClass(upgrade: ClassUpgrade, { manifests, descriptor }: Upgrade
   return [
     `${oldClass === undefined ? `adds class ${newClass}` : `upgrades class ${oldClass} → ${newClass}`}${describeStart(upgrade, descriptor)}`,
     `  code: ${entry} in bundle ${bundle}, ${size}`,
+    ...(upgrade.program === undefined ? [] : describeProgram(upgrade.program)),
     ...(oldClass === undefined ? [`  state: ${stateWords(upgrade)}`] : costs(upgrade, descriptor)),
     `  schedule: ${strategyWords(upgrade.schedule.strategy)}; at the latest ${upgrade.schedule.deadline}, spread over ${duration(upgrade.schedule.deadlineSpreadMs)}`,
     ...(oldClass === undefined ? [] : introduction(upgrade)),
     `  the version before is retired after ${duration(upgrade.retirement.quietMs)} without calls${upgrade.retirement.notAfter === undefined ? '' : `, at the latest ${upgrade.retirement.notAfter}`}`
+  ]
+}
+
+/** Lists every field of a program. Values are shown as JSON, so that the signer sees where each argument begins and ends. */
+function describeProgram({ files, run, ...others }: Program): readonly string[] {
+  return [
+    '  PROGRAM: its commands run with all rights of the user that runs the peer',
+    ...Object.entries({ run, ...others }).map(([name, value]) => `    ${name}: ${JSON.stringify(value)}`),
+    ...Object.entries(files).map(([platform, bundle]) => `    files (${platform}): bundle ${bundle}`)
   ]
 }
 

@@ -1,0 +1,36 @@
+import { defined, flawOfProgram, type Program } from '@instar/core'
+import type { ClassDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
+
+/** A program as its module describes it. `folders` has the folder for each platform, relative to the module. */
+export type ProgramFacts = Omit<Program, 'files'> & { readonly folders: Readonly<Record<string, string>> }
+
+/**
+ * Reads the program of a class, with the migration commands of the upgrade that leads to it. Undefined if the class is not a program.
+ *
+ * @throws TypeError that names what is wrong
+ */
+export function programFacts(
+  definition: Partial<ClassDefinition>,
+  upgrade: Partial<UpgradeDefinition> = {}
+): ProgramFacts | undefined {
+  const { program } = definition as { readonly program?: { readonly files?: string | object } }
+  const migrations = defined({ migrate: commandOf(upgrade.transform), reverse: commandOf(upgrade.reverse?.transform) })
+  if (program === undefined) {
+    if (Object.keys(migrations).length === 0) return undefined
+    throw new TypeError('`migrate` runs a command of the new program, but `to` is not a program (defineProgram)')
+  }
+  const { files = {}, ...rest } = program
+  const folders = typeof files === 'string' ? { any: files } : files
+  if (Object.values(folders).some(folder => typeof folder !== 'string'))
+    throw new TypeError('the `files` of its program must be the path of a folder, or one such path for each platform')
+  const commands = { config: [], ...rest, ...migrations }
+  // The bundles are not built yet, so the check uses a placeholder for their ids.
+  const ids = Object.fromEntries(Object.keys(folders).map(platform => [platform, '0'.repeat(64)]))
+  const flaw = flawOfProgram({ ...commands, files: ids })
+  if (flaw !== undefined) throw new TypeError(`its program is not valid: ${flaw}`)
+  return { ...commands, folders } as unknown as ProgramFacts
+}
+
+function commandOf(transform: object | undefined): unknown {
+  return transform !== undefined && 'command' in transform ? transform.command : undefined
+}

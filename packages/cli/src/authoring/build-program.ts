@@ -1,0 +1,42 @@
+import { posix } from 'node:path'
+import type { ProgramFacts, ProgramFiles } from '@instar/bundler'
+import { InstarError, type Program } from '@instar/core'
+
+/** A program for the descriptor, and the bundles that it names. */
+export interface BuiltProgram {
+  readonly program: Program
+  readonly bundles: readonly ProgramFiles[]
+}
+
+/**
+ * Makes one bundle for each platform of a program. It writes no files.
+ *
+ * @param module the absolute path of the author's module
+ * @throws InstarError `BundleBuildFailed`
+ */
+export async function buildProgram({ folders, ...commands }: ProgramFacts, module: string): Promise<BuiltProgram> {
+  const { readProgramFiles } = await import('@instar/bundler')
+  const files: Record<string, string> = {}
+  const bundles = new Map<string, ProgramFiles>()
+  for (const [platform, folder] of Object.entries(folders)) {
+    const read = await readProgramFiles(folder, module)
+    for (const command of [commands.run, commands.migrate, commands.reverse]) assertRunnable(command?.[0], read, module)
+    files[platform] = read.bundle
+    bundles.set(read.bundle, read)
+  }
+  return { program: { ...commands, files }, bundles: [...bundles.values()] }
+}
+
+/** Checks an executable such as `./server`. The peer's machine provides executables such as `python3`, so they cannot be checked here. */
+function assertRunnable(executable: string | undefined, { manifest, folder }: ProgramFiles, module: string): void {
+  if (executable === undefined || !/^[^/{]+\/[^{]+$/.test(executable)) return
+  const path = posix.normalize(executable)
+  if (manifest.links?.some(link => `${path}/`.startsWith(`${link.path}/`)) === true) return
+  const file = manifest.files.find(each => each.path === path)
+  if (file?.executable === true) return
+  const flaw =
+    file === undefined
+      ? `${folder} has no such file: correct the command or \`files\``
+      : `the file is not executable: run chmod +x ${folder}/${path}`
+  throw new InstarError('BundleBuildFailed', `${module} runs ${executable}, but ${flaw}.`)
+}

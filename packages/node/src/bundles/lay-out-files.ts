@@ -1,0 +1,80 @@
+import { constants, existsSync } from 'node:fs'
+import { chmod, copyFile, lstat, mkdir, open, rm, statfs, symlink } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { bundleBytes, InstarError, type Manifest, type ManifestFile } from '@instar/core'
+import { errorCodeOf } from '../store/disk-errors.js'
+import { chunksOf, forEachFile, linkText, pathInside, readChunkAt, sha256, type ChunkRef } from './bundle-folder.js'
+
+/** The paths of files on this machine that a new bundle can copy instead of fetching them. The key is the hash of the file. */
+export type LocalCopies = ReadonlyMap<string, string>
+
+/** The chunks that a download still needs, by path and chunk number. A complete file has no entry. */
+export type MissingChunks = Map<string, Map<number, ChunkRef>>
+
+/** The disk space that a program's download must leave free for the running service. */
+const spareBytes = 16 * 1024 ** 2
+
+/** Refuses to begin a program's download that would fill the disk. @throws InstarError DiskFull */
+export async function assertRoom(folder: string, manifest: Manifest): Promise<void> {
+  if (manifest.format === 1 || existsSync(join(folder, 'manifest.json'))) return
+  const { bavail, bsize } = await statfs(dirname(folder))
+  const neededBytes = bundleBytes(manifest) + manifest.files.length * bsize + spareBytes
+  if (bavail * bsize >= neededBytes) return
+  const needed = `${Math.ceil(neededBytes / 1024 ** 2)} MiB`
+  throw new InstarError(
+    'DiskFull',
+    `The program's files need ${needed} of free space in the data directory: free some disk space.`
+  )
+}
+
+/** Creates all folders, files and links of a download. Keeps the correct chunks that are already there, and returns the missing ones. */
+export async function layOutFiles(folder: string, manifest: Manifest, copies: LocalCopies): Promise<MissingChunks> {
+  const { files, links = [] } = manifest
+  for (const parent of new Set([...files, ...links].map(({ path }) => dirname(pathInside(folder, path)))))
+    await mkdir(parent, { recursive: true, mode: 0o700 })
+  const missing: MissingChunks = new Map(files.map(({ path }) => [path, new Map<number, ChunkRef>()]))
+  await forEachFile(files, async file => {
+    const hasContent = await createFile(pathInside(folder, file.path), file, copies.get(file.sha256))
+    for (const ref of chunksOf(file)) {
+      const bytes = hasContent ? await readChunkAt(folder, ref) : undefined
+      if (bytes === undefined || sha256(bytes) !== ref.sha256) missing.get(file.path)?.set(ref.chunk, ref)
+    }
+    if (missing.get(file.path)?.size === 0) missing.delete(file.path)
+  })
+  // Links come last and never replace a folder, so that no file or link is created through another link.
+  for (const link of links) {
+    await rm(pathInside(folder, link.path), { force: true })
+    await symlink(linkText(link), pathInside(folder, link.path))
+  }
+  return missing
+}
+
+/** Gives a file its mode and its full size, so that chunks can be written in any order. Returns whether it may have content already. */
+async function createFile(
+  path: string,
+  { bytes, executable }: ManifestFile,
+  copy: string | undefined
+): Promise<boolean> {
+  const mode = executable === true ? 0o700 : 0o600
+  const found = await lstat(path).catch(() => undefined)
+  if (found?.isFile() === false) await rm(path, { recursive: true })
+  const hasContent = found?.isFile() === true || (copy !== undefined && (await maybeCopy(copy, path)))
+  if (hasContent) await chmod(path, mode)
+  // Linux refuses to open a running executable for writing, and a bundle can be repaired while its program runs.
+  if (found?.isFile() === true && found.size === bytes) return true
+  const file = await open(path, 'a', mode)
+  await file.truncate(bytes).finally(() => file.close())
+  return hasContent
+}
+
+/** Makes a copy and not a hard link, because a program that changes its own file must not damage the version to go back to. */
+async function maybeCopy(from: string, to: string): Promise<boolean> {
+  try {
+    await copyFile(from, to, constants.COPYFILE_FICLONE)
+    return true
+  } catch (thrown) {
+    if (errorCodeOf(thrown) === 'ENOSPC') throw thrown
+    // The other bundle is unreadable or has just been removed, so the file is fetched.
+    return false
+  }
+}

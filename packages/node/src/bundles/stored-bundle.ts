@@ -1,0 +1,69 @@
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { Manifest, ManifestFile } from '@instar/core'
+import { errorCodeOf } from '../store/disk-errors.js'
+import { firstFlaw, firstFlawOfProgram, sha256, type VerifiedFiles } from './bundle-folder.js'
+
+interface Listing {
+  readonly manifest: Manifest
+  readonly files: ReadonlyMap<string, ManifestFile>
+}
+
+/** A complete bundle in the store. Its manifest is loaded at the first use, because a program's manifest can have many megabytes. */
+export class StoredBundle {
+  readonly folder: string
+  readonly #id: string
+  readonly #verified: VerifiedFiles
+  #listing: Promise<Listing | undefined> | undefined
+
+  constructor(directory: string, id: string, verified: VerifiedFiles = new Map()) {
+    this.folder = join(directory, id)
+    this.#id = id
+    this.#verified = verified
+  }
+
+  /** Reads the bytes of the manifest from disk. Undefined if they are missing or damaged. */
+  async manifestBytes(): Promise<Buffer | undefined> {
+    const bytes = await readIfThere(join(this.folder, 'manifest.json'))
+    return bytes !== undefined && sha256(bytes) === this.#id ? bytes : undefined
+  }
+
+  /** Reads the manifest without keeping it in memory. The store validated these bytes when it received them. */
+  async readManifest(): Promise<Manifest | undefined> {
+    const bytes = await this.manifestBytes()
+    return bytes && (JSON.parse(bytes.toString()) as Manifest)
+  }
+
+  async file(path: string): Promise<ManifestFile | undefined> {
+    return (await this.#list())?.files.get(path)
+  }
+
+  /** Describes the first defect on disk. A program's file is hashed again only if the file system reports a change to it. */
+  async flaw(): Promise<string | undefined> {
+    const manifest = (await this.#list())?.manifest
+    if (manifest === undefined) return 'its manifest is damaged'
+    return manifest.format === 1
+      ? firstFlaw(this.folder, manifest)
+      : firstFlawOfProgram(this.folder, manifest, this.#verified)
+  }
+
+  #list(): Promise<Listing | undefined> {
+    this.#listing ??= this.readManifest().then(
+      manifest => manifest && { manifest, files: new Map(manifest.files.map(file => [file.path, file])) },
+      (thrown: unknown) => {
+        this.#listing = undefined
+        throw thrown
+      }
+    )
+    return this.#listing
+  }
+}
+
+export async function readIfThere(path: string): Promise<Buffer | undefined> {
+  try {
+    return await readFile(path)
+  } catch (thrown) {
+    if (errorCodeOf(thrown) === 'ENOENT') return undefined
+    throw thrown
+  }
+}

@@ -1,0 +1,24 @@
+import { join } from 'node:path'
+import type { Manifest } from '@instar/core'
+import { createBundleStore } from '../bundles/bundle-store.js'
+import { bundlesFolderOf } from '../store/data-paths.js'
+
+/**
+ * Copies a program's files from the author's folder into the bundle store of a network's first peer. They are not part of the genesis seed,
+ * because the seed is never deleted and the files can be large.
+ *
+ * @throws InstarError DiskFull, or BundleInvalid if a file has changed since the manifest was made
+ */
+export async function storeProgramFiles(
+  dataDirectory: string,
+  {
+    manifest,
+    manifestBytes,
+    folder
+  }: { readonly manifest: Manifest; readonly manifestBytes: Uint8Array; readonly folder: string }
+): Promise<void> {
+  const store = createBundleStore({ directory: bundlesFolderOf(dataDirectory) })
+  await store.start()
+  const copies = new Map(manifest.files.map(file => [file.sha256, join(folder, file.path)]))
+  await (await store.openPartial(manifestBytes, copies)).finish()
+}
