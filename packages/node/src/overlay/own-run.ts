@@ -19,7 +19,7 @@ export interface RunRecordInit {
   /** 16 random hexadecimal digits, new at each start. */
   readonly id: string
   readonly log: Logger
-  /** Runs when this process has learned something new about other copies, so that the status can show it. */
+  /** Runs when information about duplicates of this peer changes, so that the status can be updated. */
   readonly onChange?: () => void
 }
 
@@ -31,7 +31,7 @@ export interface RunRecord {
   readonly id: string
   readonly standing: Standing
   describe(): Run
-  /** Handles an announcement that another copy of this peer made. @returns whether this process has to answer it */
+  /** Handles an announcement from a duplicate of this peer. @returns whether this process must reply with its own announcement */
   meet(run: Run): boolean
   /**
    * Lets this copy accept commands, because the operator has chosen it. The choice is stored before the promise resolves. @returns false if
@@ -130,7 +130,8 @@ class StoredRunRecord implements RunRecord {
   #keep(): Promise<void> {
     const write = (): Promise<void> => {
       const { chosen, standing } = this.#own
-      // Do not store the standing `first`. After each restart, the peer detects afresh whether another copy is running.
+      // Only a refusal of commands must survive a restart. A copy that accepts commands is stored as `alone`, and detects duplicates
+      // afresh.
       const kept: Kept = { chosen, standing: refusesCommands(this.#own) ? standing : 'alone' }
       return this.#init.store.writeValue(key, Buffer.from(JSON.stringify(kept)))
     }

@@ -2,7 +2,10 @@ import type { Announcement, Verdict } from '@instar/core'
 import type { CarriedAnnouncement, DocumentVerdict } from '../control/peer-control.js'
 import type { Announcements } from '../overlay/announcements.js'
 
-/** The maximum number of announcements in an export. Announcements from half of a class's peers suffice to prove a version committed (§14). */
+/**
+ * The maximum number of announcements in an export. An importing peer does not need them all: it treats a version as committed once half of
+ * a class's peers report the commit (§14).
+ */
 export const carriedAnnouncementsMax = 1000
 
 /** Selects the announcements to export: first this peer's own, then the announcements that it would relay to neighbours. */

@@ -47,7 +47,7 @@ export interface PeerControlInit extends ConfigControlInit {
   readonly engine: Engine
   readonly trust: TrustService
   readonly admission: AdmissionService
-  /** Absent if this peer has no keys for renewing trust documents. */
+  /** The status of trust document renewal. Undefined if this peer has no renewal keys. */
   readonly renewal: RenewalSource | undefined
   readonly audit: Pick<AuditLog, 'head' | 'problem'>
   readonly overlay: Overlay

@@ -4,9 +4,11 @@ import type { NeighbourStatus, PeerStatus } from '../control/schema/status.js'
 
 /** All changes within this interval are combined into one status event. */
 const statusEveryMs = 100
-/** The pause between two status events grows by this much for each known peer, because a status of many peers takes longer to create. */
+/** The extra delay between status events per known peer, because the status takes longer to build in a large network. */
 const msForEachPeer = 1
-/** The minimum interval between events in which a version's reason changes but its phase does not. Any announcement can change the reason. */
+/**
+ * The minimum interval between events that only update the explanation of a version's phase. That text can change with every announcement.
+ */
 const reasonsEveryMs = 5000
 /** The maximum number of peers whose last event the feed remembers in order to suppress duplicates. */
 const rememberedMax = 1000
@@ -103,12 +105,12 @@ export class EventFeed {
   }
 }
 
-/** The properties of another peer that cause an event when they change. Reasons are left out, because they change too often. */
+/** Serializes the fields of another peer whose changes trigger an event. Explanatory texts are left out, because they change too often. */
 function newsOf({ running, versions, reachable, admitted }: NeighbourStatus): string {
   return JSON.stringify([running, versions.map(({ version, phase }) => [version, phase]), reachable, admitted])
 }
 
-/** The status without the values that change all the time. */
+/** Serializes the status for change detection, without constantly changing values such as the uptime. */
 function shapeOf({ host, peers, callsPerVersion: _, audit: _audit, clock: _clock, ...rest }: PeerStatus): string {
   const { uptimeMs: _uptime, heldCalls: _held, stateBytes: _bytes, ...steady } = host
   return JSON.stringify([rest, steady, peers.map(({ lastHeardMs: _heard, ...peer }) => peer)])

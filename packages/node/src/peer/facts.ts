@@ -24,7 +24,7 @@ export function coreConfig(peer: string, config: PeerConfiguration, isFirst: boo
   }
 }
 
-/** Converts a change of the trust documents for the core. Undefined if the core does not need it. */
+/** Converts a trust event into an input for the core. Undefined if the core does not need the event. */
 export function toCoreFact(fact: TrustFact): Fact | undefined {
   switch (fact.type) {
     case 'versionTrusted':

@@ -11,7 +11,7 @@ import {
 } from '@instar/core'
 import { revokeCommand } from './silent-peers.js'
 
-/** The status starts to report a waiting upgrade at most this long before its deadline. */
+/** How long before an upgrade's deadline the status may start warning that the upgrade is still pending. */
 const warningMs = 86_400_000
 
 /**
@@ -39,7 +39,10 @@ function stoppedByPeers(state: Readonly<PeerState>, { version, phase }: VersionP
   return [`Version ${version} does not go on here: ${gate.reason}. ${command} excludes all of them.`]
 }
 
-/** Reports a schedule that pauses after failures at other peers. They can be too few for the health gate, so the deadline ends the pause. */
+/**
+ * Warns that the schedule has paused an upgrade because it failed at other peers. Applies if the failures are too few to block the upgrade
+ * for good, so the pause ends at the deadline.
+ */
 function pausedByPeers(state: Readonly<PeerState>, progress: VersionProgress, now: Now): string[] {
   const { version, phase, schedule } = progress
   if (phase !== 'waiting' || schedule?.cause.kind !== 'failures') return []
@@ -50,7 +53,7 @@ function pausedByPeers(state: Readonly<PeerState>, progress: VersionProgress, no
   ]
 }
 
-/** Reports an upgrade that still waits shortly before its deadline, and what happens then (R16). */
+/** Warns that a pending upgrade is near its deadline, and explains what will happen at the deadline (R16). */
 function deadlineNear(state: Readonly<PeerState>, progress: VersionProgress, now: Now): string[] {
   const deadline = deadlineOf(state, progress, now)
   if (deadline === undefined) return []
@@ -63,10 +66,10 @@ function deadlineNear(state: Readonly<PeerState>, progress: VersionProgress, now
       `Version ${version} is to run here by ${time(atMs)}, and waits for you: \`instar upgrade approve ${version}\` lets this peer upgrade. The deadline does not replace your approval.`
     ]
   const { phase, readyMs = now.wallMs } = progress
-  // A short deadline alone is no problem. The peer must have waited for half of its time.
+  // Warn only after half of the time until the deadline has passed. Otherwise every short deadline would cause an immediate warning.
   if (phase !== 'waiting' || now.wallMs - readyMs < leftMs) return []
   const gate = firstClosed(state, progress, now)
-  // The deadline opens only the schedule gate. It is irrelevant if that gate opens earlier anyway.
+  // The deadline overrides only the schedule, so warn only if the schedule would block the upgrade past the deadline.
   if (gate?.gate !== 'schedule' || (gate.cause.untilMs ?? Infinity) <= atMs) return []
   return [
     `Version ${version} still waits here, and its deadline is near. At ${time(atMs)}, ${then}. \`instar why\` shows what it waits for, and \`instar upgrade hold ${version}\` keeps it waiting.`

@@ -13,7 +13,7 @@ export interface HistoryWatchInit {
 export interface HistoryWatch {
   /** Checks the versions that a peer has sent in its first message or in an announcement. */
   told(peer: string, versions: readonly VersionRef[]): void
-  /** Call it when a peer refused a call because its versions are different. */
+  /** Call it when a peer has refused a call because its version history differs from this peer's. */
   refused(peer: string): void
 }
 

@@ -18,11 +18,11 @@ import type { PeerQuery } from '../control/peer-control.js'
 import { silentSinceMs } from './silent-peers.js'
 import type { NeighbourStatus, PeerCounts, PeerPage, VersionStatus } from '../control/schema/status.js'
 
-/** The status names at most this many peers and only counts the others. So it stays small in a large network. */
+/** The maximum number of peers listed in the status. The rest are only counted, to keep the status small. */
 const namedMax = 40
 /** The number of slots in the status reserved for each category of peer, so that a flood of fake failing peers cannot hide silent peers. */
 const namedOfEach = 5
-/** The maximum combined length of one peer's reasons in the status. An announcement can contain up to 16 KiB of reasons. */
+/** The maximum total length of the explanations (`reason`) shown for one peer. An announcement can contain up to 16 KiB of such text. */
 const reasonCharactersMax = 300
 
 const kinds = ['failing', 'waitedFor', 'upgrading', 'silent', 'neighbour', 'other', 'stranger'] as const
@@ -84,7 +84,10 @@ export function surveyPeers(
   return { peerCounts: { known: roster.size, ...counts }, peers, spread }
 }
 
-/** Returns a predicate for whether this peer is waiting for another peer, including a peer that does not serve the next version yet (§1). */
+/**
+ * Returns a function that tests whether a peer is holding this peer up: either it is in `awaited`, or it does not serve the next version
+ * yet (§1).
+ */
 function waitedFor(
   { versions, running }: Readonly<PeerState>,
   awaited: ReadonlySet<string>,

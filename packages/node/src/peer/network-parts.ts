@@ -15,7 +15,7 @@ import { createHistoryWatch } from './history-watch.js'
 
 export type NetworkParts = Awaited<ReturnType<typeof createNetworkParts>>
 
-/** Creates the parts that learn from other peers: which versions are trusted, which peers are admitted, and what these peers announce. */
+/** Creates the components that track the network: trusted versions, admitted peers, and their announcements. */
 export async function createNetworkParts(foundation: Foundation) {
   const { options, config, seed, directory, log, signer, events, refusals, overlay, engine, input } = foundation
   const { identity, store, audit } = directory

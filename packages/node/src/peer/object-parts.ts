@@ -116,7 +116,7 @@ export function createObjectParts(foundation: Foundation, parts: NetworkParts) {
   })
   events.on('hostBroken', () => spentHost.broke())
 
-  // Calls
+  // Call handling
   const timers = createTimerRunner({ engine, host, refuseCommands: () => run.refusal(), wallMs, log, signal })
   const callers = new CallerRecord(wallMs)
   const rpc = createRpc({

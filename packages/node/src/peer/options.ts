@@ -56,7 +56,7 @@ export interface PeerOptions {
   readonly allowPrograms?: boolean
   /** The address for metrics: `host:port`, or only `port` for loopback. `false` switches them off. Default: false. */
   readonly metrics?: string | false
-  /** Default: a logger that writes JSON lines to the file `log` in the data directory. */
+  /** The logger. By default, JSON lines are written to the file `log` in the data directory. */
   readonly log?: Logger
   /** Overrides for the default timeouts and intervals; see `Timing`. */
   readonly timing?: Partial<Timing>
@@ -81,7 +81,7 @@ const configSchema = z.strictObject({
     .optional(),
   className: z.string().optional(),
   groups: z.array(z.string()).optional(),
-  /** Facts about this peer that schedules can read. */
+  /** Key-value labels, such as a region, that upgrade schedules can read. */
   labels: z.record(z.string(), z.string()).optional(),
   listen: z.array(z.string()).min(1).optional(),
   announce: z.array(z.string()).optional(),

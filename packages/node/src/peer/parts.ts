@@ -4,8 +4,8 @@ import { createObjectParts } from './object-parts.js'
 import { createOperatorParts } from './operator-parts.js'
 
 /**
- * Creates the parts of a peer and connects them. None of them runs yet. The core makes all decisions. The parts for the network and for the
- * service report facts to it and carry out its decisions. The parts for the operator show its state.
+ * Creates and wires up a peer's components without starting them. The core makes all decisions. The network and service components send
+ * events to the core and carry out its decisions. The operator components expose its state.
  */
 export async function createParts(init: PartsInit) {
   const foundation = await createFoundation(init)

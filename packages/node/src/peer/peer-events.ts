@@ -4,8 +4,7 @@ import type { StageDetail } from '../host/switch-result.js'
 import type { StateRehearsalProgress } from '../host/rehearse-state.js'
 
 /**
- * The events between the parts of a peer. The part that emits an event does not know the listeners. So the parts can be created one after
- * another, and each uses only parts that already exist.
+ * The events that a peer's components exchange. Using events avoids circular dependencies, so the components can be created in sequence.
  */
 interface Events {
   /** The core has decided on an action (an effect), which is carried out now. */

@@ -15,7 +15,7 @@ import { settleConfig, type PeerOptions } from './options.js'
 import type { PartsInit } from './foundation.js'
 import { createParts } from './parts.js'
 
-/** How long after a stop the peer answers callers that are waiting for it to exit. The process normally exits sooner, even under load. */
+/** If the process is still alive this long after the peer has stopped, clients waiting for its exit get their response anyway. */
 const releaseMs = 10_000
 
 /**

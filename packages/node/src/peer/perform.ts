@@ -233,7 +233,7 @@ export function createPerformer(init: PerformInit): Performer {
         }
         case 'persist':
         case 'wake':
-          // The engine handles these.
+          // The engine performs these effects itself.
           return
       }
     }

@@ -105,8 +105,7 @@ interface SettledInit {
 }
 
 /**
- * Computes the state that the core would have after a start of the peer, and the journal entries that it would write. If an earlier restore
- * was interrupted, this completes it.
+ * Simulates a start of the peer, and returns the core's resulting state and journal entries. This also completes an interrupted restore.
  */
 async function settled({ peer, config, seed, directory, journal, tables, nowMs }: SettledInit) {
   const { paths, store, audit, bootEpoch: epoch } = directory

@@ -12,11 +12,11 @@ import type { Contacts } from '../overlay/contacts.js'
 
 // A peer counts as silent in two cases:
 //
-// - It has announced nothing for `unreachableAfterMs`. All peers notice this after a while. Only this case influences decisions.
-// - Its connection to this peer has ended, and a new one cannot be opened. Its neighbours notice this within `lostAfterMs`.
+// - It has announced nothing for `unreachableAfterMs`. All peers eventually detect this, and only this case influences decisions.
+// - It has disconnected and cannot be redialled. Its neighbours detect this within `lostAfterMs`.
 //
-// The status reports a silent peer as a problem if something waits for it. In a large network, some machines are always down. So other
-// silent peers are reported only if there are many (decision 70).
+// The status reports a silent peer if this peer is waiting for it. Other silent peers are reported only if there are many, because some
+// machines are always down in a large network (decision 70).
 
 /** Silent peers that block nothing are reported only if they make up at least this fraction of the admitted peers. */
 const silentShare = 0.01
@@ -99,7 +99,7 @@ function needProblem(needs: readonly Need[], silent: Silent): Awaited[] {
   const held = needs.filter(({ reason, peers }) => reason !== undefined && peers.some(({ peer }) => silent.has(peer)))
   const [first, last] = [held[0], held.at(-1)]
   if (first === undefined || last === undefined) return []
-  // The newest version's entry lists all relevant peers, because a peer that may run an old version may also run any later version.
+  // Use the peer list of the newest blocked version. A peer that blocks retiring an older version is in that list too.
   const behind = last.peers.filter(({ peer }) => silent.has(peer))
   const peers = behind.map(({ peer }) => peer)
   const untilMs = Math.min(last.notAfterMs ?? Infinity, Math.max(...behind.map(each => each.countsUntilMs)))
@@ -119,7 +119,7 @@ function countProblem(
 ): string[] {
   if (silent.size < Math.max(1, silentShare * admitted.length)) return []
   const named = new Set(awaited.flatMap(each => each.peers))
-  // The announcement of a connected peer can look old, for example after a start with a wrong clock.
+  // Skip connected peers. They are alive even if their announcements look old, for example because of a wrong clock.
   const peers = [...silent.keys()].filter(peer => !named.has(peer) && !connected.has(peer))
   if (peers.length === 0) return []
   const theyDo = peers.length === 1 ? 'it does' : 'they do'
@@ -138,13 +138,15 @@ function silentWords(peers: readonly string[], silent: Silent): string {
 /** The maximum number of peers listed in a suggested command, to keep the message readable. */
 const commandPeersMax = 20
 
-/** Returns a command with the given peers, which the holder of an admission key can run. */
+/** Formats an `instar gone` or `instar revoke` command line for the given peers, to suggest to the operator. */
 function admissionCommand(command: 'gone' | 'revoke', peers: readonly string[]): string {
   const names = peers.slice(0, commandPeersMax).map(peer => `…${peer.slice(-8)}`)
   return `\`instar ${command} ${names.join(' ')} --keys <dir>\``
 }
 
-/** Returns one command that excludes all peers at which a version has failed. It names them if they are given and few. */
+/**
+ * Formats the command line that revokes the peers at which a version failed. Lists `peers` if there are few, and otherwise uses `--failed`.
+ */
 export function revokeCommand(version: number, peers?: readonly string[]): string {
   return peers !== undefined && peers.length <= commandPeersMax
     ? admissionCommand('revoke', peers)

@@ -6,9 +6,9 @@ export interface StateSizeInit {
   readonly log: Pick<Logger, 'warn'>
   /** Returns monotonic milliseconds. */
   readonly now: () => number
-  /** If the last measurement is older than this, `bytes` starts another one. */
+  /** The maximum age of the cached size. After that, `bytes` starts a new measurement. */
   readonly everyMs?: number
-  /** If there are more files than this, the size is undefined, because measuring would take too long. */
+  /** The maximum number of files to scan. A state with more files would take too long to measure, so its size is undefined. */
   readonly filesMax?: number
 }
 

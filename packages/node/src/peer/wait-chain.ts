@@ -32,7 +32,7 @@ export function waitChain(
   return chain.length === 0 ? {} : { chain }
 }
 
-/** The time at which a wait ends, if it depends only on time. */
+/** Formats the end time of a wait for the status. Returns an empty object if the time is missing or out of range. */
 export function untilOf({ untilMs }: { readonly untilMs?: number | undefined } = {}): { readonly until?: string } {
   return untilMs === undefined || untilMs > latestMs ? {} : { until: new Date(untilMs).toISOString() }
 }

@@ -4,7 +4,7 @@ import { policyFieldSchema } from './policy-schema.js'
 /** The current value of one policy rule, and where the value comes from. */
 export interface ShownRule {
   readonly rule: PolicyRule
-  /** Absent if the rule has no value. */
+  /** The rule's current value, if it has one. */
   readonly value?: Json
   readonly from: 'default' | 'file' | 'operator'
 }

@@ -2,7 +2,7 @@
 export interface ProgramLease {
   /** The program listens on this port of 127.0.0.1. */
   readonly port: number
-  /** Marks the request as an endless stream. A switch cuts such a request instead of waiting for it. */
+  /** Marks the request as an open-ended stream. When the program is replaced, streams are aborted instead of awaited. */
   streaming(): void
   /** Ends the lease. Further calls have no effect. */
   release(): void
@@ -27,8 +27,8 @@ export class ProgramGate {
   #onIdle: (() => void) | undefined
 
   /**
-   * Asks for the program that implements a revision. Returns undefined if the request must go to the host instead. After `wait`, the caller
-   * awaits {@link opened} and routes the request again.
+   * Returns a lease for one request if the running program implements `revision`, or undefined if the request must go to the host. If the
+   * result is `wait`, await {@link opened} and route the request again.
    *
    * @param onCut called if the program must stop before the lease is released
    */
@@ -77,7 +77,7 @@ export class ProgramGate {
     this.#state = 'holding'
   }
 
-  /** Holds new requests and cuts streams. Waits for the other requests, and cuts those that still run after `drainMs`. */
+  /** Queues new requests and aborts streams. Gives other running requests `drainMs` to finish, and then aborts them too. */
   async drain(drainMs: number): Promise<void> {
     this.hold()
     for (const request of this.#running) if (request.isStream) this.#cut(request)

@@ -12,10 +12,10 @@ import { evaluate, wait } from '@instar/scheduler'
 const unanswered = wait('the scheduling function has not answered')
 
 /**
- * Asks the strategy of an upgrade whether this peer should upgrade now (R15). An author's function that fails counts as "wait". If the
- * whole strategy then waits, the outcome is that failure. Never rejects.
+ * Evaluates an upgrade's strategy to decide whether this peer should upgrade now (R15). A custom scheduling function that fails counts as
+ * "wait". Its error is returned unless the strategy allows the upgrade anyway. Never rejects.
  *
- * @param decide runs an author's function
+ * @param decide runs a custom scheduling function
  */
 export async function evaluateSchedule(
   strategy: Strategy,
@@ -24,7 +24,8 @@ export async function evaluateSchedule(
 ): Promise<Outcome> {
   const of = 'evaluateSchedule'
   try {
-    // Strategies are synchronous, and the sandbox is not. So a first evaluation finds the functions that apply to this peer.
+    // `evaluate` is synchronous and cannot await the sandbox. Run it once to collect the custom functions it needs, and again with their
+    // results.
     const needed: CodeRef[] = []
     const first = evaluate(strategy, inputs, timeIn, code => {
       needed.push(code)

@@ -2,8 +2,8 @@
 export const authorModule = 'schedule'
 
 /**
- * The module that calls the author's function inside the sandbox. It exchanges only strings with the peer. The author's code can change
- * what this module does, so the peer checks each answer again.
+ * The wrapper module that calls the author's function inside the sandbox. It exchanges only strings with the peer. The author's code can
+ * tamper with the wrapper, so the peer validates every result.
  */
 export const guestSource = `
 import { factsOf } from '@instar/scheduler'
@@ -11,7 +11,7 @@ import { factsOf } from '@instar/scheduler'
 const { hostTimeIn } = globalThis
 delete globalThis.hostTimeIn
 
-// With a fixed seed, all peers would draw the same number. With any other seed, equal inputs would give different decisions.
+// Disable Math.random. A fixed seed would give all peers the same number, and a varying seed would make decisions irreproducible.
 Math.random = () => {
   throw new Error('Math.random is not available: use self.place, which is spread evenly from 0 to 1')
 }
@@ -26,7 +26,7 @@ globalThis.decide = (schedule, inputs) => {
   const answer = schedule(factsOf(JSON.parse(inputs), timeIn))
   if (answer?.decision === undefined)
     throw new TypeError('the function returned ' + String(answer) + ' instead of go() or wait(reason)')
-  // A strategy can wait for thousands of peers. The first ones are enough, and keep the answer short.
+  // Truncate the list of awaited peers, which can have thousands of entries, to keep the result small.
   return JSON.stringify({ ...answer, waitsFor: answer.waitsFor?.slice(0, 500) })
 }
 `

@@ -9,9 +9,9 @@ import { authorModule, guestSource } from './guest.js'
 /** One run of an author's module. */
 export interface Run {
   readonly code: string
-  /** The time that the function sees, wall clock. It does not advance during the run. */
+  /** The wall-clock time that the scheduling function sees. It does not advance during the run. */
   readonly nowMs: number
-  /** `ScheduleInputs` as JSON. Absent: the module is only loaded, and the answer is empty. */
+  /** `ScheduleInputs` as JSON. If omitted, the module is loaded without calling its function, and the answer is empty. */
   readonly inputs?: string
 }
 
@@ -22,13 +22,13 @@ export type RunResult = { readonly answer: string } | { readonly failure: string
 declare const WebAssembly: { compile(bytes: Uint8Array): Promise<object> }
 
 const memoryMiB = 32
-/** Small enough that QuickJS notices an endless recursion before the stack of the thread is full. */
+/** The stack limit of QuickJS. It is low enough that infinite recursion hits this limit before overflowing the thread's own stack. */
 const stackBytes = 256 * 1024
-/** A step is a call or a jump. Unlike a time limit, this limit ends a loop at the same point on every machine. */
+/** The maximum number of calls and jumps in one run. Unlike a timeout, this limit stops a loop at the same point on every machine. */
 const stepsMax = 5_000_000
 /** QuickJS calls the interrupt handler once in this many steps. */
 const stepsPerInterrupt = 10_000
-/** Longer texts are cut off, so that the peer's main thread never has to copy megabytes. */
+/** The maximum length of a result or error text. Longer texts are truncated, so that the main thread never copies megabytes. */
 const charactersMax = 100_000
 
 const libraryEntries = ['@instar/scheduler', '@instar/core/for-schedules']
@@ -43,7 +43,7 @@ export async function startQuickJs(): Promise<(run: Run) => Promise<RunResult>> 
     const vm = await QuickJS.restore(snapshot, {
       ...optionsAt(wasm, nowMs),
       interruptHandler: () => (steps += stepsPerInterrupt) > stepsMax,
-      // The library is loaded already. The author's code must never make this thread read a file.
+      // Refuse to load modules, so that the author's code cannot read files. The scheduler library is already in the snapshot.
       moduleLoader: { load: refuse }
     })
     try {
@@ -57,7 +57,7 @@ export async function startQuickJs(): Promise<(run: Run) => Promise<RunResult>> 
     } catch (thrown) {
       return { failure: steps > stepsMax ? `it did not end within ${stepsMax} steps` : failureOf(thrown) }
     } finally {
-      // This frees all handles too.
+      // Disposing of the VM also frees all handles to its values.
       vm.dispose()
     }
   }
@@ -65,13 +65,13 @@ export async function startQuickJs(): Promise<(run: Run) => Promise<RunResult>> 
 
 async function loadLibrary(wasm: object): Promise<Snapshot> {
   const vm = await QuickJS.create({ ...optionsAt(wasm, 0), moduleLoader: createLibraryLoader() })
-  // A snapshot contains only the name of this function. Each run registers its own code for it.
+  // Register a placeholder. A snapshot stores only the name of a host function, so each run supplies the real implementation.
   vm.global.setProp(
     'hostTimeIn',
     vm.newFunction('hostTimeIn', () => vm.undefined)
   )
   await importModule(vm, guestSource, 'guest').catch((cause: unknown) => {
-    // An error of QuickJS would lose its message on the way to the main thread.
+    // Rethrow as a plain `Error`, because a QuickJS error loses its message when sent to the main thread.
     throw new Error(`the sandbox cannot load its library: ${failureOf(cause)}`)
   })
   const snapshot = vm.snapshot()
@@ -79,7 +79,7 @@ async function loadLibrary(wasm: object): Promise<Snapshot> {
   return snapshot
 }
 
-/** Reads the library from its installed files. Its modules get names without paths, because a function can read them in a stack trace. */
+/** Loads the scheduler library from disk. Module names omit file paths, which would leak to sandboxed code through stack traces. */
 function createLibraryLoader(): NonNullable<QuickJSOptions['moduleLoader']> {
   const urls = new Map(libraryEntries.map(name => [name, import.meta.resolve(name)]))
   return {
@@ -94,7 +94,7 @@ function createLibraryLoader(): NonNullable<QuickJSOptions['moduleLoader']> {
   }
 }
 
-/** Without these options, a function would see the clock and the time zone of the machine. */
+/** Returns QuickJS options that hide the machine's real clock and time zone from sandboxed code. */
 function optionsAt(wasm: object, nowMs: number): QuickJSOptions {
   return {
     wasm,
@@ -120,7 +120,7 @@ async function importModule(vm: QuickJS, code: string, name: string): Promise<JS
 }
 
 function refuse(name: string): never {
-  // The stack would show the paths of this machine to the function.
+  // Clear the stack trace, which would reveal local file paths to sandboxed code.
   throw Object.assign(new Error(`a scheduling function cannot import ${name}`), { stack: '' })
 }
 
@@ -128,7 +128,7 @@ function localTimeJson(zone: string, nowMs: number): string {
   try {
     return JSON.stringify(timeIn(zone, nowMs))
   } catch {
-    // The guest module reports the unknown zone, so that the error has the author's line number.
+    // An empty string means an unknown time zone. The error is thrown inside the sandbox, so that it shows the author's line number.
     return ''
   }
 }

@@ -13,7 +13,7 @@ const inputs: ScheduleInputs = {
 const moduleOf = (body: string): string =>
   `import { canary, go, rolling, wait, window } from '@instar/scheduler'\nexport default facts => { ${body} }`
 
-// On a busy machine, the time limit must not come before the other limits.
+// Use a long timeout, so that a slow machine does not time out before reaching the limit under test.
 const sandbox = new ScheduleSandbox({ timeoutMs: 60_000 })
 const decide = (body: string) => sandbox.decide(moduleOf(body), inputs)
 

@@ -4,7 +4,7 @@ import { Worker } from 'node:worker_threads'
 import { parseScheduleDecision, toOneLine, type ScheduleDecision, type ScheduleInputs } from '@instar/core'
 import type { Run, RunResult } from './quickjs.js'
 
-/** Longer than the longest pause after a failure, so that a failing function does not start a thread for each attempt. */
+/** How long an idle thread is kept. It outlasts the longest retry delay, so retries of a failing function reuse the thread. */
 const idleMs = 10 * 60_000
 const startTimeoutMs = 60_000
 
@@ -19,8 +19,8 @@ export class ScheduleSandbox {
   #queue: Promise<unknown> = Promise.resolve()
 
   /**
-   * @param options.timeoutMs - the longest time of one run (default: a second). QuickJS counts no steps inside built-in calls, so only the end
-   * of the thread can stop those
+   * @param init.timeoutMs - the time limit for one run, after which the thread is terminated. Default 1 s. It catches slow built-in
+   * functions, which the QuickJS step limit cannot interrupt.
    */
   constructor(init: { readonly timeoutMs?: number } = {}) {
     this.#timeoutMs = init.timeoutMs ?? 1000
@@ -71,9 +71,9 @@ export class ScheduleSandbox {
 }
 
 function startWorker(): Worker {
-  // The file is found by its package, so that this works in a bundled program too.
+  // Resolve the worker by package name, because a relative path would break once this code is bundled.
   const worker = new Worker(createRequire(import.meta.url).resolve('@instar/node/schedule-worker'), { execArgv: [] })
-  // An error between two runs must not end the peer. The next run then times out, and the thread is replaced.
+  // Ignore errors from an idle worker, which would otherwise crash the peer. The next run times out and replaces the worker.
   worker.on('error', () => undefined).unref()
   return worker
 }

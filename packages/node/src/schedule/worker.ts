@@ -1,4 +1,4 @@
-// The thread of the sandbox. Its first message says that it is ready. Then it answers each `Run` with a `RunResult`.
+// The sandbox's worker thread. It sends a ready message, and then answers each `Run` with a `RunResult`.
 
 import { parentPort } from 'node:worker_threads'
 import { startQuickJs, type Run } from './quickjs.js'

@@ -32,7 +32,7 @@ export function createConfigControl(init: ConfigControlInit): Pick<PeerControl, 
     ...defined({ pending: whyPending(engine.state) })
   })
 
-  /** Checks and stores a change. Returns the names that it sets and the running code does not read. */
+  /** Validates and stores a configuration change. Returns the names of any newly set values that the running code does not read. */
   async function store(change: ConfigChange): Promise<string[]> {
     const values = serviceConfig.after(change)
     const flaw = await host.checkConfig(values)
@@ -54,7 +54,7 @@ export function createConfigControl(init: ConfigControlInit): Pick<PeerControl, 
     const late = AbortSignal.timeout(switchMsMax)
     const signal = AbortSignal.any([init.signal, late])
     while (engine.state.host.switching !== undefined && whyPending(engine.state) !== undefined) {
-      // An abort only ends the wait. The answer then says that the change is pending.
+      // Ignore an abort: the change is already stored, and the response reports it as pending.
       await once(events, 'stateChanged', { signal }).catch(() => undefined)
       if (late.aborted || init.signal.aborted) return
     }
@@ -64,7 +64,7 @@ export function createConfigControl(init: ConfigControlInit): Pick<PeerControl, 
     config,
     async changeConfig(change) {
       const stored = lastChange.then(() => store(change))
-      // Changes run one after the other. Only the caller of a change gets its error.
+      // Keep the queue of changes going after a failure. The error still reaches this change's caller below.
       lastChange = stored.catch(() => undefined)
       const unread = await stored
       await switched()

@@ -73,8 +73,8 @@ export class AppendOnlyFile {
     try {
       await handle.truncate(this.bytes)
       await handle.sync()
-      // When writing to the disk has failed, the kernel may still report the lost data as written. Only after a restart can the peer read
-      // what is really on disk.
+      // After an I/O error, refuse further writes until a restart. The kernel may report lost data as written, so the file's content is
+      // unknown.
       if (errorCodeOf(thrown) === 'EIO') this.#broken = unknownContent(this.path, thrown)
     } catch {
       // The partial write could not be removed. The peer truncates it at the next startup.

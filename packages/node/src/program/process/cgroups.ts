@@ -23,7 +23,7 @@ type Controller = 'memory' | 'cpu'
 const cpuPeriodMicroseconds = 100_000
 
 export class Cgroups {
-  /** For each limit that is set and not enforced: the reason. */
+  /** Maps each configured limit that could not be enforced to the reason. */
   readonly failures = new Map<Controller, string>()
   readonly #limits: ProgramLimits
   readonly #enabled: Controller[] = []
@@ -44,7 +44,7 @@ export class Cgroups {
       this.#attempt(controller, () => {
         mkdirSync(folder, { recursive: true })
         this.#setLimit(folder, controller)
-        // Node cannot start a process inside a cgroup. The later rounds move the children that the command has forked meanwhile.
+        // Node cannot spawn a process directly into a cgroup, so move it there afterwards. Repeat to catch children forked in the meantime.
         for (let round = 0; round < 3; round++)
           for (const pid of members().filter(each => !moved.has(each))) {
             move(pid, folder)
@@ -89,7 +89,7 @@ export class Cgroups {
     if (controller === 'cpu')
       return set('cpu.max', `${Math.round(cpus * cpuPeriodMicroseconds)} ${cpuPeriodMicroseconds}`)
     set('memory.max', memoryMiB * 2 ** 20)
-    // The kernel kills all processes together, so that no program runs on without some of its workers.
+    // On running out of memory, kill the whole cgroup, so that a program never continues with some workers missing.
     set('memory.oom.group', 1)
     if (existsSync(join(folder, 'memory.swap.max'))) set('memory.swap.max', 0)
   }

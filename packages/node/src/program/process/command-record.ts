@@ -4,10 +4,10 @@ import { bootId } from './process-table.js'
 import type { TreeRoot } from './process-tree.js'
 
 /**
- * Lists the running commands on disk, so that a peer can end them after its own crash.
+ * Records running programs and migrations on disk, so that a peer can stop them after its own crash.
  *
- * Each command is an empty file, and the name of the file holds the data. So a record is never half written, and needs no free block on a
- * full disk. No fsync is needed: if the machine crashes, the processes end too.
+ * Each record is an empty file whose name holds the data. It therefore cannot be half written, and needs no data block on a full disk. No
+ * fsync is needed: if the machine crashes, the processes die too.
  */
 export class CommandRecord {
   readonly #directory: string
@@ -51,7 +51,9 @@ export class CommandRecord {
     return join(this.#directory, [id, this.#owner(), ...(startTicks === undefined ? [] : [pid, startTicks])].join('_'))
   }
 
-  /** Identifies this boot and this folder. A peer that starts on a copy of a data directory must not end the programs of the original. */
+  /**
+   * Returns an id for this machine boot and this folder. It keeps a peer with a copied data directory from killing the original's programs.
+   */
   #owner(): string {
     const { dev, ino } = statSync(this.#directory, { bigint: true })
     return `${bootId()}.${dev}.${ino}`

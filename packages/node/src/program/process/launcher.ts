@@ -32,7 +32,7 @@ export interface Command {
   readonly redact?: (text: string) => string
 }
 
-/** How long the commands of a crashed peer get to end after SIGTERM. */
+/** The grace period between SIGTERM and SIGKILL for processes left over from a crash of the peer. */
 const leftOverGraceMs = 5000
 
 /** Starts programs and migrations without a shell, each in its own process group and within the operator's limits. */
@@ -74,7 +74,7 @@ export class Launcher {
     }
   }
 
-  /** Ends the commands that a crashed run of this peer has left, and waits until they are gone. Call it before the first `start`. */
+  /** Stops processes left over from a crash of this peer, and waits for them to exit. Call it before the first `start`. */
   async endLeftOvers(graceMs = leftOverGraceMs): Promise<void> {
     const killAt = performance.now() + graceMs
     const ending = this.#record.list().map(async root => {
@@ -92,7 +92,7 @@ export class Launcher {
     await Promise.all([...this.#running.values()].map(each => each.kill()))
   }
 
-  /** Examines the machine at the first use, so that a peer without programs starts no slower. */
+  /** Detects `setpriv` and sets up cgroups on first use, so that peers that run no programs skip this cost. */
   get #machine(): Privileges & { readonly cgroups: Cgroups } {
     return (this.#found ??= { ...findPrivileges(), cgroups: new Cgroups(this.#limits) })
   }
@@ -121,7 +121,7 @@ export class Launcher {
     this.#tolerate('remove the cgroup', () => this.#found?.cgroups.removeEmpty(each => this.#running.has(each)))
   }
 
-  /** Logs a failure of bookkeeping. The peer must keep supervising a command that runs already. */
+  /** Runs a bookkeeping step and only logs its errors, because the peer must keep supervising a process that has already started. */
   #tolerate<T>(action: string, work: () => T): T | undefined {
     try {
       return work()

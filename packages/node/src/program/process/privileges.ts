@@ -2,15 +2,15 @@ import { spawnSync } from 'node:child_process'
 import { readProc } from './process-table.js'
 
 export interface Privileges {
-  /** The words to put before a command. `setpriv` replaces itself with the command, so the process id stays the same. */
+  /** The `setpriv` arguments to prepend to a command line. `setpriv` execs the command, so the process id stays the same. */
   readonly prefix: readonly string[]
   /** Whether the kernel stops a command from gaining privileges, for example through `sudo`. */
   readonly noNewPrivileges: boolean
 }
 
 /**
- * Finds out how this machine can start a command without new privileges. Node cannot set this flag, but `setpriv` of util-linux can. It also
- * lets the kernel send SIGTERM to the command when the peer dies.
+ * Detects whether commands can be started with Linux's `no_new_privs` flag. Node cannot set the flag, but `setpriv` from util-linux can.
+ * `setpriv` also makes the kernel send SIGTERM to the command when the peer dies.
  */
 export function findPrivileges(): Privileges {
   const options = ['--no-new-privs', '--pdeathsig', 'TERM', '--']

@@ -12,7 +12,7 @@ export const idVariable = 'INSTAR_COMMAND_ID'
 
 export interface TreeRoot {
   readonly id: string
-  /** The first process. It is unknown if the peer crashed while it started the command. */
+  /** The id of the command's root process. Unknown if the peer crashed while starting the command. */
   readonly pid?: number | undefined
   readonly startTicks?: number | undefined
 }
@@ -22,11 +22,14 @@ const pollMsMax = 100
 /** All processes that one command has started, directly or not. */
 export class ProcessTree {
   readonly #root: TreeRoot
-  /** The start time of each member by its id. A member stays known after its parent has ended. */
+  /** Maps each process id in the tree to its start time, so that a process is still recognized after its parent exits. */
   readonly #known = new Map<number, number | undefined>()
   readonly #isOwnChild: boolean
 
-  /** @param origin - The process id of a `recorded` command is old, and may belong to an unrelated process by now. */
+  /**
+   * @param origin - `child` if this process spawned the command, `recorded` if it was read from disk. A recorded process id may have been
+   * reused by an unrelated process.
+   */
   constructor(root: TreeRoot, origin: 'child' | 'recorded') {
     this.#root = root
     this.#isOwnChild = origin === 'child'
@@ -67,10 +70,10 @@ export class ProcessTree {
 
   #hasMembers(signal: NodeJS.Signals | 0): boolean {
     try {
-      // One reading misses the child of a process that forks and ends meanwhile, so an empty result is confirmed.
+      // Scan twice before concluding that no process is left. One scan can miss a child whose parent forks and exits during the scan.
       return this.signal(signal) > 0 || this.signal(signal) > 0
     } catch {
-      // The peer cannot read /proc while too many files are open. The caller asks again.
+      // Reading /proc fails while too many files are open. Assume that processes remain, so that the caller polls again.
       return true
     }
   }

@@ -9,18 +9,18 @@ interface RunningCommandInit {
   readonly pid: number
   readonly tree: ProcessTree
   readonly output: HostOutput
-  /** Is called when all processes are gone. Returns the reason for their end, if the exit code cannot show it. */
+  /** Runs when all processes have exited. Returns a cause that the exit code cannot show, such as running out of memory. */
   readonly onGone: () => string | undefined
 }
 
-/** How long to wait for the last output. A process that the peer cannot find may keep the pipes open for ever. */
+/** How long to wait for remaining output after the exit. An untracked child process could keep the pipes open forever. */
 const lastOutputMs = 1000
 
 /** A program or a migration, together with all processes that it has started. */
 export class RunningCommand {
   readonly pid: number
   /**
-   * Resolves when all processes are gone, with the exit of the first process. If the first process ends without `stop`, the others are
+   * Resolves with the root process's exit status once all processes have exited. If the root process exits on its own, its descendants are
    * killed. Never rejects.
    */
   readonly exited: Promise<ProcessExit>
@@ -58,7 +58,7 @@ export class RunningCommand {
     try {
       this.#tree.signal(signal)
     } catch {
-      // The peer cannot read /proc while too many files are open. `#follow` ends the other processes later.
+      // Listing the process tree fails while too many files are open. Signal only the root process; `#follow` kills the rest later.
       this.#child.kill(signal)
     }
   }
