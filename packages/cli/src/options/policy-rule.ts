@@ -47,7 +47,7 @@ export const policyRules: Readonly<Record<string, RuleWords>> = {
 
 /** Returns the rule with this name. @throws InstarError BadInput */
 export function ruleNamed(name: string): RuleWords {
-  const found = policyRules[name]
+  const found = Object.hasOwn(policyRules, name) ? policyRules[name] : undefined
   if (found !== undefined) return found
   throw new InstarError('BadInput', `There is no rule ${name}. The rules are ${Object.keys(policyRules).join(', ')}.`)
 }
@@ -73,7 +73,8 @@ function isNone(words: readonly string[]): boolean {
 }
 
 function one<T>(words: readonly string[], choices: Readonly<Record<string, T>>): T {
-  const chosen = words.length === 1 ? choices[words[0] ?? ''] : undefined
+  const word = words.join(' ')
+  const chosen = Object.hasOwn(choices, word) ? choices[word] : undefined
   if (chosen === undefined) throw new TypeError('no such choice')
   return chosen
 }
