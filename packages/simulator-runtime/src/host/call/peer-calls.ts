@@ -93,7 +93,8 @@ export function toSend({ facade, peer, contract, name, method, args }: PeerCall,
   // Do not wait for an asynchronous validator, because the receiver checks the arguments too.
   if (valid instanceof Promise) valid.catch(() => undefined)
   const { version } = facade
-  const chain = onward(request, facade.className)
+  // The hop count starts again. Otherwise a caller could claim a high count, so that its command runs but the receiver refuses this call.
+  const chain = onward({ ...request, hops: 0, trail: '' }, facade.className)
   return { peer, className: contract.name, version, method: name, args: encodeValue(args), ...chain }
 }
 

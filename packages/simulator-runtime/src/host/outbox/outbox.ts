@@ -41,6 +41,8 @@ interface Receiver {
   /** The session with the receiving peer. Each process opens a new session before sending its first call. */
   session: { readonly name: string; nextSeq: number } | undefined
   sending: boolean
+  /** The call that was first in the queue when the outbox last synced its writes to the disk. */
+  synced?: Waiting | undefined
 }
 
 /**
@@ -49,8 +51,8 @@ interface Receiver {
  * Each call is stored in the same batch as its command, and retried until it gets a final answer. Its session sequence number is stored
  * before the first attempt and reused for retries. So the receiver runs the call only once, even after crashes (§12).
  *
- * Calls to one receiver are sent one at a time, in commit order. Each call's record is deleted before the next call is sent. So after a
- * restart, only the first stored call to each receiver may already have been sent.
+ * Calls to one receiver are sent one at a time, in commit order. Before each call, the outbox syncs the database, which includes the
+ * call's command and the removal of the previous call. So even after a power loss, only the first stored call may already have been sent.
  *
  * Each process opens new sessions, because a power loss can erase the latest sequence numbers. In an old session, a new call could reuse a
  * number and receive another call's answer.
@@ -191,9 +193,14 @@ export class Outbox {
   async #sendAll(receiver: Receiver): Promise<void> {
     receiver.sending = true
     for (let next = this.#next(receiver); next !== undefined; next = this.#next(receiver)) {
+      if (next.send.session !== '' && receiver.synced !== next) {
+        await this.#sync(receiver, [next])
+        continue
+      }
       const ended = this.#isTooOld(next) ? 'givenUp' : await this.#attempt(receiver, next)
       if (ended === undefined) continue
       receiver.queue.shift()
+      receiver.synced = undefined
       this.#waiting--
       this.#bytes -= next.bytes
       this.#counts[ended]++
@@ -283,12 +290,17 @@ export class Outbox {
    */
   async #renumber(receiver: Receiver, session: string | undefined): Promise<void> {
     receiver.session = session === undefined ? undefined : { name: session, nextSeq: 1 }
-    const layer = new Layer()
     for (const waiting of receiver.queue) {
       waiting.send = { ...waiting.send, ...nextNumber(receiver) }
       waiting.maybeRan = false
-      layer.entries.set(waiting.key, encodeSend(waiting.send))
     }
+    await this.#sync(receiver, receiver.queue)
+  }
+
+  async #sync(receiver: Receiver, calls: readonly Waiting[]): Promise<void> {
+    const layer = new Layer()
+    for (const { key, send } of calls) layer.entries.set(key, encodeSend(send))
+    receiver.synced = calls[0]
     await this.#init.store.commitDurably(layer).catch(() => this.stop())
   }
 

@@ -9,7 +9,7 @@ export interface Send {
   readonly version: number
   readonly method: string
   readonly args: Uint8Array
-  /** The number of peers that the call has passed through. Used with `trail` to detect and report call loops. */
+  /** Tells the receiver that an object makes the call for another caller. `trail` names the command. */
   readonly hops: number
   readonly trail: string
 }

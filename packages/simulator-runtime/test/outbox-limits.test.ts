@@ -1,0 +1,58 @@
+import { ClassicLevel } from 'classic-level'
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterEach, beforeEach, expect, it, vi } from 'vitest'
+import { encodeValue } from '../src/codec/codec.js'
+import { createTestObject, type TestObject } from '../src/testing/index.js'
+import { bank, bankV1, Post, until } from './bank.js'
+
+let directory: string
+let post: Post
+let sender: TestObject
+let receiver: TestObject
+
+beforeEach(async () => {
+  directory = await mkdtemp(join(tmpdir(), 'instar-outbox-'))
+  post = new Post()
+  receiver = await createTestObject({ versions: [bankV1], directory: join(directory, 'receiver') })
+  sender = await createTestObject({
+    versions: [bankV1],
+    directory: join(directory, 'sender'),
+    overrides: { outgoing: post.outgoing }
+  })
+  post.deliverTo('other', receiver)
+})
+
+afterEach(async () => {
+  vi.restoreAllMocks()
+  await sender.close()
+  await receiver.close()
+  await rm(directory, { recursive: true })
+})
+
+const settled = (): Promise<void> => until(() => sender.host.stats().outbox.waiting === 0)
+
+it('a call leaves only when a power loss can neither undo its command nor bring back an earlier call', async () => {
+  type Batch = [operations: Array<{ key: Buffer }>, options?: { sync?: boolean }]
+  const batches = vi.spyOn(ClassicLevel.prototype, 'batch').mock.calls as unknown as Batch[]
+  const wasSynced: unknown[] = []
+  post.before = () => {
+    const lastOfOutbox = batches.findLast(([operations]) =>
+      operations.some(({ key }) => key.toString().startsWith('o!'))
+    )
+    wasSynced.push(lastOfOutbox?.[1]?.sync)
+  }
+  for (const amounts of [[1, 2], [3]]) {
+    await sender.at(1, bank).pay('other', amounts)
+    await settled()
+  }
+  expect(wasSynced).toEqual([true, true, true])
+})
+
+it('a call does not inherit the hop count that the caller of its command has claimed', async () => {
+  const call = { revision: 1, version: 1, method: 'pay', args: encodeValue(['other', [1]]), seq: 0, doneBelow: 0 }
+  await sender.host.call({ ...call, caller: 'liar', hops: 32, remainingMs: 5000, signal: new AbortController().signal })
+  await settled()
+  expect(post.sent).toMatchObject([{ hops: 1 }])
+})
