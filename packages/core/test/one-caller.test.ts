@@ -209,6 +209,7 @@ describe('a version on trial', () => {
   it.each(strikes)('is committed in time although one caller %s, and goes back if three callers do', (_, strike) => {
     for (const [callers, end] of [
       [['a'], 'committed'],
+      [['a', 'timer of a', 'b'], 'committed'],
       [['a', 'b', 'c'], 'wentBack']
     ] as const) {
       const [simulation, peer] = onTrial()

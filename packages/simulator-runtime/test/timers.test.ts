@@ -11,7 +11,6 @@ import {
   defineUpgrade,
   Failed,
   query,
-  timerCaller,
   type ObjectContext,
   type TimerOptions
 } from '../src/index.js'
@@ -83,6 +82,14 @@ describe('a timer', () => {
     expect(await after(year)).toEqual(['soon', 'später'])
   })
 
+  it('remembers the caller that caused it, also through another timer and a crash', async () => {
+    await object.call(1, 'set', ['a', { afterMs: 0 }], { caller: 'alice' })
+    andThen = ctx => ctx.setTimer(`set by ${ctx.caller}`, bell, { afterMs: hour }).ring('b')
+    await after(0)
+    await object.crash()
+    expect(await object.host.timers()?.list(9)).toMatchObject([{ name: 'set by timer', caller: 'timer of alice' }])
+  })
+
   it('is not set by a command that fails', async () => {
     andThen = throwing(new Failed('no'))
     await expect(set('a', { afterMs: 0 })).rejects.toThrow()
@@ -92,7 +99,7 @@ describe('a timer', () => {
   it('does not run if a command that waits in front of it replaces it', async () => {
     await set('a', { afterMs: 0 })
     await object.host.timers()?.takeDue([1])
-    const call = { revision: 1, version: 1, method: 'ring', args: encodeValue('a'), caller: timerCaller }
+    const call = { revision: 1, version: 1, method: 'ring', args: encodeValue('a'), caller: 'timer of alice' }
     const { signal } = new AbortController()
     await Promise.allSettled([
       set('a', { afterMs: hour }),

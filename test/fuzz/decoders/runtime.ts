@@ -45,7 +45,14 @@ export function runtimeDecoders(): readonly Decoder[] {
     trail: 'Set.insert'
   })
   const times = { dueMs: 9, everyMs: 100, isDate: false, attempts: 0, nextMs: 9, writtenMs: 5 }
-  const timer = encodeTimer({ name: 'n', revision: 1, method: 'insert', args: encodeValue([1]), ...times })
+  const timer = encodeTimer({
+    name: 'n',
+    caller: 'timer of a',
+    revision: 1,
+    method: 'insert',
+    args: encodeValue([1]),
+    ...times
+  })
   return [
     {
       name: 'value',

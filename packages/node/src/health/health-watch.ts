@@ -1,6 +1,7 @@
 import {
   defined,
   classAt,
+  originalCaller,
   trialPolicy,
   type CallErrorCode,
   type CallFigures,
@@ -87,7 +88,7 @@ export function createHealthWatch({ state, input, now }: HealthWatchInit): Healt
       // Calls to newer versions are answered by simulation objects, so they say nothing about the health of the running version.
       if (header.revision > revision || header.isProbe === true || (countFromMs > 0 && now() < countFromMs))
         return undefined
-      return window.accountOf(header.caller)
+      return window.accountOf(originalCaller(header.caller))
     },
     answered(account, code) {
       if (code !== undefined && code !== 'Failed') {

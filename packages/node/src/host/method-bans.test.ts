@@ -22,6 +22,14 @@ function create() {
 }
 
 describe('a call that ended the host process', () => {
+  it('counts a caller and its timers as one caller, and never bans the timers of a vouched caller for others', () => {
+    const { add, refuse } = create()
+    for (const caller of ['a', 'timer of a', 'timer of b']) add(caller)
+    expect([refuse('timer of a')?.code, refuse('timer of c')]).toEqual(['MethodBanned', undefined])
+    add('d')
+    expect([refuse('timer of c')?.code, refuse(`timer of ${certified}`)]).toEqual(['Busy', undefined])
+  })
+
   it('bans the method for its caller only, twice as long each time, and for six hours at most', () => {
     const { add, pass, refuse } = create()
     expect(refuse('heavy')).toBeUndefined()

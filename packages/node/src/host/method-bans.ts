@@ -1,4 +1,4 @@
-import { CallError } from '@instar/core'
+import { CallError, originalCaller } from '@instar/core'
 import type { HostCallHeader } from './host-port.js'
 import type { Running } from './host-ending.js'
 
@@ -76,7 +76,7 @@ export function createMethodBans({ isVouched, now }: MethodBansInit): MethodBans
         return new CallError('MethodBanned', { message, retryAfterMs })
       }
       const general = [keyOf(revision, method), keyOf(revision)].map(key => generalBans.get(key)?.ban).find(isInForce)
-      if (general === undefined || isVouched(caller)) return undefined
+      if (general === undefined || isVouched(originalCaller(caller))) return undefined
       const retryAfterMs = Math.ceil(general.until - now())
       const message = `${method} is banned for callers without a certificate for ${seconds(retryAfterMs)}, because calls of several of them ended the host process: ${general.cause}`
       return new CallError('Busy', { message, retryAfterMs })
@@ -88,7 +88,7 @@ export function createMethodBans({ isVouched, now }: MethodBansInit): MethodBans
       }
       const key = isFuture ? keyOf(revision) : keyOf(revision, method)
       const general = generalBans.get(key) ?? { callers: new Set(), ban: undefined }
-      if (caller !== undefined && general.callers.size < callersMax) general.callers.add(caller)
+      if (caller !== undefined && general.callers.size < callersMax) general.callers.add(originalCaller(caller))
       const isForAll = caller === undefined || general.callers.size === callersMax
       const maxMs = isFuture ? longestMs : longestForAllMs
       put(generalBans, key, isForAll ? { ...general, ban: prolong(general.ban, cause, maxMs) } : general)

@@ -10,8 +10,10 @@ import { routeOf } from './timer-runner.js'
 export function createTimerControl(host: HostManager, log: Logger): Pick<PeerControl, 'timers' | 'clearTimers'> {
   return {
     timers: async countMax =>
-      (await host.timers().list(countMax)).map(({ revision, nextMs, everyMs, ...timer }) => ({
-        ...timer,
+      (await host.timers().list(countMax)).map(({ revision, nextMs, everyMs, name, method, attempts }) => ({
+        name,
+        method,
+        attempts,
         next: new Date(nextMs).toISOString(),
         ...defined({
           version: revision === anyRevision ? undefined : revision,

@@ -1,5 +1,4 @@
 import { CallError, messageOf, type Route } from '@instar/core'
-import { timerCaller } from '@instar/simulator-runtime'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import { anyRevision, type TimerInfo } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
@@ -61,11 +60,11 @@ export function createTimerRunner(init: TimerRunnerInit): TimerRunner {
     return nextMs
   }
 
-  async function run({ name, method, attempts, revision: asked }: TimerInfo): Promise<void> {
+  async function run({ name, method, caller, attempts, revision: asked }: TimerInfo): Promise<void> {
     const route = routeOf(engine, asked)
     if (route?.revision === undefined || signal.aborted) return
     const { version, className, revision } = route
-    const header = { version, className, revision, method, caller: timerCaller, seq: 0, doneBelow: 0 }
+    const header = { version, className, revision, method, caller, seq: 0, doneBelow: 0 }
     try {
       await host.call({ ...header, remainingMs: commandMsMax }, encodeValue(name), signal)
     } catch (thrown) {

@@ -2,6 +2,7 @@ import {
   CallError,
   codeOfPlan,
   InstarError,
+  isTimerCaller,
   invariant,
   messageOf,
   type CodeRef,
@@ -9,7 +10,6 @@ import {
   type StateMeta
 } from '@instar/core'
 import { contractMethod, encodeValue, openSessionMethod } from '../codec/index.js'
-import { timerCaller } from '../definition/timer.js'
 import { Commands } from './call/commands.js'
 import { Deadlines } from './call/deadlines.js'
 import { describeFacade, servedContract, target } from './call/dispatch.js'
@@ -143,7 +143,7 @@ export function createHostRuntime(init: HostRuntimeInit): HostRuntime {
       if (request.method === openSessionMethod) return createSession(now, request)
       const { facade, method } = target(now.simulations.chain, request)
       try {
-        if (request.caller === timerCaller) return await commands.runTimer(now, facade, method, request)
+        if (isTimerCaller(request.caller)) return await commands.runTimer(now, facade, method, request)
         return await byKind[method.kind].run(now, facade, method, request)
       } catch (error) {
         count(error, facade, method)

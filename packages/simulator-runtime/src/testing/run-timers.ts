@@ -1,6 +1,5 @@
 import { CallError } from '@instar/core'
 import { encodeValue } from '../codec/index.js'
-import { timerCaller } from '../definition/timer.js'
 import type { HostRuntime } from '../host/host-runtime.js'
 import { anyRevision } from '../host/timers/timer.js'
 
@@ -13,9 +12,9 @@ export async function runTimers(host: HostRuntime, now: () => number): Promise<v
   for (;;) {
     const taken = await host.timers()?.takeDue([anyRevision, ...facades.map(each => each.revision)])
     if (taken === undefined || taken.nextMs > now()) break
-    for (const { name, method, revision: asked } of taken.due) {
+    for (const { name, method, caller, revision: asked } of taken.due) {
       const revision = asked === anyRevision ? running : asked
-      const call = { revision, version: revision, method, args: encodeValue(name), caller: timerCaller }
+      const call = { revision, version: revision, method, args: encodeValue(name), caller }
       await host.call({ ...call, seq: 0, doneBelow: 0, remainingMs: 5000, signal }).catch((error: unknown) => {
         if (!(error instanceof CallError) || error.code !== 'Failed') errors.push(error)
       })

@@ -1,3 +1,4 @@
+import { originalCaller } from '../../call/timer-caller.js'
 import { durationWords } from '../../descriptor/duration-words.js'
 import type { HealthPolicy } from '../../descriptor/health.js'
 
@@ -111,13 +112,13 @@ const crashCallersMax = 8
 export function countCrash({ crashes }: TrialWatch, cause: string, caller: string | undefined): void {
   crashes.cause = cause
   if (caller === undefined) crashes.own++
-  else if (crashes.callers.size < crashCallersMax) crashes.callers.add(caller)
+  else if (crashes.callers.size < crashCallersMax) crashes.callers.add(originalCaller(caller))
 }
 
 export function crashesOf(
   crashes: ReadonlyArray<{ readonly caller: string | undefined }>
 ): Pick<TrialWatch['crashes'], 'own' | 'callers'> {
-  const callers = crashes.flatMap(({ caller }) => (caller === undefined ? [] : [caller]))
+  const callers = crashes.flatMap(({ caller }) => (caller === undefined ? [] : [originalCaller(caller)]))
   return { own: crashes.length - callers.length, callers: new Set(callers) }
 }
 

@@ -1,3 +1,5 @@
+import { isTimerCaller } from '@instar/core'
+import { timerCaller } from '../../definition/timer.js'
 import type { AtomicOf, Contract, SendsOf, StubOf } from '../../contract/contract.js'
 import type { DirectoryContext, SimulationContext } from '../../definition/context.js'
 import type { TimerOptions } from '../../definition/timer.js'
@@ -58,7 +60,7 @@ export class FacadeContext implements SimulationContext<Contract>, DirectoryCont
   }
 
   get caller(): string {
-    return this.#scope.caller
+    return isTimerCaller(this.#scope.caller) ? timerCaller : this.#scope.caller
   }
 
   now(): number {

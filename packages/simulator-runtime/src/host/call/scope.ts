@@ -108,7 +108,7 @@ export class Scope implements RequestScope {
     const { kind } = this.#role
     if (kind !== 'command')
       throw outOfContract(facade, 'timers', `a ${kind} cannot set or clear a timer: do this in a command`)
-    return (this.#timers ??= new StagedTimers(this.access as CommandAccess, this.now))
+    return (this.#timers ??= new StagedTimers(this.access as CommandAccess, this.now, this.caller))
   }
 
   /** Returns whether this error came from a full outbox. Then the caller can repeat the request. */

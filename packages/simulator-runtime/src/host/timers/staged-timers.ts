@@ -1,3 +1,4 @@
+import { toTimerCaller } from '@instar/core'
 import { encodeValue } from '../../codec/codec.js'
 import type { TimerOptions } from '../../definition/timer.js'
 import type { Facade, FacadeMethod } from '../call/facade.js'
@@ -27,10 +28,12 @@ export class StagedTimers {
   readonly #unusedStubs = new Map<object, Facade>()
   readonly #access: CommandAccess
   readonly #nowMs: number
+  readonly #caller: string
 
-  constructor(access: CommandAccess, nowMs: number) {
+  constructor(access: CommandAccess, nowMs: number, caller: string) {
     this.#access = access
     this.#nowMs = nowMs
+    this.#caller = toTimerCaller(caller)
   }
 
   /** Returns the result of `ctx.setTimer`: one function for each command. @throws CallError OutOfContract */
@@ -52,7 +55,7 @@ export class StagedTimers {
       if (method.kind !== 'command') continue
       stub[method.name] = (...args) => {
         const call = { revision, method: method.name, args: encodeArguments(facade, method, args) }
-        this.#stage(facade, [name, { name, ...call, ...times, attempts: 0 }])
+        this.#stage(facade, [name, { name, ...call, ...times, caller: this.#caller, attempts: 0 }])
       }
     }
     this.#unusedStubs.set(stub, facade)

@@ -1,3 +1,4 @@
+import { toTimerCaller } from '@instar/core'
 import { decodeValue, encodeValue } from '../../codec/codec.js'
 
 /** A scheduled call to one of the object's own commands. All timestamps are in milliseconds since 1970. */
@@ -7,6 +8,8 @@ export interface Timer {
   readonly revision: number
   readonly method: string
   readonly args: Uint8Array
+  /** The name under which the peer calls the command; see `toTimerCaller`. */
+  readonly caller: string
   readonly dueMs: number
   /** The period of a recurring timer, or 0. */
   readonly everyMs: number
@@ -53,9 +56,9 @@ export function afterClockWentBack(timer: Timer, nowMs: number): Timer {
 const format = 1
 
 export function encodeTimer(timer: Timer): Buffer {
-  const { name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs } = timer
+  const { name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, caller } = timer
   return Buffer.from(
-    encodeValue([format, name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs])
+    encodeValue([format, name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, caller])
   )
 }
 
@@ -68,13 +71,16 @@ export function decodeTimer(bytes: Uint8Array): Timer | undefined {
     return undefined
   }
   if (!Array.isArray(record) || record[0] !== format) return undefined
-  const [, name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs] = record as unknown[]
+  const [, name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, setBy] =
+    record as unknown[]
+  // Records of earlier releases name no caller.
+  const caller = toTimerCaller(typeof setBy === 'string' ? setBy : '')
   const isWhole =
     [name, method].every(each => typeof each === 'string') &&
     [revision, dueMs, everyMs, attempts, nextMs, writtenMs].every(each => typeof each === 'number') &&
     typeof isDate === 'boolean' &&
     args instanceof Uint8Array
   return isWhole
-    ? ({ name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs } as Timer)
+    ? ({ name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, caller } as Timer)
     : undefined
 }

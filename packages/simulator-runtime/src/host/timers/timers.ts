@@ -6,11 +6,11 @@ import { TimerTable } from './timer-table.js'
 import { afterClockWentBack, afterRun, beforeAttempt, type Timer } from './timer.js'
 
 // A timer runs in two steps. First, the peer asks the host for due timers, and the host stores a retry time for each timer. Second, the
-// peer calls each timer's command, with `timerCaller` as the caller and the timer's name in place of the arguments. The timer is removed
+// peer calls each timer's command, with the timer's `caller`, and with the timer's name in place of the arguments. The timer is removed
 // atomically with the command's effects. So the command takes effect once, and any failure leads to a retry.
 
 /** Describes a timer without its arguments. */
-export type TimerInfo = Pick<Timer, 'name' | 'revision' | 'method' | 'nextMs' | 'everyMs' | 'attempts'>
+export type TimerInfo = Pick<Timer, 'name' | 'revision' | 'method' | 'caller' | 'nextMs' | 'everyMs' | 'attempts'>
 
 /** The timers to run now. */
 export interface DueTimers {
@@ -176,6 +176,6 @@ export function timerGone(): CallError {
   return new CallError('Failed', { message: 'the timer was replaced or cleared before its command began' })
 }
 
-function toInfo({ name, revision, method, nextMs, everyMs, attempts }: Timer): TimerInfo {
-  return { name, revision, method, nextMs, everyMs, attempts }
+function toInfo({ name, revision, method, caller, nextMs, everyMs, attempts }: Timer): TimerInfo {
+  return { name, revision, method, caller, nextMs, everyMs, attempts }
 }
