@@ -14,6 +14,12 @@ const doneShare = 0.9
 /** The roll-out pauses if the version has failed at more than this share of the peers whose stage has begun. */
 const failedShare = 0.05
 
+/** This many commits in the earlier stages outvote a single peer. Peers choose their own labels, so a liar can join any labelled stage. */
+const outvotingCount = 2
+
+/** For each earlier stage, an outvoted peer gets this much time to begin its upgrade, in addition to the time of two trials. */
+const beginMs = 10 * 60_000
+
 /** Returns a decision to wait, or undefined if this peer's stage has begun. Peers that match no stage upgrade last. */
 export function waitForStage(
   name: string,
@@ -25,8 +31,10 @@ export function waitForStage(
   const own = stageOf(stages, self)
   const earlier = peers.only(peer => stageOf(stages, peer) < own)
   const tried = peers.only(peer => stageOf(stages, peer) <= own)
+  const canOutvote = earlier.count('committed') >= outvotingCount
+  const isLoneFailure = tried.count('failed') === 1 && (canOutvote || earlier.count('failed') === 0)
   // Also pause if so many peers in earlier stages have failed that those stages cannot finish, even if the overall failure rate is low.
-  if (tried.share('failed') > failedShare || 1 - earlier.share('failed') < doneShare) {
+  if (!isLoneFailure && (tried.share('failed') > failedShare || 1 - earlier.share('failed') < doneShare)) {
     const failed = tried.some('failed')
     const words = nameSome({ peers: failed, count: tried.count('failed') })
     return wait(`${name}: the roll-out is paused, because the version failed at ${words}`, {
@@ -36,6 +44,8 @@ export function waitForStage(
   }
   if (own === 0) return undefined
   const stage = `${name}: stage ${own + 1} of ${stages.length + 1}`
+  const isOneLeft = canOutvote && earlier.vouched() - earlier.count('committed') === 1
+  if (isOneLeft && now >= self.readyMs + own * (beginMs + 2 * inputs.stableMs)) return undefined
   if (earlier.vouched() > 0) return waitUntilCommitted(`${stage} waits for`, earlier, doneShare)
   // No trusted peer can confirm that the earlier stages succeeded. Wait two trial periods per stage, so that failures can be announced.
   const fromMs = self.readyMs + own * 2 * inputs.stableMs

@@ -37,7 +37,7 @@ export async function evaluateSchedule(
     let cause: string | undefined
     for (const code of needed) {
       try {
-        answers.set(code, await decide(code, inputs))
+        answers.set(code, await askFunction(inputs, seen => decide(code, seen)))
       } catch (thrown) {
         cause ??= `${code.entry}: ${messageOf(thrown)}`
       }
@@ -49,4 +49,29 @@ export async function evaluateSchedule(
   } catch (thrown) {
     return { of, ok: false, cause: messageOf(thrown) }
   }
+}
+
+/** A function gets at most this many entries about unvouched peers, because strangers can create any number of them. */
+const unvouchedRowsMax = 1000
+
+/**
+ * Asks an author's function first without the unvouched peers, and then with them. Both answers must allow the upgrade. So whatever the
+ * function reads, strangers can delay an upgrade but cannot start it (decision 104).
+ */
+async function askFunction(
+  inputs: ScheduleInputs,
+  decide: (inputs: ScheduleInputs) => Promise<ScheduleDecision>
+): Promise<ScheduleDecision> {
+  const members = inputs.members.filter(each => each.vouched)
+  const counts = inputs.counts.filter(each => each.vouched)
+  const unvouchedRows = inputs.members.length - members.length + inputs.counts.length - counts.length
+  if (unvouchedRows === 0) return decide(inputs)
+  const isFirst = ![...members, ...counts].some(each => each.class === inputs.self.class && each.place === 0)
+  const self = isFirst ? { ...inputs.self, place: 0 } : inputs.self
+  const answer = await decide({ ...inputs, self, members, counts })
+  if (answer.decision === 'wait') return answer
+  if (unvouchedRows <= unvouchedRowsMax) return decide(inputs)
+  return wait(
+    `more than ${unvouchedRowsMax} different peers without a certificate are too many for a scheduling function`
+  )
 }

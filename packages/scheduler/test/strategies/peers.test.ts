@@ -19,6 +19,25 @@ describe('canary', () => {
     expect(ask(schedule, last, [canaryPeer('wentBack')])).toMatchObject({ kind: 'failures', waitsFor: ['c'] })
   })
 
+  it('lets a stage go on after one failure in it, but not after two', () => {
+    expect(ask(schedule, first, [canaryPeer('failed')]).decision).toBe('upgrade')
+    expect(ask(schedule, first, [canaryPeer('failed'), other('d', 'failed', { place: 0.01 })]).decision).toBe('wait')
+  })
+
+  it.each(['failed', 'waiting', 'trial'] as const)('lets two commits outvote one peer in the phase %s', phase => {
+    const early = { labels: { ring: 'early' } }
+    const decide = (...phases: Parameters<typeof other>[1][]) =>
+      ask(
+        schedule,
+        last,
+        phases.map((each, i) => other(`p${i}`, each, early)),
+        { nowMs: 3_600_000 }
+      ).decision
+    expect(decide(phase, 'committed', 'committed')).toBe('upgrade')
+    expect(decide(phase, 'committed')).toBe('wait')
+    expect(decide(phase, phase, 'committed', 'committed', 'committed')).toBe('wait')
+  })
+
   it('ends where no peer is vouched: each stage then begins after the time of two trials', () => {
     const strangers = [other('c', 'committed', { place: 0, vouched: false })]
     const askAt = (nowMs: number) => ask(schedule, last, strangers, { nowMs, stableMs: 1000 })
