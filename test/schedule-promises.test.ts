@@ -101,6 +101,54 @@ describe('rolling upgrades one peer at a time', () => {
   })
 })
 
+describe('peers do not all start together after a long delay', () => {
+  function haltForTwoHours(simulation: Simulation): void {
+    for (const peer of simulation.peers) peer.trust({ fact: 'halt', version: 2, unload: false, reason: 'a doubt' })
+    wait(simulation, 2 * hour)
+    for (const peer of simulation.peers) peer.trust({ fact: 'resume', version: 2, order: 'resume' })
+  }
+
+  function staleForTwoHours(simulation: Simulation): void {
+    const untilMs = simulation.peers[0]!.state.freshUntilMs
+    for (const peer of simulation.peers) peer.input({ fact: 'freshUntil', untilMs: 0 })
+    wait(simulation, 2 * hour)
+    for (const peer of simulation.peers) peer.input({ fact: 'freshUntil', untilMs })
+  }
+
+  it.each([
+    ['a halt', haltForTwoHours],
+    ['stale trust', staleForTwoHours],
+    ['a stranger', (simulation: Simulation) => simulation.peers.forEach(delay)]
+  ])('of a gradual roll-out by %s', (_, disturb) => {
+    const simulation = network(6, { type: 'gradual', overMs: hour })
+    wait(simulation, 2 * minute)
+    disturb(simulation)
+    expect(mostAtOnce(simulation, 'trial')).toBeLessThanOrEqual(2)
+  })
+
+  const slowProbation = { introduceOverMs: minute, probationMs: 10 * minute }
+  function triedBeforeFirstSuccess(simulation: Simulation): number {
+    simulation.run(() => simulation.peers.some(peer => phaseOf(peer, 2) === 'probation'), 5 * hour)
+    wait(simulation, 5 * minute)
+    return simulation.peers.filter(peer => phaseOf(peer, 2) !== 'rehearsing').length
+  }
+
+  it('of an introduction by strangers', () => {
+    const simulation = network(6, eager, slowProbation)
+    for (const peer of simulation.peers)
+      for (let i = 0; i < 8; i++) hear(peer, claim(peer, `stranger ${i}`, 2, 'probation'), openAdmission)
+    expect(triedBeforeFirstSuccess(simulation)).toBe(1)
+  })
+
+  it('of an introduction by stale trust', () => {
+    const simulation = network(6, eager, slowProbation)
+    for (const peer of simulation.peers) hear(peer, claim(peer, 'member', 2, 'probation'), certificate)
+    wait(simulation, minute)
+    staleForTwoHours(simulation)
+    expect(triedBeforeFirstSuccess(simulation)).toBe(1)
+  })
+})
+
 describe('a peer that was delayed while its schedule allowed the upgrade', () => {
   it.each<[string, Strategy]>([
     ['its window has closed', window('00:00', '00:30')],

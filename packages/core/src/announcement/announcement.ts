@@ -63,6 +63,8 @@ const announcementSchema = z.strictObject({
         chainId: chainIdPrefix,
         phase: z.enum(phases),
         reason: z.string().max(300).optional(),
+        /** Set if the peer's own data or unknown callers can have caused the failure. Other peers then try the version themselves. */
+        isLocal: z.literal(true).optional(),
         /** The machine-readable reason why the upgrade is delayed. */
         wait: waitSchema.optional()
       })

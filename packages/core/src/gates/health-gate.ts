@@ -27,6 +27,9 @@ const untried: ReadonlySet<Phase> = new Set<Phase>([
  * - at least `abortPercent` of the peers that tried the version, and
  * - a large enough share of their class (see `stoppingClasses`).
  *
+ * A failure that its peer announces as local does not keep this peer from trying the version (decision 103). But trials that failed in this
+ * way do count against the commit, until this peer's own callers have used the version. Otherwise an idle peer would commit a bad version.
+ *
  * Failures before a `resume` are ignored. Each version has its own gate, so a failed version does not block the version that fixes it.
  */
 export function healthGate(state: PeerState, version: number, now: Now): GateState {
@@ -42,23 +45,38 @@ export function healthGate(state: PeerState, version: number, now: Now): GateSta
     )
   }
   const resumedMonoMs = state.resumedHere.get(version)?.monoMs ?? -Infinity
-  for (const [key, peers] of stoppingClasses(state, now, whoFailed(version, resumedMonoMs))) {
+  const { minCalls, abortPercent } = trialPolicy(state, version)
+  const isUntested = own?.trial !== undefined && !own.trial.approved && own.trial.answered < minCalls
+  const counted = { version, resumedMonoMs, isUntested }
+  for (const [key, peers] of stoppingClasses(state, now, whoFailed(counted))) {
     if (peers.length < abortCountMin) continue
-    const tried = countPeers(state, now, whoTried(version, resumedMonoMs)).get(key)?.length ?? 0
-    if (peers.length < (trialPolicy(state, version).abortPercent / 100) * tried) continue
+    const tried = countPeers(state, now, whoTried(counted)).get(key)?.length ?? 0
+    if (peers.length < (abortPercent / 100) * tried) continue
     const failures = `version ${version} failed at ${peers.length} of ${tried} peers that tried it (${namePeers(peers)})`
-    const words = `${failures}: it waits for a version that repairs it, or until \`instar revoke\` excludes peers that are wrong`
+    const orCalls = isUntested
+      ? `; if unknown callers caused the failures, ${minCalls} successful calls here or \`instar upgrade approve ${version}\` are enough`
+      : ''
+    const words = `${failures}: it waits for a version that repairs it, or until \`instar revoke\` excludes peers that are wrong${orCalls}`
     return closed('health', '§1', words, peers, { kind: 'failures' })
   }
   return open
 }
 
-function whoFailed(version: number, resumedMonoMs: number): Question<string> {
+/** Selects the failures that count. */
+interface Counted {
+  readonly version: number
+  readonly resumedMonoMs: number
+  /** Whether this peer has the version on trial, and has too few calls to judge it. */
+  readonly isUntested: boolean
+}
+
+function whoFailed(counted: Counted): Question<string> {
+  const { version, resumedMonoMs, isUntested } = counted
   return {
     name: 'failed',
     version,
-    parameter: resumedMonoMs,
-    keyOf: ({ entry, objectsIn }) => (hasFailed(entry, version, resumedMonoMs) ? objectsIn : undefined),
+    parameter: `${resumedMonoMs} ${isUntested}`,
+    keyOf: ({ entry, objectsIn }) => (hasFailed(entry, counted) ? objectsIn : undefined),
     listing: byId
   }
 }
@@ -67,13 +85,14 @@ function whoFailed(version: number, resumedMonoMs: number): Question<string> {
  * Selects the peers that tried the version. Any admitted peer's failure counts, but only a trusted peer's success does. Otherwise fake
  * successes could dilute the failure rate.
  */
-function whoTried(version: number, resumedMonoMs: number): Question<string> {
+function whoTried(counted: Counted): Question<string> {
+  const { version, resumedMonoMs, isUntested } = counted
   return {
     name: 'tried',
     version,
-    parameter: resumedMonoMs,
+    parameter: `${resumedMonoMs} ${isUntested}`,
     keyOf: ({ entry, isVouched, objectsIn }) =>
-      (isVouched && hasTried(entry, version)) || hasFailed(entry, version, resumedMonoMs) ? objectsIn : undefined,
+      (isVouched && hasTried(entry, version)) || hasFailed(entry, counted) ? objectsIn : undefined,
     listing: byId
   }
 }
@@ -83,7 +102,11 @@ function hasTried({ announcement }: RosterEntry, version: number): boolean {
   return phase !== undefined && !untried.has(phase)
 }
 
-function hasFailed({ announcement, troubleMonoMs }: RosterEntry, version: number, resumedMonoMs: number): boolean {
-  const phase = phaseAt(announcement, version)
+function hasFailed(
+  { announcement, troubleMonoMs }: RosterEntry,
+  { version, resumedMonoMs, isUntested }: Counted
+): boolean {
+  const { phase, isLocal } = announcement.versions.find(each => each.version === version) ?? {}
+  if (isLocal === true && !(isUntested && phase === 'wentBack')) return false
   return phase !== undefined && isTrouble(phase) && (troubleMonoMs.get(version) ?? Infinity) > resumedMonoMs
 }

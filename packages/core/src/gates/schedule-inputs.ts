@@ -43,7 +43,7 @@ export interface SelfFacts extends CommonFacts {
   readonly callsPerSecond: number
   /** The size of the stored state. Absent if it could not be measured yet. */
   readonly stateBytes?: number
-  /** The wall clock time at which this peer became ready to upgrade, having fetched, checked and introduced the version. */
+  /** The wall clock time at which this peer became ready to upgrade, plus the time for which a halt or the like has delayed all peers. */
   readonly readyMs: number
 }
 

@@ -17,7 +17,7 @@ export type JournalEntry =
   | { readonly type: 'served'; readonly low: number }
   /**
    * A version has changed phase. `cause` describes the last failure, `attempt` counts the failed attempts of the current transition, and
-   * `readyMs` is when the peer became ready to upgrade.
+   * `readyMs` is when the peer became ready to upgrade. `isLocal` marks a failure that does not stop other peers.
    */
   | {
       readonly type: 'phase'
@@ -27,6 +27,7 @@ export type JournalEntry =
       readonly cause?: string
       readonly attempt?: number
       readonly readyMs?: number
+      readonly isLocal?: true
     }
   /** A dry run of the upgrade's transform succeeded on a copy of the state. The result stays valid while the state is at `stateVersion`. */
   | ({ readonly type: 'rehearsed'; readonly version: number; readonly chainId: string } & RehearsedState)

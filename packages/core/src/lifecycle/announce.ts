@@ -93,13 +93,13 @@ function unsettled(state: PeerState): Announcement['versions'] {
       .filter(({ version }) => !(walk?.isBegun === true && version > walk.from && version < walk.to))
       .sort((a, b) => a.version - b.version)
       .slice(0, versionsMax)
-      .map(({ version, phase, reason, cause, wait }) => {
+      .map(({ version, phase, reason, cause, wait, isLocal }) => {
         const text = reason ?? cause
         return {
           version,
           chainId: chainIdPrefix(state.log, version) ?? '',
           phase,
-          ...defined({ reason: text?.slice(0, reasonCharactersMax), wait })
+          ...defined({ reason: text?.slice(0, reasonCharactersMax), wait, isLocal })
         }
       })
   )

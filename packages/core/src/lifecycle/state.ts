@@ -146,6 +146,10 @@ export interface VersionProgress {
   sinceWallMs: number
   /** The wall clock time at which this peer had introduced the version and became ready to upgrade. */
   readyMs: number | undefined
+  /** How long the roll-out has stood still since `readyMs`; see `countStandstill`. */
+  standstill: { readonly endedMs: number; readonly sinceMonoMs: number | undefined } | undefined
+  /** Set if this peer's data or unknown callers can have caused the failure that led to the current phase (decision 103). */
+  isLocal: true | undefined
   /** Why the version is still in its current phase, worded so that it can be embedded in a sentence (R18). */
   reason: string | undefined
   /** The machine-readable form of `reason`. Set only while a gate is closed. */
@@ -247,6 +251,8 @@ interface ProbeState {
 interface Ramp {
   /** The monotonic time at which the version became ready to be introduced. */
   readonly sinceMonoMs: number
+  /** Since when no unvouched peer has delayed this peer. Undefined while one does. Monotonic clock. */
+  vouchedSinceMonoMs?: number | undefined
   /** When this peer may introduce the version. Set once enough other peers have passed their probation. `wallMs` is for display only. */
   turn: { readonly monoMs: number; readonly wallMs: number } | undefined
   /** The peers that must pass probation first. This peer stops waiting for them at the monotonic time `untilMonoMs`. */

@@ -30,6 +30,7 @@ import { releaseHost, watchCrashLoop } from './host/supervise.js'
 import { walkRehearsed } from './upgrade/walk.js'
 import { beginTurn, wakeAtMono, type Turn } from './turn.js'
 import { retireVersions } from './retire/retire.js'
+import { countStandstill } from './upgrade/standstill.js'
 import { decideUpgrade, scheduleEvaluated } from './upgrade/upgrade.js'
 
 /** The result of one input. */
@@ -84,6 +85,7 @@ function runRules(turn: Turn): void {
   maybeJoin(turn)
   if (turn.state.lineage === undefined || turn.state.damage !== undefined) return
   updateAndStop(turn)
+  countStandstill(turn)
   const isWalking = catchUp(turn)
   if (!isWalking) {
     introduceVersions(turn)

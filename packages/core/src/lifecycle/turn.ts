@@ -50,6 +50,8 @@ export function newProgress(version: number, phase: Phase, wallMs: number): Vers
     phase,
     sinceWallMs: wallMs,
     readyMs: undefined,
+    standstill: undefined,
+    isLocal: undefined,
     reason: undefined,
     wait: undefined,
     cause: undefined,
@@ -99,7 +101,7 @@ export function setPhase(
   turn: Turn,
   version: number,
   phase: Phase,
-  why: { reason?: string; cause?: string; wait?: AnnouncedWait } = {}
+  why: { reason?: string; cause?: string; wait?: AnnouncedWait; isLocal?: boolean } = {}
 ): void {
   const progress = progressOf(turn.state, version)
   progress.reason = why.reason
@@ -109,10 +111,11 @@ export function setPhase(
   progress.phase = phase
   if (phase !== 'trial') progress.trial = undefined
   progress.isSuspected = false
+  progress.isLocal = why.isLocal === true || undefined
   progress.neededConfig = undefined
   endWalk(turn.state, version, phase)
   progress.sinceWallMs = turn.now.wallMs
-  if (phase === 'known') progress.readyMs = undefined
+  if (phase === 'known') progress.readyMs = progress.standstill = undefined
   if (phase === 'introduced') progress.readyMs ??= turn.now.wallMs
   if (transientPhases.has(phase)) return
   turn.entries.push({
@@ -123,7 +126,8 @@ export function setPhase(
     ...defined({
       cause: why.cause,
       attempt: progress.attempt === 0 ? undefined : progress.attempt,
-      readyMs: progress.readyMs
+      readyMs: progress.readyMs,
+      isLocal: progress.isLocal
     })
   })
 }

@@ -1,12 +1,12 @@
 import { backoffMs } from '../config.js'
-import { isBuilding } from '../introduce/building.js'
+import { failIntroduction, isBuilding } from '../introduce/building.js'
 import { isEvidence } from '../trial/evidence.js'
 import type { CausedBy, Fact } from '../input.js'
 import { leaveOut } from '../introduce/leave-out.js'
 import { broughtDown } from './simulation-failed.js'
 import { countCrash, goalNow } from './supervise.js'
 import { failedOnTrial } from '../trial/trial.js'
-import { progressOf, setPhase, type Turn } from '../turn.js'
+import { progressOf, type Turn } from '../turn.js'
 
 /** Handles an unexpected exit of the running host (§2c, §15). */
 export function hostExited(turn: Turn, fact: Extract<Fact, { fact: 'hostExited' }>): void {
@@ -52,8 +52,7 @@ function suspectNewest(turn: Turn, cause: string, by: CausedBy | undefined): voi
   const { state } = turn
   for (const progress of [...state.versions.values()]) {
     const isTried = progress.phase === 'probation' || isBuilding(state, progress)
-    if (isTried && isEvidence(turn, progress, by))
-      setPhase(turn, progress.version, 'introduceFailed', { cause, reason: cause })
+    if (isTried && isEvidence(turn, progress, by)) failIntroduction(turn, progress.version, cause)
   }
   const version = suspectedVersion(turn)
   if (version === undefined) return
@@ -71,7 +70,7 @@ export function withdrawSuspect(turn: Turn, cause: string): void {
   const { state } = turn
   const version = suspectedVersion(turn)
   if (version === undefined) return
-  setPhase(turn, version, 'introduceFailed', { cause, reason: cause })
+  failIntroduction(turn, version, cause)
   progressOf(state, version).isSuspected = true
 }
 

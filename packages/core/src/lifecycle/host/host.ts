@@ -11,6 +11,7 @@ import { withdrawSuspect } from './host-exited.js'
 import type { SwitchOutcome } from '../input.js'
 import { isStopped, isSwitching, type Phase } from '../phase.js'
 import { arriveAt, leave } from '../upgrade/arrive.js'
+import { needsRehearsal } from '../upgrade/rehearse-state.js'
 import { stopOf } from '../versions/stop.js'
 import { planRefusal } from './programs.js'
 import { rehearsePendingAgain } from './service-config.js'
@@ -240,6 +241,8 @@ function upgradeFailed(turn: Turn, version: number, cause: string, isMachines: b
   if (progress.attempt >= timing.upgradeAttemptsMax && !isMachines) {
     return setPhase(turn, version, 'failed', {
       cause,
+      // A caller may have written an entry after the rehearsal that the transform cannot convert.
+      isLocal: needsRehearsal(turn.state, version),
       reason: `${progress.attempt} attempts failed, the last one: ${cause}`
     })
   }

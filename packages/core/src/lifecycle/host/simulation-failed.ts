@@ -2,6 +2,7 @@ import { classAt, upgradeAt, type Lineage } from '../../version-log/version-log.
 import { backoffMs } from '../config.js'
 import { enteredThrough, isEvidence } from '../trial/evidence.js'
 import type { CausedBy, Fact } from '../input.js'
+import { failIntroduction } from '../introduce/building.js'
 import { leaveOut } from '../introduce/leave-out.js'
 import { isSkipped } from '../versions/own-way.js'
 import { isIntroduced, isSwitching } from '../phase.js'
@@ -83,8 +84,7 @@ function withdraw(turn: Turn, version: number, cause: string): void {
   const phase = turn.state.versions.get(version)?.phase
   // The host is already switching to this version, which ends the simulation object anyway.
   if (phase === undefined || isSwitching(phase)) return
-  if (phase === 'introducing' || isIntroduced(phase))
-    setPhase(turn, version, 'introduceFailed', { cause, reason: cause })
+  if (phase === 'introducing' || isIntroduced(phase)) failIntroduction(turn, version, cause)
 }
 
 /**

@@ -1,6 +1,6 @@
 import { classAt } from '../../version-log/version-log.js'
 import type { PeerState, VersionProgress } from '../state.js'
-import type { Turn } from '../turn.js'
+import { setPhase, type Turn } from '../turn.js'
 
 /**
  * Whether a version cannot serve calls yet, because the state of a twin is still being built. A twin is a simulation object with its own
@@ -18,6 +18,15 @@ export function isBeingBuilt({ host, log, lineage }: PeerState, version: number)
  */
 export function isBuilding(state: PeerState, { version, phase }: VersionProgress): boolean {
   return phase === 'introducing' && isBeingBuilt(state, version)
+}
+
+/** Ends an introduction whose code has failed in the host. While a twin is being built, an entry of any caller can be the cause. */
+export function failIntroduction(turn: Turn, version: number, cause: string): void {
+  const { state } = turn
+  // A host begins the build before it reports the end of its switch.
+  const isStarting = state.host.switching?.plan.future.some(each => each.revision === version && each.model === 'twin')
+  const isLocal = isStarting === true || isBeingBuilt(state, version)
+  setPhase(turn, version, 'introduceFailed', { cause, reason: cause, isLocal })
 }
 
 export function simulationBuilt(turn: Turn, plan: number, revision: number): void {

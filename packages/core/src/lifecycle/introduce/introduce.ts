@@ -116,8 +116,10 @@ function introduce(turn: Turn, progress: VersionProgress): void {
  */
 function maybeBegin(turn: Turn, progress: VersionProgress, upgrade: ClassUpgrade | undefined): void {
   if (turn.now.monoMs < progress.retryMonoMs) return wakeAtMono(turn, progress.retryMonoMs)
-  const wait =
-    closedGate(turn, progress.version) ?? (upgrade === undefined ? undefined : waitForTurn(turn, progress, upgrade))
+  const gate = closedGate(turn, progress.version)
+  // A closed gate also delays the peers in front. They must not lose their turns meanwhile, so the wait for them starts again.
+  if (gate !== undefined) progress.ramp = undefined
+  const wait = gate ?? (upgrade === undefined ? undefined : waitForTurn(turn, progress, upgrade))
   if (wait !== undefined) progress.reason = `its rehearsal went well: ${wait}`
   else if (isClear(turn, progress, 'introduce')) setPhase(turn, progress.version, 'introducing')
 }

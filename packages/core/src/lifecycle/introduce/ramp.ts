@@ -100,12 +100,20 @@ export function waitForTurn(turn: Turn, progress: VersionProgress, upgrade: Clas
   const ramp = (progress.ramp ??= { sinceMonoMs: now.monoMs, turn: undefined, waits: undefined, isOpen: false })
   if (ramp.isOpen) return undefined
   const periodMs = overMs + upgrade.probationMs
-  const periods = Math.floor((now.monoMs - ramp.sinceMonoMs) / periodMs)
   const first = firstCount(vouchedOfOwnClass(state, progress.version, now) + 1)
-  const place = placeInLine(lineOf(state, progress.version, now), first, periods)
+  const placeSince = (line: Line, monoMs: number) =>
+    placeInLine(line, first, Math.floor((now.monoMs - monoMs) / periodMs))
+  const [all, vouched] = [lineOf(state, progress.version, now), lineOf(state, progress.version, now, true)]
+  const amongAll = placeSince(all, ramp.sinceMonoMs)
+  // Unvouched peers that delay this peer may also delay the vouched peers in front. So the wait for those begins only afterwards.
+  const isBehindUnvouched = amongAll.may === 'wait' && lengthOf(all) > lengthOf(vouched)
+  ramp.vouchedSinceMonoMs = isBehindUnvouched ? undefined : (ramp.vouchedSinceMonoMs ?? now.monoMs)
+  const sinceMonoMs = ramp.vouchedSinceMonoMs ?? ramp.sinceMonoMs
+  const amongVouched = placeSince(vouched, sinceMonoMs)
+  const place = isBehindUnvouched || amongVouched.may !== 'wait' ? amongAll : amongVouched
   if (place.may === 'wait') {
     ramp.turn = undefined
-    ramp.waits = { ahead: place.ahead, untilMonoMs: ramp.sinceMonoMs + place.periods * periodMs }
+    ramp.waits = { ahead: place.ahead, untilMonoMs: sinceMonoMs + place.periods * periodMs }
     wakeAtMono(turn, ramp.waits.untilMonoMs)
     const firstWords = first === 1 ? 'one peer introduces' : `${first} peers introduce`
     return `${firstWords} it first, and this one waits until it has passed its probation there (§2b: ${namePeers(place.ahead)})`
@@ -123,23 +131,29 @@ export function waitForTurn(turn: Turn, progress: VersionProgress, upgrade: Clas
   return undefined
 }
 
+function lengthOf({ trying, inFront }: Line): number {
+  return trying.length + inFront.length
+}
+
 /** Returns the other peers' progress in introducing a version. */
-export function lineOf(state: Readonly<PeerState>, version: number, now: Now): Line {
+export function lineOf(state: Readonly<PeerState>, version: number, now: Now, onlyVouched = false): Line {
+  const standingOf = (peer: CountedPeer): Standing =>
+    onlyVouched && !peer.isVouched ? 'gone' : standing(peer, version)
   const { descriptorHash } = entryOf(state.log, version)
   const own = { peer: state.config.peer, place: placeOf(state.config.peer, descriptorHash) }
   const begun = countPeers(state, now, {
-    name: 'begun',
+    name: onlyVouched ? 'vouched begun' : 'begun',
     version,
     keyOf(peer) {
-      const is = standing(peer, version)
+      const is = standingOf(peer)
       return is === 'trying' || (peer.isVouched && (is === 'committed' || is === 'passed')) ? is : undefined
     },
     listing: byId
   })
   const waiting = countPeers(state, now, {
-    name: 'in front',
+    name: onlyVouched ? 'vouched in front' : 'in front',
     version,
-    keyOf: peer => (standing(peer, version) === 'inLine' ? 'inFront' : undefined),
+    keyOf: peer => (standingOf(peer) === 'inLine' ? 'inFront' : undefined),
     listing: {
       itemOf(peer) {
         const other = placedIn(descriptorHash, peer)

@@ -3,6 +3,7 @@ import { isVouchedFor } from '../../roster/vouched.js'
 import type { CausedBy, Now } from '../input.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import type { Turn } from '../turn.js'
+import type { TrialWatch } from './health.js'
 
 // When a peer announces that a version has failed, the report affects the health gates of all peers (§1). But anyone can call a peer, and a
 // malicious caller must not be able to stop an upgrade, even with many identities.
@@ -28,6 +29,13 @@ export function isEvidence({ state, now }: Turn, { witnesses }: VersionProgress,
   if (by.caller === state.config.peer) return true
   if (isVouchedCaller(state, by.caller, now)) witnesses.add(by.caller)
   return witnesses.size >= witnessesMin
+}
+
+/** Whether a trial has seen a failure that unknown callers cannot have caused alone. */
+export function hasTrialEvidence({ state, now }: Turn, { crashes, probes, figures }: TrialWatch): boolean {
+  if (crashes.own > 0 || probes.missed > 0) return true
+  const callers = new Set([...crashes.callers, ...(figures?.failing ?? []).map(({ caller }) => caller)])
+  return [...callers].filter(caller => isVouchedCaller(state, caller, now)).length >= witnessesMin
 }
 
 /**

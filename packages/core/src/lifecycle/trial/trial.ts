@@ -4,6 +4,7 @@ import { healthPolicyOf } from '../../descriptor/health.js'
 import { healthGate } from '../../gates/health-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { upgradeAt } from '../../version-log/version-log.js'
+import { hasTrialEvidence } from './evidence.js'
 import { countCrash, judgeTrial, usualShare, type TrialWatch } from './health.js'
 import type { Fact } from '../input.js'
 import { isSwitching } from '../phase.js'
@@ -99,7 +100,7 @@ function trialFailed(turn: Turn, progress: VersionProgress, watch: TrialWatch, c
       returns: progress.returns,
       ...defined({ retryAtMs: mayRetry ? turn.now.wallMs + policy.retryAfterMs : undefined })
     })
-    goBack(turn, version, cause)
+    goBack(turn, version, cause, !hasTrialEvidence(turn, watch) && !losesWrites(state, version))
     return
   }
   if (watch.failure !== undefined) return
@@ -113,7 +114,7 @@ function heldWords({ version }: VersionProgress, cause: string): string {
 }
 
 /** Starts to roll back from a trial if the upgrade allows it (§8). Otherwise the peer keeps the version and reports the failure. */
-export function goBack(turn: Turn, version: number, cause: string): void {
+export function goBack(turn: Turn, version: number, cause: string, isLocal = false): void {
   const { state } = turn
   const progress = state.versions.get(version)
   if (progress?.phase !== 'trial' || version !== state.running || state.lineage === undefined) return
@@ -125,7 +126,7 @@ export function goBack(turn: Turn, version: number, cause: string): void {
     progress.reason = `the upgrade has no way back, so it stays until another version takes its place: ${cause}`
     return
   }
-  setPhase(turn, version, 'goingBack', { cause, reason: cause })
+  setPhase(turn, version, 'goingBack', { cause, reason: cause, isLocal })
 }
 
 /**
@@ -148,6 +149,11 @@ export function isStuckGoingBack({ versions, running }: PeerState): boolean {
 
 function isSwitchingToLater({ versions, running }: PeerState): boolean {
   return [...versions.values()].some(({ version, phase }) => version > running && isSwitching(phase))
+}
+
+/** Whether a rollback loses the writes of the trial. Other peers must then not try a version that may be bad. */
+function losesWrites({ lineage, log }: PeerState, version: number): boolean {
+  return lineage !== undefined && upgradeAt(log, lineage, version)?.back === 'copy'
 }
 
 function canGoBack({ lineage, log }: PeerState, version: number): boolean {

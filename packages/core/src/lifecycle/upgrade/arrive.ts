@@ -1,3 +1,4 @@
+import { defined } from '../../defined.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
 import { beforeIn } from '../versions/history.js'
 import { updateRanVersions } from '../versions/own-way.js'
@@ -36,10 +37,10 @@ export function arriveAt(turn: Turn, version: number): void {
 export function leave(turn: Turn, version: number): void {
   const { state } = turn
   const progress = progressOf(state, version)
-  const { cause } = progress
+  const { cause, isLocal } = progress
   progress.attempt = 0
   state.running = beforeIn(state, version)
   updateRanVersions(state)
   turn.entries.push({ type: 'running', version: state.running, chainId: chainIdPrefix(state.log, state.running) ?? '' })
-  setPhase(turn, version, 'wentBack', cause === undefined ? {} : { cause, reason: cause })
+  setPhase(turn, version, 'wentBack', defined({ cause, reason: cause, isLocal }))
 }

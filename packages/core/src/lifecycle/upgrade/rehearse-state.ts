@@ -19,6 +19,7 @@ import { defined } from '../../defined.js'
 //
 // - If the rehearsal succeeds, the peer announces how long the upgrade will pause calls.
 // - If the transform fails, the new version is `failed` until it is resumed (§4). The running version keeps serving (P2).
+//   A caller may have written the entry that failed, so other peers rely on their own rehearsals.
 // - If the rehearsal could not run, for example because the disk was full, the peer reports the reason and retries later.
 //
 // Stopping a version also cancels its rehearsal (P1).
@@ -61,7 +62,7 @@ export function rehearseBeforeUpgrade(turn: Turn, progress: VersionProgress): st
 }
 
 /** Whether the upgrade or its rollback runs the author's code over the whole state. */
-function needsRehearsal({ log, lineage }: Readonly<PeerState>, version: number): boolean {
+export function needsRehearsal({ log, lineage }: Readonly<PeerState>, version: number): boolean {
   const upgrade = lineage === undefined ? undefined : upgradeAt(log, lineage, version)
   return upgrade?.transform === 'whole' || upgrade?.transform === 'entries' || upgrade?.back === 'transform'
 }
@@ -131,7 +132,7 @@ export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: R
     rehearsal.retryMonoMs = now.monoMs + backoffMs(state.config.timing, rehearsal.attempt)
   } else if (isDue(progress)) {
     const reason = `its rehearsal on a copy of the state failed: ${outcome.cause}`
-    setPhase(turn, version, 'failed', { cause: outcome.cause, reason })
+    setPhase(turn, version, 'failed', { cause: outcome.cause, reason, isLocal: true })
   }
 }
 

@@ -8,6 +8,7 @@ import type { Now } from '../input.js'
 import { effectivePolicy } from '../policy/policy.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { schedulePeers } from './schedule-peers.js'
+import { standstillMs } from './standstill.js'
 
 /** Collects everything that the schedule of a version may read (R15). Reads only its arguments. */
 export function scheduleInputs(
@@ -42,6 +43,6 @@ function selfFacts(state: Readonly<PeerState>, progress: VersionProgress, now: N
     place: placeOf(config.peer, entryOf(log, version).chainId),
     callsPerSecond: state.callsPerSecond,
     ...defined({ stateBytes: machine.facts?.stateBytes }),
-    readyMs: readyMs ?? now.wallMs
+    readyMs: (readyMs ?? now.wallMs) + Math.round(standstillMs(progress, now))
   }
 }

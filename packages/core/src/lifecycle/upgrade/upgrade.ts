@@ -161,8 +161,8 @@ export function scheduleEvaluated(turn: Turn, progress: VersionProgress, outcome
     const lookAgainMonoMs = monoMs + Math.max(0, lookAgainAtMs - wallMs)
     const schedule = scheduleOf(turn.state, progress.version)
     const hasFunction = schedule !== undefined && functionsOf(schedule.strategy).length > 0
-    // Cache a custom scheduling function's decision for a second. In a large network, announcements would otherwise invalidate it at once.
-    const keptUntilMonoMs = monoMs + (hasFunction ? lookAgainMsMin : 0)
+    // Cache a custom scheduling function's decision for a while. In a large network, announcements would otherwise invalidate it at once.
+    const keptUntilMonoMs = monoMs + (hasFunction ? keptMs(turn.state, decision) : 0)
     const times = { lookAgainAtMs, lookAgainMonoMs, keptUntilMonoMs }
     progress.schedule = { decision, reason, ...times, failuresCount: 0, rosterRevision, waitsFor, cause }
     // Waiting times are used only to time out slow peers in the schedule's `members`. Without members, skip this costly tracking.
@@ -217,6 +217,11 @@ function announcedWait({ waitsFor, cause: { kind, untilMs } }: Extract<GateState
 const lookAgainMsDefault = 60_000
 /** The minimum interval between evaluations of a schedule whose inputs have not changed. */
 const lookAgainMsMin = 1000
+
+/** A function needs about 0.05 ms for each peer with labels of its own. So the more peers there are, the longer its `wait` is kept. */
+function keptMs({ roster }: PeerState, decision: ScheduleDecision['decision']): number {
+  return Math.max(lookAgainMsMin, decision === 'wait' ? Math.min(3 * roster.size, 30_000) : 0)
+}
 
 /** Returns the wall clock time of the schedule's next evaluation. */
 function lookAgainAt(decision: ScheduleDecision, nowMs: number): number {
