@@ -1,4 +1,4 @@
-// Functions that sign halts, forks and key changes. Tests use them to check how these spread.
+// Signs halt orders, forks and key rotations, for tests of how these documents spread between peers.
 
 import { encodeDescriptor, sha256Hex, toCanonicalJson, type Json } from '@instar/core'
 import { createKeyPair, loadKeystore, type Signer } from '@instar/signer'

@@ -1,4 +1,5 @@
-// Peers for tests of connections and trust. They are real and use TCP on loopback. Their core only keeps the roster, and they have no host process.
+// Real peers on loopback TCP, for tests of connections and trust. They track other peers' announcements, but run no upgrades and no host
+// process.
 
 import { randomBytes } from 'node:crypto'
 import { mkdtemp, rm } from 'node:fs/promises'
@@ -47,8 +48,8 @@ export interface TestPeer {
   readonly refusals: Refusals
   readonly id: string
   readonly address: string
-  /** Returns the versions whose descriptors were reported, in the order of the reports. */
   readonly roster: Roster
+  /** Returns the versions whose descriptors were reported, in the order of the reports. */
   versions(): number[]
   stop(): Promise<void>
 }

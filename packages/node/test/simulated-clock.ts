@@ -1,4 +1,4 @@
-/** Two clocks and their timers, for tests of code that waits for days. Time passes only when the test says so. */
+/** A fake wall clock and monotonic clock with timers, for testing code that waits for days. The test advances time manually. */
 export interface SimulatedClock {
   readonly wallMs: () => number
   readonly monoMs: () => number

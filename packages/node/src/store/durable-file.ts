@@ -7,7 +7,7 @@ export async function writeAllSynced(file: FileHandle, bytes: Uint8Array): Promi
   await file.datasync()
 }
 
-/** Writes the list of a directory's files to disk. Otherwise a power cut could undo the creation or renaming of a file. */
+/** Runs fsync on a directory. Otherwise a power cut could undo the creation or renaming of a file in it. */
 export async function syncDirectory(path: string): Promise<void> {
   const directory = await open(path, 'r')
   try {

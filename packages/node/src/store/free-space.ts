@@ -22,8 +22,8 @@ const checkEveryMs = 500
 const mebibyte = 1024 * 1024
 
 /**
- * Watches the free disk space during an optional task, such as a rehearsal. The task is stopped before the running service has no space
- * left.
+ * Monitors free disk space during an optional task, such as a rehearsal, so that the task can be stopped before it fills the service's
+ * disk.
  */
 export function watchFreeSpace({
   folder,

@@ -64,7 +64,10 @@ export interface Store {
   readValue(key: string): Promise<Uint8Array | undefined>
   /** Returns the number and hash of the audit log's newest line, as last stored by {@link writeAuditHead}. */
   readAuditHead(): Promise<AuditHead | undefined>
-  /** Stores the audit log's head without flushing. After a power cut, the stored head may be behind the log, but never ahead of it. */
+  /**
+   * Stores the number and hash of the audit log's newest line, without flushing. After a power cut, the stored value may lag behind the
+   * log, but is never ahead.
+   */
   writeAuditHead(head: AuditHead): Promise<void>
   /** Resolves when the value is on disk. */
   writeValue(key: string, value: Uint8Array): Promise<void>
@@ -135,7 +138,7 @@ class LevelStore implements Store {
       const { role, version } = document.fields as unknown as Pick<StoredDocument, 'role' | 'version'>
       return { hash, role, version, bytes: document.body }
     })
-    // Earlier releases did not store `set`.
+    // Default to 0, because earlier releases did not store the sequence number `set`.
     return { documents: await Promise.all(read), ...fields, set: fields.set ?? 0 }
   }
 

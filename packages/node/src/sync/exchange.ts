@@ -48,7 +48,7 @@ export async function pull(init: ExchangeInit, frames: Frames, peer: string): Pr
   const hello = expectType(await frames.receive(), 'hello')
   greet(init, hello, peer)
   const pulled = await pullDocuments(init, frames, hello, peer)
-  // Read announcements last, because the documents say which peers are admitted.
+  // Process announcements last, because checking their senders' admission needs the trust documents just received.
   await hear(init, hello, peer)
   return pulled
 }
@@ -70,7 +70,7 @@ async function pullDocuments(init: ExchangeInit, frames: Frames, hello: Hello, p
       news ||= verdict.verdict === 'accept'
     }
     taken ||= news
-    // The peer has not sent the documents that it claims to have, or this peer cannot use them. Other neighbours may have the rest.
+    // Stop if a page contained no new, usable document. Other neighbours may supply the rest.
     if (!news) break
   }
   return { heads: hello.heads, outcome: taken || !trust.isBehind(hello.heads) ? 'all' : 'nothing' }
@@ -139,8 +139,8 @@ async function hear(init: ExchangeInit, hello: Hello, peer: string): Promise<voi
 }
 
 /**
- * Returns the newest announcement that is signed with the other peer's key, if two processes use that key. The other peer may not know
- * about its copy yet (§13).
+ * If `peer` is known to be running twice, returns its newest announcement. Sending that back to `peer` lets each copy discover the other
+ * (§13).
  */
 function announcedByCopy({ announcements }: ExchangeInit, peer: string): PassedOn {
   const heard = announcements.heardOf(peer)
@@ -155,8 +155,8 @@ function stampsOf({ announcements }: ExchangeInit): readonly Stamp[] {
 }
 
 /**
- * Returns the announcements that the other peer lacks, newest first, up to the message size limit. The other peer's own announcement leads
- * the list, so that a peer restored from a backup learns that it needs a higher epoch.
+ * Returns the announcements that the other peer lacks, newest first, up to the message size limit. That peer's own announcement comes
+ * first: after a restore from backup, the peer needs it to number its next announcement higher.
  */
 function unknownTo({ announcements }: ExchangeInit, known: readonly Stamp[], asking: string): PassedOn {
   const own = announcements.heardOf(asking)

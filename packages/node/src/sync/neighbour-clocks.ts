@@ -17,7 +17,7 @@ const neighboursMax = 64
 export interface NeighbourClocksInit {
   readonly wallMs: () => number
   readonly monoMs: () => number
-  /** Whether the time of a neighbour is used. Peers that are not admitted could claim a wrong time. */
+  /** Whether to include a neighbour's clock in the comparison. Peers that are not admitted could lie about the time. */
   readonly counts: (peer: string) => boolean
 }
 

@@ -155,7 +155,7 @@ test('a peer without the root pulls it from the sender of a gossiped message', a
   const [first, ...others] = await startNetwork(4, [], network)
   await until(() => others.every(each => each.overlay.neighbours().size === 3), 'everyone meets everyone')
   await until(() => others.every(each => each.heads.followers().length === 3), 'everyone follows the topic')
-  // Gossip messages contain no root document, and only the first peer has the new one.
+  // Only the first peer gets the root document. Root documents are never gossiped, so the other peers must fetch it.
   for (const document of documents) await first!.trust.submit(document, 'the operator')
   await until(() => allAt(others, 1), 'everyone has pulled what was missing')
 })

@@ -40,8 +40,8 @@ export interface Sync {
   start(): Promise<void>
   stop(): Promise<void>
   /**
-   * Fetches missing documents from a peer, and resolves with that peer's heads. If an exchange with the peer is already running, queues a
-   * second exchange.
+   * Fetches missing documents from a peer, and resolves with the versions and hashes of that peer's newest documents. If an exchange with
+   * the peer is already running, queues a second exchange.
    *
    * If the exchange fails, rejects and tries another neighbour. A peer that sent invalid data or was too slow is banned.
    */
@@ -257,7 +257,7 @@ class NeighbourSync implements Sync {
       frames.close()
     } catch (thrown) {
       stream.abort(thrown as Error)
-      // Ban the peer only for invalid data. A slow peer merely occupies one of the few streams that it can open.
+      // Ban only for invalid data. A slow peer does little harm here, because its number of streams is limited.
       if (thrown instanceof PeerLied) this.#judge(peer, thrown)
     } finally {
       served.end()

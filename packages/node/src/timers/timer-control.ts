@@ -28,7 +28,7 @@ export function createTimerControl(host: HostManager, log: Logger): Pick<PeerCon
   }
 }
 
-/** Returns a problem for each version that has timers, but that the peer does not serve. */
+/** Returns a warning for each version whose timers cannot run because the peer does not serve that version. */
 export function timerProblems(engine: Pick<Engine, 'state' | 'routes'>): string[] {
   const { status, switching, timerRevisions } = engine.state.host
   if (status === 'down' || switching !== undefined) return []

@@ -21,14 +21,14 @@ export interface TimerRunner {
   changed(revisions: readonly number[]): void
 }
 
-/** While there are timers, the runner asks the host at least this often. So it notices clock jumps, and versions that are served again. */
+/** The maximum interval between polls for due timers. Polling detects clock jumps, and timers whose version is being served again. */
 const lookEveryMs = 1000
-/** The deadline of a timer's command. It equals the default of clients. */
+/** The timeout for a command that a timer triggers. It matches the default timeout of client calls. */
 const commandMsMax = 10_000
 
 /**
- * Calls the commands of due timers, one after the other. They take the same way to the host as the calls of clients. So they wait during a
- * switch, count in a trial, and are banned for a while if they crash the host.
+ * Runs the commands of due timers, one at a time. They are treated like client calls: they wait during a host switch, count towards a
+ * version's health, and are temporarily banned if they crash the host.
  */
 export function createTimerRunner(init: TimerRunnerInit): TimerRunner {
   const { engine, host, log, signal } = init
@@ -43,7 +43,7 @@ export function createTimerRunner(init: TimerRunnerInit): TimerRunner {
     isRunning = true
     const seen = reports
     const nextMs = await runDue().catch((thrown: unknown) => {
-      // The host has ended or is being replaced. The timers are stored, so the next look finds them.
+      // The host has exited or is being replaced. Timers are persistent, so the next poll finds them.
       log.debug({ err: thrown }, 'the host did not return its due timers')
       return Infinity
     })
@@ -52,7 +52,7 @@ export function createTimerRunner(init: TimerRunnerInit): TimerRunner {
     timeout = setTimeout(() => void look(), Math.max(0, waitMs)).unref()
   }
 
-  /** Returns when the next timer is due. */
+  /** Runs the due timers, and returns the time at which the next timer is due. */
   async function runDue(): Promise<number> {
     if (!host.serving || host.broken() !== undefined || init.refuseCommands() !== undefined) return Infinity
     const { due, nextMs } = await host.timers().takeDue(revisions.filter(each => routeOf(engine, each) !== undefined))

@@ -35,7 +35,7 @@ const onlineRoles = ['snapshot', 'timestamp'] as const
 const testText = new TextEncoder().encode('instar: may this key be used?')
 
 /**
- * Opens the keys when the peer starts. So a wrong passphrase is reported now, and not days later at the first renewal.
+ * Unlocks the renewal keys at startup, so that a wrong passphrase is reported immediately instead of at the first renewal.
  *
  * @throws InstarError KeyNotFound, KeyUnsafe, KeyLocked, BadInput
  */

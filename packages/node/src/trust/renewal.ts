@@ -48,8 +48,8 @@ export interface RenewalStatus {
 }
 
 /**
- * How long to wait after a new document before signing. An author publishes several documents together, and they may include a new
- * snapshot.
+ * How long to delay renewal after a new document arrives. Authors publish documents in batches, and the rest of the batch may make renewal
+ * unnecessary.
  */
 const settleMs = 300
 /** The additional delay per signer index, so that normally only the first signer renews a document. */

@@ -158,7 +158,10 @@ export class TrustNews {
   }
 }
 
-/** Returns a text that identifies the end of a halt: the signed order, or the documents that made the halt invalid. */
+/**
+ * Returns a stable id for the lifting of a halt. It is the time of the signed order, or else the versions of the documents that invalidated
+ * the halt.
+ */
 function endOfHalt(state: TrustState, version: number): string {
   const { roots, targets, halt } = state
   const order = haltsOf(state).get(version)

@@ -57,7 +57,7 @@ test('a caller that reads large answers too slowly is disconnected at its limit,
     host: { call: async (_, body) => (body.length === 0 ? large : body) }
   })
   const [attacker, friend] = [await startCaller(), await startCaller()]
-  // Four connections can buffer more data than one. But the limit for each caller still applies.
+  // The attacker opens four connections to get more buffer space, but the limit applies per caller.
   const channels = await Promise.all(Array.from({ length: 4 }, () => openChannel(attacker, victim)))
   for (const { stream } of channels) stream.pause()
   const asked = channels.flatMap(({ channel }) =>

@@ -80,7 +80,7 @@ test('a peer that claims documents that it does not have is asked once, and not 
   for (let i = 0; i < 50 && passedOver() < 10; i++) await claim(attacker, helloOf(network, victim))
   expect(passedOver()).toBe(10)
   expect(pulls()).toBeGreaterThan(0)
-  // If a request was already running, one more can follow it.
+  // Allow for an extra sync, because a claim that arrives during a running sync queues another.
   expect(pulls()).toBeLessThanOrEqual(3)
   // A false claim is no reason for a ban, and the victim still reacts to the claims of correct peers.
   expect(victim.overlay.banned()).toEqual([])
