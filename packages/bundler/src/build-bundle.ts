@@ -118,7 +118,7 @@ function refuseExternal(source: string, built: Compiled): void {
     )
 }
 
-/** Packages that load native code at run time, where the compiler cannot detect it. */
+/** Matches packages that load native code at run time. The compiler cannot detect such native code. */
 const nativeLoader = /(?:^|\/)node_modules\/(?:node-gyp-build|bindings|prebuild-install|@mapbox\/node-pre-gyp)\//
 
 function refuseNative(source: string, built: Compiled): void {

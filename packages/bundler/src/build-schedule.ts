@@ -3,7 +3,7 @@ import { InstarError } from '@instar/core'
 import { transform } from 'esbuild'
 import { bundleOf, compile, importsOf, type BuiltBundle } from './build-bundle.js'
 
-/** Peers provide this package, so that the bundle contains only the author's own code. */
+/** This package is left out of a scheduling function's bundle. Peers provide it, so the bundle contains only the author's own code. */
 const library = '@instar/scheduler'
 /** Maximum size of a scheduling function. It is small because signers read all the code, and peers load it for each evaluation. */
 const bytesMax = 64 * 1024

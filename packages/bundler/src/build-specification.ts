@@ -5,8 +5,8 @@ import { InstarError, messageOf } from '@instar/core'
 import { onlyProjectFiles, ownPackages } from './project-files.js'
 
 /**
- * The module with the check functions, which specification files import. It is not copied into the result: the specification must use the
- * same copy as the check that runs it.
+ * The module from which specification files import their check functions. It is not bundled, because the specification and the checker must
+ * share one instance of it.
  */
 const checkKit = '@instar/simulator-runtime/check'
 

@@ -1,7 +1,7 @@
 import tokensOf from 'js-tokens'
 
 export interface Token {
-  /** The text of the token. It is `_` for a short variable name that the build has chosen. */
+  /** The text of the token, or `_` for a minified variable name. */
   readonly text: string
   readonly offset: number
   /** The line of the token. Lines and columns count from 0. */

@@ -39,7 +39,7 @@ export async function compareWithSource(bundle: string, entry: string): Promise<
   }
   const at = ours.findIndex((token, i) => token.text !== theirs[i]?.text)
   if (at === -1 && theirs.length === ours.length) return found
-  // If the bundle only has additional code at its end, report the last position of the source.
+  // If the only difference is extra code at the end of the bundle, report the difference at the end of the source.
   const place = at === -1 ? ours.length : at
   const { module, line } = originOf(ours[place] ?? ours.at(-1))
   const inPackage = foreignPackageOf(module, source)

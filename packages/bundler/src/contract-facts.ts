@@ -2,7 +2,7 @@ import { defined } from '@instar/core'
 import type { Contract, MethodKind } from '@instar/simulator-runtime'
 import { sha256 } from './manifest-of.js'
 
-/** What can be known about a contract without running its code. */
+/** A serializable summary of a contract: its name and its methods. */
 export interface ContractFacts {
   readonly name: string
   /** The methods, sorted by name. */

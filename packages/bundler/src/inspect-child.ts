@@ -2,7 +2,7 @@ import { pathToFileURL } from 'node:url'
 import { describeFailure, lockDown } from '@instar/simulator-runtime/confinement'
 import { factsOf, type InspectReply } from './module-facts.js'
 
-/** Imports one module and returns the facts about it. This runs in the process that `inspectModule` starts. */
+/** Imports a module and summarizes its default export. Runs in the child process that `inspectModule` starts. */
 async function inspect(path: string, attempts: readonly string[]): Promise<InspectReply> {
   try {
     const module = (await import(pathToFileURL(path).href)) as { default?: unknown }

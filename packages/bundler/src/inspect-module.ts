@@ -6,16 +6,16 @@ import type { InspectReply, ModuleFacts } from './module-facts.js'
 
 const ownPackage = fileURLToPath(new URL('..', import.meta.url))
 /**
- * The built file of the child process. Tests use it too, because Node cannot start the TypeScript source. The path is the same from `src`
- * and from `dist`.
+ * Path of the child process's compiled script. Tests also use the compiled script, because Node cannot run its TypeScript source. The
+ * relative path works from both `src` and `dist`.
  */
 const childModule = fileURLToPath(new URL('../dist/bundled/inspect-child.js', import.meta.url))
 const heapMiB = 256
 
 /**
- * Imports a built module and returns the facts that its descriptor needs. The module's code can be faulty or hostile: it can loop, exit,
- * use up all memory, or look for keys. So it is imported in a separate process. This process can read only the module's folder, and has no
- * network and no environment variables.
+ * Imports a built module and returns the metadata for its descriptor.
+ * The module may be faulty or hostile, so it runs in a separate process. That process can read only the module's folder, and has no network
+ * and no environment variables.
  *
  * @throws InstarError BundleLoadFailed
  */

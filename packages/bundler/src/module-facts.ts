@@ -11,7 +11,7 @@ import type { ClassDefinition, Contract, SimulationDefinition, UpgradeDefinition
 import { compareContracts, contractFacts, type ContractFacts } from './contract-facts.js'
 import { programFacts, type ProgramFacts } from './program-facts.js'
 
-/** The facts about a module's default export that go into the descriptor. */
+/** Metadata about the class or upgrade that a module exports. The upgrade descriptor is built from it. */
 export interface ModuleFacts {
   readonly kind: 'class' | 'upgrade'
   readonly newClass: string
@@ -23,13 +23,13 @@ export interface ModuleFacts {
   readonly past?: SimulationModel
   readonly transform: TransformKind
   /**
-   * Present if the upgrade has a reverse transform, with which a peer can go back during the trial. `loses` describes the data that is lost
-   * by going back.
+   * Present if the upgrade has a reverse transform, which lets a peer roll back a failed trial. `loses` describes the data lost in a
+   * rollback.
    */
   readonly reverse?: { readonly loses: string }
   /** How the new class stores its state: as keys and values, or as files. */
   readonly state: StateKind
-  /** Present if the new class is a program. */
+  /** How to run the class, if it is an external program. */
   readonly program?: ProgramFacts
   /** The policy that decides whether a trial has failed (§15). */
   readonly health?: Health
@@ -45,10 +45,10 @@ export interface ModuleFacts {
 export type InspectReply = { readonly facts: ModuleFacts } | { readonly flaw: string }
 
 /**
- * Reads the facts from a default export. It looks at the fields and does not use `instanceof`, because each bundle contains its own copy of
+ * Extracts the metadata from a module's default export. `instanceof` would not work here, because each bundle contains its own copy of
  * Instar's authoring functions.
  *
- * @throws TypeError that names what is missing
+ * @throws TypeError if a required part is missing
  */
 export function factsOf(exported: unknown): ModuleFacts {
   const definition = (exported ?? {}) as Partial<ClassDefinition> | Partial<UpgradeDefinition>
@@ -98,7 +98,7 @@ function transformOf({ transform, entries, map }: Partial<UpgradeDefinition>): T
   throw new TypeError('its transform is neither a function nor `{ entries, futureEntries? }` of functions')
 }
 
-/** Checks that a reverse transform declares which data is lost by going back. Signers see this declaration before they sign (R22). */
+/** Checks that a reverse transform declares which data a rollback loses. Signers see this declaration before they sign (R22). */
 function reverseOf({ reverse, map }: Partial<UpgradeDefinition>): Pick<ModuleFacts, 'reverse'> {
   if (reverse === undefined) return {}
   if (map !== undefined)
@@ -128,8 +128,8 @@ function stateOf({ directory }: Partial<ClassDefinition>): StateKind {
 }
 
 /**
- * Refuses twins and shadowed past simulation objects for a class that stores its state in files. A command and its shadow must run in one
- * atomic step, which files do not support (§8).
+ * Rejects shadow methods (twins and shadowed past simulation objects) if the class stores its state in files. A shadow method repeats a
+ * command in the other version's state. Both writes must be atomic together, which files do not support (§8).
  */
 function assertNoShadows(map: unknown, past: SimulationDefinition | undefined): void {
   if (map !== undefined) throw new TypeError('a twin needs managed state, and the new class has files for its state')
@@ -146,7 +146,10 @@ function classFacts({ contract, implementation, config }: Partial<ClassDefinitio
   return contractFacts(contract)
 }
 
-/** A configuration validator must allow unknown names. All versions share one configuration, which may hold values for the next version. */
+/**
+ * Checks that a class's configuration validator allows unknown keys. All versions share one configuration, so it may already hold keys for
+ * the next version.
+ */
 function assertConfigValidator(config: Partial<NonNullable<ClassDefinition['config']>>): void {
   const countIssues = (values: object): number => {
     const result = config['~standard']?.validate(values)
@@ -168,8 +171,8 @@ function modelOf(simulation: SimulationDefinition, serves: Contract, delegate: C
 }
 
 /**
- * Checks that there is exactly one shadow method for each command of the delegate. The TypeScript compiler reports this too, but the author
- * may not have run it (§7).
+ * Checks that a simulation object has exactly one shadow method (`$<command>`) per command of its delegate (§7). TypeScript reports this
+ * too, but the author may not have run the compiler.
  */
 function assertShadows(delegate: Contract, prototype: Record<string, unknown>): void {
   const commands = Object.keys(delegate.methods).filter(name => delegate.methods[name]?.kind === 'command')

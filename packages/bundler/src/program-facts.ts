@@ -1,13 +1,17 @@
 import { defined, flawOfProgram, type Program } from '@instar/core'
 import type { ClassDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
 
-/** A program as its module describes it. `folders` has the folder for each platform, relative to the module. */
+/**
+ * The settings of an external program, as declared in the author's module. `folders` maps each platform to a folder, relative to the
+ * module.
+ */
 export type ProgramFacts = Omit<Program, 'files'> & { readonly folders: Readonly<Record<string, string>> }
 
 /**
- * Reads the program of a class, with the migration commands of the upgrade that leads to it. Undefined if the class is not a program.
+ * Reads the settings of a class that runs as an external program, including the upgrade's migration commands. Returns undefined for other
+ * classes.
  *
- * @throws TypeError that names what is wrong
+ * @throws TypeError if the settings are invalid
  */
 export function programFacts(
   definition: Partial<ClassDefinition>,

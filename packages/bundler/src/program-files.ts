@@ -22,13 +22,16 @@ export interface ProgramFiles {
   readonly folder: string
 }
 
-/** Git's history is private. Python rewrites its cache at the first start, and the peer would then take the bundle for damaged. */
+/**
+ * Folders that are never bundled. `.git` is private. Python rewrites `__pycache__` on first start, which would make the bundle look
+ * corrupt.
+ */
 const skippedNames = new Set(['.git', '__pycache__'])
 
 /**
- * Makes a bundle of all files in a folder. The id depends only on names, contents, executable bits and links.
+ * Bundles all files in a folder. The bundle id depends only on names, contents, executable bits and links.
  *
- * @param module the absolute path of the module that names the folder. If given, only public files of its project are accepted.
+ * @param module absolute path of the author's module. If given, private files and files outside the module's project are rejected
  * @throws InstarError BundleBuildFailed
  */
 export async function readProgramFiles(named: string, module?: string): Promise<ProgramFiles> {
@@ -48,7 +51,10 @@ export async function readProgramFiles(named: string, module?: string): Promise<
   }
 }
 
-/** Writes `manifest.json` and `files/…` to a folder. Links exist only in the manifest until a peer stores the bundle. */
+/**
+ * Writes `manifest.json` and `files/…` to a folder. Symlinks are only listed in the manifest; a peer creates them when it stores the
+ * bundle.
+ */
 export async function writeProgramFiles(dir: string, { manifest, manifestBytes, folder }: ProgramFiles): Promise<void> {
   // An earlier build may have left read-only files, which cannot be overwritten.
   await rm(join(dir, 'files'), { recursive: true, force: true })

@@ -14,10 +14,9 @@ export function ownPackages(): string[] {
 }
 
 /**
- * A plugin that lets a build read only files of the project and of installed packages. A bundle is public. Without this plugin, a module
- * from a colleague could put private files of the person who builds it into the bundle.
- * The project is the Git repository around the module. Without a repository, it is the nearest folder with a `package.json`, and otherwise
- * the folder of the module.
+ * An esbuild plugin that restricts imports to the project and its installed packages. Bundles are public, so a malicious module must not be
+ * able to import the user's private files.
+ * The project is the enclosing Git repository, or else the nearest folder with a `package.json`, or else the module's folder.
  *
  * @param source absolute path of the module
  */
@@ -34,7 +33,7 @@ export function onlyProjectFiles(source: string): Plugin {
   }
 }
 
-/** Creates a function that says why a file cannot be part of a bundle of the module `source`. It returns undefined if the file can. */
+/** Creates a check of whether a file may be bundled with the module `source`. The check returns the reason for a refusal, or undefined. */
 export function projectFileCheck(source: string): (path: string) => string | undefined {
   // The module itself can be a link. Use the folder that contains the link, and not the folder of its target.
   const folder = realpathSync(dirname(source))
