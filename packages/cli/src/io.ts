@@ -30,13 +30,13 @@ export interface ProcessIo {
 export interface Page<Text> {
   readonly draw: (text: Text) => void
   readonly clear: () => void
-  /** Ends the page. The last text stays on the terminal. */
+  /** Stops redrawing. The last text stays on the terminal. */
   readonly close: () => void
 }
 
 /**
- * The interface through which commands print and ask. It removes control characters from each line. Otherwise a text from another peer or
- * author could control the user's terminal, or look like a message of this program.
+ * The interface that commands use for output and prompts. It strips control characters, so that untrusted text cannot control the terminal
+ * or forge messages.
  */
 export interface Io extends Omit<ProcessIo, 'out' | 'err' | 'openPage'> {
   readonly out: (lines: Lines) => void

@@ -57,7 +57,10 @@ function onInterrupt(listener: () => void): () => void {
   }
 }
 
-/** Whether npx started this command directly, in which case the command must exit with npx. A peer started indirectly must keep running. */
+/**
+ * Whether the user ran `npx instar …`, in which case this process must exit when npx does. False if npx ran another program that started
+ * Instar.
+ */
 function isRunByNpx(): boolean {
   const { npm_command: command, npm_lifecycle_script: script = '' } = process.env
   return command === 'exec' && /^\W*instar\b/.test(script)

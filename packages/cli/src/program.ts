@@ -8,7 +8,7 @@ import { release } from './release.js'
 /**
  * Creates the command-line parser.
  *
- * @param argv if given, only the commands that these arguments name are loaded, so that the program starts faster
+ * @param argv if given, only the invoked commands are loaded, which speeds up the start
  */
 export async function createProgram(io: Io, argv?: readonly string[]): Promise<Command> {
   const program = new Command('instar')
@@ -52,7 +52,7 @@ ${Object.values(exitCodes)
     const parent = program.command(name).description(entry.summary).helpCommand(false)
     if (isNeeded && 'subcommands' in entry) for (const load of entry.subcommands) (await load())(parent, io)
   }
-  // The list of commands shows only their names, because their arguments are unknown until they are loaded.
+  // List subcommands by name only. They are loaded lazily, so their arguments are not known yet.
   program.configureHelp({ helpWidth: 100, subcommandTerm: command => command.name() })
   return program
 }

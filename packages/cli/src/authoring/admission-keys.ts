@@ -5,7 +5,7 @@ import type { Io } from '../io.js'
 import type { KeystoreOptions } from '../options/keystore.js'
 import { openKeystore } from './open-keystore.js'
 
-/** The keys that sign certificates, from one keystore, and the list of all certificates that they have signed. */
+/** A keystore's keys for signing peer certificates, and its ledger of issued certificates. */
 export interface AdmissionKeys {
   /** Up to `threshold` signing keys. If this keystore has too few keys, holders of other keystores must sign as well. */
   readonly signers: readonly Signer[]
@@ -44,7 +44,7 @@ export async function admissionKeysOf(
   return { signers: signers.slice(0, threshold), threshold, ledger }
 }
 
-/** Signs a certificate and adds it to the list in the keystore. @throws InstarError BadInput */
+/** Signs a certificate and records it in the keystore's ledger. @throws InstarError BadInput */
 export async function signCertificate(
   init: CertificateInit,
   { signers, ledger }: Pick<AdmissionKeys, 'signers' | 'ledger'>
@@ -57,8 +57,8 @@ export async function signCertificate(
 }
 
 /**
- * Adds a certificate to the list in the keystore. Call this before you send or write the certificate. Otherwise a crash could leave a valid
- * certificate that is not in the list.
+ * Records a certificate in the keystore's ledger. Call this before handing out the certificate, so that a crash cannot leave a valid
+ * certificate unrecorded.
  */
 export async function recordCertificate(
   { network, peer, class: name, groups, serial, expiresMs }: Certificate,

@@ -57,8 +57,8 @@ export interface Renewals {
 }
 
 /**
- * Returns the admitted peers whose certificate expires within `withinMs`, came from an invitation, or is unknown. Unknown certificates are
- * normal under the policy `open`.
+ * Returns the admitted peers that need a new certificate: their current certificate expires within `withinMs`, came from an invitation, or
+ * is unknown. Under the `open` admission policy, peers often have no known certificate.
  */
 export function dueAdmittees(status: PeerStatus, withinMs: number, nowMs: number): Renewals {
   const counted: readonly Counted[] = [

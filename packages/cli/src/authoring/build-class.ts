@@ -15,7 +15,7 @@ export interface BuiltClass {
 }
 
 /**
- * Builds a bundle from an author's module. The returned facts describe the bundle and not the source, because peers run the bundle.
+ * Builds a bundle from an author's module. The returned metadata is read from the bundle, not the source, because peers run the bundle.
  *
  * @throws InstarError `BundleBuildFailed`, `BundleLoadFailed`
  */

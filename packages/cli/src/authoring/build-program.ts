@@ -2,7 +2,7 @@ import { posix } from 'node:path'
 import type { ProgramFacts, ProgramFiles } from '@instar/bundler'
 import { InstarError, type Program } from '@instar/core'
 
-/** A program for the descriptor, and the bundles that it names. */
+/** The descriptor entry for an external program, and the bundles that contain the program's files. */
 export interface BuiltProgram {
   readonly program: Program
   readonly bundles: readonly ProgramFiles[]
@@ -27,7 +27,10 @@ export async function buildProgram({ folders, ...commands }: ProgramFacts, modul
   return { program: { ...commands, files }, bundles: [...bundles.values()] }
 }
 
-/** Checks an executable such as `./server`. The peer's machine provides executables such as `python3`, so they cannot be checked here. */
+/**
+ * Checks that a bundled executable such as `./server` can run. Skips system executables such as `python3`, which the peer's machine
+ * provides.
+ */
 function assertRunnable(executable: string | undefined, { manifest, folder }: ProgramFiles, module: string): void {
   if (executable === undefined || !/^[^/{]+\/[^{]+$/.test(executable)) return
   const path = posix.normalize(executable)

@@ -6,7 +6,7 @@ import type { Io } from '../io.js'
 import type { WrittenPart, WrittenStrategy } from '../options/schedule.js'
 import { inputsOf, type Situation } from '../testing/situation.js'
 
-/** The strategy for a descriptor, with the bundles of its scheduling functions. */
+/** A scheduling strategy in descriptor format, and the bundles of its scheduling functions. */
 export interface BuiltSchedule {
   readonly strategy: Strategy
   readonly bundles: readonly BuiltBundle[]

@@ -39,7 +39,9 @@ interface UpgradeTerms {
   readonly health?: Health | undefined
   readonly probation: number
   readonly needs?: Needs | undefined
-  /** Whether acknowledged data survives a killed process or also a power cut. By default, each class keeps its setting. */
+  /**
+   * Whether acknowledged writes survive only a process crash (`os`) or also a power cut (`disk`). By default, each class keeps its setting.
+   */
   readonly durability?: ClassUpgrade['durability'] | undefined
   readonly back?: ClassUpgrade['back'] | undefined
   readonly nowMs: number
@@ -140,15 +142,18 @@ export async function buildUpgrade(init: UpgradeInit): Promise<BuiltUpgrade> {
 }
 
 /**
- * Whether the module must keep the contract of its class. `--compatible` requires this, unless `--supersedes` is also given and the module
- * changes the contract.
+ * Whether to build the module as a compatible upgrade, which keeps the class's contract. With `--supersedes`, the `--compatible` flag
+ * applies only to modules whose contract is unchanged.
  */
 function isCompatible(init: UpgradeInit, { facts }: BuiltClass): boolean {
   if (init.kind === 'patch') return facts.compatible
   return init.compatible === true && (init.supersedes === undefined || facts.compatible)
 }
 
-/** Repeats a patch for each earlier version down to `lowest`. Skips versions that have a different contract or their own upgrade module. */
+/**
+ * Reuses a patch as the upgrade from each older version, down to `lowest`. Skips versions that have a different contract or their own
+ * upgrade module.
+ */
 function patchedBelow(
   patch: BuiltStart,
   { log, lowest, named }: { log: VersionLog; lowest: number; named: readonly Pick<BuiltStart, 'from'>[] }
@@ -183,7 +188,8 @@ function classUpgradeOf(
     introduceOverMs: init.introduceOver,
     probationMs: init.probation,
     ...defined({ needs: init.needs }),
-    // Each trial must last at least the soak time, because the next roll-out stage begins when the trials end.
+    // The next roll-out stage starts when this stage's trials end. To enforce the soak time between stages, make each trial at least that
+    // long.
     stableMs: Math.max(init.stable, soakMsOf(init.schedule.strategy)),
     ...defined({ health: change.health }),
     retirement: { quietMs: init.retireAfter, ...defined({ notAfter: init.retireBy }) }

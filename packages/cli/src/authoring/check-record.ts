@@ -10,12 +10,12 @@ import { writeAtomically } from './write-atomically.js'
 export interface CheckRecord {
   readonly format: 1
   readonly bundle: string
-  /** True if the check found no mistake. With 0 histories, this says nothing about the upgrade. */
+  /** True if the check found no failure. Meaningless if it ran no test cases (`histories` is 0). */
   readonly passed: boolean
   readonly specified: boolean
   readonly seed: number
   readonly histories: number
-  /** Sentences about versions, methods and commands that the check did not reach. */
+  /** Messages that list the versions, methods and commands that the check did not cover. */
   readonly gaps?: readonly string[]
   readonly instar: string
   readonly checkedAt: string
@@ -60,7 +60,7 @@ function checkWords(
       isWarning: true
     }
   }
-  // Anyone can have written the file.
+  // The record file is untrusted, so `gaps` may not be a list of strings.
   const gaps = [record.gaps].flat().filter(each => typeof each === 'string')
   if (!specified) {
     return {
@@ -75,7 +75,9 @@ function checkWords(
   return { text, isWarning: gaps.length > 0 }
 }
 
-/** Says for each upgraded class whether it was checked. New classes need no check. @param folder the folder of the proposal */
+/**
+ * Reports for each upgraded class whether `instar upgrade check` has tested it. Skips new classes. @param folder the folder of the proposal
+ */
 export function checksOf(
   { classes }: Descriptor,
   folder: string

@@ -9,10 +9,7 @@ export interface ClassChange {
     ClassUpgrade,
     'oldClass' | 'newClass' | 'compatible' | 'future' | 'past' | 'transform' | 'state' | 'program'
   >
-  /**
-   * Present if the module has a reverse transform, with which the upgrade can go back. `loses` describes the
-   * data that is lost by going back.
-   */
+  /** Present if the module has a reverse transform for rolling back the upgrade. `loses` describes the data lost in a rollback. */
   readonly reverse?: { readonly loses: string }
   /** The health policy that the module defines. It decides whether a trial has failed (§15). */
   readonly health?: Health
@@ -141,7 +138,8 @@ function namesOfQueries({ contract }: ModuleFacts): string {
 const kindWords: Readonly<Record<StateKind, string>> = { managed: 'keys and values', directory: 'files' }
 
 /**
- * Refuses an upgrade that cannot work with the state of the old class, for example a twin of a class that stores files (§8).
+ * Rejects an upgrade that does not support the old class's kind of storage. For example, twin upgrades do not support file-based state
+ * (§8).
  *
  * @param old how the old class stores its state, according to its descriptor
  */

@@ -35,7 +35,7 @@ export interface UpgradePlan {
 export interface ClassPlan extends UpgradeWords {
   readonly oldClass?: string
   readonly newClass: string
-  /** Present only if the upgrade supersedes other versions: the version that a peer must run for this class upgrade. */
+  /** The version that this class upgrade starts from. Present only if the upgrade supersedes other versions. */
   readonly from?: number
   readonly bundle: string
   readonly bundleBytes: number
@@ -46,7 +46,7 @@ export interface PeerPlan {
   readonly peer: string
   readonly class: string
   readonly running: number
-  /** With `renumber`, the class of this peer does not change. The peer only changes its version number. */
+  /** What the peer will do. `renumber` means that its class is unaffected, so only its version number changes. */
   readonly will: 'upgrade' | 'renumber'
   /** Lowest and highest version that the peer serves before its upgrade. */
   readonly servesBefore: readonly [low: number, high: number]
@@ -145,8 +145,8 @@ interface Place {
 }
 
 /**
- * Returns the highest version that a peer can serve before it upgrades. Future simulation objects form a chain, each calling the previous
- * version. The chain ends at the first missing or unsuitable simulation object (§7).
+ * Returns the highest version that a peer can serve before it upgrades. Each newer contract needs a future simulation object that calls the
+ * previous version. The search therefore stops at the first version without a usable simulation object (§7).
  */
 function servedBefore(log: VersionLog, lineage: Lineage, { version, running, low, first }: Place): number {
   const across = [...rangeOf(low + 1, running)]

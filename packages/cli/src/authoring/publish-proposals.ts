@@ -20,7 +20,7 @@ import { uploadBundles } from './upload-bundles.js'
 import { askIfIrreversible, type IrreversibleOptions } from './way-back.js'
 
 export interface PublishOptions extends WriteOptions, KeystoreOptions, SpreadingOptions, IrreversibleOptions {
-  /** The keystore to sign with. It needs no online keys: without them, another peer signs the timestamp. */
+  /** The keystore to sign with. If it lacks the online keys (snapshot and timestamp), a peer that has them signs the new timestamp. */
   readonly keys?: string
   readonly bundles?: string
 }
@@ -92,7 +92,7 @@ async function finish(
 }
 
 interface Finished extends FinishedProposals {
-  /** Whether this command has signed a new timestamp. If not, it waits for a peer that does. */
+  /** Whether this command signed the new timestamp itself. If false, the command waits for a peer to sign the timestamp. */
   readonly joined: boolean
 }
 

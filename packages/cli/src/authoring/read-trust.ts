@@ -18,8 +18,7 @@ interface ReadUpgrade {
 }
 
 /**
- * Reads and verifies the trust documents of a peer. The result may contain no version: a key rotation can make the document that lists the
- * versions invalid.
+ * Reads and verifies a peer's trust documents. The result may list no versions, because a key rotation can invalidate the targets document.
  */
 export async function readTrustState(client: ControlClient): Promise<TrustState> {
   const { restoreTrust } = await import('@instar/signer')
@@ -38,7 +37,7 @@ export async function readTrust(client: ControlClient, nowMs: number): Promise<R
   )
 }
 
-/** Like {@link readTrust}, but also works if the peer knows no version. Commands that show or repair the trust documents need this. */
+/** Like {@link readTrust}, but succeeds even if the peer trusts no version. Used by commands that show or repair trust documents. */
 export async function readAnyTrust(client: ControlClient, nowMs: number): Promise<ReadTrust> {
   const { explainTrust, freshUntilMs, trustedUpgrades } = await import('@instar/signer')
   const state = await readTrustState(client)

@@ -20,10 +20,10 @@ export function functionsIn({ classes }: Descriptor): readonly CodeRef[] {
 }
 
 /**
- * Returns the code of a proposal's scheduling functions as numbered lines, for signers.
+ * Returns the code of a proposal's scheduling functions as numbered lines, for signers to review.
  *
- * @param path the file of the proposal
- * @throws InstarError BundleInvalid if the code beside the proposal is not the code that the proposal names
+ * @param path the proposal file
+ * @throws InstarError BundleInvalid if a bundle does not match its hash in the proposal
  */
 export async function scheduleCodeOf(proposal: Proposal, path: string): Promise<readonly string[]> {
   if (proposal.kind !== 'upgrade') return []

@@ -1,14 +1,14 @@
 import { partsOf, type Schedule, type SimpleStrategy, type Strategy } from '@instar/core'
 import { toWords } from '../options/duration.js'
 
-/** The facts needed to check whether a schedule can ever let a peer upgrade. */
+/** The context needed to check whether a schedule can ever let a peer upgrade. */
 interface Surroundings {
   readonly nowMs: number
   /** Minimum duration of each trial. */
   readonly stableMs: number
   /** The names of all classes at the new version. */
   readonly classes: readonly string[]
-  /** The replica groups with their limits. */
+  /** The replica groups, each with the maximum number of members that may be down at once. */
   readonly groups: ReadonlyArray<{
     readonly group: string
     readonly limit: number
@@ -50,7 +50,7 @@ function flawOfPart(part: SimpleStrategy, deadlineMs: number, around: Surroundin
   }
 }
 
-/** Checks that all peers may be down at the same moment, as `bigFlip` requires. */
+/** Checks that no availability limit conflicts with the `bigFlip` strategy, which takes all peers down at once. */
 function flawOfFlip(
   strategy: Strategy,
   parts: readonly SimpleStrategy[],

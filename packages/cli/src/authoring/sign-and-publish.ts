@@ -13,14 +13,13 @@ import { readTrustAfter } from './trust-after.js'
 
 export interface SignAndPublishOptions extends OfferOptions, SigningOptions, SpreadingOptions {}
 
-/** Creates the proposal. `number` replaces the next document number if the keystore has already used that number. */
+/** Creates a proposal. `number` overrides the default document number, for when the keystore has already signed that number. */
 export type MakeProposal = (trusted: TrustState, number?: number) => Promise<Proposal>
 
 /**
- * Shows a proposal, asks for confirmation and signs it. If the keystore has enough keys, the function also publishes the proposal.
- * Otherwise it leaves the proposal in a file for the other signers.
- * It writes the file before it publishes anything. If the signed document were lost, the keystore would refuse to sign another one with the
- * same number.
+ * Shows a proposal, asks for confirmation and signs it. Publishes the proposal if it then has enough signatures, and otherwise leaves it in
+ * a file for the other signers.
+ * The file is saved before publishing, because the keystore would refuse to sign a replacement with the same document number.
  */
 export async function signAndPublish(make: MakeProposal, options: SignAndPublishOptions, io: Io): Promise<void> {
   const output = createOutput(io, options)

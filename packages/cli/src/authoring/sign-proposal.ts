@@ -22,7 +22,7 @@ export interface SignProposalOptions extends WriteOptions, SigningOptions, Irrev
   readonly keys: string
   readonly rebase?: true
   readonly after?: readonly string[]
-  /** The new document number. It is allowed only together with `rebase`. */
+  /** The document number for the rebased proposal. Requires `rebase`. */
   readonly number?: number
 }
 
@@ -108,7 +108,7 @@ export async function askToSign(options: SigningOptions, io: Io): Promise<void> 
 }
 
 /**
- * Signs a proposal with several keys. Before each signature, the keystore records the document. It then refuses to sign another document
+ * Signs a proposal with several keys. Each signature is first recorded in the keystore's ledger, so that a key never signs two documents
  * with the same number.
  */
 export async function addSignatures(

@@ -11,7 +11,7 @@ export interface StartModule {
 /** An upgrade module, the version that it upgrades from, and the classes of that version. */
 interface Start {
   readonly entry: string
-  /** The version that peers run before this upgrade. Absent if it is the newest one. */
+  /** The version that this module upgrades from. If omitted, the module upgrades from the newest version. */
   readonly from?: number
   readonly known: ReadonlyMap<string, ClassUpgrade>
 }

@@ -17,7 +17,7 @@ export async function uploadBundles(
   }
 }
 
-/** Reads a bundle from its folder. @throws InstarError BundleInvalid if its files do not have the hash that the proposal names */
+/** Reads a bundle from its folder. @throws InstarError BundleInvalid if the bundle does not match its hash in the proposal */
 export async function readNamedBundle(id: string, folder: string): Promise<Bundle> {
   const { readBundle } = await import('@instar/bundler')
   return withId(id, folder, await readBundle(folder))

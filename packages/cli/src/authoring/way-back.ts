@@ -3,11 +3,11 @@ import type { Io } from '../io.js'
 import { Refused } from '../refused.js'
 import type { ClassChange } from './class-change.js'
 
-/** What an upgrade can use to go back to the old version (§8): a twin, a reverse transform, a copy of the old state, or nothing. */
+/** The rollback modes (§8): lossless (`exact`), with a reverse transform, from a copy of the old state, or no rollback. */
 export const waysBack = ['exact', 'transform', 'copy', 'none'] as const satisfies ReadonlyArray<ClassUpgrade['back']>
 
 /**
- * Chooses the `back` mode of a class upgrade. The default is:
+ * Chooses the rollback mode of a class upgrade. The default is:
  * - `copy` for a program without a reverse transform, because many programs convert their files when they start
  * - `exact` for a twin, or a compatible upgrade without a transform
  * - `transform` for an upgrade with a reverse transform
@@ -26,7 +26,7 @@ export function wayBackOf(
     throw new InstarError('BadInput', `The upgrade to ${fields.newClass} does not support --back ${back}: ${flaw}.`)
   if (back === 'transform') return { back, ...reverse }
   if (fields.program === undefined) return { back }
-  // Signers should not see a reverse migration that will never run.
+  // This rollback mode never runs the reverse migration. Remove the migration, so that it does not mislead signers.
   const { reverse: _unused, ...program } = fields.program
   return { back, program }
 }
@@ -36,7 +36,7 @@ function defaultWayBack(fields: ClassChange['fields']): ClassUpgrade['back'] {
   return isExact(fields) ? 'exact' : 'none'
 }
 
-/** Whether a peer can go back to the old class without losing data that the new class wrote. */
+/** Whether a peer can roll back to the old class without losing data that the new class wrote. */
 function isExact(fields: ClassChange['fields']): boolean {
   return fields.transform === 'mapping' || (fields.oldClass !== undefined && isOnSameState(fields))
 }
@@ -50,7 +50,7 @@ function flawOf(back: ClassUpgrade['back'], fields: ClassChange['fields'], hasRe
   return undefined
 }
 
-/** Returns a warning for the author if the upgrade cannot go back and `--back` was not given. */
+/** Returns a warning for the author if the upgrade cannot be rolled back and `--back` was not given. */
 export function wayBackHint({ fields, reverse }: Pick<ClassChange, 'fields' | 'reverse'>): string | undefined {
   if (defaultWayBack(fields) !== 'none' || reverse !== undefined || fields.oldClass === undefined) return undefined
   const price =
@@ -66,9 +66,9 @@ export interface IrreversibleOptions {
 }
 
 /**
- * Asks for confirmation if an upgrade has no way back. Returns whether it asked.
+ * Asks for confirmation if an upgrade cannot be rolled back. Returns whether the user was asked.
  *
- * @throws Refused if an answer is no, InstarError BadInput without a terminal
+ * @throws Refused if the user declines, InstarError BadInput without a terminal
  */
 export async function askIfIrreversible(
   { version, classes }: Descriptor,

@@ -1,7 +1,7 @@
 import { mkdir, rename, writeFile } from 'node:fs/promises'
 import { dirname } from 'node:path'
 
-/** Writes a temporary file and then renames it. An interrupted write therefore leaves the old file intact, with its signatures. */
+/** Writes a temporary file and then renames it, so that an interrupted write leaves the old file intact. */
 export async function writeAtomically(path: string, bytes: Uint8Array | string): Promise<void> {
   await mkdir(dirname(path), { recursive: true })
   await writeFile(`${path}.new`, bytes)

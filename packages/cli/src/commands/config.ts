@@ -112,7 +112,7 @@ function effectOf({ pending, unread }: ConfigReport): string {
   return pending === undefined ? warning : `${warning} ${pending}`
 }
 
-/** Uses the control API of a running peer, or else its data directory. */
+/** Reads or changes a peer's configuration. Uses the control API if the peer is running, and its data directory otherwise. */
 async function askPeer(io: Io, options: PeerOptions, wanted?: ConfigChange): Promise<ConfigReport> {
   try {
     return await withPeer(options, io, client => (wanted === undefined ? client.config() : client.changeConfig(wanted)))

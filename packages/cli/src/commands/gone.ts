@@ -34,7 +34,7 @@ export function addGone(program: Command, io: Io): void {
 }
 
 /**
- * Returns the document entry that declares a peer gone. The entry contains the peer's start counter, so it stops applying when the peer
+ * Builds the admission entry that marks a peer as gone. The entry is tied to the peer's current start count, so it expires if the peer
  * restarts.
  *
  * @throws InstarError BadInput if the peer cannot be declared gone

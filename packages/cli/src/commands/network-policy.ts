@@ -3,7 +3,7 @@ import type { SignAndPublishOptions } from '../authoring/sign-and-publish.js'
 import { addAdmissionOptions, changeAdmission } from '../authoring/change-admission.js'
 import type { Io } from '../io.js'
 
-/** The warning shown by every command that offers the policy `open`. */
+/** The warning that commands show about the `open` admission policy. */
 export const openWords =
   'Under the policy open, every peer that connects counts. Anyone who runs two peers can then stop upgrades, but cannot start any.'
 

@@ -18,7 +18,7 @@ interface Options extends JsonOptions, PassphraseOptions {
   readonly bootstrap?: readonly string[]
   readonly class?: string
   readonly group?: readonly string[]
-  /** `false` if `--no-label` is given. */
+  /** The peer's labels, or `false` to remove all labels (`--no-label`). */
   readonly label?: Labels | false
   readonly confineHosts?: boolean
   readonly allowPrograms?: boolean
@@ -117,8 +117,8 @@ function onlineKeysOf(options: Options, io: Io): Pick<NodeOptions, 'onlineKeys'>
 }
 
 /**
- * Parses an option such as `2/3`, which means the second of three signers. Signer i signs each document whose number leaves the remainder i
- * when divided by the number of signers. So `3/3` becomes index 0.
+ * Parses a value such as `2/3`: this peer is the second of three timestamp signers. A signer uses the document numbers for which `number %
+ * signers === index`, so `3/3` becomes index 0.
  *
  * @throws InvalidArgumentError
  */
@@ -131,7 +131,7 @@ function parseSigner(text: string): { index: number; signers: number } {
   return { index: Number(i) % Number(s), signers: Number(s) }
 }
 
-/** Refuses a folder without a peer. Otherwise a typing error in `--data` would create a new data directory. */
+/** Checks that the folder is an existing peer's data directory. Otherwise a typo in `--data` would create a new data directory. */
 async function assertBegun(dataDirectory: string): Promise<void> {
   const signs = ['config.json', join('genesis', 'genesis.json')]
   if ((await Promise.all(signs.map(sign => isThere(join(dataDirectory, sign))))).includes(true)) return

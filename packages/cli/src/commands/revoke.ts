@@ -103,7 +103,7 @@ function revoked(names: readonly string[], status: PeerStatus, output: Output): 
   return { revoke: [...new Set(revoke)], exclude: peers.map(peer => ({ peer })) }
 }
 
-/** Returns the change that takes back revocations. @throws InstarError BadInput if a name is neither revoked nor declared gone */
+/** Builds the admission change for `instar revoke --undo`. @throws InstarError BadInput if a name is neither revoked nor declared gone */
 function undone(
   names: readonly string[],
   status: PeerStatus,

@@ -72,8 +72,7 @@ Examples:
           signal: stopped.signal
         })
         progress.done()
-        // With `--path`, the command repeats a single history. That does not test the whole upgrade, so the command writes no record for
-        // the signers.
+        // `--path` replays a single test case. That does not test the whole upgrade, so do not record it as a check for signers.
         if (options.path === undefined) await writeRecords(checked, resolve(io.cwd, options.out), io)
         await printReport(checked, output, io)
       } finally {
@@ -98,7 +97,7 @@ async function createProgress({ openPage }: Io, output: Output): Promise<Progres
   }
 }
 
-/** Signers are warned of these gaps, because they mean that whole methods or upgrades were not checked. */
+/** The coverage gaps that signers are warned about. Each means that a whole method or upgrade went untested. */
 const seriousGaps: ReadonlyArray<CheckGap['kind']> = ['neverUpgraded', 'neverSucceeded', 'neverChanged']
 
 async function writeRecords({ report, bundles }: CheckedModules, out: string, io: Io): Promise<void> {

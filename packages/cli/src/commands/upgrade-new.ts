@@ -9,10 +9,7 @@ import { createOutput } from '../output/output.js'
 import { findPackage, packPackage } from '../project/pack-package.js'
 import { projectSettings } from '../project/project-settings.js'
 
-/**
- * The folder of the example project that the command copies. The build of this package compiles the example too, so
- * that its code always compiles.
- */
+/** The project template that this command copies. It is compiled with this package, which catches type errors in the template. */
 const skeleton = fileURLToPath(new URL('../../src/skeleton/', import.meta.url))
 const sources = ['counter.ts', 'counter-with-history.ts', 'counter-with-history.specification.ts', 'counter-test.ts']
 
@@ -38,7 +35,7 @@ export function addUpgradeNew(upgrade: Command, io: Io): void {
       const dryRun = options.dryRun === true
       if (!dryRun) {
         await mkdir(folder, { recursive: true })
-        // Pack first: if npm fails, the folder is still empty, and the user can repeat the command.
+        // Pack the library before writing other files. If npm fails, the folder is still empty and the user can retry.
         await packPackage(library.manifest.name, folder)
         for (const [file, text] of Object.entries(settings)) await writeFile(join(folder, file), text)
         for (const file of sources) await cp(join(skeleton, file), join(folder, file))

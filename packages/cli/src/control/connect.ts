@@ -42,10 +42,7 @@ function isNotListening(thrown: unknown): boolean {
   return code === 'ENOENT' || code === 'ECONNREFUSED' || code === 'ENOTDIR'
 }
 
-/**
- * Whether the user is not allowed to read the secret of the peer or to connect to it. An error without a path can
- * only come from the connection.
- */
+/** Whether the error is a permission error from connecting to the peer or from reading its data directory. */
 function isAccessDenied(directory: string, thrown: unknown): boolean {
   if (codeOf(thrown) !== 'EACCES') return false
   const { syscall, path = '' } = thrown as NodeJS.ErrnoException
@@ -56,7 +53,7 @@ function codeOf(thrown: unknown): unknown {
   return (thrown as { code?: unknown } | undefined)?.code
 }
 
-/** If the timeout ends the request while Node reads the answer, Node reports a reset connection. */
+/** Whether a request was aborted or timed out. Node reports a timeout in the middle of a response as a connection reset. */
 function isAbort(thrown: unknown): boolean {
   const { name, code } = (thrown ?? {}) as { name?: unknown; code?: unknown }
   return name === 'AbortError' || name === 'TimeoutError' || code === 'ECONNRESET'

@@ -39,7 +39,7 @@ export interface ControlClient {
   status: () => Promise<PeerStatus>
   /** Returns all other peers that the peer knows, sorted by id. */
   peers: () => Promise<readonly NeighbourStatus[]>
-  /** Like `status`, but with all other peers. `status` contains only the most important ones. */
+  /** Like `status`, but lists every known peer instead of only the most important peers. */
   wholeStatus: () => Promise<PeerStatus>
   why: (peer?: string) => Promise<Why>
   ticket: () => Promise<string>
@@ -178,7 +178,8 @@ async function send({ signal, authorization, ...target }: Target, body?: Body): 
   }
   const response = await new Promise<IncomingMessage>((resolve, fail) => {
     const asked = request({ ...target, headers, ...defined({ signal }) }, resolve).on('error', fail)
-    // Ignore errors of the upload: the peer can answer before it has received the whole body, and then closes the connection.
+    // The peer may respond and disconnect before the upload ends. The upload error is then ignored, because the promise has already
+    // resolved.
     if (isStream) pipeline(Readable.from(body), asked).catch(fail)
     else asked.end(payload)
   })

@@ -5,7 +5,7 @@ export const needsExample = 'disk=4GiB,memory=512MiB,node=24.1,platform=linux-x6
 
 const unitBytes: Readonly<Record<string, number>> = { MiB: 1024 ** 2, GiB: 1024 ** 3, TiB: 1024 ** 4 }
 
-/** Parses what an upgrade needs from a machine, such as {@link needsExample}. @throws InvalidArgumentError */
+/** Parses an upgrade's system requirements, such as {@link needsExample}. @throws InvalidArgumentError */
 export function parseNeeds(text: string): Needs {
   const needs: { -readonly [Field in keyof Needs]: Needs[Field] } = {}
   for (const word of text.split(',')) {

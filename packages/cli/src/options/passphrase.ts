@@ -32,8 +32,8 @@ export const unencryptedWords = 'The private keys are not encrypted: anyone who 
 export const passphraseVariable = 'INSTAR_PASSPHRASE'
 
 /**
- * Returns a function that gets the passphrase when a key signs. It reads the passphrase from the file of the option or from the
- * environment. If there is none, it asks the user.
+ * Returns a callback that supplies a key's passphrase on demand. The callback reads the passphrase file or the environment, and otherwise
+ * prompts the user.
  */
 export function passphraseOf(options: PassphraseOptions, io: Io): PassphraseSource {
   return async ({ file, wrong }) => {

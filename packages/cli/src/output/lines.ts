@@ -2,7 +2,9 @@ import { randomInt } from 'node:crypto'
 import { styleText } from 'node:util'
 import { toOneLine } from '@instar/core'
 
-/** Human-readable output, with one string per line. A line break inside a string can only come from untrusted text, so it prints as a space. */
+/**
+ * Human-readable output, with one string per line. Line breaks inside a string print as spaces, so that untrusted text cannot forge lines.
+ */
 export type Lines = string | readonly Lines[]
 
 export type Style = Parameters<typeof styleText>[0]
@@ -14,13 +16,15 @@ export type Style = Parameters<typeof styleText>[0]
 const ours = randomInt(2 ** 47)
 const coloursOfOurs = new RegExp(`(\\u001b\\[${ours};[\\d;]+m)`)
 
-/** Colours a text for {@link toTerminalText}, which later removes any other escape sequences from the text. */
+/** Colours a text. The colour codes are marked as trusted, so {@link toTerminalText} does not strip them. */
 export function paint(style: Style, text: string): string {
   const [begin = '', end = ''] = styleText(style, '|', { validateStream: false }).split('|')
   return `${keepColours(begin)}${text}${keepColours(end)}`
 }
 
-/** Keeps the colour codes that a library has put into a text. Use this only if the library has removed all other escape sequences. */
+/**
+ * Marks the colour codes in a library's output as trusted, so that they are printed. The text must contain no untrusted escape sequences.
+ */
 export function keepColours(text: string): string {
   return text.replaceAll('\u001b[', `\u001b[${ours};`)
 }

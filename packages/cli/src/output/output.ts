@@ -6,7 +6,7 @@ import { cleanLine, paint, type Lines, type Style } from './lines.js'
 
 export interface Output {
   readonly isJson: boolean
-  /** Prints a text for people. With `--json`, it prints nothing. */
+  /** Prints human-readable text. Prints nothing with `--json`. */
   line: (text?: Lines) => void
   /** Prints a result: with `--json` the object, otherwise the text. */
   result: (record: object, text: () => Lines) => void

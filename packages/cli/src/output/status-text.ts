@@ -60,7 +60,7 @@ function peerLines(status: PeerStatus, output: Output): Lines {
   ]
 }
 
-/** Names the callers that still use an old version. `instar upgrade status` shows the details. */
+/** Formats the status line that lists the remaining callers of an old version. */
 function keptLine({ version, callers, callersCount }: PeerStatus['needed'][number]): string {
   const shown = callers.slice(0, 3).map(({ peer, calls }) => `${shortPeer(peer)} (${calls} calls)`)
   const more = callersCount > shown.length ? ` and ${callersCount - shown.length} more` : ''
@@ -78,7 +78,7 @@ export function countsText({ known, admitted, connected, silent, failing }: Peer
   ].join(', ')
 }
 
-/** Says when this peer signs the next timestamp. Only peers with online keys do this. */
+/** Formats the status line that shows when this peer will sign the next timestamp. Empty if the peer has no online keys. */
 function renewalLine({ renewal }: PeerStatus['trust']): readonly string[] {
   if (renewal === undefined) return []
   const one = renewal.signers === 1 ? '' : ` as one of ${renewal.signers} signers`
@@ -112,10 +112,7 @@ function excludedLine(title: string, peers: readonly { readonly peer: string }[]
   return peers.length === 0 ? [] : [`${title} ${peers.map(({ peer }) => shortPeer(peer)).join(', ')}`]
 }
 
-/**
- * Counts the calls that commands of the object have sent to other peers: waiting, delivered and failed ones.
- * Returns nothing if there are none.
- */
+/** Formats the status line with the outbox's counts of waiting, delivered and failed calls. Empty if no call is waiting or has failed. */
 function outboxLine({ outbox }: PeerStatus['host'], output: Output): readonly string[] {
   if (outbox === undefined || outbox.waiting + outbox.refused + outbox.givenUp === 0) return []
   const { waiting, delivered, refused, givenUp } = outbox
@@ -139,7 +136,7 @@ function versionTable(status: PeerStatus, output: Output, nowMs: number): Lines 
   return output.table(['VERSION', 'TITLE', 'PHASE', 'FOR', 'PAUSE', 'RUN BY', 'REASON'], rows)
 }
 
-/** Says how many of the other admitted and reachable peers run a version. */
+/** Formats the number of other peers that run a version. Counts only admitted, reachable peers. */
 function spreadWords(
   { running, failing }: PeerStatus['versions'][number]['spread'],
   { admitted, silent }: PeerCounts,
@@ -155,7 +152,7 @@ function bannedTable(banned: NonNullable<PeerStatus['banned']>, output: Output):
   return output.table(['BANNED', 'UNTIL', 'REASON'], rows)
 }
 
-/** Whether the version is committed or retired. The table hides holds on such versions, because they have no effect. */
+/** Whether the version is committed or retired. An operator's hold has no effect on such a version, so the status table hides the hold. */
 function isSettled(phase: Phase): boolean {
   return phase === 'committed' || phase === 'retired'
 }

@@ -12,7 +12,7 @@ export interface Heard {
 
 const lookEveryMs = 250
 
-/** Asks the connected peers repeatedly which documents they have. Ends when all of them satisfy the condition, or after `waitMs`. */
+/** Polls the connected peers for their newest trust documents, until all peers satisfy the condition or `waitMs` has passed. */
 export async function watchHeard(
   options: PeerOptions,
   io: Io,

@@ -4,7 +4,7 @@ import type { Io } from '../io.js'
 import type { PeerOptions } from '../options/common.js'
 
 export interface Spread {
-  /** Number of reachable admitted peers that know the version. `peers` is the number of all reachable admitted peers. */
+  /** How many of the reachable admitted peers (`peers`) have learned of the version. */
   readonly known: number
   readonly peers: number
 }
@@ -29,6 +29,6 @@ export async function watchSpread(options: PeerOptions, io: Io, version: number,
 
 function spreadOf({ peerCounts, versions }: PeerStatus, version: number): Spread {
   const peers = peerCounts.admitted - peerCounts.silent
-  // A version missing from the status is retired, so all peers know it.
+  // The status omits retired versions. Treat such a version as known to all peers.
   return { known: versions.find(each => each.version === version)?.spread.known ?? peers, peers }
 }

@@ -84,7 +84,7 @@ async function introduce(dataDirectory: string, metrics: string | undefined, out
   ])
 }
 
-/** Prints the events of the peer. It takes problems from the status and not from their events, so that it prints each problem only once. */
+/** Prints the peer's events. Problems appear in both `status` and `problem` events, so `problem` events are skipped to avoid duplicates. */
 async function follow(dataDirectory: string, output: Output): Promise<void> {
   const client = createControlClient(await readControlAccess(dataDirectory))
   let known: readonly string[] = []
@@ -104,7 +104,10 @@ async function follow(dataDirectory: string, output: Output): Promise<void> {
 
 const summaryEveryMs = 60_000
 
-/** Prints the peer counts when they change, at most once a minute. In a large network, individual events cover only some peers. */
+/**
+ * Prints the peer counts when they change, at most once a minute. Large networks need this summary, because not every peer gets its own
+ * events.
+ */
 function createPeerSummary(output: Output): (event: Extract<ControlEvent, { type: 'status' }>) => void {
   let last = ''
   let lastMs = -Infinity

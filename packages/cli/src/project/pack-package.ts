@@ -85,7 +85,7 @@ async function packagesUsedBy(main: InstalledPackage): Promise<readonly Installe
   return [...found.values()].slice(1)
 }
 
-/** Copies the published files of a package. `fields` replace the scripts and all dependencies in its `package.json`. */
+/** Copies the published files of a package. In the copied `package.json`, scripts and dependencies are removed and `fields` are added. */
 async function copyPackage({ folder, manifest }: InstalledPackage, to: string, fields: object): Promise<void> {
   const excluded = manifest.files.filter(each => each.startsWith('!')).map(each => join(folder, each.slice(1)))
   // Source maps refer to sources that the package does not contain.

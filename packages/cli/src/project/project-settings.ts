@@ -2,7 +2,7 @@ import type { InstalledPackage } from './pack-package.js'
 
 /** Returns the settings files of a new project, by file name. The project installs `library` from its packed file. */
 export function projectSettings(name: string, library: InstalledPackage): Readonly<Record<string, string>> {
-  // A test compares these versions with those of Instar itself.
+  // A test checks that these dependency versions match the versions that Instar itself uses.
   const packageJson = {
     name: name.toLowerCase().replaceAll(/[^a-z0-9._-]+/g, '-'),
     version: '0.0.0',
