@@ -61,3 +61,17 @@ export function flawOfProgram(program: unknown): string | undefined {
   const [issue] = programSchema.safeParse(program).error?.issues ?? []
   return issue && `\`${issue.path.join('.')}\`: ${issue.message}`
 }
+
+/**
+ * Returns the command with which a rehearsal starts a program, or undefined if it must not start the program. A second instance with the
+ * same configuration or port could disturb the real one or its cluster, so the author must ask for that explicitly.
+ */
+export function rehearsalCommandOf({
+  rehearse,
+  run,
+  config,
+  port
+}: Omit<Program, 'files'>): readonly string[] | undefined {
+  if (typeof rehearse === 'object') return rehearse
+  return port === undefined && (rehearse ?? config.length === 0) ? run : undefined
+}

@@ -15,6 +15,7 @@ import { toFailure } from './host-requests.js'
 
 export interface RuntimeHooks {
   readonly outgoing: HostRuntimeInit['outgoing']
+  readonly programs?: HostRuntimeInit['programs']
   readonly onStage: (report: StageReport) => void
   readonly emit: <Event extends keyof HostEvents>(event: Event, value: HostEvents[Event]) => void
 }
@@ -25,12 +26,16 @@ export function progressThrottle(): (what: string) => boolean {
 }
 
 /** The options that `createRuntime` and `createChildRehearsal` share. */
-export function codeAndState({ plan, network, modules, stateDirectory }: LoadRequest, { onStage }: RuntimeHooks) {
+export function codeAndState(
+  { plan, network, modules, stateDirectory, hasPrograms }: LoadRequest,
+  { onStage, programs }: RuntimeHooks
+) {
   const isDue = progressThrottle()
   return {
     plan,
     network,
     stateDirectory,
+    programs: hasPrograms ? programs : undefined,
     load: async (ref: CodeRef): Promise<unknown> => {
       const path = modules[moduleKey(ref)]
       if (path === undefined) throw new Error(`the peer gave no path for the module ${moduleKey(ref)}`)

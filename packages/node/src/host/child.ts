@@ -11,6 +11,7 @@ import type {
   SimulationFailed,
   TimerControl
 } from '@instar/simulator-runtime/host'
+import { ProgramLink } from '../program/program-link.js'
 import { createRedaction, type Redact } from '../service-config/redaction.js'
 import { createChildRehearsal } from './child-rehearsal.js'
 import { codeAndState, createRuntime, progressThrottle, warmUp, type RuntimeHooks } from './child-runtime.js'
@@ -48,7 +49,9 @@ function send(message: FromHost, then?: () => void): void {
   else then?.()
 }
 
+const programs = new ProgramLink(value => send({ event: 'program', value }))
 const hooks: RuntimeHooks = {
+  programs: request => programs.ask(request),
   outgoing,
   onStage: report => {
     watch.wake()
@@ -268,6 +271,7 @@ process.on(
       drain: async deadlineMs => ({ cut: (await runtime?.drain(deadlineMs))?.cut ?? 0 }),
       close,
       keepStates,
+      programDone: done => programs.hear(done),
       takeDueTimers: revisions => timers().takeDue(revisions),
       listTimers: countMax => timers().list(countMax),
       clearTimers: selection => timers().clear(selection),

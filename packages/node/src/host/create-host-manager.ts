@@ -88,6 +88,7 @@ export function createHostManager(init: HostManagerInit): HostManager {
       stateDirectory: init.stateDirectory,
       modulePath: init.modulePath,
       onCall,
+      programs: init.programs,
       onBroken: error => {
         log.error({ plan: plan.plan, code: error.code }, error.message)
         broken.set(host, error)
@@ -136,6 +137,7 @@ export function createHostManager(init: HostManagerInit): HostManager {
   function watch(next: Serving): void {
     serving = next
     const { host } = next
+    init.programs?.serve(host)
     void host.exited.then(exit => {
       if (serving?.host !== host) return
       dieAfterCommand = undefined

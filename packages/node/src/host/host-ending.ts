@@ -57,6 +57,7 @@ export function judge(
   facades: readonly FacadeDescription[],
   underWay: readonly RunningCall[]
 ): HostEnding {
+  if (exit.program !== undefined) return programEnding(exit.program, plan)
   const kind = kindOf(exit)
   if (kind === undefined)
     return { cause: sentenceOf(exit, plan, underWay), kind, blame: undefined, by: 'unknown', refused: undefined }
@@ -80,6 +81,12 @@ export function judge(
     by: isOwn ? undefined : call === undefined ? onlyCaller(suspects, plan) : toCause(call),
     refused: isOwn || call === undefined || ranAsShadow(call, blame, plan) ? undefined : call
   }
+}
+
+/** The peer cannot see which request has ended a program, so it blames the version and bans no call. */
+function programEnding(cause: string, { className, object: { revision } }: HostPlan): HostEnding {
+  const blame = { className, revision, role: 'object', method: '', entries: [] } as const
+  return { cause, kind: 'crashed', blame, by: 'unknown', refused: undefined }
 }
 
 /** Whether the host ran out of memory outside any call. If so, earlier calls may have filled the memory, and pending calls are not blamed. */

@@ -10,6 +10,7 @@ import type {
 } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
 import type { HealthWatch } from '../health/health-watch.js'
+import type { ProgramRunner } from '../program/program-runner.js'
 import type { HoldLimits } from './call-queue.js'
 import type { Fault } from './fault-record.js'
 import type { HostEnding } from './host-ending.js'
@@ -115,6 +116,8 @@ export interface HostManagerInit {
    * If set, hosts can access only their code and their state, through Node's permission model. Default: all files that the user can access.
    */
   readonly confined?: { readonly bundles: string; readonly copies: string }
+  /** Runs the object if it is a program. */
+  readonly programs?: ProgramRunner
   readonly record?: HostRecord
   /** For tests: kills one host after this many commands; see `parseFaults`. */
   readonly dieAfterCommand?: number | undefined

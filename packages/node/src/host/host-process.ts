@@ -12,6 +12,7 @@ import type {
   RehearsalRun
 } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
+import type { ProgramRunner } from '../program/program-runner.js'
 import type { HostMeasures } from './host-protocol.js'
 import type { HostRecord } from './host-record.js'
 import type { ProcessExit } from './process-exit.js'
@@ -81,6 +82,8 @@ export interface HostProcess {
   end(): Promise<void>
   /** Kills the process. Resolves when it has ended, so that another process can open the state. */
   kill(): Promise<void>
+  /** Kills the process, because its program has ended. The exit then names `cause`. */
+  endWithProgram(cause: string): void
   readonly exited: Promise<ProcessExit>
   readonly alive: boolean
   /** The object and the simulation objects, each with its version and methods. Empty before `load` has succeeded. */
@@ -110,6 +113,8 @@ export interface HostProcessInit {
   readonly config?: ConfigValues
   readonly stateDirectory: string
   readonly modulePath: (ref: CodeRef) => string | Promise<string>
+  /** Runs the programs of the plan on `stateDirectory`. Without it, the host starts no program and no migration. */
+  readonly programs?: ProgramRunner | undefined
   readonly onCall?: CallHandler
   readonly onBroken?: (error: InstarError) => void
   readonly onSimulationFailed?: (failed: SimulationFailed) => void

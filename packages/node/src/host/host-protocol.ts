@@ -8,6 +8,7 @@ import type {
   DueTimers,
   FacadeDescription,
   OutboxStats,
+  ProgramRequest,
   RehearsalRun,
   SimulationFailed,
   TakenOver,
@@ -65,6 +66,8 @@ export interface HostRequests {
   takeDueTimers: Request<readonly number[], DueTimers>
   listTimers: Request<number, readonly TimerInfo[]>
   clearTimers: Request<TimerSelection, number>
+  /** Replies to the event `program`. */
+  programDone: Request<ProgramDone, void>
   stats: Request<void, HostMeasures>
   exit: Request<void, void>
 }
@@ -83,8 +86,21 @@ export interface HostEvents {
   unreadable: string
   /** The contract revisions that have timers; see `HostRuntimeInit.onTimers`. */
   timers: readonly number[]
+  /** Asks the peer to start, stop or migrate the program. */
+  program: ProgramAsked
   /** An uncaught error. The process ends right after this event. */
   crashed: string
+}
+
+export interface ProgramAsked {
+  readonly id: number
+  readonly request: ProgramRequest
+}
+
+export interface ProgramDone {
+  readonly id: number
+  readonly port?: number | undefined
+  readonly failure?: HostFailure
 }
 
 export interface LoadRequest {
@@ -101,6 +117,8 @@ export interface LoadRequest {
   readonly scratch: boolean | 'copy'
   /** Whether the operator limits what hosts can do; see `lockHost`. */
   readonly locked: boolean
+  /** Whether the peer runs programs for this host. */
+  readonly hasPrograms: boolean
   /** What the host would serve after a rollback of the upgrade. Only set if `scratch` is `copy`. */
   readonly back?: HostPlan
   /** For tests: the process kills itself after this many commands, before it answers the last one. */

@@ -5,6 +5,8 @@ export interface ProcessExit {
   readonly code: number | null
   readonly signal: NodeJS.Signals | null
   readonly reported?: string
+  /** Present if the peer ended the host because its program had ended. Says how the program ended. */
+  readonly program?: string
   readonly watch?: WatchReport
   readonly lastStderr: string
   readonly uptimeMs: number
@@ -12,6 +14,7 @@ export interface ProcessExit {
 
 /** Describes how the process exited, such as `exit code 1` or `SIGKILL`, followed by any error message. */
 export function howItEnded(exit: ProcessExit): string {
+  if (exit.program !== undefined) return exit.program
   const how = exit.signal ?? (exit.code === null ? 'it could not be started' : `exit code ${exit.code}`)
   const message = exit.reported ?? lastLine(exit.lastStderr)
   return message === '' ? how : `${how}, ${message}`

@@ -1,8 +1,10 @@
 import { constants, setPriority } from 'node:os'
 import { dirname, join } from 'node:path'
 import { defined, codeOfPlan, InstarError, messageOf, type CodeRef, type ErrorCode, type HostPlan } from '@instar/core'
+import type { ConfigValues } from '@instar/simulator-runtime'
 import type { CopiedState, RehearsalRun } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
+import type { ProgramRunner } from '../program/program-runner.js'
 import { sizeOfFolder } from '../store/folder-size.js'
 import { spareBytes, watchFreeSpace, type FreeSpace } from '../store/free-space.js'
 import type { ScratchFolder } from '../store/scratch-folder.js'
@@ -20,6 +22,9 @@ export interface StateRehearsalInit {
   readonly back?: HostPlan
   readonly modulePath: (ref: CodeRef) => string | Promise<string>
   readonly network: string
+  readonly programs?: ProgramRunner | undefined
+  /** The operator's configuration values, for programs and their migrations. */
+  readonly config?: ConfigValues
   /** The directory of the real state. The rehearsal only measures its size. */
   readonly stateDirectory: string
   /** The folder for the temporary files. It must be on the same disk as the state. */
@@ -115,7 +120,8 @@ async function rehearseIn(init: StateRehearsalInit, scratch: string): Promise<St
     await space.assertRoomFor(await sizeOfFolder(init.stateDirectory), 'a rehearsal on a copy of the state')
     const copied = await copy(init, join(scratch, 'state'), signal)
     const copyMs = now() - begun
-    const runs = await runAll({ ...init, signal }, scratch, copied)
+    const programs = init.programs?.forRehearsal(join(scratch, 'state'))
+    const runs = await runAll({ ...init, signal, programs }, scratch, copied).finally(() => programs?.close())
     return { ...toReport(copied, runs), copyMs, elapsedMs: now() - begun }
   } catch (thrown) {
     // If the disk became too full, report that. The thrown error is only a consequence.
@@ -147,7 +153,9 @@ async function runAll(init: StateRehearsalInit, scratch: string, copied: CopiedS
   const whole: RehearsalRun[] = []
   // An empty state needs no interrupted runs. The transform was already tried on an empty state when its code arrived (§2a).
   const isNothing = copied.entries + copied.files === 0 || init.plan.steps.every(each => each.transform === 'none')
-  const deaths = isNothing ? [] : interruptions
+  // A program's migration always begins with a fresh copy, so one interruption is enough.
+  const isProgram = init.plan.object.program !== undefined
+  const deaths = isNothing ? [] : isProgram ? [1 / 2] : interruptions
   const count = deaths.length + 1
   const before = await sizeOfFolder(scratch)
   let diskBytes = 0
@@ -183,7 +191,12 @@ async function runAll(init: StateRehearsalInit, scratch: string, copied: CopiedS
           })
       })
       whole.push(run)
-      assertSame(init.plan, run)
+      if (!isProgram) assertSame(init.plan, run)
+      else if (run.differences !== undefined && run.differences.count > 0)
+        init.log.warn(
+          run.differences,
+          'two runs of the migration wrote different bytes; this is normal if it stores times'
+        )
       if (i === 0) diskBytes = Math.max(0, (await sizeOfFolder(scratch)) - before)
       if (dieAt !== undefined) {
         // Normally the process kills itself after a number of state operations. If the transform performs none, this timeout kills it
@@ -225,9 +238,10 @@ async function startConfined(init: StateRehearsalInit, scratch: string): Promise
     network: init.network,
     log: init.log,
     now: init.now,
+    programs: init.programs,
     modulePath: ref => modules.get(moduleKey(ref)) ?? init.modulePath(ref),
     stateDirectory: join(scratch, 'state'),
-    ...defined({ watch: init.watch, record: init.record, locked: init.locked }),
+    ...defined({ watch: init.watch, record: init.record, locked: init.locked, config: init.config }),
     scratch: {
       isCopy: true,
       ...defined({ back }),

@@ -1,7 +1,8 @@
 import type { Socket } from 'node:net'
-import { defined, codeOfPlan } from '@instar/core'
+import { defined, codeOfPlan, InstarError } from '@instar/core'
 import { createChannel, fromSocket } from '@instar/rpc'
 import type { BuildProgress, FacadeDescription } from '@instar/simulator-runtime/host'
+import { replyTo } from '../program/program-link.js'
 import { createRedaction } from '../service-config/redaction.js'
 import { forkHost } from './fork-host.js'
 import { followLines, followOutput } from './host-output.js'
@@ -37,8 +38,11 @@ const keepMs = 30_000
  * @throws InstarError ProcessNotStarted
  */
 export function startHostProcess(init: HostProcessInit): HostProcess {
-  const { log, now, openMs = openMsDefault, config = {} } = init
+  const { log, now, programs, openMs = openMsDefault, config = {} } = init
   let { plan } = init
+  const back = init.scratch?.back
+  const plans = back === undefined ? [plan] : [plan, back]
+  const programsMs = (): number => plans.reduce((sum, each) => sum + (programs?.timeLimitMs(each) ?? 0), 0)
   const startedAt = now()
   const name = `${plan.className} ${plan.object.version}`
   const child = forkHost({
@@ -67,6 +71,8 @@ export function startHostProcess(init: HostProcessInit): HostProcess {
   })
 
   let alive = true
+  const gone = new AbortController()
+  let programEnding: string | undefined
   let reported: string | undefined
   let facades: readonly FacadeDescription[] = []
   const building = new Map<number, BuildProgress>()
@@ -75,6 +81,7 @@ export function startHostProcess(init: HostProcessInit): HostProcess {
     const ended = (code: number | null, signal: NodeJS.Signals | null, because?: string): void => {
       if (!alive) return
       alive = false
+      gone.abort(new InstarError('Stopped', `The host of ${name} has ended.`))
       if (pid !== 0) init.record?.ended(pid)
       channel.abort('the host process ended')
       const exit: ProcessExit = {
@@ -84,6 +91,7 @@ export function startHostProcess(init: HostProcessInit): HostProcess {
         uptimeMs: now() - startedAt,
         ...defined({
           watch: watched,
+          program: programEnding,
           reported: reported ?? because
         })
       }
@@ -123,6 +131,11 @@ export function startHostProcess(init: HostProcessInit): HostProcess {
       simulationFailed: failed => init.onSimulationFailed?.({ ...failed, cause: redact(failed.cause) }),
       unreadable: cause => init.onUnreadable?.(redact(cause)),
       timers: revisions => init.onTimers?.(revisions),
+      program: asked =>
+        void replyTo(asked, async request => programs?.perform(request, { plan, back, config, signal: gone.signal }))
+          .then(done => host.ask('programDone', done, { task: 'take a reply', timeoutMs: anyMs }))
+          // A host that has ended needs no reply.
+          .catch(() => undefined),
       crashed: message => {
         reported = redact(message)
       }
@@ -158,11 +171,13 @@ export function startHostProcess(init: HostProcessInit): HostProcess {
       return facades
     },
     kill,
+    endWithProgram(cause) {
+      programEnding = cause
+      void kill()
+    },
     async load(signal) {
-      const back = init.scratch?.back
       const modules: Record<string, string> = {}
-      for (const ref of [...codeOfPlan(plan), ...(back === undefined ? [] : codeOfPlan(back))])
-        modules[moduleKey(ref)] ??= await init.modulePath(ref)
+      for (const ref of plans.flatMap(codeOfPlan)) modules[moduleKey(ref)] ??= await init.modulePath(ref)
       const request = {
         plan,
         network: init.network,
@@ -170,6 +185,7 @@ export function startHostProcess(init: HostProcessInit): HostProcess {
         modules,
         config,
         scratch: init.scratch?.isCopy === true ? 'copy' : init.scratch !== undefined,
+        hasPrograms: (await programs?.prepare(plans)) ?? false,
         locked: init.locked ?? init.confined !== undefined,
         ...defined({ back, dieAfterCommand: init.dieAfterCommand })
       } as const
@@ -188,7 +204,7 @@ export function startHostProcess(init: HostProcessInit): HostProcess {
       building.clear()
       return host.ask('open', undefined, {
         task: transforming ? 'transform its state' : 'open its state',
-        timeoutMs: openMs + transforms * plan.limits.transformMs,
+        timeoutMs: Math.min(anyMs, openMs + transforms * plan.limits.transformMs + programsMs()),
         late: transforming ? 'TransformTimeout' : 'HostStartTimeout',
         ended: transforming ? 'TransformFailed' : 'HostFailed',
         signal,
@@ -224,7 +240,7 @@ export function startHostProcess(init: HostProcessInit): HostProcess {
     rehearse({ first, signal, onStage }) {
       // The host enforces each transform's time limit itself. Allow twice that time here, to cover the author's checks and reading all
       // entries.
-      const timeoutMs = Math.min(anyMs, openMs + (2 * plan.steps.length + 1) * plan.limits.transformMs)
+      const timeoutMs = Math.min(anyMs, openMs + (2 * plan.steps.length + 1) * plan.limits.transformMs + programsMs())
       return host.ask('rehearse', first, {
         task: 'rehearse the transform',
         timeoutMs,

@@ -16,7 +16,7 @@ import { createStateTables } from '../host/state-tables.js'
 import { CallTally } from '../metrics/call-tally.js'
 import { createPeerMetrics } from '../metrics/peer-metrics.js'
 import { Launcher } from '../program/process/launcher.js'
-import { ProgramGate } from '../program/program-gate.js'
+import { ProgramRunner } from '../program/program-runner.js'
 import { CallerRecord } from '../rpc/caller-record.js'
 import { createRpc } from '../rpc/rpc.js'
 import { ScratchFolder } from '../store/scratch-folder.js'
@@ -60,11 +60,13 @@ export function createObjectParts(foundation: Foundation, parts: NetworkParts) {
   const tally = new CallTally()
   const hostRecord = createHostRecord(paths.hosts, log)
   const launcher = new Launcher({ directory: paths.commands, log })
-  const programGate = new ProgramGate()
+  const folderOf = (bundle: string): Promise<string> => bundles.programFolder(bundle)
+  const programs = new ProgramRunner({ launcher, folderOf, stateDirectory: paths.state, isRehearsal: false })
   const host = createHostManager({
     look: (signal, restFactor) => stateTables.look(signal, restFactor),
     stateDirectory: paths.state,
     modulePath,
+    programs,
     network,
     config: () => serviceConfig.values,
     // `rpc` is created below and needs `host`. The host needs `rpc` too, for the calls that the service makes to other peers.
@@ -168,7 +170,8 @@ export function createObjectParts(foundation: Foundation, parts: NetworkParts) {
     rehearse: (plans, signal, onProgress) =>
       rehearseState({
         ...plans,
-        ...{ modulePath, network, scratch, signal, onProgress },
+        ...{ modulePath, network, scratch, signal, onProgress, programs },
+        config: serviceConfig.values,
         stateDirectory: paths.state,
         record: hostRecord,
         copyState: (to, copyOptions) => host.copyState(to, copyOptions),
@@ -202,7 +205,7 @@ export function createObjectParts(foundation: Foundation, parts: NetworkParts) {
 
   return {
     ...{ bundles, exchange, stateTables, stateSize },
-    ...{ health, load, host, programGate, launcher, spentHost, faults: faultRecord },
+    ...{ health, load, host, programs, programGate: programs.gate, launcher, spentHost, faults: faultRecord },
     ...{ rpc, callers, metrics },
     ...{ garbage, stateRehearsals, performer }
   }

@@ -169,6 +169,7 @@ async function runnable(init: Omit<PartsInit, 'log' | 'signal' | 'stop'>): Promi
     await stateRehearsals.stop()
     spentHost.stop()
     await host.stop()
+    await parts.programs.close()
     await parts.launcher.killAll()
     await engine.stop()
     await server.stop()

@@ -62,11 +62,6 @@ export class ProgramGate {
     })
   }
 
-  /** The number of requests that have a lease. */
-  get running(): number {
-    return this.#running.size
-  }
-
   /** Releases the held requests. Without a target, all requests go to the host. */
   open(target?: Target): void {
     this.#state = target

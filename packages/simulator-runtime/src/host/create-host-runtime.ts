@@ -35,6 +35,7 @@ import { prefixOf } from './open/spaces.js'
 import { readForWayBack } from './open/way-back-reader.js'
 import { oldStates } from './open/size-of-state.js'
 import { Preparation } from './build/preparation.js'
+import { ProgramClient } from './program/program-client.js'
 import { copyState } from './rehearse/copy-state.js'
 import { Layer } from './state/layer.js'
 import type { Database } from './state/merged-entries.js'
@@ -49,7 +50,8 @@ export function createHostRuntime(init: HostRuntimeInit): HostRuntime {
   const limits = { ...defaultLimits, ...init.limits }
   const deadlines = new Deadlines(() => performance.now())
   const configs = new Configs(init.config)
-  const requests = new Requests({ ...init, configs, limits, deadlines })
+  const program = new ProgramClient(init.programs)
+  const requests = new Requests({ ...init, program, configs, limits, deadlines })
   const lane = new Lane()
   const commands = new Commands(requests, lane)
   const queries = new Queries(requests, lane)
@@ -86,6 +88,7 @@ export function createHostRuntime(init: HostRuntimeInit): HostRuntime {
       try {
         init.onProgress({ stage: 'opened' })
         const meta = await bring(db, code, signal)
+        await program.connect(plan.object, meta)
         const store = new Store(db, { sync: init.plan.durability === 'disk', onBroken })
         const simulations = new Simulations({
           ...served(plan, code, meta),
@@ -244,6 +247,7 @@ export function createHostRuntime(init: HostRuntimeInit): HostRuntime {
       const stopping = new AbortController()
       const copying = copyState({
         ...{ ...now, lane, from: init.stateDirectory, to, calls: building.calls, onProgress: options.onProgress },
+        programs: init.programs,
         signal: AbortSignal.any([stopping.signal, options.signal])
       }).catch((error: unknown) => {
         options.signal.throwIfAborted()
@@ -291,6 +295,7 @@ export function createHostRuntime(init: HostRuntimeInit): HostRuntime {
       }
       await preparation?.finish()
       deadlines.stop()
+      program.close()
       onWritten?.()
       await serving?.db.close()
     },
@@ -316,15 +321,13 @@ export function createHostRuntime(init: HostRuntimeInit): HostRuntime {
 
   function bring(db: Database, code: LoadedCode, signal: AbortSignal): Promise<StateMeta> {
     return bringToPlan({
+      ...init,
       db,
       directory: init.stateDirectory,
-      network: init.network,
       plan,
       code,
-      random: init.random,
       signal,
-      nowMs: init.now(),
-      onProgress: init.onProgress
+      nowMs: init.now()
     })
   }
 

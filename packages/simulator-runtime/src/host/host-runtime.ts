@@ -3,6 +3,7 @@ import type { MethodKind } from '../contract/contract.js'
 import type { HttpExchange } from './call/http-answer.js'
 import type { ConfigValues } from '../definition/config.js'
 import type { BuildState } from './build/build-gauge.js'
+import type { ProgramControl } from './program/program-request.js'
 import type { Database } from './state/merged-entries.js'
 import type { CopiedState, CopyProgress } from './rehearse/copy-state.js'
 import type { TimerControl } from './timers/timers.js'
@@ -20,6 +21,8 @@ export interface HostRuntimeInit {
   readonly stateDirectory: string
   /** Replaces the function that opens the database. Tests use it to simulate disk failures. */
   readonly openState?: (directory: string) => Promise<Database>
+  /** Starts and stops programs. Without it, the host runs no program and no migration. */
+  readonly programs?: ProgramControl | undefined
   /** Calls another peer and returns the encoded result, or throws a CallError. */
   readonly outgoing: (call: OutgoingCall) => Promise<Uint8Array>
   /** The system time, in milliseconds since 1970. */

@@ -1,4 +1,5 @@
 import type { ChildProcess } from 'node:child_process'
+import { addAbortListener } from 'node:events'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { HostOutput } from '../../host/host-output.js'
 import type { ProcessExit } from '../../host/process-exit.js'
@@ -27,6 +28,7 @@ export class RunningCommand {
   readonly #child: ChildProcess
   readonly #tree: ProcessTree
   #phase: 'running' | 'stopping' | 'killing' | 'gone' = 'running'
+  #suspension: Disposable | undefined
 
   constructor(init: RunningCommandInit) {
     this.pid = init.pid
@@ -52,6 +54,20 @@ export class RunningCommand {
       this.#signal('SIGKILL')
     }
     return this.exited
+  }
+
+  /** Suspends all processes until `resume` is called, or until `signal` aborts. */
+  suspend(signal: AbortSignal): void {
+    if (this.#phase !== 'running') return
+    this.#suspension ??= addAbortListener(signal, () => this.resume())
+    this.#signal('SIGSTOP')
+  }
+
+  resume(): void {
+    if (this.#suspension === undefined) return
+    this.#suspension[Symbol.dispose]()
+    this.#suspension = undefined
+    if (this.#phase !== 'gone') this.#signal('SIGCONT')
   }
 
   #signal(signal: NodeJS.Signals): void {

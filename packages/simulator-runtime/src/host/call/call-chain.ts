@@ -1,7 +1,7 @@
 import { extendTrail } from '@instar/core'
 import type { CallRequest, OutgoingCall } from '../host-runtime.js'
 
-export type ChainedRequest = Pick<CallRequest, 'className' | 'revision' | 'method' | 'hops' | 'trail'>
+export type ChainedRequest = Pick<CallRequest, 'className' | 'revision' | 'method' | 'hops' | 'trail' | 'http'>
 
 /** Returns the hop count and the trail of methods to attach to an outgoing call. The hop count stops call loops between peers. */
 export function onward(request: ChainedRequest, className: string): Pick<OutgoingCall, 'hops' | 'trail'> {

@@ -1,7 +1,9 @@
 import { isTimerCaller } from '@instar/core'
 import { timerCaller } from '../../definition/timer.js'
 import type { AtomicOf, Contract, SendsOf, StubOf } from '../../contract/contract.js'
+import type { HttpRoute } from '../../contract/route-url.js'
 import type { DirectoryContext, SimulationContext } from '../../definition/context.js'
+import type { ProgramContext } from '../../definition/define-program.js'
 import type { TimerOptions } from '../../definition/timer.js'
 import type { StateView } from '../../state/state-view.js'
 import { View } from '../state/view.js'
@@ -11,7 +13,7 @@ import type { DelegateCalls, Facade } from './facade.js'
 import { outOfContract } from './failures.js'
 import type { ExternalCalls } from './external-calls.js'
 
-export interface RequestScope extends DelegateCalls {
+export interface RequestScope extends DelegateCalls, ProgramContext {
   readonly access: Access
   readonly signal: AbortSignal
   readonly caller: string
@@ -24,7 +26,7 @@ export interface RequestScope extends DelegateCalls {
 }
 
 /** The object `ctx` that the code of a class gets. Its parts are created on first use, because some are expensive. */
-export class FacadeContext implements SimulationContext<Contract>, DirectoryContext {
+export class FacadeContext implements SimulationContext<Contract>, DirectoryContext, ProgramContext {
   readonly #scope: RequestScope
   readonly #facade: Facade
   #state: StateView | undefined
@@ -61,6 +63,10 @@ export class FacadeContext implements SimulationContext<Contract>, DirectoryCont
 
   get caller(): string {
     return isTimerCaller(this.#scope.caller) ? timerCaller : this.#scope.caller
+  }
+
+  callProgram(route: HttpRoute, argument: unknown): Promise<unknown> {
+    return this.#scope.callProgram(route, argument)
   }
 
   now(): number {

@@ -1,6 +1,7 @@
 import type { Configs } from '../config/configs.js'
 import type { CallRequest, HostRuntimeInit, HostRuntimeLimits } from '../host-runtime.js'
 import type { Outbox } from '../outbox/outbox.js'
+import type { ProgramClient } from '../program/program-client.js'
 import type { Store } from '../state/store.js'
 import type { Timers } from '../timers/timers.js'
 import type { Deadlines } from './deadlines.js'
@@ -20,6 +21,7 @@ export interface Serving {
 
 export interface RequestsInit extends Pick<HostRuntimeInit, 'now' | 'random' | 'outgoing' | 'stateDirectory'> {
   readonly configs: Configs
+  readonly program: ProgramClient
   readonly limits: HostRuntimeLimits
   readonly deadlines: Deadlines
 }
@@ -42,7 +44,7 @@ export class Requests {
   }
 
   scope(request: CallRequest, remainingMs: number): Omit<ScopeInit, 'kind' | 'access'> {
-    const { now, random, outgoing, stateDirectory, configs } = this.#init
+    const { now, random, outgoing, stateDirectory, configs, program } = this.#init
     const { deadlines } = this
     const endsAt = deadlines.monotonicMs() + remainingMs
     return {
@@ -52,6 +54,7 @@ export class Requests {
       moment: new Moment(now, random),
       outgoing,
       configs,
+      program,
       stateDirectory,
       deadlines,
       simulationMsMax: this.limits.simulationMsMax

@@ -1,7 +1,9 @@
 import { defined } from '@instar/core'
+import type { HttpRoute } from '../../contract/route-url.js'
 import type { Configs } from '../config/configs.js'
 import { directoryOf } from '../directory/directories.js'
 import { stagePrefixOf, type StagedSends } from '../outbox/staged-sends.js'
+import type { ProgramClient } from '../program/program-client.js'
 import type { Access } from '../state/access.js'
 import type { FlowAccess } from '../state/flow-access.js'
 import type { CommandAccess, QueryAccess, ShadowAccess, ViewAccess } from '../state/request-access.js'
@@ -22,6 +24,7 @@ export interface ScopeInit extends ExternalCallsInit {
   readonly caller: string
   readonly moment: Moment
   readonly configs: Configs
+  readonly program: ProgramClient
   readonly stateDirectory: string
   readonly deadlines: Deadlines
   readonly simulationMsMax: number
@@ -123,6 +126,10 @@ export class Scope implements RequestScope {
 
   config(facade: Facade): unknown {
     return this.#init.configs.of(facade)
+  }
+
+  callProgram(route: HttpRoute, argument: unknown): Promise<unknown> {
+    return this.#init.program.call(route, argument, { http: this.#init.request.http, signal: this.signal })
   }
 
   directory(facade: Facade): string {

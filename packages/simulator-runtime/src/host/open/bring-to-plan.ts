@@ -1,7 +1,9 @@
 import { defined, InstarError, type HostPlan, type StateMeta, type StateSpaces, type UpgradeStep } from '@instar/core'
 import type { FacadeCode } from '../call/facade.js'
 import { undoneAnswers } from '../call/session-records.js'
+import { findAdopted } from '../directory/adopted.js'
 import { deleteOtherDirectories, makeDirectory, openDirectory, syncDirectory } from '../directory/directories.js'
+import { startProgram } from '../program/program-steps.js'
 import { Layer } from '../state/layer.js'
 import { undoneTimers } from '../timers/timer-table.js'
 import { wentBack } from '../twin/relabel.js'
@@ -38,6 +40,7 @@ export async function bringToPlan(init: BringInit): Promise<StateMeta> {
     now = await beginState(init)
   } else {
     await markDirectory(init.directory)
+    if (stored.meta.current !== plan.object.version) await init.programs?.({ action: 'stop' })
     now = plan.goBack !== undefined ? await goBack(init, stored) : await upgrade(init, stored)
     // Discard leftover work for an unfinished upgrade (`prepared`, `walked`). It becomes stale as soon as the host serves calls.
     if (now.meta.prepared !== undefined || now.meta.walked !== undefined)
@@ -52,6 +55,8 @@ async function beginState(init: BringInit): Promise<StoredMeta> {
   const { plan, code } = init
   const name = spaceNamer(1, init.random)
   const future = code.future.filter(each => each.model !== 'twin')
+  const { directory } = code.object
+  const adopted = await findAdopted(init.directory, plan, directory !== undefined)
   const meta: StateMeta = {
     format: 1,
     network: init.network,
@@ -60,13 +65,12 @@ async function beginState(init: BringInit): Promise<StoredMeta> {
     revision: plan.object.revision,
     generation: 1,
     spaces: {
-      object: name('object', plan.object.revision),
+      object: adopted ?? name('object', plan.object.revision),
       past: spacesFor(code.past, name),
       future: spacesFor(future, name)
     }
   }
-  const { directory } = code.object
-  if (directory !== undefined) {
+  if (directory !== undefined && adopted === undefined) {
     const path = await makeDirectory(init.directory, meta.spaces.object)
     await directory.initialize?.(path)
     await syncDirectory(path, init.signal)
@@ -86,7 +90,10 @@ async function goBack(init: BringInit, stored: StoredMeta): Promise<StoredMeta> 
   // Nothing to do if an earlier process completed the rollback before it was killed.
   if (meta.current === plan.object.version) return stored
   const kept = plan.goBack === 'exact' ? wentBack(meta, plan.object) : undefined
-  if (kept !== undefined) return write(init, { className: plan.className, meta: kept })
+  if (kept !== undefined) {
+    await startProgram(init, kept)
+    return write(init, { className: plan.className, meta: kept })
+  }
   if (plan.goBack === 'transform') return goBackByTransform(init, stored)
   if (before?.current !== plan.object.version) {
     throw new InstarError(
@@ -105,6 +112,7 @@ async function goBack(init: BringInit, stored: StoredMeta): Promise<StoredMeta> 
     generation: meta.generation + 1,
     spaces: before.spaces
   }
+  await startProgram(init, back)
   const undone = await undoneAnswers(init.db, before.current)
   undone.absorb(await undoneTimers(init.db, meta))
   return write(init, { className: plan.className, meta: back }, undone)
@@ -130,7 +138,7 @@ async function upgrade(init: BringInit, stored: StoredMeta): Promise<StoredMeta>
   const start = { ...stored, meta: withoutWalked(stored.meta) }
   let now = walkedSoFar(init, stored) ?? start
   const steps = stepsFrom(init.plan, now.meta.current)
-  const builds = steps.some(step => step.transform !== 'none')
+  const builds = steps.some(step => step.transform !== 'none' || step.program !== undefined)
   for (const step of steps) {
     // Delete the states of earlier steps. Otherwise the disk could fill up with one state for each step.
     if (builds) await dropLeftOvers(init, now === start ? start.meta : underWay(start, now).meta)

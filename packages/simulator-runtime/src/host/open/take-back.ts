@@ -2,6 +2,7 @@ import { InstarError, type ReverseStep, type StateMeta } from '@instar/core'
 import { reverseMapping } from '../build/state-mapping.js'
 import { withCopyOf } from '../directory/copy-directory.js'
 import { findDirectory, makeDirectory, syncDirectory } from '../directory/directories.js'
+import { migration, startProgram } from '../program/program-steps.js'
 import { View } from '../state/view.js'
 import { initialState } from './initial-state.js'
 import type { ReverseCode } from './load-code.js'
@@ -24,7 +25,10 @@ export async function takeBack(init: BringInit, step: ReverseStep, stored: Store
   const { before: _before, prepared: _prepared, ...meta } = stored.meta
   const generation = meta.generation + 1
   const made = spaceNamer(generation, init.random)('object', step.toRevision)
-  const work = await workOf(init, step, code, meta, made)
+  const work =
+    step.program?.reverse === undefined
+      ? await workOf(init, step, code, meta, made)
+      : migration(init, { action: 'reverse', version: step.from, from: meta.spaces.object, to: made })
   await transform(
     init,
     { to: step.to, name: `version ${step.to} of ${init.plan.className}, back from version ${step.from},` },
@@ -32,10 +36,9 @@ export async function takeBack(init: BringInit, step: ReverseStep, stored: Store
   )
   const { [String(step.toRevision)]: _isTheObject, ...past } = meta.spaces.past
   const spaces = { ...meta.spaces, object: made, past: step.fromRevision === step.toRevision ? meta.spaces.past : past }
-  const taken = await write(init, {
-    className: init.plan.className,
-    meta: { ...meta, current: step.to, chainId: step.chainId, revision: step.toRevision, generation, spaces }
-  })
+  const back = { ...meta, current: step.to, chainId: step.chainId, revision: step.toRevision, generation, spaces }
+  await startProgram(init, back, meta)
+  const taken = await write(init, { className: init.plan.className, meta: back })
   init.onProgress({ stage: 'transformed', to: step.to })
   return taken
 }

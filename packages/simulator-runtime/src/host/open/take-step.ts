@@ -3,6 +3,8 @@ import type { EntriesTransform } from '../../definition/entries.js'
 import { entriesMapping, twinMapping, type StateMapping } from '../build/state-mapping.js'
 import { findDirectory, makeDirectory } from '../directory/directories.js'
 import type { StateProgress } from '../host-runtime.js'
+import type { ProgramControl } from '../program/program-request.js'
+import { migration, startProgram } from '../program/program-steps.js'
 import { Layer } from '../state/layer.js'
 import type { Database } from '../state/merged-entries.js'
 import { toOperations } from '../state/store.js'
@@ -21,6 +23,7 @@ export interface BringInit {
   readonly network: string
   readonly plan: HostPlan
   readonly code: LoadedCode
+  readonly programs?: ProgramControl | undefined
   readonly random: () => number
   readonly signal: AbortSignal
   readonly nowMs: number
@@ -77,8 +80,9 @@ async function runStep(
     className: code?.className ?? stored.className,
     meta: plan.wayBack?.by === 'copy' ? { ...(await setApart(init, meta, before.spaces)), before } : withoutBefore(meta)
   }
+  await startProgram(init, taken.meta, found)
   await write(init, record(taken))
-  if (step.transform !== 'none') init.onProgress({ stage: 'transformed', to: step.to })
+  if (step.transform !== 'none' || step.program !== undefined) init.onProgress({ stage: 'transformed', to: step.to })
   await init.rehearsal?.onStep(step, found, taken.meta)
   return taken
 }
@@ -126,12 +130,13 @@ async function built(
 }
 
 async function workOf(
-  { db, directory }: BringInit,
+  init: BringInit,
   step: UpgradeStep,
   code: StepCode | undefined,
   { spaces }: StateMeta,
   made: { readonly object: string; readonly past: string }
 ): Promise<TransformWork | undefined> {
+  const { db, directory } = init
   if (code?.map !== undefined) {
     const prefixes = { old: prefixOf(spaces.object), new: prefixOf(made.object), notes: notesPrefixOf(made.object) }
     return entryByEntry(twinMapping(code.map, prefixes, await initialState(db, code.initialize, prefixes.new)))
@@ -139,6 +144,8 @@ async function workOf(
   if (code?.entries !== undefined)
     return entryByEntry(await stepMapping(db, { ...code, entries: code.entries }, step, spaces, made))
   const old = await findDirectory(directory, spaces.object)
+  if (isMigration(init, step, old))
+    return migration(init, { action: 'migrate', version: step.to, from: spaces.object, to: made.object })
   const ownsFiles = code?.ownsFiles ?? old !== undefined
   if (code?.transform === undefined) {
     if (ownsFiles === (old !== undefined)) return undefined
@@ -150,6 +157,19 @@ async function workOf(
   const future = spaces.future[step.toRevision] ?? `${made.object}.none`
   const directories = { old, new: ownsFiles ? await makeDirectory(directory, made.object) : undefined }
   return whole(code.transform, { old: spaces.object, future, new: made.object, past: made.past }, directories)
+}
+
+/**
+ * Whether the peer builds the directory for a step. A new program gets a copy even without a migration, because it may change the files
+ * and then fail. Only a program that goes back exactly works on the old directory.
+ */
+function isMigration(
+  { plan, programs }: BringInit,
+  { program, transform }: UpgradeStep,
+  old: string | undefined
+): boolean {
+  if (program === undefined || old === undefined) return false
+  return transform === 'none' ? plan.wayBack?.by !== 'exact' : program.migrate !== undefined || programs === undefined
 }
 
 /** Describes the inputs and outputs of an entry-by-entry transform. */

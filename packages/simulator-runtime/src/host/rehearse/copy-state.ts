@@ -4,6 +4,7 @@ import { rest, restFactor } from '../build/rest.js'
 import { openDatabase } from '../open/database.js'
 import { markDirectory, putMeta, readMeta } from '../open/meta.js'
 import { prefixOf } from '../open/spaces.js'
+import type { ProgramControl } from '../program/program-request.js'
 import { Layer, toBytes } from '../state/layer.js'
 import type { Database, Snapshot } from '../state/merged-entries.js'
 import { toOperations, type Store } from '../state/store.js'
@@ -14,6 +15,7 @@ import type { Pace } from './pace.js'
 export interface CopyInit {
   readonly store: Store
   readonly lane: Lane
+  readonly programs: ProgramControl | undefined
   /** The directory of the state. `to` is the directory of the copy and must not exist yet. */
   readonly from: string
   readonly to: string
@@ -83,10 +85,12 @@ export async function copyState(init: CopyInit): Promise<CopiedState> {
   }
 }
 
-async function atOnce({ store, signal }: CopyInit, lastFiles: () => Promise<void>): Promise<Snapshot> {
+async function atOnce({ store, signal, programs }: CopyInit, lastFiles: () => Promise<void>): Promise<Snapshot> {
   signal.throwIfAborted()
   await store.idle()
-  await lastFiles()
+  // A program writes at any time. While it is suspended, its files are as consistent as after a crash.
+  await programs?.({ action: 'suspend' })
+  await lastFiles().finally(() => programs?.({ action: 'resume' }))
   return store.db.snapshot()
 }
 

@@ -18,7 +18,7 @@ export interface BackRun {
   readonly differences: Differences
 }
 
-interface RunBackInit extends Pick<HostRuntimeInit, 'network' | 'random'> {
+interface RunBackInit extends Pick<HostRuntimeInit, 'network' | 'random' | 'programs'> {
   readonly signal: AbortSignal
   /** The host plan for the rollback. */
   readonly plan: HostPlan
@@ -42,6 +42,7 @@ export async function runBack(init: RunBackInit): Promise<BackRun> {
   try {
     const meta = await bringToPlan({
       ...{ network: init.network, random: init.random, signal, plan, code, db: place.db, directory: place.directory },
+      programs: init.programs,
       nowMs: 0,
       onProgress: () => undefined,
       rehearsal: { keeps: space => named.has(space), onAccess: () => undefined, onStep: () => Promise.resolve() }

@@ -15,7 +15,7 @@ import { runBack, type BackRun } from './run-back.js'
 /** The input of a rehearsal. `stateDirectory` is the directory with the copy of the state. */
 export interface TransformRehearsalInit extends Pick<
   HostRuntimeInit,
-  'plan' | 'network' | 'load' | 'stateDirectory' | 'random' | 'onProgress'
+  'plan' | 'network' | 'load' | 'stateDirectory' | 'random' | 'onProgress' | 'programs'
 > {
   /** The host plan for the rollback. Present if the peer would run a reverse transform after a failed trial (§8). */
   readonly back?: HostPlan

@@ -1,0 +1,121 @@
+import { rm } from 'node:fs/promises'
+import { resolve } from 'node:path'
+import { InstarError, rehearsalCommandOf, type ProgramPlan } from '@instar/core'
+import type { ConfigValues } from '@instar/simulator-runtime'
+import { copyDirectory, makeDirectory, openDirectory, stateError, syncDirectory } from '@instar/simulator-runtime/host'
+import { howItEnded } from '../host/process-exit.js'
+import { createRedaction } from '../service-config/redaction.js'
+import { toCommandLine } from './command-line.js'
+import type { Launcher } from './process/launcher.js'
+import type { RunningCommand } from './process/running-command.js'
+import { freePort, untilReady } from './readiness.js'
+
+/** Where and how the commands of programs run. */
+export interface ProgramPlace {
+  readonly launcher: Pick<Launcher, 'start'>
+  /** Returns the verified folder of a bundle with a program's files. */
+  readonly folderOf: (bundle: string) => Promise<string>
+  readonly stateDirectory: string
+  readonly isRehearsal: boolean
+}
+
+/** One version of a program, with the operator's values for it. */
+export interface ProgramJob extends ProgramPlace {
+  readonly program: ProgramPlan
+  readonly version: number
+  readonly config: ConfigValues
+  /** Kills a migration, or a program that is not ready yet. */
+  readonly signal: AbortSignal
+}
+
+export interface ReadyProgram {
+  readonly command: RunningCommand
+  readonly port: number
+}
+
+export const readyMsDefault = 60_000
+export const stopMsDefault = 10_000
+
+/**
+ * Starts a program and waits until it is ready. Returns undefined if a rehearsal must not start it. A failure leaves no process behind.
+ *
+ * @throws InstarError HostFailed, ProcessNotStarted, DiskFull, Stopped
+ */
+export async function runProgram(job: ProgramJob, space: string): Promise<ReadyProgram | undefined> {
+  const { program, isRehearsal, signal } = job
+  const { ready, readyMs = readyMsDefault } = program
+  const words = isRehearsal ? rehearsalCommandOf(program) : program.run
+  if (words === undefined) return undefined
+  const port = await freePort(isRehearsal ? undefined : program.port)
+  const command = await launch(job, words, await openDirectory(job.stateDirectory, space), port)
+  const over = new AbortController()
+  const timer = setTimeout(() => over.abort('late'), readyMs)
+  void command.exited.then(() => over.abort('ended'))
+  const answer = await untilReady(port, ready, AbortSignal.any([signal, over.signal]))
+  clearTimeout(timer)
+  if (answer === undefined) return { command, port }
+  const exit = await command.kill()
+  signal.throwIfAborted()
+  const what =
+    over.signal.reason === 'late'
+      ? `was not ready within ${readyMs} ms: GET ${ready} on port ${port} gave ${answer}`
+      : `ended before it was ready: ${howItEnded(exit)}`
+  const code = mentionsFullDisk(exit.lastStderr) ? 'DiskFull' : 'HostFailed'
+  throw new InstarError(code, `The program of version ${job.version} ${what}.`)
+}
+
+/**
+ * Copies a state's directory, runs a command in the copy, and syncs the result. A failure deletes the copy.
+ *
+ * @throws InstarError TransformFailed, ProcessNotStarted, DiskFull, Stopped
+ */
+export async function runMigration(
+  job: ProgramJob,
+  words: readonly string[] | undefined,
+  spaces: { readonly from: string; readonly to: string }
+): Promise<void> {
+  const { stateDirectory, signal } = job
+  let copy: string | undefined
+  try {
+    copy = await makeDirectory(stateDirectory, spaces.to)
+    await copyDirectory(await openDirectory(stateDirectory, spaces.from), copy, signal)
+    if (words !== undefined) await untilSuccess(job, await launch(job, words, copy))
+    await syncDirectory(copy, signal)
+  } catch (thrown) {
+    if (copy !== undefined) await rm(copy, { recursive: true, force: true })
+    throw stateError(thrown, stateDirectory)
+  }
+}
+
+async function untilSuccess({ signal, version }: ProgramJob, command: RunningCommand): Promise<void> {
+  const kill = (): void => void command.kill()
+  signal.addEventListener('abort', kill)
+  if (signal.aborted) kill()
+  const exit = await command.exited
+  signal.removeEventListener('abort', kill)
+  signal.throwIfAborted()
+  if (exit.code === 0) return
+  throw new InstarError(
+    mentionsFullDisk(exit.lastStderr) ? 'DiskFull' : 'TransformFailed',
+    `The migration of version ${version} failed: ${howItEnded(exit)}. The current files are unchanged.`
+  )
+}
+
+async function launch(job: ProgramJob, words: readonly string[], data: string, port?: number): Promise<RunningCommand> {
+  const { version, config, isRehearsal } = job
+  const missing = job.program.config.find(name => config[name] === undefined)
+  if (missing !== undefined)
+    throw new InstarError('ConfigNeeded', `${missing} is not set for version ${version}: use \`instar config set\`.`)
+  return job.launcher.start({
+    ...toCommandLine(words, { data: resolve(data), port, config, isRehearsal }),
+    cwd: await job.folderOf(job.program.bundle),
+    version,
+    source: isRehearsal ? 'rehearsal' : port === undefined ? 'migration' : 'program',
+    redact: createRedaction(config)
+  })
+}
+
+/** An exit code does not show that the disk was full, but the usual messages do. A full disk must not count against the version (§1). */
+function mentionsFullDisk(output: string): boolean {
+  return /no space left on device|disk is full|disk quota exceeded/i.test(output)
+}

@@ -1,0 +1,95 @@
+import type { Agent, IncomingMessage } from 'node:http'
+import { messageOf, type ObjectPlan, type StateMeta } from '@instar/core'
+import { toHttpRequest, type HttpRoute } from '../../contract/route-url.js'
+import { HttpFailed } from '../../definition/call-refusal.js'
+import { upgrading } from '../call/failures.js'
+import type { HttpExchange } from '../call/http-answer.js'
+import type { ProgramControl } from './program-request.js'
+
+const answerBytesMax = 4 * 1024 * 1024
+/** The host closes idle connections sooner than common servers do. Otherwise a request could meet a connection that is being closed. */
+const idleMs = 1000
+
+interface CallOptions {
+  readonly http: HttpExchange | undefined
+  readonly signal: AbortSignal
+}
+
+/** Turns the calls of a program's methods into HTTP requests. */
+export class ProgramClient {
+  readonly #control: ProgramControl | undefined
+  #target: { readonly port: number; readonly agent: Agent } | undefined
+
+  constructor(control: ProgramControl | undefined) {
+    this.#control = control
+  }
+
+  /** Makes sure that the object's program runs on the current state. If the object is a class, makes sure that no program runs. */
+  async connect({ program, version }: ObjectPlan, { spaces }: StateMeta): Promise<void> {
+    const port = await this.#control?.(
+      program ? { action: 'start', version, space: spaces.object } : { action: 'stop' }
+    )
+    if (port !== undefined) this.#target = { port, agent: new (nodeHttp().Agent)({ keepAlive: true, timeout: idleMs }) }
+  }
+
+  /** Closes the connections, because many servers do not stop while one is open. The program keeps running. */
+  close(): void {
+    this.#target?.agent.destroy()
+  }
+
+  /** Returns the parsed answer. @throws HttpFailed if the status is not 2xx, CallError Upgrading if the connection breaks */
+  async call(route: HttpRoute, argument: unknown, { http, signal }: CallOptions): Promise<unknown> {
+    if (this.#target === undefined) throw new Error('the program does not run, because only a peer starts programs')
+    const { verb, url, body } = toHttpRequest(route, argument)
+    const headers = {
+      ...http?.headers,
+      accept: 'application/json',
+      'accept-encoding': 'identity',
+      ...(body === undefined ? {} : { 'content-type': 'application/json' })
+    }
+    const request = nodeHttp().request({ ...this.#target, host: '127.0.0.1', method: verb, path: url, headers, signal })
+    let response: IncomingMessage
+    let text: string | undefined
+    try {
+      response = await new Promise((resolve, reject) => request.on('response', resolve).on('error', reject).end(body))
+      text = await readText(response)
+    } catch (error) {
+      const what = `the program did not answer ${verb} ${route.path}: ${messageOf(error)}`
+      throw upgrading(what, verb === 'GET' ? 'no' : 'unknown')
+    }
+    if (text === undefined) throw new Error(`the program answered ${verb} ${route.path} with more than 4 MiB`)
+    const { statusCode: status = 500 } = response
+    const json = toJson(text)
+    if (status >= 300)
+      throw new HttpFailed(status, typeof json?.value === 'object' ? json.value : text, response.headers)
+    if (json === undefined) throw new Error(`the program's answer to ${verb} ${route.path} is not JSON`)
+    http?.answered(verb, status, response.headers)
+    return json.value
+  }
+}
+
+/** Loads the module at its first use, so that the host of a class starts no slower. */
+function nodeHttp() {
+  return process.getBuiltinModule('node:http')
+}
+
+/** Returns undefined if the body is too large. */
+async function readText(response: AsyncIterable<Buffer>): Promise<string | undefined> {
+  const chunks: Buffer[] = []
+  let bytes = 0
+  for await (const chunk of response) {
+    bytes += chunk.byteLength
+    if (bytes > answerBytesMax) return undefined
+    chunks.push(chunk)
+  }
+  return Buffer.concat(chunks).toString()
+}
+
+function toJson(text: string): { readonly value: unknown } | undefined {
+  try {
+    return { value: text === '' ? undefined : (JSON.parse(text) as unknown) }
+  } catch {
+    // The caller decides whether plain text is acceptable.
+    return undefined
+  }
+}

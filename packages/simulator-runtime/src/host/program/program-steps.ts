@@ -1,0 +1,40 @@
+import { rm } from 'node:fs/promises'
+import type { StateMeta } from '@instar/core'
+import { directoryOf, makeDirectory } from '../directory/directories.js'
+import type { BringInit } from '../open/take-step.js'
+import type { TransformWork } from '../open/transform.js'
+import type { ProgramRequest } from './program-request.js'
+
+/** Lets the peer copy and migrate a directory. A host that runs no programs has no files to migrate, and creates an empty directory. */
+export function migration(
+  { programs, directory }: BringInit,
+  request: Extract<ProgramRequest, { readonly to: string }>
+): TransformWork {
+  return async () => {
+    await (programs?.(request) ?? makeDirectory(directory, request.to))
+  }
+}
+
+/**
+ * Starts the program on the state `next`, before that state becomes the current one. So a program that never gets ready changes nothing.
+ * Many programs migrate their files when they start, so an upgrade over several versions starts and stops each version on the way.
+ *
+ * @param previous the state from which `next` was built. If it is given, a failure deletes the new directory at once.
+ */
+export async function startProgram(init: BringInit, next: StateMeta, previous?: StateMeta): Promise<void> {
+  const { programs, plan } = init
+  const { current: version } = next
+  const isLast = version === plan.object.version
+  const { program } = (isLast ? plan.object : plan.steps.find(step => step.to === version)) ?? {}
+  if (programs === undefined || program === undefined) return
+  const space = next.spaces.object
+  try {
+    await programs({ action: 'start', version, space })
+  } catch (error) {
+    // The old program may need the disk space to start again.
+    if (previous !== undefined && previous.spaces.object !== space)
+      await rm(directoryOf(init.directory, space), { recursive: true, force: true })
+    throw error
+  }
+  if (!isLast || init.rehearsal !== undefined) await programs({ action: 'stop' })
+}
