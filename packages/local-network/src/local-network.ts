@@ -11,6 +11,8 @@ export interface LocalNetworkInit {
   readonly classes: readonly string[]
   /** The folder of the network. Default: a new temporary folder, which `stop` removes. */
   readonly directory?: string
+  /** A folder with existing data for the first peer. */
+  readonly adopt?: string
   readonly durability?: 'os' | 'disk'
   /** The admission policy. With the default, `certificate`, every peer of this network gets a certificate. */
   readonly policy?: 'open' | 'certificate'
@@ -88,6 +90,7 @@ export async function createLocalNetwork(init: LocalNetworkInit): Promise<LocalN
     init.durability ?? 'os',
     '--policy',
     init.policy ?? 'certificate',
+    ...(init.adopt === undefined ? [] : ['--adopt', init.adopt]),
     ...init.classes.flatMap(module => ['--class', module])
   ])
 

@@ -1,13 +1,14 @@
 import { defined, InstarError, parseTicket, type Labels } from '@instar/core'
 import type { Command } from 'commander'
 import type { Io } from '../io.js'
+import { adoptHelp, maybeAdopt, type AdoptOptions } from '../options/adopt.js'
 import { addJsonOption, type JsonOptions } from '../options/common.js'
 import { dataDirectoryOf } from '../options/data-directory.js'
 import { collectLabels } from '../options/labels.js'
-import { collect } from '../options/numbers.js'
+import { collect, parseCount } from '../options/numbers.js'
 import { runPeer } from '../peer/run-peer.js'
 
-interface Options extends JsonOptions {
+interface Options extends AdoptOptions, JsonOptions {
   readonly data?: string
   readonly listen?: readonly string[]
   readonly announce?: readonly string[]
@@ -31,6 +32,8 @@ export function addJoin(program: Command, io: Io): void {
       '--class <name>',
       'the class that the peer runs (default: that of the invitation, or the only class of the network)'
     )
+    .option('--adopt <dir>', adoptHelp)
+    .option('--adopt-version <number>', 'the version that has written the adopted data (default: 1)', parseCount)
     .option('--group <name>', 'a replica group that the peer joins; may be repeated', collect)
     .option(
       '--label <name=value>',
@@ -50,8 +53,10 @@ export function addJoin(program: Command, io: Io): void {
     .addHelpText('after', '\nExample:\n  $ instar ticket --data ./one --keys ./keys | instar join - --data ./two')
     .action(async (argument: string, options: Options) => {
       const ticket = await ticketOf(argument, io)
+      const dataDirectory = dataDirectoryOf(options, io)
+      await maybeAdopt(options, dataDirectory, io)
       await runPeer(io, options, {
-        dataDirectory: dataDirectoryOf(options, io),
+        dataDirectory,
         ticket,
         ...defined({
           className: options.class,

@@ -1,11 +1,12 @@
-import { readdir } from 'node:fs/promises'
+import { readdir, rm } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { InstarError } from '@instar/core'
-import { isThere } from '@instar/node/control'
+import { isThere, stateFolderOf } from '@instar/node/control'
 import type { AdmissionPolicy } from '@instar/signer'
 import { Option, type Command } from 'commander'
 import { buildGenesis } from '../authoring/build-genesis.js'
 import type { Io } from '../io.js'
+import { adoptHelp, maybeAdopt, type AdoptOptions } from '../options/adopt.js'
 import { addDryRunOption, addJsonOption, type JsonOptions, type WriteOptions } from '../options/common.js'
 import { dataDirectoryOf } from '../options/data-directory.js'
 import { collect } from '../options/numbers.js'
@@ -18,7 +19,7 @@ import {
 import { createOutput } from '../output/output.js'
 import { openWords } from './network-policy.js'
 
-interface Options extends JsonOptions, WriteOptions, NewPassphraseOptions {
+interface Options extends AdoptOptions, JsonOptions, WriteOptions, NewPassphraseOptions {
   readonly class: readonly string[]
   readonly data?: string
   readonly keys: string
@@ -37,6 +38,7 @@ export function addNetworkCreate(network: Command, io: Io): void {
     .requiredOption('--class <[name=]module>', 'the module that defines a class of version 1; may be repeated', collect)
     .option('--data <dir>', 'data directory of the first peer (default: $INSTAR_DATA, or .instar in this folder)')
     .requiredOption('--keys <dir>', 'folder for the new private keys')
+    .option('--adopt <dir>', adoptHelp)
     .option('--name <text>', 'the title of version 1', 'Genesis')
     .option('--durability <kind>', 'what an answered call survives: os (a killed process) or disk (power loss)', 'os')
     .addOption(
@@ -69,7 +71,13 @@ In a script, where you cannot type a passphrase:
         output.result(record, () => `Would create a network with ${genesis.classes.join(', ')} in ${directory}.`)
         return
       }
-      const network = await genesis.write(directory, resolve(io.cwd, options.keys), protection)
+      const network = await maybeAdopt(options, directory, io)
+        .then(() => genesis.write(directory, resolve(io.cwd, options.keys), protection))
+        .catch(async (thrown: unknown) => {
+          // The next attempt needs an empty folder.
+          if (options.adopt !== undefined) await rm(stateFolderOf(directory), { recursive: true, force: true })
+          throw thrown
+        })
       output.result({ network, classes: genesis.classes, data: directory, keys: resolve(io.cwd, options.keys) }, () => [
         `Created the network ${network}.`,
         `Its private keys are in ${options.keys}. Keep them safe: their holder decides which code all peers run.`,

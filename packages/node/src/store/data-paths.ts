@@ -53,3 +53,8 @@ export function bundleFolderOf(dataDirectory: string, bundle: string): string {
 export function bundlesFolderOf(dataDirectory: string): string {
   return dataPaths(dataDirectory).bundles
 }
+
+/** The folder of the object's state. */
+export function stateFolderOf(dataDirectory: string): string {
+  return dataPaths(dataDirectory).state
+}
