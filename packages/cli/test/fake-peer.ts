@@ -8,7 +8,7 @@ const self = '12D3KooWGzAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAself'
 const other = '12D3KooWGzBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBother'
 
 export interface FakePeer extends PeerControl {
-  /** All requests that change something, for example `approve 2`. */
+  /** A log of the state-changing requests that the fake peer received, such as `approve 2`. */
   readonly asked: string[]
   /** Overrides for fields of the fake status. */
   readonly changes: Partial<PeerStatus>

@@ -222,8 +222,7 @@ describe('instar proposal publish', () => {
     async role => {
       if (role === 'halt') expect((await instar([...halt, '--yes'])).code).toBe(0)
       await sign('network', 'renew', '--role', role)
-      // Sign a second renewal with the same keys but another expiry time. The keystore would refuse this, so the test signs without its
-      // record of signed documents.
+      // Sign a conflicting renewal, with the same number but a different expiry. A real ledger would refuse this, so use a dummy ledger.
       const trusted = await state()
       const nowMs = Date.now() + 86_400_000
       const change = {

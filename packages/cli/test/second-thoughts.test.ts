@@ -100,7 +100,7 @@ it('tells each author whose signatures are on the upgrade that they give up, and
   expect(hers.out).toContain(`known signatures: 2 of the 2 that it needs (${both})`)
   expect(await proposal('sign', 'mended', '--keys', 'alice', '--yes')).toMatchObject({ code: 0, err: '' })
 
-  // Bob has only the new file.
+  // Bob has only the corrected proposal file, not the faulty proposal that he signed.
   expect((await proposal('sign', 'mended', '--keys', 'bob', '--yes')).err).toContain('instar proposal discard')
   expect((await proposal('discard', 'mended', '--keys', 'bob', '--yes')).out).toContain(`that it needs (${both})`)
   expect(await proposal('sign', 'mended', '--keys', 'bob', '--yes')).toMatchObject({ code: 0, err: '' })

@@ -1,4 +1,4 @@
-// test/first-steps.test.ts installs and runs a new project.
+// These tests only generate a project. Installing and running it is covered by test/first-steps.test.ts.
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'

@@ -47,7 +47,7 @@ class CounterWithHistory {
   }
 }
 
-/** Serves version 2 on peers that still run version 1. For each command of version 1, its shadow runs in the same atomic step. */
+/** Serves version 2 on peers that still run version 1. Its `$` methods atomically repeat each version 1 command in the new state. */
 class FutureCounter extends CounterWithHistory {
   /** Repeats an `add` of version 1 in the new state, and returns the equivalent call of version 2. */
   async $add({ args: [amount] }: Shadowed<typeof counterV1, 'add'>) {
@@ -56,7 +56,7 @@ class FutureCounter extends CounterWithHistory {
   }
 }
 
-/** Serves version 1 on peers that already run version 2. For each command of version 2, its shadow runs in the same atomic step. */
+/** Serves version 1 on peers that already run version 2. Its `$` methods atomically repeat each version 2 command in the old state. */
 class PastCounter extends Counter {
   async $add({ args: [amount] }: Shadowed<typeof counterV2, 'add'>) {
     await this.add(amount)

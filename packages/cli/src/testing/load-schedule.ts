@@ -8,8 +8,8 @@ export type { OtherPeers, Situation } from './situation.js'
 /**
  * Builds a scheduling function as `instar upgrade build` does, for use in tests.
  *
- * @param module a file URL, or a path from the working directory
- * @returns a function that asks the schedule, in the same engine and with the same limits as a peer. It rejects if the schedule fails
+ * @param module a file URL, or a path relative to the working directory
+ * @returns a function that evaluates the schedule in the same sandbox as a peer. It rejects if the schedule fails
  * @throws InstarError `BundleBuildFailed`, `BundleLoadFailed`
  */
 export async function loadSchedule(

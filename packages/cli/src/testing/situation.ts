@@ -10,19 +10,22 @@ import {
 } from '@instar/core'
 import type { Standing } from '@instar/scheduler'
 
-/** The facts that a peer knows when it evaluates its schedule. */
+/** A test scenario for a scheduling function: the time, the local peer and the other peers. */
 export interface Situation extends Partial<Pick<ScheduleInputs, 'version' | 'approved' | 'stableMs'>> {
-  /** An ISO time, or milliseconds since 1970. Default: `2030-01-01T00:00:00Z`. */
+  /** The current time, as an ISO string or milliseconds since 1970. Default: `2030-01-01T00:00:00Z`. */
   readonly now?: string | number
-  /** Default: an idle peer that has just become ready, has no labels or groups, and is halfway through the roll-out order. */
+  /**
+   * The peer that evaluates the schedule. By default it is idle, has just become ready, has no labels or groups, and is halfway through the
+   * roll-out order.
+   */
   readonly self?: Partial<SelfFacts>
   /** The other peers. They get ascending ids, all lower than this peer's default id. */
   readonly peers?: readonly OtherPeers[]
 }
 
-/** A set of other peers that share the same facts. By default, they are reachable and vouched, and have this peer's class. */
+/** A set of identical peers in a test scenario. By default, they are reachable, trusted (`vouched`) and run the local peer's class. */
 export interface OtherPeers extends Partial<Omit<PeerFacts, 'peer'>> {
-  /** Default: 1. */
+  /** The number of peers in this set. Default: 1. */
   readonly count?: number
   /** The upgrade progress of these peers. Ignored if `phase` is given. Default: `ready`. */
   readonly standing?: Standing
