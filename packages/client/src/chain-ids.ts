@@ -4,8 +4,8 @@ import type { ChannelPool } from '@instar/rpc'
 const chainIdsMax = 1024
 
 /**
- * Lets the client detect forks (R1, R20). It caches the chain id that each peer first reported for a version (§6), and later calls to that
- * peer include the cached id. If the peer has since moved to another branch of a fork, it refuses the calls.
+ * Lets the client detect forks (R1, R20). A chain id is a hash of a version's upgrade history (§6). The client caches the first chain id
+ * that a peer reports and sends it with later calls. If the peer has switched to another history, it refuses those calls.
  */
 export function createChainIds(pool: Pick<ChannelPool, 'peek'>): (peer: string, version: number) => string | undefined {
   const chainIds = new Map<string, Map<number, string>>()

@@ -21,11 +21,11 @@ export interface ObjectOptions {
 export interface UntypedCall extends CallOptions {
   /** The name of the class. Default: the class that the peer runs. */
   readonly className?: string
-  /** The version to call. Default: the version that the peer runs. */
+  /** The version to describe. Default: the version that the peer runs. */
   readonly version?: number
   readonly method: string
   readonly args: readonly unknown[]
-  /** The kind of the method. Absent if the caller does not know it. */
+  /** Whether the method is a query, command or flow. Omit it if unknown. */
   readonly kind?: MethodKind
   /** Whether to retry after temporary errors. Default true. */
   readonly retry?: boolean
@@ -44,7 +44,7 @@ export interface KnownPeer {
   readonly peer: string
   readonly addresses: readonly string[]
   readonly connected: boolean
-  /** The last hello of the peer, if the client is connected to it. */
+  /** The peer's latest handshake message, if the client is connected to the peer. */
   readonly hello?: Hello
 }
 
@@ -78,7 +78,7 @@ export interface Client {
   describe(peer: string, options?: DescribeOptions): Promise<ServedContract>
   /** Returns all known peers: those in the ticket, and those whose addresses other peers reported. */
   peers(): readonly KnownPeer[]
-  /** Connects to the peer and returns its hello. @throws CallError Unreachable */
+  /** Connects to the peer and returns its handshake message. @throws CallError Unreachable */
   hello(peer: string, options?: { signal?: AbortSignal }): Promise<Hello>
   /** Numbers of calls, retries and errors since the client was created. */
   readonly counters: Readonly<RetryCounters>

@@ -20,7 +20,7 @@ export interface ConnectOptions {
   /** A ticket that `instar ticket` printed. */
   readonly ticket?: string
   readonly network?: string
-  /** Multiaddrs with `/p2p/<peer id>`. */
+  /** Addresses of peers to connect to, as multiaddrs that end in `/p2p/<peer id>`. */
   readonly addresses?: readonly string[]
   /** The client's private key. Objects see the peer id of this key as `ctx.caller`. Default: a new key for each client. */
   readonly identity?: PrivateKey
@@ -45,7 +45,7 @@ export interface ClientTimeouts {
 
 /** The logger that the client uses, for example a pino logger. */
 export interface ClientLog {
-  /** Logs a message that helps to find a fault. */
+  /** Logs a debug message. */
   debug(detail: object, message: string): void
 }
 

@@ -2,6 +2,6 @@ export type { CallOptions, Client, DescribeOptions, KnownPeer, ObjectOptions, Un
 export { connect, type ClientLog, type ClientTimeouts, type ConnectOptions } from './connect.js'
 export type { Dialler } from './dialler.js'
 export type { ServedContract, ServedMethod } from '@instar/simulator-runtime/codec'
-// With these, a program that only calls needs no other Instar package.
+// Re-exported so that client programs need no other Instar package.
 export { CallError, InstarError, type CallErrorCode } from '@instar/core'
 export { command, defineContract, flow, query, type Contract, type StubOf } from '@instar/simulator-runtime'

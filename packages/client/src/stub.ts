@@ -15,7 +15,7 @@ export function createStub<C extends Contract>(contract: C, call: CallMethod): S
   return Object.freeze(Object.fromEntries(methods)) as StubOf<C>
 }
 
-/** Like {@link createStub}, but refuses the methods for which the caller must choose a peer. */
+/** Like {@link createStub}, but for calls that may go to any peer. Rejects methods that require a specific peer. */
 export function createAnyPeerStub<C extends Contract>(contract: C, call: CallMethod): StubOf<AnyPeerOf<C>> {
   return createStub(contract as unknown as AnyPeerOf<C>, async (method, kind, args) => {
     if (kind === 'query' || contract.methods[method]?.anyPeer === true) return call(method, kind, args)

@@ -229,7 +229,8 @@ it.each([
             expect(times, `${id} was ${said}`).toBeLessThanOrEqual(1)
             if (outcome === 'answered' && !mayBeUndone) expect(times, `${id} was ${said}`).toBe(1)
             if (outcome !== 'answered' && outcome.detail.executed === 'no') expect(times, `${id} was ${said}`).toBe(0)
-            // A caller that opens many sessions must not make other callers fail. Flows are exempt, because they can fail between steps.
+            // Calls must still succeed when a single other caller opens many sessions. `relay` is exempt, because it can fail between its
+            // steps.
             if (!world.hadCrowd && !mayBeUndone && method !== 'relay') expect(said, id).toBe('answered')
           }
         } finally {

@@ -18,7 +18,7 @@ const times = z.int()
 /** Counts how often each command has run. */
 export const tally = defineContract('Tally', {
   add: command(z.tuple([id]), times),
-  /** Calls `add` at the object of the peer `other`, once this command is committed. */
+  /** Calls `add` on the peer named `other` after this command commits. */
   pass: command(z.tuple([id]), z.void()),
   /** A flow that calls `add` once. */
   relay: flow(z.tuple([id]), times),
@@ -83,7 +83,7 @@ class Twin extends Tally {
 
 export const tallyV1 = defineClass(tally, Tally)
 
-/** An upgrade in which the old and the new object both run for a while, so that going back loses no calls. */
+/** An upgrade that keeps both the old and the new state up to date, so a rollback loses no writes. */
 export const twin = defineUpgrade({
   from: tallyV1,
   to: defineClass(tally2, Tally),
@@ -94,7 +94,7 @@ export const twin = defineUpgrade({
   }
 })
 
-/** An upgrade that transforms the state. Going back restores the old state, and loses all calls since the upgrade. */
+/** An upgrade that transforms the state once. A rollback restores the old state and loses all writes since the upgrade. */
 export const copy = defineUpgrade({
   from: tally,
   to: defineClass(tally2, Tally),
