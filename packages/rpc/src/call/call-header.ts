@@ -14,7 +14,7 @@ import { TextField } from './text-field.js'
  */
 export interface CallHeader {
   readonly version: number
-  /** First 8 bytes of the caller's chain id (§6) as 16 hexadecimal digits. Absent if the caller does not know it. */
+  /** Identifies the caller's upgrade history: the first 8 bytes of the chain id (§6), in hexadecimal. Absent if unknown. */
   readonly chainId?: string | undefined
   readonly className: string
   readonly method: string
@@ -28,11 +28,11 @@ export interface CallHeader {
   readonly isRepeat?: boolean | undefined
   /** The time left until the caller's deadline, at least 1. Each peer that forwards the call subtracts the time that it used (§12). */
   readonly remainingMs: number
-  /** The revision of the class that serves `version` (§6). Only a peer process sets this field, for its own host process. */
+  /** The version in which the called contract last changed (§6). Set only in calls from a peer process to its host process. */
   readonly revision?: number
-  /** The caller's peer id as text. Only a peer process sets this field, for its own host process. */
+  /** The caller's peer id. Set only in calls from a peer process to its host process. */
   readonly caller?: string
-  /** The id of the peer whose object is called. Only a host process sets this field, for its own peer process. */
+  /** The id of the destination peer. Set only in outgoing calls that a host process passes to its peer process. */
   readonly peer?: string
   /** The kind of the method in the caller's contract. Present if and only if `peer` is present. */
   readonly kind?: CallKind
@@ -53,7 +53,7 @@ const flagHost = 2
 const flagHops = 4
 const flagRepeat = 8
 const flagOutgoing = 16
-/** Flags of fields that only a peer process and its own host process are allowed to send each other. */
+/** Flags for the header fields that are allowed only between a peer process and its host process. */
 const flagsLocal = flagHost | flagOutgoing
 const flagsPublic = flagSession | flagHops | flagRepeat
 const uint32Max = 0xffffffff

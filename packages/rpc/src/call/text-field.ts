@@ -20,7 +20,8 @@ export class TextField {
   read(source: Uint8Array, at: number, length: number): string | undefined {
     if (this.#read?.bytes.length !== length || !startsWith(source, at, this.#read.bytes)) {
       const bytes = Buffer.from(source.subarray(at, at + length))
-      // Decoding would replace each invalid byte by three bytes. The text could then be too long to pass on to the host.
+      // Reject invalid UTF-8. Each invalid byte would decode to a three-byte replacement character, which could make the text too long to
+      // forward.
       if (this.#encoding === 'utf8' && !isUtf8(bytes)) return undefined
       this.#read = { text: bytes.toString(this.#encoding), bytes }
     }

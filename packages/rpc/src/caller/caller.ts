@@ -10,7 +10,7 @@ export interface Call {
   readonly version: number
   readonly method: string
   readonly args: Uint8Array
-  /** The kind of the method, if the caller knows it. */
+  /** Whether the method is a query, command or flow. Omit it if unknown. */
   readonly kind?: CallKind
   /** Time limit for the whole call, including retries. */
   readonly remainingMs: number

@@ -2,7 +2,10 @@
 export interface CallerLimits {
   /** Maximum concurrent calls per caller, across all of the caller's channels. Further calls fail with `Busy`. */
   readonly servingMax: number
-  /** Limit on concurrent calls across all callers. At the limit, only callers below their equal share may start another call. */
+  /**
+   * Limit on concurrent calls across all callers. At the limit, a caller may start a call only if it uses less than its fair share (this
+   * limit divided by the number of callers).
+   */
   readonly servingAllMax: number
   /**
    * Maximum bytes held for one caller: arguments of running calls, unsent answers and incomplete frames. If a caller exceeds the limit by

@@ -35,7 +35,7 @@ export interface ChannelInit {
   readonly isLocal?: boolean
   /** Name of the other end, for messages and quotas. */
   readonly name?: string
-  /** A monotonic clock in milliseconds. */
+  /** Returns the current time in milliseconds, from a monotonic clock. */
   readonly now?: () => number
 }
 

@@ -10,11 +10,11 @@ export interface ChannelLimits {
   readonly queuedBytesMax: number
   /** Maximum total size of the arguments of running calls. Above this limit, the channel stops reading. */
   readonly servingBytesMax: number
-  /** Maximum bytes per write, so that one stream cannot block other streams. With muxer headers, the default fills two Noise packets. */
+  /** Maximum bytes per write, so that one stream cannot block other streams. The default is sized to fit two encrypted (Noise) packets. */
   readonly sendBytes: number
   /**
-   * Rate limit for incoming hellos: the average per second and the burst size. Exceeding the limit ends the channel. A peer resends its
-   * hello when the content changes, at most 10 times per second.
+   * Rate limit for incoming `hello` frames: the average per second and the burst size. Exceeding the limit ends the channel. A well-behaved
+   * peer sends at most 10 per second.
    */
   readonly hellosPerSecond: number
   readonly hellosAtOnce: number

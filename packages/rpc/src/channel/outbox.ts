@@ -35,14 +35,14 @@ export interface OutboxInit {
 }
 
 /**
- * The queue of frames to send. Each write costs one encryption and one muxer header, whatever its size. So all frames of one tick are
- * written together, up to `sendBytes`. Longer frames are split, so that they do not block the other streams of the connection.
+ * Creates the queue of outgoing frames. Each write has a fixed overhead, so the frames of one event-loop tick are batched, up to
+ * `sendBytes`. Longer frames are split, so that they do not block the connection's other streams.
  */
 export function createOutbox(init: OutboxInit): Outbox {
   const { transport, sendBytes, now } = init
   let queue: OutgoingFrame[] = []
   let first = 0
-  /** Bytes of the first frame that have been sent. */
+  /** How many bytes of the first queued frame have already been sent. */
   let offset = 0
   let bytes = 0
   let scheduled = false

@@ -3,7 +3,7 @@ export function createRate(init: {
   readonly perSecond: number
   /** Capacity of the bucket: the largest burst. */
   readonly atOnce: number
-  /** A monotonic clock in milliseconds. */
+  /** Returns the current time in milliseconds, from a monotonic clock. */
   readonly now: () => number
 }): () => boolean {
   const { perSecond, atOnce, now } = init

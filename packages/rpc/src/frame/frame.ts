@@ -3,17 +3,16 @@
  */
 export const frameKind = {
   /**
-   * JSON with the sender's identity and formats. Between peers it is the first frame in each direction. A later hello replaces the earlier
-   * one.
+   * A handshake frame: JSON with the sender's identity and supported wire formats. Peers send it first, and again when its content changes.
    */
   hello: 1,
-  /** `u16be header length | call header | arguments`. */
+  /** A call request. The payload is `u16be header length | call header | arguments`. */
   call: 2,
   /** The encoded result of a call. */
   reply: 3,
   /** A call error, see `call/failure.ts`. */
   failure: 4,
-  /** The caller no longer waits for the answer. */
+  /** Cancels a call, because the caller no longer waits for the answer. */
   cancel: 5,
   ping: 6,
   pong: 7,

@@ -14,9 +14,9 @@ export interface GreetInit extends Omit<ChannelInit, 'onHello'> {
 
 export interface Greeted {
   readonly channel: Channel
-  /** The newest hello of the other end. */
+  /** The latest handshake message from the other end. */
   readonly hello: Hello
-  /** The highest format that both ends support (§16). */
+  /** The highest wire format version that both ends support (§16). */
   readonly format: number
 }
 
@@ -69,7 +69,7 @@ export async function greet(init: GreetInit): Promise<Greeted> {
   try {
     return await greeting.promise
   } catch (thrown) {
-    // A channel that has refused a hello needs no abort: it sends a goodbye and closes itself.
+    // Abort the channel, unless we rejected the other end's handshake. In that case the channel is already closing with a `goodbye` frame.
     if (!(thrown instanceof InstarError && refusals.has(thrown.code))) channel.abort('the greeting failed')
     throw thrown
   } finally {

@@ -8,7 +8,7 @@ export const helloAddressesMax = 32
 const version = z.int().min(1).max(1_000_000)
 
 const helloSchema = z.object({
-  /** Formats of this protocol that the sender supports (§16). */
+  /** The range of wire format versions that the sender supports (§16). */
   format: z.object({ min: z.int().min(1), max: z.int().min(1) }),
   network: z.string().regex(/^[0-9a-f]{64}$/),
   role: z.enum(['peer', 'client']),
@@ -18,7 +18,9 @@ const helloSchema = z.object({
   floor: version.optional(),
   /** Lowest and highest version that the sender serves now. */
   served: z.tuple([version, version]).optional(),
-  /** The newest versions whose descriptors the sender trusts, each with the first 8 bytes of its chain id (§6). */
+  /**
+   * The newest versions that the sender trusts. Each comes with the first 8 bytes of its chain id, the hash of its upgrade history (§6).
+   */
   versions: z.array(z.tuple([version, z.string().regex(/^[0-9a-f]{16}$/)])).max(helloVersionsMax),
   /** Numbers and hashes of the newest trust documents. This package passes them on without reading them. */
   heads: z.json().optional(),

@@ -6,7 +6,7 @@ import { createSession } from './session.js'
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
 
-/** Creates a session at a peer that names its sessions `1`, `2`, … */
+/** Creates a session with a fake peer that hands out the session ids `1`, `2`, … */
 function numbered(): () => Numbering {
   let opened = 0
   const numbering = { session: createSession(), open: () => Promise.resolve(String(++opened)) }

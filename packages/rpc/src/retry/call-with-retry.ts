@@ -62,13 +62,11 @@ const errorsOfOnePeer: ReadonlySet<CallErrorCode> = new Set([
 ])
 
 /**
- * Retries a call until it is answered, fails permanently, or reaches its deadline. Each round tries the peers in order. If all peers refuse
- * and at least one error is temporary, another round follows after a pause. The temporary errors are `NotYet`, `Upgrading`, `Busy`,
- * `HostDown`, `Copied` and `Unreachable`.
+ * Retries a call until it succeeds, fails permanently, or reaches its deadline. Each round tries the peers in order. After a temporary
+ * error (`NotYet`, `Upgrading`, `Busy`, `HostDown`, `Copied`, `Unreachable`), another round follows after a delay.
  *
- * A command must not run twice. Once an attempt may have run, all retries go to the same peer with the same sequence number, marked as
- * repeats. While the command has certainly not run, each attempt gets a new number, so that a waiting command does not block its session.
- * Queries have no sequence number and can go to any peer.
+ * A command must not run twice. Once it may have run, all retries go to the same peer with the same sequence number. Until then, it
+ * releases its sequence number between attempts, so that it does not hold up other commands. Queries can always go to any peer.
  *
  * @throws CallError the last error, with `executed: unknown` if any attempt may have run
  */

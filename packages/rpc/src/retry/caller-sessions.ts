@@ -4,10 +4,10 @@ import { createSession, type Session } from './session.js'
 /** Keeps the sessions of one caller, separately for each peer that it calls (§12). */
 export interface CallerSessions {
   /**
-   * Returns the session for a call. All commands to one peer share a session, regardless of version. A flow or a call of unknown kind gets
-   * a session to itself, because a long-running call would block the commands.
+   * Returns the session for a call. All commands to one peer share a session, regardless of version. Flows and calls of unknown kind get
+   * their own session, because they may run long and would stall the shared session.
    *
-   * @param kind kind of the method, if the caller knows it
+   * @param kind the kind of method, if known
    */
   of(peer: string, kind: CallKind | undefined): Session
 }

@@ -2,7 +2,7 @@ import { CallError } from '@instar/core'
 import { describe, expect, it } from 'vitest'
 import { createSession, sessionInFlightMax, type OpenSession, type SessionRequest } from './session.js'
 
-/** A peer that names its sessions `session 1`, `session 2`, … */
+/** Creates a fake peer that hands out the session ids `session 1`, `session 2`, … */
 function createPeer(): { readonly open: OpenSession; readonly names: string[] } {
   const names: string[] = []
   return {

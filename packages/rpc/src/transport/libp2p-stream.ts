@@ -71,7 +71,7 @@ export function fromLibp2pStream(stream: Stream): FrameTransport {
   }
 }
 
-/** The largest muxer window, with some room for one more frame. */
+/** The size of a stream's read buffer: the largest flow-control window, plus room for one more frame. */
 const windowBytesMax = connectionLimits.windowBytesMax + 64 * 1024
 
 const closeTimeoutMs = 2_000
