@@ -3,8 +3,8 @@ import { canonicalBytes, field, flawOfValues, isObject, type JsonObject } from '
 import { parseSignatures, type Signature } from '../metadata/document.js'
 
 /**
- * The two kinds of documents that admission keys sign besides the TUF documents. The kind is part of the signed text, so no document can be
- * passed off as another kind.
+ * The document types that admission keys sign in addition to TUF metadata. The signature covers the type, so an invitation cannot pass as a
+ * certificate or vice versa.
  */
 export type AdmissionType = 'certificate' | 'invitation'
 

@@ -28,7 +28,7 @@ function describeChange<Kind extends ProposalKind>(proposal: ProposalOf<Kind>, t
   try {
     return kinds[proposal.kind].describe(trusted, proposal.change, proposal.body)
   } catch {
-    // A malformed body cannot be described. Signing will refuse it.
+    // The proposal is malformed. Ignoring the error here is safe, because signing rejects such a proposal.
     return ['its content cannot be read']
   }
 }
@@ -37,8 +37,8 @@ function describeFrame(proposal: Proposal, trusted: TrustState): string {
   const role = roleOf(proposal)
   const what = role === 'targets' ? 'targets revision' : role
   const { base } = proposal
-  // If `base.hash` is the network id, the proposal is the first document of its role. Root proposals are the exception, because the network
-  // id is also the hash of root 1.
+  // Show `none` if the document has no predecessor, in which case `base.hash` is the network id. This test does not work for roots, because
+  // the network id is also the hash of root 1.
   const from = role !== 'root' && base.hash === trusted.network ? 'none' : String(base.version)
   const until = textOf(field(proposal.body, 'expires'))
   const before = registerOf(trusted, role)

@@ -40,7 +40,7 @@ function harmOf(role: 'root' | 'targets', keys: number, threshold: number): stri
     : 'have two descriptors signed for one version, and so fork it at every peer'
 }
 
-/** Describes the keys of a role that stay the same. New signers need this, because they have not approved these keys before. */
+/** Lists a role's unchanged keys, for new signers who have never approved them. */
 export function describeSameRole(role: string, held: RawKeys): readonly string[] {
   return [`${role}: ${describeThreshold(held)}, as before`, ...held.keyIds.map(each => `  keeps: ${each}`)]
 }

@@ -84,7 +84,7 @@ function describeStart(upgrade: ClassUpgrade, { version, supersedes }: Descripto
   return supersedes.length === 0 ? '' : `, for peers that run version ${startOf(upgrade, version)}`
 }
 
-/** Describes how fast peers introduce the upgrade, and what a machine needs to run it (§2b). */
+/** Describes how quickly peers start serving the new version, and its system requirements (§2b). */
 function introduction({ introduceOverMs = introduceOverMsDefault, future, needs }: ClassUpgrade): readonly string[] {
   const ramp =
     introduceOverMs === 0

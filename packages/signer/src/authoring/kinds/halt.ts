@@ -69,7 +69,7 @@ function nextHalt(trusted: TrustState, { orders }: HaltChange, { version, expire
   const changed = new Set(orders.map(each => each.version))
   for (const order of orders) {
     const named = trusted.named.run[order.version - 1]
-    // If the authors' keys were just replaced, no trusted document names the version yet, and its chain id cannot be checked.
+    // Skip the chain id check if no trusted document lists the version, which happens right after the authors' keys are rotated.
     if (named !== undefined && named.chainId !== order.chainId)
       throw cannotPropose(`its order is for version ${order.version} of another history`)
   }
@@ -83,8 +83,8 @@ function nextHalt(trusted: TrustState, { orders }: HaltChange, { version, expire
 }
 
 /**
- * Picks the order to evict when the halt document is full: the `resume` order with the lowest version. The eviction affects only peers that
- * still hold an older halt for that version.
+ * Picks the entry to evict from a full halt document: the `resume` order with the lowest version. This affects only peers that received the
+ * halt but missed the resume.
  */
 function dispensable(current: ReadonlyMap<number, HaltOrder>, changed: ReadonlySet<number>): number | undefined {
   const free = [...current.values()].filter(each => !changed.has(each.version) && each.order === 'resume')
