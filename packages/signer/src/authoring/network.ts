@@ -42,7 +42,7 @@ export interface CreatedNetwork {
   readonly documents: {
     readonly root: Uint8Array
     readonly targets: Uint8Array
-    /** The first halt document. It has no orders, but it must exist because a snapshot must name a halt document. */
+    /** The first halt document. It is empty, but required because every snapshot must list a halt document. */
     readonly halt: Uint8Array
     /** The first admission document. It contains the policy, which decides whether peers need a certificate. */
     readonly admission: Uint8Array

@@ -70,11 +70,11 @@ export async function refreshTimestamp(
 }
 
 /**
- * Returns the numbers of the newest targets, halt and admission documents, which a new snapshot must list (§5). Returns undefined if this
- * peer lacks any of the three.
+ * Returns the numbers of the newest targets, halt and admission documents, for the next snapshot (§5). Returns undefined if this peer lacks
+ * any of the three.
  *
- * A halt or admission document is listed even if a key rotation has invalidated it. Mirror clients refuse a snapshot that drops a document
- * or lowers a document's number.
+ * Halt and admission documents are included even if a key rotation has invalidated them, because TUF clients reject a snapshot that drops a
+ * document or lowers its number.
  */
 export function joinOf(trusted: TrustState): SnapshotNumbers | undefined {
   const { targets } = trusted
@@ -123,7 +123,7 @@ function numberAfter(trusted: TrustState, role: 'snapshot' | 'timestamp', online
   )
 }
 
-/** Returns the lowest number above `after` that belongs to this signer. */
+/** Returns this signer's next document number: the lowest number above `after` for which `number % signers === index`. */
 export function nextNumber(after: number, { index = 0, signers = 1 }: Pick<OnlineKeys, 'index' | 'signers'>): number {
   invariant(index >= 0 && index < signers, 'a signer has an index below their number')
   const next = after + 1

@@ -40,7 +40,7 @@ export interface ProposalOf<Kind extends ProposalKind> {
 
 /** A proposal that was signed and later discarded. It could still be published if it gathers enough signatures. */
 export interface DiscardedProposal {
-  /** The hash of its descriptor. */
+  /** The hash of the discarded proposal's upgrade descriptor. */
   readonly hash: string
   /** The keys that are known to have signed the discarded proposal. */
   readonly keyIds: readonly string[]

@@ -5,7 +5,7 @@ import { numberLimit } from '../metadata/numbers.js'
 import { delegatorOf } from '../trust/settle.js'
 import type { TrustState } from '../trust/state.js'
 
-/** The roles whose documents people sign. Peers sign snapshots and timestamps automatically. */
+/** The roles whose documents are signed manually. Snapshots and timestamps are excluded, because peers sign them automatically. */
 export type ProposedRole = 'root' | 'targets' | 'halt' | 'admission'
 
 /** The trusted document of a role, without its parsed content. */

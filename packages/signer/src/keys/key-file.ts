@@ -73,7 +73,7 @@ export function encodeKeyFile(role: MetadataRole, key: PublicKey, part: PrivateP
   return `${JSON.stringify(content, undefined, 2)}\n`
 }
 
-/** Returns the key file's unencrypted fields, which the cipher authenticates along with the private key to detect tampering. */
+/** Returns the key file's plaintext metadata. The cipher authenticates this data along with the private key, to detect tampering. */
 export function labelOf(role: MetadataRole, key: PublicKey): Uint8Array {
   return canonicalBytes({ format: 2, role, keyId: key.keyId, scheme: key.scheme })
 }

@@ -20,7 +20,7 @@ export interface Ledger {
   discard(network: string, version: number, nowMs: number, signers?: (hash: string) => readonly string[]): Promise<void>
 }
 
-/** The entries of the kind `upgrade` for one version. */
+/** The ledger's records of signed and discarded upgrades for one version. */
 export interface SignedForVersion {
   readonly signed: readonly LedgerEntry[]
   readonly discarded: readonly LedgerEntry[]
@@ -36,9 +36,9 @@ const entrySchema = z.strictObject({
   /** sha-256 of the document's canonical body. In an `upgrade` entry, it is the sha-256 of the descriptor. */
   hash: z.string(),
   atMs: z.int(),
-  /** The version that the document adds. Only for targets that publish an upgrade. */
+  /** The network version that the signed document adds. Set only for a targets document that publishes an upgrade. */
   adds: z.int().min(1).optional(),
-  /** The ids of the other keys that had signed the document before. */
+  /** The ids of the keys that had already signed the document when this key signed it. */
   others: z.array(z.string()).optional(),
   /** Cancels the matching earlier entry, so that the key may sign different content with the same number. */
   discarded: z.literal(true).optional()
@@ -131,7 +131,7 @@ function isRecorded(known: readonly LedgerEntry[], entry: LedgerEntry): boolean 
   if (before.hash === hash) return true
   const version = kind === 'upgrade' ? number : before.adds === entry.adds ? entry.adds : undefined
   const what = version === undefined ? `${kind} revision ${number}` : `version ${version}`
-  // The error cannot suggest a higher number for an upgrade, because version numbers must be consecutive.
+  // Suggest the next number only for ordinary documents. An upgrade cannot skip a version number.
   const wayOut =
     version === undefined
       ? 'Use the next number, or publish what was signed'

@@ -13,7 +13,7 @@ export interface PublicKey {
   /** sha-256 of the key as canonical JSON. Only one JSON form of a key is accepted, so each key has exactly one id. */
   readonly keyId: string
   readonly scheme: Scheme
-  /** Ed25519: 32 bytes in lower-case hexadecimal. ECDSA: PEM with the uncompressed point, as OpenSSL writes it. */
+  /** The key material: 32 bytes in lower-case hexadecimal for Ed25519, or a PEM with an uncompressed point for ECDSA. */
   readonly public: string
 }
 

@@ -12,7 +12,7 @@ const revokedValue = z.strictObject({
 })
 export const exclusionSchema = z.strictObject({
   peer: peerIdText,
-  /** The peer's announcements are ignored up to and including this epoch (the peer's start count). If absent, they are always ignored. */
+  /** The exclusion applies until the peer's epoch (its start count) exceeds this value. If omitted, the exclusion is permanent. */
   upToEpoch: z.int().min(1).max(epochMax).optional()
 })
 const excludedValue = z.strictObject({
@@ -24,7 +24,7 @@ export const groupConfigurationSchema = z
     format: z.literal(1),
     group: z.string().regex(groupName),
     configuration: z.int().min(1),
-    /** sha-256 of the canonical form of the configuration before this one. In the first configuration, it is the network id. */
+    /** The sha-256 of the group's previous configuration, in canonical form. The first configuration uses the network id instead. */
     previous: digest,
     members: z.array(peerIdText).min(1).refine(isAscending, 'not in ascending order'),
     /** How many members may be down at the same time. */

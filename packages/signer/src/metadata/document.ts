@@ -10,10 +10,10 @@ import {
   type JsonObject
 } from './canonical.js'
 
-/** The roles whose keys are listed in the root. */
+/** The roles whose keys are listed in the root document. */
 export const topLevelRoles = ['root', 'targets', 'snapshot', 'timestamp'] as const
 export type TopLevelRole = (typeof topLevelRoles)[number]
-/** The roles whose keys are listed in the targets. */
+/** The roles whose keys are listed in the targets document. */
 export const delegatedRoles = ['halt', 'admission'] as const
 export type DelegatedRole = (typeof delegatedRoles)[number]
 
@@ -59,7 +59,7 @@ export interface Envelope {
 export interface Document extends Envelope {
   /** The canonical bytes of `signed`, which the signatures cover. */
   readonly body: Uint8Array
-  /** sha-256 of `body`. It identifies the document, whatever signatures a copy has. */
+  /** The sha-256 of `body`. It identifies the document regardless of which signatures are attached. */
   readonly bodyHash: string
 }
 

@@ -6,10 +6,13 @@ import { readPathVersion } from './target-entry.js'
 export const haltOrderSchema = z.strictObject({
   format: z.literal(1),
   version: z.int().min(1),
-  /** The chain id of the version. The number is not enough, because a forked network can have two versions with the same number (§6). */
+  /**
+   * The hash of the version's upgrade history. It identifies the version even if a fork has produced two versions with the same number
+   * (§6).
+   */
   chainId: digest,
   order: z.enum(['halt', 'resume']),
-  /** Whether to withdraw the simulation objects of this version too, so that its callers are refused (§4). */
+  /** Whether peers should also stop serving the halted version through simulation objects. Calls to that version are then refused (§4). */
   unload: z.boolean(),
   reason: z.string().max(300),
   at: z.iso.datetime()

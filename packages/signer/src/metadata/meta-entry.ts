@@ -36,7 +36,7 @@ function optional<T>(
   return found
 }
 
-/** Whether the entry names exactly this document. */
+/** Whether a snapshot or timestamp entry refers to exactly this document. */
 export function names(entry: MetaEntry, held: Held<unknown>): boolean {
   return (
     entry.version === held.version &&
@@ -50,7 +50,7 @@ export function compareDocuments(a: Document, b: Document): number {
   return a.version - b.version || a.expiresMs - b.expiresMs || compareHashes(a.bodyHash, b.bodyHash)
 }
 
-/** Returns a positive number if `a` is the lower hash, because the lower hash wins. */
+/** A tie-breaker that prefers the lower hash. Returns a positive number if `a` wins. */
 export function compareHashes(a: string, b: string): number {
   return a < b ? 1 : a > b ? -1 : 0
 }

@@ -1,8 +1,8 @@
 import type { MetadataRole } from './document.js'
 
 /**
- * How many more document numbers a role may use with each new version of its delegator (the document that lists the role's keys). Snapshots
- * and timestamps get a larger range, because they are signed often and several online signers share the range.
+ * How much each role's limit on document numbers rises per step; see {@link numberLimit}. Snapshots and timestamps need larger steps,
+ * because they are signed often and by several signers.
  */
 const numbersPerDelegator: Readonly<Record<MetadataRole, number>> = {
   // Root numbers need no limit, because they must be consecutive.

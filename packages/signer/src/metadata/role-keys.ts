@@ -39,7 +39,7 @@ export function readKeyTable(listed: JsonObject): KeyTable {
 /**
  * Reads the keys and the threshold of a role.
  *
- * @throws TypeError if the threshold cannot be met, or if the role names a key that `KeyTable` lacks
+ * @throws TypeError if the threshold cannot be met, or if the role refers to an unknown key
  */
 export function readRoleKeys(role: MetadataRole, json: Json | undefined, { ids }: KeyTable): RoleKeys {
   if (!isObject(json)) throw new TypeError(`the role ${role} is missing`)

@@ -7,7 +7,7 @@ import { readKeyTable, readRoleKeys, type Delegator, type RoleKeys } from './rol
 
 export interface RootMetadata extends Delegator {
   readonly roles: Readonly<Record<TopLevelRole, RoleKeys>>
-  /** The root's decisions on forks, by version (§6). */
+  /** How the root key holders have resolved each forked version, by version number (§6). */
   readonly decisions: ReadonlyMap<number, Decision>
 }
 
@@ -51,7 +51,7 @@ function readDecisions(own: Json | undefined): ReadonlyMap<number, Decision> {
     const version =
       isObject(each) && Object.keys(each).length === 2 ? positiveInteger(field(each, 'version')) : undefined
     const keep = version === undefined ? undefined : readKeep(field(each as JsonObject, 'keep'))
-    // Ascending order rules out two decisions on one version, and gives each list of decisions exactly one form.
+    // Require strictly ascending versions. This rules out duplicates and makes the list canonical.
     if (version === undefined || keep === undefined || version <= last) throw new TypeError('a decision is malformed')
     decisions.set(version, keep)
     last = version

@@ -4,7 +4,7 @@ import type { DelegatedRole } from './document.js'
 import { readMetaEntry, type MetaEntry } from './meta-entry.js'
 import { assertSame } from './model.js'
 
-/** The documents that a snapshot names: the newest targets, halt and admission document. */
+/** The content of a snapshot: references to the newest targets, halt and admission documents. */
 export type SnapshotMetadata = Readonly<Record<'targets' | DelegatedRole, MetaEntry>>
 
 /** Reads the content of a snapshot. @throws TypeError if the body is not snapshot metadata */

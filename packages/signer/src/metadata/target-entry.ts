@@ -10,8 +10,8 @@ export interface TargetEntry {
 type ModelJson = Parameters<typeof Targets.fromJSON>[0]
 
 /**
- * Reads the table `targets` of a document. The TUF library copies the whole table for each entry, which takes quadratic time. So the
- * library checks the document without its entries, and `readTargetEntry` checks each entry alone.
+ * Reads a document's `targets` table. The TUF library takes quadratic time on large tables, so it validates the document without the
+ * entries. `readTargetEntry` then validates each entry separately.
  *
  * @throws TypeError if there is no table
  */

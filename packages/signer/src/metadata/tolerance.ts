@@ -9,7 +9,7 @@ export interface Quorum {
 export interface Tolerance {
   /** How many dishonest key holders the role tolerates. A dishonest holder may sign conflicting documents or refuse to sign. */
   readonly dishonest: number
-  /** How many holders can be absent, because they lost their key or are away. */
+  /** How many key holders can be unavailable while the remaining holders still meet the threshold. */
   readonly absent: number
 }
 

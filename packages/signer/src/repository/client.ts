@@ -35,7 +35,7 @@ export interface RepositoryFetcher {
 
 /** Stores the metadata that a client trusts, by file name: `root.json`, `timestamp.json`, … */
 export interface RepositoryStore {
-  /** Returns undefined if the file was never written. */
+  /** Reads a stored file, or returns undefined if it does not exist. */
   read(file: string): Promise<Uint8Array | undefined>
   /** Writes the whole file or nothing. */
   write(file: string, bytes: Uint8Array): Promise<void>
@@ -52,7 +52,7 @@ export interface RepositoryClientInit {
 
 /** The metadata that a refresh has verified, in the order of verification. */
 export interface RefreshedRepository {
-  /** All roots, from the stored one to the newest one. */
+  /** The chain of root documents, from the stored root to the newest root. */
   readonly roots: readonly TrustedRoot[]
   readonly timestamp: TrustedTimestamp
   readonly snapshot: TrustedSnapshot

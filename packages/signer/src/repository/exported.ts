@@ -19,8 +19,8 @@ export interface RepositoryFiles {
 }
 
 /**
- * Exports a peer's trust documents as a TUF repository. TUF clients accept only documents that a fresh timestamp covers. While the peer's
- * documents do not match such a timestamp, the verdict is `ignore` with a reason (§5).
+ * Exports a peer's trust documents as a TUF repository (§5). Returns `ignore` with a reason if no unexpired timestamp covers the documents,
+ * because TUF clients would reject the export.
  */
 export function repositoryOf(state: TrustState, nowMs: number): Verdict<RepositoryFiles> {
   const flaw = flawOf(state, nowMs)
@@ -59,7 +59,7 @@ function flawOf(state: TrustState, nowMs: number): string | undefined {
   if (fork !== undefined) {
     return `version ${fork.version} is forked, and the root has to decide first (instar network resolve ${fork.version})`
   }
-  // The newest targets document must agree with the root's fork decisions, because TUF clients do not read those decisions.
+  // Standard TUF clients do not read the root's fork decisions. Export only if the targets document already lists the winning descriptors.
   for (const [version, { hash }] of targets.model.upgrades) {
     if (state.named.run[version - 1]?.hash !== hash) {
       return `the newest targets name another version ${version} than counts, and have to be signed again (instar network renew --role targets)`

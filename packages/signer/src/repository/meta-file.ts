@@ -9,7 +9,7 @@ export interface FileFacts {
   readonly hashes: ReadonlyMap<HashAlgorithm, string> | undefined
 }
 
-/** The entry with which a timestamp names the snapshot, or a snapshot names targets metadata. */
+/** A reference to another metadata file: from a timestamp to the snapshot, or from a snapshot to a targets file. */
 export interface MetaFile extends FileFacts {
   readonly version: number
 }

@@ -62,7 +62,7 @@ export interface TargetFacts extends FileFacts {
 
 export interface Delegation extends RoleKeys {
   readonly name: string
-  /** Whether the search for a path ends with this role, if the role is allowed to sign the path. */
+  /** If true and a path matches this role's patterns, later roles are not searched for that path. */
   readonly terminating: boolean
   readonly paths: readonly string[] | undefined
   /** The role is allowed to sign a path if the sha-256 of the path starts with one of these hexadecimal texts. */

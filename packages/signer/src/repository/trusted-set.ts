@@ -27,7 +27,7 @@ export type TrustedTimestamp = Trusted<TimestampModel>
 export type TrustedSnapshot = Trusted<SnapshotModel>
 export type TrustedTargets = Trusted<TargetsModel>
 
-/** The keys and the threshold of a role, from the metadata that delegate it. */
+/** A role's keys and signature threshold, as listed in its parent's metadata. */
 export interface Delegator {
   readonly keys: RepositoryKeys
   readonly role: RoleKeys
@@ -81,7 +81,7 @@ export function judgeSuccessor(before: TrustedTimestamp | undefined, next: Trust
   return named < known ? reject('Rollback', `it names snapshot ${named}, and ${known} was named before`) : accept(true)
 }
 
-/** Verifies a snapshot, whether or not the timestamp names it. */
+/** Verifies a snapshot's format and signatures. Does not check that the timestamp refers to this snapshot. */
 export function judgeSnapshot(root: TrustedRoot, bytes: Uint8Array): Verdict<TrustedSnapshot> {
   return judge(bytes, 'snapshot', delegatorOf(root, 'snapshot'), readSnapshotModel)
 }

@@ -6,7 +6,9 @@ type Admission = Held<AdmissionMetadata>
 
 export interface AdmissionRegister {
   readonly admission: Admission | undefined
-  /** At most one conflicting document with the same number as the active admission document, kept as evidence of a mistake or attack. */
+  /**
+   * Evidence of a mistake or attack: a different admission document with the same number as the active document. Holds at most one entry.
+   */
   readonly admissionEvidence: readonly Admission[]
   /** The newest admission document, if a key rotation invalidated it and no replacement has been signed. Otherwise empty. */
   readonly lapsedAdmissions: readonly Admission[]

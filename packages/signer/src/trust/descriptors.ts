@@ -41,8 +41,8 @@ function keepDescriptor(state: TrustState, held: HeldDescriptor): TrustState {
 }
 
 /**
- * Restores a descriptor from the peer's store even if no trusted targets document lists it, because after a rotation of the authors' keys
- * this may be the only copy. Restoring is safe: an unlisted descriptor has no effect.
+ * Restores an upgrade descriptor from the peer's store, even if no trusted targets document lists it. An unlisted descriptor has no effect,
+ * but it may be needed again after the authors' keys are rotated.
  */
 export function restoreDescriptor(state: TrustState, bytes: Uint8Array): TrustState {
   const parsed = parseDescriptor(bytes)

@@ -38,8 +38,8 @@ export function documentsOf(state: TrustState): readonly TrustedDocument[] {
 }
 
 /**
- * Orders the targets documents for storage. In a fork, a peer keeps the descriptor that it saw first. Documents that list this descriptor
- * are stored first, so that the peer makes the same choice after a restart.
+ * Sorts the targets documents for storage, so that a restart does not switch the peer to the other side of a fork. A peer follows the
+ * descriptor that it sees first, so the documents for its current side come first.
  */
 function revisionsInOrder({ targets, targetsEvidence, named }: TrustState): readonly Held<TargetsMetadata>[] {
   if (targets === undefined) return []
@@ -66,7 +66,7 @@ export function restoreTrust(network: string, documents: Iterable<Uint8Array>): 
     const result = trust(state, document, Infinity)
     state = result.state
     if (result.verdict.verdict === 'accept') continue
-    // After a key rotation, a stored document may have too few valid signatures. The peer still needs it, so restore it as lapsed.
+    // A key rotation may have invalidated the stored document. Restore it as `lapsed`, because the role's next document builds on it.
     const lapsed = result.verdict.code === 'NeedsNewerTrust' ? restoreLapsed(state, document) : undefined
     if (lapsed === undefined) refused.push(document)
     else state = lapsed

@@ -9,7 +9,7 @@ import { authorizedKeys, thresholdOf } from './holders.js'
 import { freshUntilMs, missingDescriptors, trustedUpgrades } from './reading.js'
 import type { TrustState } from './state.js'
 
-/** Describes what is trusted, one line per fact, for `instar network show`. */
+/** Describes the trust state as lines of text, for `instar network show`. */
 export function explainTrust(state: TrustState, nowMs: number): readonly string[] {
   const root = state.roots.at(-1)
   const lines = [`network ${state.network}`]

@@ -7,8 +7,8 @@ export interface ForkEvidence extends Fork {
 }
 
 /**
- * One of the two descriptors of a forked version. `revision` is the number of the newest targets document that names it. `signedBy` has the
- * ids of the keys that signed this document.
+ * One of the two conflicting descriptors of a forked version. `revision` is the number of the newest targets document that lists the
+ * descriptor. `signedBy` holds the ids of that document's signing keys.
  */
 export interface ForkSide {
   readonly hash: string

@@ -4,7 +4,7 @@ import { compareDocuments } from '../metadata/meta-entry.js'
 
 type Halts = Held<HaltMetadata>
 
-/** The newest halt document, and older ones with orders that still apply. */
+/** The newest halt document, and older halt documents whose halt or resume orders still apply. */
 export interface HaltRegister {
   /** The newest halt document, or undefined if a key rotation invalidated it. There is no fallback to an older document (R19). */
   readonly halt: Halts | undefined
@@ -45,10 +45,10 @@ export interface EffectiveOrder {
 }
 
 /**
- * Finds the order that applies to each version. This is the order in the newest document that mentions the version. If two such documents
- * have the same number, `halt` wins over `resume`: a wrong halt can be undone, but a wrong resume cannot.
+ * Finds the halt or resume order in force for each version. The newest document that mentions the version wins. In a tie, `halt` beats
+ * `resume`, because only a mistaken halt can be undone.
  *
- * Versions are compared by number and chain id, because a forked network can have two versions with one number.
+ * Versions are identified by number and chain id, because a fork can produce two versions with the same number.
  */
 export function effectiveOrders(documents: readonly Halts[]): ReadonlyMap<string, EffectiveOrder> {
   const orders = new Map<string, EffectiveOrder>()

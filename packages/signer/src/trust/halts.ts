@@ -3,10 +3,11 @@ import { compareOrders, effectiveOrders } from './halt-register.js'
 import type { TrustState } from './state.js'
 
 /**
- * Returns the halt or resume order in force for each version, sorted by version (§4). Orders apply even if trust is stale.
+ * Returns the halt or resume order in force for each version, sorted by version (§4). These orders apply even if the trust documents have
+ * expired.
  *
- * An order applies only if its chain id matches the version. The peer cannot check the chain id of a version that is unknown, forked, or
- * later than a fork. For such a version, the strictest order applies.
+ * An order must match the version's chain id (the hash of its history). If the chain id is unknown, or ambiguous because of a fork, the
+ * strictest order applies.
  */
 export function haltsOf({ halt, haltEvidence, lapsed, named }: TrustState): ReadonlyMap<number, HaltOrder> {
   const documents = [...(halt === undefined ? [] : [halt]), ...haltEvidence, ...lapsed.halts]

@@ -21,12 +21,12 @@ const headsSchema = z.object({
   network: digest,
   root: head.optional(),
   targets: head.optional(),
-  /** The halt and admission heads are omitted if the peer has no targets document, which is needed to verify both. */
+  /** `halt` and `admission` are omitted if the peer has no targets document, because that document lists the keys that verify them. */
   halt: head.optional(),
   admission: head.optional(),
   snapshot: head.optional(),
   timestamp: head.optional(),
-  /** The time until which trust is fresh, in milliseconds since 1970. 0 if no timestamp covers the documents of the peer. */
+  /** When the peer's trust documents expire, in milliseconds since 1970. 0 if no signed timestamp covers the documents. */
   freshUntilMs: z.int().min(0),
   /** The number of descriptors that the peer has, counted from version 1 up to the first gap. */
   descriptors: z.int().min(0).max(1_000_000),
@@ -57,15 +57,18 @@ export function headsOf(state: TrustState): Heads {
 }
 
 /**
- * Computes one hash over all evidence documents, to keep the summary below 1 KiB. If two peers' hashes differ, the peers exchange all their
- * evidence, which is only a few documents.
+ * Computes a single hash over all conflicting documents kept as evidence, so that the summary stays below 1 KiB. If two peers' hashes
+ * differ, the peers exchange all of these few documents.
  */
 function evidenceHead(state: TrustState): Pick<Heads, 'evidence'> {
   const hashes = evidenceToShare(state).map(each => each.bodyHash)
   return hashes.length === 0 ? {} : { evidence: canonicalHash(hashes.sort()) }
 }
 
-/** Returns the evidence documents to send to other peers. Empty if this peer has no targets document, which receivers need for verification. */
+/**
+ * Returns the conflicting documents to share with other peers as evidence. Empty if this peer has no targets document, which receivers need
+ * to verify them.
+ */
 function evidenceToShare(state: TrustState): readonly Held<unknown>[] {
   return state.targets === undefined ? [] : evidenceOf(state)
 }
@@ -90,8 +93,8 @@ export function parseHeads(value: unknown): Verdict<Heads> {
 export function documentsAhead(state: TrustState, heads: Heads, nowMs: number): readonly Uint8Array[] {
   if (heads.network !== state.network) return []
   const ahead: Held<unknown>[] = state.roots.slice(heads.root?.version ?? 0)
-  // A new root or targets document may rotate keys and invalidate the other peer's documents. That peer therefore needs this peer's
-  // documents, even if their numbers are lower.
+  // A new root or targets document may rotate keys, which would invalidate the receiver's other documents. In that case send ours as
+  // replacements, even if their numbers are lower.
   const rotates = ahead.length > 0
   let delegatorChanges = rotates
   for (const role of registerRoles) {
@@ -103,8 +106,8 @@ export function documentsAhead(state: TrustState, heads: Heads, nowMs: number): 
   }
   if (evidenceHead(state).evidence !== heads.evidence) ahead.push(...evidenceToShare(state))
   const { snapshot, timestamp, timestampAhead } = state
-  // If the other peer's timestamp exceeds the maximum lifetime, that peer accepts any valid snapshot and timestamp as replacements, even
-  // with lower numbers.
+  // The other peer may hold a timestamp that expires too far in the future. If so, send our snapshot and timestamp as replacements, even if
+  // their numbers are lower.
   const isMistaken = credible(heads.freshUntilMs, nowMs) !== heads.freshUntilMs
   if (snapshot !== undefined && isAhead(snapshot, rotates || isMistaken ? undefined : heads.snapshot))
     ahead.push(snapshot)

@@ -11,13 +11,13 @@ type Timestamp = Held<TimestampMetadata>
 
 export interface OnlineRegisters {
   readonly snapshot: Snapshot | undefined
-  /** The timestamp that names `snapshot`. */
+  /** The timestamp document that refers to `snapshot`. */
   readonly timestamp: Timestamp | undefined
   /** A timestamp whose snapshot has not arrived yet. */
   readonly timestampAhead: Timestamp | undefined
 }
 
-/** The targets, halt and admission document. A snapshot names these three (§5). */
+/** The three documents that a snapshot refers to: targets, halt and admission (§5). */
 export interface NamedRegisters {
   readonly targets: Held<TargetsMetadata> | undefined
   readonly halt: Held<HaltMetadata> | undefined
@@ -27,8 +27,8 @@ export interface NamedRegisters {
 /**
  * Picks the active snapshot and timestamps (§5).
  *
- * A snapshot is *dominated* if this peer has a newer document than the snapshot lists. A dominated snapshot does not make trust fresh. The
- * peer keeps it only to prevent reuse of its number, and replaces it with any snapshot that is not dominated.
+ * A snapshot is outdated ("dominated") if this peer has a newer document than the snapshot lists. Any up-to-date snapshot replaces it.
+ * Until then, the outdated snapshot is kept only so that its number is not reused.
  */
 export function settleOnline(
   registers: NamedRegisters,
@@ -52,7 +52,7 @@ export function settleOnline(
   )
   return {
     snapshot,
-    // Choose the timestamp with the latest expiry rather than the highest number, because the expiry determines how long trust is fresh.
+    // Prefer the timestamp with the latest expiry over the highest number, because it keeps the trust documents valid for longest.
     timestamp: highest(vouching, (a, b) => a.expiresMs - b.expiresMs || compareDocuments(a, b)),
     timestampAhead: highest(
       ahead,
@@ -61,17 +61,17 @@ export function settleOnline(
   }
 }
 
-/** Whether the snapshot names an older document than this peer has. */
+/** Whether the snapshot is outdated: this peer has a newer document than the snapshot lists. */
 export function isDominated({ model }: Snapshot, registers: NamedRegisters): boolean {
   return registerRoles.some(role => model[role].version < (activeOf(registers, role)?.version ?? 0))
 }
 
-/** Returns the roles for which the snapshot names a newer document than this peer has. */
+/** Returns the roles for which the snapshot lists a newer document than this peer has. */
 export function namesAbsent({ model }: Snapshot, registers: NamedRegisters): readonly RegisterRole[] {
   return registerRoles.filter(role => model[role].version > (activeOf(registers, role)?.version ?? 0))
 }
 
-/** Whether the snapshot names exactly the documents that this peer has. */
+/** Whether the snapshot lists exactly the documents that this peer has. */
 export function namesAll({ model }: Snapshot, registers: NamedRegisters): boolean {
   return registerRoles.every(role => {
     const held = activeOf(registers, role)

@@ -53,21 +53,20 @@ export function rolesToSign(state: TrustState, nowMs: number): readonly Metadata
   })
 }
 
-/** Peers with online keys renew snapshots and timestamps automatically. */
+/** Whether peers sign this role's documents automatically. */
 function isOnline(role: MetadataRole): boolean {
   return role === 'snapshot' || role === 'timestamp'
 }
 
 /**
- * Returns the time until which trust is fresh (§5), in milliseconds since 1970 by the wall clock. This is the earliest expiry of all
- * documents involved, or 0 if no timestamp covers the documents of this peer. After this time no new upgrade starts, but everything that
- * was trusted remains so.
+ * Returns when the peer's trust documents expire (§5), in wall-clock milliseconds since 1970. This is their earliest expiry, or 0 if no
+ * timestamp covers them. After that time no new upgrade starts, but trusted versions stay trusted.
  */
 export function freshUntilMs(state: TrustState): number {
   const { roots, targets, snapshot, timestamp, halt, admission } = state
   const root = roots.at(-1)
   if (root === undefined || targets === undefined || snapshot === undefined || timestamp === undefined) return 0
-  // Either a document that the snapshot names has not arrived, or this peer has a newer document than the snapshot names.
+  // The snapshot does not match this peer's documents: a listed document is missing, or the snapshot is outdated.
   if (!namesAll(snapshot, state)) return 0
   const all = [root, targets, snapshot, timestamp, halt, admission]
   return Math.min(...all.map(each => each?.expiresMs ?? Infinity))

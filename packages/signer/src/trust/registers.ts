@@ -14,8 +14,8 @@ import { candidatesOf, delegatorOf, heldDocuments, settle, type Candidates } fro
 import type { Lapsed, TrustState } from './state.js'
 
 /**
- * Judges a document of any role except root. The content is fully parsed only after the signatures are verified (R19). {@link settle} then
- * chooses between the new document and the peer's existing documents.
+ * Verifies and applies a document of any role except root. The content is fully parsed only after the signatures are verified (R19). {@link
+ * settle} then chooses between the new document and the existing documents.
  */
 export function judgeRegister(state: TrustState, document: Document, nowMs: number): Verdict<TrustState> {
   const delegator = delegatorOf(state, document.role)

@@ -7,8 +7,8 @@ import { candidatesOf, judgeAgain, settle } from './settle.js'
 import type { TrustState } from './state.js'
 
 /**
- * Judges a root document. The hash of root 1 must equal the network id. Each later root must meet the previous root's signature threshold,
- * so that no root can be skipped. It must also meet its own threshold, which proves that its keys are usable.
+ * Verifies and applies a root document. The hash of root 1 must equal the network id. Each later root must meet the previous root's
+ * signature threshold. It must also meet its own threshold, which proves that its keys are usable.
  */
 export function judgeRoot(state: TrustState, document: Document): Verdict<TrustState> {
   const newest = state.roots.length

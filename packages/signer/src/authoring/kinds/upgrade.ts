@@ -83,7 +83,7 @@ export function knownTargets({ named, targets }: TrustState, signed: JsonObject)
   const before = field(signed, 'targets')
   const known = named.run.map(each => [each.version, each] as const)
   const { run, decisions } = named
-  // If the root rejected all descriptors of a version, all later versions are invalid too.
+  // When the root resolves a fork by rejecting both descriptors, that version and all later versions become invalid.
   const end = Math.min(...[...decisions.keys()].filter(version => version > run.length))
   const versions = [...(targets?.model.upgrades.keys() ?? [])]
   const lost = new Set(versions.filter(version => decisions.has(version) || version >= end).map(upgradePath))
