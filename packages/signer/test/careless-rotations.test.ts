@@ -47,18 +47,17 @@ type Renewed = (typeof renewed)[number]
 
 type Step =
   /**
-   * Replaces keys of a role: one is added, one is removed, or both. The proposal builds on the trusted documents, or on all proposals so
-   * far (`--after`).
+   * Proposes a key rotation for a role. With `after`, the proposal builds on all earlier proposals instead of only the published documents.
    */
   | { readonly do: 'rotate'; readonly role: MetadataRole; readonly adds: boolean; readonly after: boolean }
   | { readonly do: 'renew'; readonly role: Renewed; readonly after: boolean }
   /** Publishes this many of the newest proposals, in the order in which they were written or in reverse. */
   | { readonly do: 'publish'; readonly count: number; readonly reversed: boolean; readonly joined: boolean }
-  /** A peer with online keys signs the documents that are due. */
+  /** A peer signs a new snapshot and timestamp, if they are due. */
   | { readonly do: 'join' }
   /** The peer that was offline exchanges documents with the others. */
   | { readonly do: 'meet' }
-  /** A peer that was offline for a long time offers every document that ever existed. */
+  /** Replays every document that ever existed, as a peer might after a long time offline. */
   | { readonly do: 'offer' }
 
 const steps: fc.Arbitrary<readonly Step[]> = fc.array(
@@ -206,7 +205,7 @@ function expectShut(state: TrustState): void {
   if (isFresh) expect(admissionOf(state).revoked).toContain(serial)
 }
 
-/** A command that fails with an error message must change nothing. */
+/** Returns whether an action succeeded. An `InstarError` is an expected failure; any other error is rethrown. */
 async function tolerant(action: Promise<void>): Promise<boolean> {
   try {
     await action

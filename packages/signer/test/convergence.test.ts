@@ -66,7 +66,7 @@ beforeAll(async () => {
   forked = [...life, other, await signTargets(4, [one, two, other], [authors[0]!, authors[1]!])]
 })
 
-/** Returns everything that must be equal at two peers, besides the bytes of their documents. */
+/** Returns the parts of a trust state that must be equal once two peers have converged. */
 function essence(state: TrustState) {
   const hashes = documentsOf(state).map(each => each.info.hash)
   return {

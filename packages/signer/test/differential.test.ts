@@ -58,7 +58,10 @@ class Oracle {
     return readFile(join(this.metadataDir, `${role}.json`)).catch(() => undefined)
   }
 
-  /** tuf-js keeps its cached snapshot if the timestamp names another hash for the same number. Instar fetches the snapshot again (§5). */
+  /**
+   * Detects a known difference between the two clients. If a snapshot's hash changes but its number does not, tuf-js keeps its cached copy,
+   * while Instar refetches it (§5).
+   */
   async keepsAnotherSnapshot(): Promise<boolean> {
     const [timestamp, snapshot] = [await this.stored('timestamp'), await this.stored('snapshot')]
     if (timestamp === undefined || snapshot === undefined) return false
@@ -94,7 +97,10 @@ async function delegate(repository: ScriptedRepository): Promise<void> {
   await repository.publish('targets', 'snapshot', 'timestamp')
 }
 
-/** Judges documents in any order. Those that need a newer root are judged again later, as in an exchange between peers. */
+/**
+ * Applies all of a repository's documents to a trust state. Repeats until nothing changes, because a document may come before the root that
+ * it needs.
+ */
 function feedAll(state: TrustState, { files, nowMs }: ScriptedRepository): TrustState {
   for (let before: TrustState | undefined; before !== state;) {
     before = state

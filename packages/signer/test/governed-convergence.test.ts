@@ -74,7 +74,8 @@ beforeAll(async () => {
     ...[await signHalt(4, [orderAt(atTwo, 3, { unload: true })], [newHalt])],
     ...[await signTargets(4, [one, two, other], [b!, c!], year, after), other],
     await signDocument({ ...nextRoot(2, keysOf(net), { targets: 2 }), instar: decided }, root),
-    // Peers may have seen different halts from the lost key. They agree again once the new key signs orders for both versions.
+    // Peers may disagree about which halts the lost key signed. They converge once the new key signs a halt document that covers both
+    // versions.
     ...[await signAdmission(3, 'certificate', admission), await signHalt(5, [orderAt(atTwo, 1), resume], [newHalt])],
     await signSnapshot(4, { targets: 4, halt: 5, admission: 3 }, snapshot[0]!),
     await signTimestamp(4, 4, timestamp[0]!, 7.5 * dayMs)
@@ -83,8 +84,8 @@ beforeAll(async () => {
 })
 
 /**
- * Returns everything that must be equal at two peers. The stored descriptors can differ, because they depend on when the root's decision
- * arrived.
+ * Returns the parts of a trust state that must be equal once two peers have converged. Stored descriptors are excluded, because they depend
+ * on when a peer learned how the fork was resolved.
  */
 function essence(state: TrustState) {
   const metadata = documentsOf(state).filter(each => each.info.role !== 'descriptor')
@@ -115,7 +116,7 @@ describe('halt, admission and decisions', () => {
       admission: { policy: 'certificate' }
     })
     expect(trustedUpgrades(final)).toHaveLength(3)
-    // A halt no longer applies if it refers to the descriptor that the root rejected.
+    // A halt no longer applies if it refers to the losing side of a resolved fork.
     expect([...haltsOf(final).values()].map(each => `${each.order} ${each.version}`)).toEqual(['halt 1', 'resume 2'])
     fc.assert(
       fc.property(shuffled(count), order => {
@@ -175,8 +176,8 @@ describe('halt, admission and decisions', () => {
     let behind = emptyTrust(net.network)
     for (const document of life) {
       expect(isBehind(behind, headsOf(final), nowMs)).toBe(true)
-      // The peer may need a second exchange to get the winning descriptor. Until it learns the root's decision, it treats the losing
-      // descriptor as version 3 and requests no replacement.
+      // Sync twice. The first sync delivers the root that resolves the fork. Only then can the peer see that it lacks the winning
+      // descriptor.
       let state = feed(behind, documentsAhead(final, headsOf(behind), nowMs))
       state = feed(state, documentsAhead(final, headsOf(state), nowMs))
       expect(essence(state)).toEqual(essence(final))

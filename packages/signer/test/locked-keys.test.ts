@@ -25,7 +25,7 @@ const passphrase = 'correct horse battery staple'
 const sealed = { passphrase, logN: 10 }
 const bytes = Buffer.from('what is signed')
 
-/** Creates a passphrase source. It returns these passphrases one after the other, then repeats the last one, and records the questions. */
+/** Creates a fake passphrase prompt that records each request. It returns the given passphrases in order, then repeats the last one. */
 function answers(...all: string[]): { readonly source: PassphraseSource; readonly questions: string[] } {
   const questions: string[] = []
   const source: PassphraseSource = async ({ file, wrong }) => {

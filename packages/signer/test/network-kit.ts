@@ -138,7 +138,7 @@ export async function testNetwork(
   }
 }
 
-/** Judges documents in order, whatever the verdicts are, and returns the last state. */
+/** Applies documents to a trust state in order, ignoring the verdicts, and returns the final state. */
 export function feed(state: TrustState, documents: readonly Uint8Array[]): TrustState {
   return documents.reduce((each, document) => trust(each, document, nowMs).state, state)
 }
@@ -269,7 +269,7 @@ export function memoryLedger(): Pick<Ledger, 'record'> {
   return { record: async () => {} }
 }
 
-/** Judges documents as in an exchange between peers: those that need newer trust are judged again, until nothing changes. */
+/** Applies documents to a trust state repeatedly until nothing changes, so that documents that arrive too early are retried. */
 export function settled(state: TrustState, documents: readonly Uint8Array[]): TrustState {
   for (let round = 0; round < 20; round++) {
     const next = feed(state, documents)

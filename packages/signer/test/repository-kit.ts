@@ -29,7 +29,7 @@ export class ScriptedRepository {
   readonly files = new Map<string, Uint8Array>()
   readonly requests: string[] = []
   nowMs = startMs
-  /** Whether timestamp and snapshot state the length and hash of the files that they name. */
+  /** Whether the timestamp and snapshot include the length and hash of the files that they refer to. */
   withHashes = false
   targets: Record<string, JsonObject> = {}
   delegations: JsonObject | undefined
@@ -75,7 +75,7 @@ export class ScriptedRepository {
     this.snapshotMeta = { ...this.snapshotMeta, [`${name}.json`]: this.metaOf(version, bytes) }
   }
 
-  /** Replaces the keys of a role. The next root names them. */
+  /** Replaces a role's keys. The next published root lists the new keys. */
   rotate(role: TopRole, keys: readonly KeyPair[], threshold = keys.length): void {
     Object.assign(this.roles[role], { keys, threshold })
   }

@@ -72,7 +72,9 @@ const wrong = {
   member: fc.record({ do: fc.constant('member' as const), present: fc.boolean() })
 }
 
-/** Attacks that only a client with an earlier state can notice. The client reads the repository after each step. */
+/**
+ * The steps below build rollback attacks. A client can detect a rollback only if it saw the earlier state, so it refreshes after each step.
+ */
 const publishAll: Step = { do: 'publish', roles: ['targets', 'snapshot', 'timestamp'] }
 const seen = (step: Step): readonly Step[] => [step, publishAll, { do: 'refresh' }]
 const attacks = fc.oneof(

@@ -58,7 +58,7 @@ async function signAll<P extends Proposal>(proposal: P, signers: readonly Signer
   return signed
 }
 
-/** Proposes a root that replaces the key `out` with `fresh`. The two root keys that were not stolen sign it. */
+/** Proposes a root that replaces the key `out` with `fresh`, signed by the two uncompromised root keys. */
 async function rotate(
   trusted: TrustState,
   role: 'root' | 'targets' | 'snapshot' | 'timestamp',
@@ -80,7 +80,7 @@ async function rotateDelegated(
   return signAll(proposal, [net.key('targets', 0), net.key('targets', 1)], trusted)
 }
 
-/** Returns the highest document number that a thief can sign. */
+/** Returns the highest document number that an attacker with a stolen key can sign. */
 const highest = (role: MetadataRole) => numberLimit(role, 1) - 1
 
 const publish = async (trusted: TrustState, proposals: readonly Proposal[], keys: OnlineKeys | undefined = online) =>
@@ -131,7 +131,7 @@ describe('a stolen key that signed the highest possible number', () => {
     const stolen = await signTargets(highest('targets'), [net.created.descriptor, evil], thieves)
     const driven = feed(net.state, [stolen, evil])
     expect(trustedUpgrades(driven)).toHaveLength(2)
-    // One new root removes the thieves' keys, and names the remaining author and two new ones.
+    // A single new root removes the stolen keys, keeps the remaining author and adds two new authors.
     const fresh = [createKeyPair(), createKeyPair()] as const
     const roles = { targets: { add: fresh.map(each => each.key), remove: thieves.map(each => each.key.keyId) } }
     const rotation = await signAll(
@@ -268,7 +268,8 @@ describe('one stolen key of an author, below the threshold', () => {
     const rotation = await rotate(before, 'targets', stolen, fresh)
     const { state: rotated } = await publish(before, [rotation], undefined)
     const again = propose('targets', { roles: {} }, { trusted: rotated, nowMs })
-    // The new document number is higher than any that the old keys could sign, so the remaining author's ledger cannot block it.
+    // After the key rotation, numbering jumps past the old keys' range, so the new document cannot conflict with any document signed
+    // before.
     expect(again.body['version']).toBe(highest('targets') + 1)
     const signed = await signAll(again, [net.key('targets', 1), fresh], rotated)
     const all = await publish(before, [rotation, signed])

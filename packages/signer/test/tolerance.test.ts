@@ -91,7 +91,7 @@ describe('one dishonest holder', () => {
         signDocument(nextRoot(2, keysOf(network), { root: threshold, targets: i + 1 }), signers)
       )
       const [one, other] = await Promise.all(bodies)
-      // Each half of the network receives one root first and keeps it.
+      // Simulate two halves of a network that receive the conflicting roots in opposite order. Each half keeps the first valid root.
       const halves = [feed(network.state, [one!, other!]), feed(network.state, [other!, one!])]
       expect(new Set(halves.map(each => each.roots.at(-1)?.bodyHash)).size).toBe(roots)
     }

@@ -108,8 +108,8 @@ function verifyAgain<Model>(held: Held<Model>, role: MetadataRole, delegator: De
 }
 
 /**
- * Returns the document that lists a role's keys, and that document's number. The newest targets document lists the halt and admission keys,
- * even if it is {@link Lapsed}. The newest root lists all other keys.
+ * Returns the document that lists a role's keys, with its number. For halt and admission, this is the newest targets document, even if a
+ * key rotation invalidated it ({@link Lapsed}). For other roles, it is the newest root.
  */
 export function delegatorOf(
   { roots, targets, lapsed }: TrustState,

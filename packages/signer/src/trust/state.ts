@@ -23,21 +23,24 @@ export interface TrustState {
   readonly targetsEvidence: readonly Held<TargetsMetadata>[]
   /** The newest halt document that is validly signed by the current halt keys. */
   readonly halt: Held<HaltMetadata> | undefined
-  /** Additional halt documents, kept because their orders still apply or because they have the same number as `halt`. */
+  /**
+   * Other halt documents worth keeping: they contain a halt or resume order still in force, or conflict with `halt` by having the same
+   * number.
+   */
   readonly haltEvidence: readonly Held<HaltMetadata>[]
   /** The newest admission document that is validly signed by the current admission keys. */
   readonly admission: Held<AdmissionMetadata> | undefined
-  /** Another admission document with the same number as `admission`, if there is one. */
+  /** A conflicting admission document with the same number as `admission`, if any, kept as evidence. */
   readonly admissionEvidence: readonly Held<AdmissionMetadata>[]
   readonly snapshot: Held<SnapshotMetadata> | undefined
-  /** The timestamp that names `snapshot`. */
+  /** The timestamp document that refers to `snapshot`. */
   readonly timestamp: Held<TimestampMetadata> | undefined
   /** A timestamp whose snapshot has not arrived yet. */
   readonly timestampAhead: Held<TimestampMetadata> | undefined
   readonly lapsed: Lapsed
   /**
-   * Descriptors by hash. A descriptor is trusted only while a trusted targets document lists it. Descriptors are kept during a rotation of
-   * the authors' keys, because they will be listed again and may no longer be available from their author.
+   * Upgrade descriptors by hash. A descriptor is trusted only while a trusted targets document lists it. Descriptors survive a rotation of
+   * the authors' keys, because the next targets document will list them again.
    */
   readonly descriptors: ReadonlyMap<string, HeldDescriptor>
   /** All upgrades that are listed in `targets` or `targetsEvidence`; see `named.ts`. */
@@ -63,7 +66,7 @@ export interface Lapsed {
 
 export interface HeldDescriptor {
   readonly version: number
-  /** The chain id of the version before, as the descriptor states it. */
+  /** The previous version's chain id (the hash of its history), as stated in the descriptor. */
   readonly previous: string
   readonly hash: string
   readonly bytes: Uint8Array
@@ -106,9 +109,9 @@ export type TrustFact =
   | { readonly fact: 'freshUntil'; readonly untilMs: number }
   | { readonly fact: 'forked'; readonly version: number; readonly hashes: readonly [string, string] }
   | { readonly fact: 'rootRotated'; readonly version: number }
-  /** The root has decided a fork. `keep` is the hash of the winning descriptor, or `none` (§6). */
+  /** The root key holders have resolved a fork. `keep` is the hash of the winning descriptor, or `none` (§6). */
   | { readonly fact: 'decided'; readonly version: number; readonly keep: Decision }
-  /** A version was halted. The halt takes effect immediately, even if trust is stale (§4). */
+  /** A version was halted. The halt takes effect immediately, even if the trust documents have expired (§4). */
   | { readonly fact: 'halted'; readonly version: number; readonly unload: boolean; readonly reason: string }
   | { readonly fact: 'resumed'; readonly version: number }
   /**

@@ -16,12 +16,11 @@ export interface TargetsRegister {
 const evidenceMax = 8
 
 /**
- * Picks the active targets document (§5). The result is independent of arrival order, so peers with the same documents agree.
+ * Picks the active targets document (§5), regardless of arrival order. The highest number wins. If a key rotation invalidated the winner,
+ * no targets document is active.
  *
- * The document with the highest number wins. If a key rotation invalidated that document, no targets document is active.
- *
- * A losing document is kept as evidence if it has the winner's number, or lists a descriptor that the winner does not list. A signed
- * upgrade must never be forgotten (R20). Evidence for a descriptor that the root chose to keep has priority.
+ * A losing document is kept as evidence if it has the winner's number, or lists an upgrade that the winner lacks (R20). If there are too
+ * many, documents that list the winning side of a resolved fork have priority.
  */
 export function settleTargets(
   verified: readonly Revision[],
@@ -60,8 +59,8 @@ function rank(
 }
 
 /**
- * Finds upgrades that are missing or different in the winning targets document. For each such version, returns one descriptor hash and the
- * newest document that lists the hash. Descriptors that the root chose come first, then the rest by ascending version.
+ * Finds upgrades that other targets documents list, but `winner` omits or lists differently. Returns one descriptor hash per version, with
+ * the newest document that lists it. Winners of resolved forks come first, then the rest by version.
  */
 function contradictions(
   winner: Revision,
@@ -75,8 +74,8 @@ function contradictions(
       if (named?.hash === hash && named.byteLength === byteLength) continue
       const isKept = decisions.get(version) === hash
       const known = found.get(version)
-      // Prefer the descriptor hash that the root chose, and otherwise the lowest hash. For equal hashes, the newest targets document wins,
-      // because `others` is sorted newest first.
+      // Prefer the descriptor that won the root's fork decision, then the lowest hash. On a tie, keep the earlier entry, which comes from
+      // the newer document.
       const better = known === undefined ? 1 : Number(isKept) - Number(known.isKept) || compareHashes(hash, known.hash)
       if (better > 0) found.set(version, { hash, revision, isKept })
     }

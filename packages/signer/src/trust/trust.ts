@@ -18,13 +18,14 @@ export interface TrustResult {
 }
 
 /**
- * Judges one document of any role, from any sender, and returns the trust state after it. Never throws. It takes only linear time until a
- * signature has been verified (R19).
- * - `accept`: the state has changed. Store the document and send it on.
- * - `ignore`: the document changes nothing now. `Known`: this peer has it already. `NeedsNewerTrust`: fetch newer documents from the
- *   sender, then judge this one again. `Older`: the sender has not seen the newest documents. `LivesTooLong`: the clock of the signer or of
- *   this peer is wrong.
- * - `reject`: the document is wrong, and nothing that this peer learns later can make it valid.
+ * Verifies one document from any sender and returns the new trust state. Never throws. Work on unverified input takes at most linear time
+ * (R19). The verdict is one of:
+ * - `accept`: the state has changed. Store the document and forward it.
+ * - `ignore` with `Known`: this peer already has the document.
+ * - `ignore` with `NeedsNewerTrust`: fetch newer documents from the sender, then retry.
+ * - `ignore` with `Older`: the sender is behind.
+ * - `ignore` with `LivesTooLong`: the signer's or this peer's clock is wrong.
+ * - `reject`: the document can never become valid.
  */
 export function trust(state: TrustState, document: Uint8Array, nowMs: number): TrustResult {
   const judged = judge(state, document, nowMs)

@@ -82,7 +82,7 @@ describe('a delegator that changed', () => {
     const { facts, state } = trust(halted, await delegate(3, { halt: [kept] }), nowMs)
     expect(facts).not.toContainEqual({ fact: 'resumed', version: 1 })
     expect(haltsOf(state).get(1)?.order).toBe('halt')
-    // A peer that was offline sends its old documents. The key that signed them is still valid.
+    // Replaying an older document must not lift the halt, even though its signing key is still valid.
     expect(haltsOf(feed(state, [older])).get(1)?.order).toBe('halt')
     expect(outcome(state, await signHalt(4, [resume], [lost]))).toBe('ignore NeedsNewerTrust')
     expect(haltsOf(feed(state, [await signHalt(4, [resume], [kept])])).get(1)?.order).toBe('resume')

@@ -42,7 +42,7 @@ const freshKeys = () => [createKeyPair(), createKeyPair()]
 const rotate = (keys: ReturnType<typeof keysOf>) => signDocument(nextRoot(2, keys, { root: 2 }), keysOf(net).root)
 const delegate = (revision: number, keys: Parameters<typeof delegationsOf>[0]) =>
   signTargets(revision, [net.created.descriptor], keysOf(net).targets, later(100 * dayMs), delegationsOf(keys))
-/** Returns the highest document number that a thief can use under the first root and the first targets. */
+/** Returns the highest document number that an attacker with a stolen key can use in a new network. */
 const highest = (role: MetadataRole) => numberLimit(role, 1) - 1
 
 /** Checks that a peer that holds the attacker's documents recovers after a single sync response. */

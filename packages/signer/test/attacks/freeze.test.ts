@@ -100,10 +100,10 @@ describe('a signer whose clock is 400 days ahead', () => {
     const documents = await refresh(believed, nowMs)
     const recovered = feed(believed, documents)
     expect(freshUntilMs(recovered)).toBe(nowMs + 7 * dayMs)
-    // The new timestamp needs a higher number, because readers of a mirror refuse a lower one.
+    // The new timestamp needs a higher number, because TUF clients would reject a lower number as a rollback.
     expect(recovered.timestamp!.version).toBeGreaterThan(believed.timestamp!.version)
     expect(renewalDue(recovered, nowMs)).toMatchObject({ why: 'halfLife' })
-    // A peer that was offline still believes the wrong timestamp, and asks for newer documents.
+    // A peer that was offline still holds the bad timestamp. It must detect that it is behind, and recover by syncing.
     expect(isBehind(believed, headsOf(recovered), nowMs)).toBe(true)
     expect(isBehind(recovered, headsOf(believed), nowMs)).toBe(false)
     expect(headsOf(feed(believed, documentsAhead(recovered, headsOf(believed), nowMs)))).toEqual(headsOf(recovered))

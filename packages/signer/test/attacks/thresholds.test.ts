@@ -33,7 +33,7 @@ beforeAll(async () => {
 
 const genesis = () => net.created.descriptor
 const freshKeys = () => [createKeyPair(), createKeyPair()]
-/** Returns the point of a PEM key in hexadecimal. */
+/** Returns the elliptic curve point of a PEM public key, in hexadecimal. */
 const pointOf = (pem: string) =>
   createPublicKey(pem).export({ format: 'der', type: 'spki' }).subarray(-65).toString('hex')
 
