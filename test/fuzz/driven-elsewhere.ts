@@ -34,7 +34,7 @@ export const driven: Readonly<Record<string, string>> = {
   'node:openMirror': 'selects a fetcher by the form of an address; it fetches repository documents',
   'node:readOfflineFile': 'parseOfflineHeader over a file; its own tests truncate and change that file everywhere',
   'node:readControlAccess': 'the secret that this peer wrote, in a file that only its user can read',
-  'node:parseMetricsAddress': 'what the operator typed; options.test.ts has the mistakes',
+  'node:parseListenAddress': 'what the operator typed; options.test.ts has the mistakes',
   'simulator-runtime:openDirectory': opens,
   'simulator-runtime:openDatabase': opens,
   'simulator-runtime:readMeta': "the host's own record, in its own database",

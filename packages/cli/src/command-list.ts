@@ -80,6 +80,14 @@ export const commandList: Readonly<Record<string, Entry>> = {
       async () => (await import('./commands/config.js')).addConfigUnset
     ]
   },
+  token: {
+    summary: 'manage the tokens with which HTTP callers reach a peer',
+    subcommands: [
+      async () => (await import('./commands/token.js')).addTokenCreate,
+      async () => (await import('./commands/token.js')).addTokenList,
+      async () => (await import('./commands/token.js')).addTokenRevoke
+    ]
+  },
   timer: {
     summary: 'show and remove the commands that the object will run later',
     subcommands: [

@@ -34,6 +34,8 @@ export interface LocalPeer {
   /** The peer id. @throws Error before the first start */
   readonly id: string
   readonly addresses: readonly string[]
+  /** The URL of the HTTP listener, after a start with the words `--http 0`. It changes at each start. @throws Error without a listener */
+  readonly httpUrl: string
   readonly pid: number | undefined
   readonly running: boolean
   /** How the last process of this peer ended. Undefined if none has ended yet. */
@@ -143,6 +145,11 @@ export function createLocalPeer(
     },
     get addresses() {
       return status?.addresses ?? []
+    },
+    get httpUrl() {
+      const { http } = JSON.parse(output.findLast(line => line.includes('"ticket"')) ?? '{}') as { http?: string }
+      if (http === undefined) throw new Error(`${name} has no HTTP listener: start it with --http`)
+      return http
     },
     get pid() {
       return child?.pid

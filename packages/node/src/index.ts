@@ -3,6 +3,7 @@ export { readStoredAnnouncement, sealAnnouncement } from './overlay/announcement
 export { createPeer, type Peer } from './peer/peer.js'
 export { resetPeer, type PeerReset } from './peer/reset-peer.js'
 export { restorePeer, type RestoreOffer } from './peer/restore-peer.js'
+export type { HttpSettings } from './http/settings.js'
 export type { PeerOptions } from './peer/options.js'
 export { stoppedPeerConfig } from './service-config/stopped-peer.js'
 export { instarVersion } from './version.js'

@@ -6,12 +6,13 @@ import { InvalidArgumentError, type Command } from 'commander'
 import type { Io } from '../io.js'
 import { addJsonOption, type JsonOptions } from '../options/common.js'
 import { dataDirectoryOf } from '../options/data-directory.js'
+import { addHttpOptions, httpOf, type HttpOptions } from '../options/http.js'
 import { collectLabels } from '../options/labels.js'
 import { collect } from '../options/numbers.js'
 import { addPassphraseOption, passphraseOf, type PassphraseOptions } from '../options/passphrase.js'
 import { runPeer } from '../peer/run-peer.js'
 
-interface Options extends JsonOptions, PassphraseOptions {
+interface Options extends JsonOptions, HttpOptions, PassphraseOptions {
   readonly data?: string
   readonly listen?: readonly string[]
   readonly announce?: readonly string[] | false
@@ -96,6 +97,7 @@ Examples:
           announce: options.announce === false ? [] : options.announce,
           bootstrap: options.bootstrap,
           className: options.class,
+          http: httpOf(options),
           groups: options.group,
           labels: options.label === false ? {} : options.label,
           confineHosts: options.confineHosts,
@@ -105,6 +107,7 @@ Examples:
         ...onlineKeysOf(options, io)
       })
     })
+  addHttpOptions(command)
   addJsonOption(addPassphraseOption(command))
 }
 

@@ -25,7 +25,10 @@ import type {
   RehearsalReport,
   PolicyChange,
   ShownRule,
+  NewToken,
   ShownTimer,
+  ShownToken,
+  TokenRequest,
   Submission,
   TimerTarget,
   TrustDocuments,
@@ -54,6 +57,9 @@ export interface ControlClient {
   changePolicy: (change: PolicyChange) => Promise<readonly ShownRule[]>
   config: () => Promise<ConfigReport>
   changeConfig: (change: ConfigChange) => Promise<ConfigReport>
+  tokens: () => Promise<readonly ShownToken[]>
+  createToken: (request: TokenRequest) => Promise<NewToken>
+  revokeToken: (name: string) => Promise<unknown>
   timers: (countMax: number) => Promise<readonly ShownTimer[]>
   clearTimers: (target: TimerTarget) => Promise<number>
   goBack: (version: number) => Promise<void>
@@ -115,6 +121,9 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
       (await ask<{ rules: ShownRule[] }>('POST', '/v1/policy', change as unknown as Json)).rules,
     config: () => ask('GET', '/v1/config'),
     changeConfig: change => ask('POST', '/v1/config', change as Json),
+    tokens: async () => (await ask<{ tokens: ShownToken[] }>('GET', '/v1/tokens')).tokens,
+    createToken: request => ask('POST', '/v1/tokens', defined(request)),
+    revokeToken: name => ask('POST', '/v1/revoke-token', { name }),
     timers: async countMax => (await ask<{ timers: ShownTimer[] }>('GET', `/v1/timers?limit=${countMax}`)).timers,
     clearTimers: async target => (await ask<{ cleared: number }>('POST', '/v1/clear-timers', target)).cleared,
     collectGarbage: options => ask('POST', '/v1/gc', options),

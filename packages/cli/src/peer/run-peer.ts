@@ -1,3 +1,4 @@
+import { defined } from '@instar/core'
 import type { Peer, PeerOptions } from '@instar/node'
 import { readControlAccess, type ControlEvent } from '@instar/node/control'
 import { createControlClient } from '../control/control-client.js'
@@ -39,7 +40,7 @@ export async function runPeer(io: Io, options: JsonOptions, peerOptions: PeerOpt
 
 async function serve(peer: Peer, dataDirectory: string, output: Output): Promise<void> {
   await peer.start()
-  await introduce(dataDirectory, peer.metricsUrl(), output)
+  await introduce(dataDirectory, defined({ http: peer.httpUrl(), metrics: peer.metricsUrl() }), output)
   await Promise.race([peer.stopped, follow(dataDirectory, output)])
 }
 
@@ -62,18 +63,22 @@ function listenForInterrupts(output: Output, io: Io): Interrupts {
   return { first, came: () => count > 0, release }
 }
 
-async function introduce(dataDirectory: string, metrics: string | undefined, output: Output): Promise<void> {
+async function introduce(
+  dataDirectory: string,
+  urls: { http?: string; metrics?: string },
+  output: Output
+): Promise<void> {
   const client = createControlClient(await readControlAccess(dataDirectory))
   const [status, ticket] = [await client.status(), await client.ticket()]
   const { peer, network, addresses, running } = status
   const shown = { peer, network, class: status.class, addresses, running: running.version, ticket }
-  output.result(metrics === undefined ? shown : { ...shown, metrics }, () => [
+  output.result({ ...shown, ...urls }, () => [
     `peer     ${peer}`,
     status.joined
       ? `class    ${status.class}, version ${running.version}`
       : 'joining  it asks other peers for the current version',
     ...addresses.map(address => `address  ${address}`),
-    ...(metrics === undefined ? [] : [`metrics  ${metrics}`]),
+    ...Object.entries(urls).map(([name, url]) => `${name.padEnd(9)}${url}`),
     `ticket   ${ticket}`,
     ...(status.admission.policy === 'open'
       ? []

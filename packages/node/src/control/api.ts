@@ -28,6 +28,7 @@ export {
   type ConfigReport
 } from './schema/service-config.js'
 export type { ShownTimer, TimerTarget } from './schema/timers.js'
+export { tokenNamePattern, type NewToken, type ShownToken, type TokenRequest } from './schema/tokens.js'
 export type { ControlEvent } from './schema/events.js'
 export type {
   CallCounts,

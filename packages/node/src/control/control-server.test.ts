@@ -55,6 +55,9 @@ const good: Record<string, [path: string, body: unknown, asked: string]> = {
   policy: ['/v1/policy', undefined, 'policy'],
   config: ['/v1/config', undefined, 'config'],
   changeConfig: ['/v1/config', { set: { KEY: 'value' } }, 'changeConfig'],
+  tokens: ['/v1/tokens', undefined, 'tokens'],
+  createToken: ['/v1/tokens', { name: 'shop' }, 'createToken shop'],
+  revokeToken: ['/v1/revoke-token', { name: 'shop' }, 'revokeToken shop'],
   timers: ['/v1/timers?limit=5', undefined, 'timers 5'],
   clearTimers: ['/v1/clear-timers', { version: 2 }, 'clearTimers {"version":2}'],
   changePolicy: [

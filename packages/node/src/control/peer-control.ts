@@ -8,6 +8,7 @@ import type { CertificateStatus, PeerPage, PeerStatus } from './schema/status.js
 import type { Why } from './schema/why.js'
 import type { ConfigChange, ConfigReport } from './schema/service-config.js'
 import type { ShownTimer, TimerTarget } from './schema/timers.js'
+import type { NewToken, ShownToken, TokenRequest } from './schema/tokens.js'
 
 /**
  * The operations of a peer that other processes can use through its control API. The peer implements them, and {@link ControlServer}
@@ -52,6 +53,13 @@ export interface PeerControl {
    * @throws InstarError `BadInput` if the running code refuses the values. The configuration stays unchanged.
    */
   changeConfig(change: ConfigChange): Promise<ConfigReport>
+
+  /** The bearer tokens of the HTTP listener. `create` and `revoke` throw InstarError `BadInput` for a name that is taken or unknown. */
+  readonly tokens: {
+    list(): ShownToken[]
+    create(request: TokenRequest): Promise<NewToken>
+    revoke(name: string): Promise<void>
+  }
 
   /** Lists the next timers of the object. @throws InstarError `Stopped` if no host is running */
   timers(countMax: number): Promise<ShownTimer[]>

@@ -3,6 +3,7 @@ import {
   classAt,
   originalCaller,
   trialPolicy,
+  type CallError,
   type CallErrorCode,
   type CallFigures,
   type Fact,
@@ -20,7 +21,7 @@ export interface HealthWatch {
    * Returns the caller's counters, or undefined if the call is not counted. Get the counters when the host receives the call, so that the
    * answer is attributed to the version that handled it.
    */
-  accountOf(header: HostCallHeader): CallerAccount | undefined
+  accountOf(header: Pick<HostCallHeader, 'revision' | 'caller' | 'isProbe'>): CallerAccount | undefined
   /** Counts the answer to a call. `code` is the code of its error, if it failed. */
   answered(account: CallerAccount, code?: CallErrorCode): void
   changed(): void
@@ -40,6 +41,11 @@ const errorDelayMs = 100
 
 /** The error codes that indicate a bug in the class (§15). `Failed` is excluded, because it is a normal answer defined by the contract. */
 const faults: ReadonlySet<CallErrorCode> = new Set(['OutOfContract', 'OutgoingCallInCommand'])
+
+/** Returns the code under which an error counts. An HTTP status from 500 is a fault, although it travels as `Failed`. */
+export function healthCodeOf({ code, detail }: CallError): CallErrorCode {
+  return (detail.http?.status ?? 0) >= 500 ? 'OutOfContract' : code
+}
 
 export function createHealthWatch({ state, input, now }: HealthWatchInit): HealthWatch {
   const window = new CallWindow(now)

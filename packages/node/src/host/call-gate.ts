@@ -1,6 +1,6 @@
 import { defined, CallError, messageOf } from '@instar/core'
 import type { Cancellation, Channel } from '@instar/rpc'
-import type { HealthWatch } from '../health/health-watch.js'
+import { healthCodeOf, type HealthWatch } from '../health/health-watch.js'
 import { CallQueue, type HoldLimits, type PendingCall } from './call-queue.js'
 import type { HostCallHeader } from './host-port.js'
 
@@ -163,7 +163,7 @@ export function createCallGate({ limits, now, retryAfterMs, onFailed, health }: 
       (thrown: unknown) => {
         running--
         const error = toCallError(thrown)
-        if (account !== undefined) health?.answered(account, error.code)
+        if (account !== undefined) health?.answered(account, healthCodeOf(error))
         failed(call, to, error, now() - sentAt)
       }
     )

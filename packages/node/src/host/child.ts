@@ -12,6 +12,7 @@ import type {
   TimerControl
 } from '@instar/simulator-runtime/host'
 import { ProgramLink } from '../program/program-link.js'
+import { answerInEnvelope, isHttpCaller } from '../http/envelope.js'
 import { createRedaction, type Redact } from '../service-config/redaction.js'
 import { createChildRehearsal } from './child-rehearsal.js'
 import { codeAndState, createRuntime, progressThrottle, warmUp, type RuntimeHooks } from './child-runtime.js'
@@ -139,7 +140,11 @@ const onCall: CallHandler = (header, body, { cancellation: signal }) => {
   const serving = runtime
   if (serving === undefined) throw new InstarError('HostFailed', 'The host is not open.')
   const served = { caller, revision, method, hops }
-  const answered = withoutSecrets(serveCall(served, () => serving.call(request)))
+  const answer = (): Promise<Uint8Array> =>
+    isHttpCaller(caller)
+      ? answerInEnvelope(body, (args, http) => serving.call({ ...request, args, http }))
+      : serving.call(request)
+  const answered = withoutSecrets(serveCall(served, answer))
   return session === undefined || loaded?.dieAfterCommand === undefined
     ? answered
     : dieAfter(loaded.dieAfterCommand, answered)

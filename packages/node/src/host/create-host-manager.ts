@@ -37,6 +37,7 @@ export function createHostManager(init: HostManagerInit): HostManager {
   let serving: Serving | undefined
   let underWay: { readonly cancel: AbortController; readonly done: Promise<SwitchResult> } | undefined
   const ending = new Set<Promise<void>>()
+  let lastServed: HostProcess | undefined
   let servingCode = ''
   let stopped = false
   let lastPauseMs: number | undefined
@@ -138,6 +139,7 @@ export function createHostManager(init: HostManagerInit): HostManager {
     serving = next
     const { host } = next
     init.programs?.serve(host)
+    lastServed = host
     void host.exited.then(exit => {
       if (serving?.host !== host) return
       dieAfterCommand = undefined
@@ -248,6 +250,7 @@ export function createHostManager(init: HostManagerInit): HostManager {
       return gate.state === 'open'
     },
     switchHost,
+    lastServed: () => lastServed,
     async copyState(to, options) {
       if (serving === undefined) throw new InstarError('Stopped', 'No host serves whose state could be copied.')
       return serving.host.copyState(to, options)

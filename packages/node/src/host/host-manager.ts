@@ -42,6 +42,8 @@ export interface HostManager extends HostPort {
    * @throws InstarError Stopped, DiskFull, StateDamaged, HostFailed
    */
   copyState(to: string, options: CopyOptions): Promise<CopiedState>
+  /** Describes the host that serves calls. During a switch or a restart, describes the one that served last. */
+  lastServed(): Pick<HostProcess, 'plan' | 'facades'> | undefined
   /** Returns an error if the host can no longer write its state. Such a host refuses commands but still answers queries. */
   broken(): InstarError | undefined
   /**

@@ -160,6 +160,8 @@ export const dataDescriptor = 4
  * Keepalives are off because a process cannot answer them during a long computation.
  */
 export const hostChannelLimits: Partial<ChannelLimits> = Object.freeze({
+  // The call of an HTTP caller has headers in addition to 4 MiB of arguments.
+  frameBytesMax: (4096 + 128) * 1024,
   servingMax: 20_000,
   pendingMax: 20_000,
   queuedBytesMax: 128 * 1024 * 1024,

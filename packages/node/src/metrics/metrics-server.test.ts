@@ -4,14 +4,14 @@ import type { AddressInfo } from 'node:net'
 import { text } from 'node:stream/consumers'
 import { pino } from 'pino'
 import { afterEach, expect, it } from 'vitest'
-import { parseMetricsAddress } from './metrics-address.js'
+import { parseListenAddress } from '../control/listen-address.js'
 import { MetricsServer } from './metrics-server.js'
 
 const servers: MetricsServer[] = []
 afterEach(() => Promise.all(servers.splice(0).map(server => server.stop())))
 
 async function serve(address: string, metrics = async () => 'up 1\n'): Promise<string> {
-  const server = new MetricsServer({ address: parseMetricsAddress(address), metrics, log: pino({ enabled: false }) })
+  const server = new MetricsServer({ address: parseListenAddress(address), metrics, log: pino({ enabled: false }) })
   servers.push(server)
   await server.start()
   return server.url!
@@ -70,6 +70,6 @@ it('reports an address that is in use and an invalid address', async () => {
   other.close()
   await expect(serve('192.0.2.1:9464')).rejects.toMatchObject({ code: 'BadConfig' })
   for (const text of ['', 'metrics', '127.0.0.1', '127.0.0.1:', ':9464', '::1:9464', '127.0.0.1:99999', 'http://x:1'])
-    expect(() => parseMetricsAddress(text), text).toThrow(/give a port, or host and port/)
-  expect(parseMetricsAddress('[::1]:9464')).toEqual({ host: '::1', port: 9464 })
+    expect(() => parseListenAddress(text), text).toThrow(/give a port, or host and port/)
+  expect(parseListenAddress('[::1]:9464')).toEqual({ host: '::1', port: 9464 })
 })

@@ -1,12 +1,11 @@
 import { once } from 'node:events'
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { defined, InstarError, messageOf } from '@instar/core'
+import { defined, messageOf } from '@instar/core'
 import type { Logger } from 'pino'
 import { boundConnections } from '../control/bound-connections.js'
 import { whyForeign } from '../control/foreign-request.js'
-import { errorCodeOf } from '../store/disk-errors.js'
-import type { MetricsAddress } from './metrics-address.js'
+import { isLoopback, listenAt, type ListenAddress } from '../control/listen-address.js'
 
 /** The text format of Prometheus. */
 export const metricsType = 'text/plain; version=0.0.4; charset=utf-8'
@@ -14,7 +13,7 @@ export const metricsType = 'text/plain; version=0.0.4; charset=utf-8'
 const connectionsMax = 64
 
 export interface MetricsServerInit {
-  readonly address: MetricsAddress
+  readonly address: ListenAddress
   readonly metrics: () => Promise<string>
   readonly log: Logger
 }
@@ -34,7 +33,7 @@ export class MetricsServer {
   constructor(init: MetricsServerInit) {
     this.#init = init
     this.#server = createServer((request, response) => {
-      const refusal = refusalOf(request, isLoopback(this.#addressNow()))
+      const refusal = refusalOf(request, isLoopback(this.#addressNow()?.address))
       if (refusal !== undefined) return end(response, ...refusal)
       this.#reading ??= init.metrics().finally(() => (this.#reading = undefined))
       this.#reading.then(
@@ -57,12 +56,7 @@ export class MetricsServer {
 
   /** @throws InstarError PortInUse, BadConfig */
   async start(): Promise<void> {
-    try {
-      this.#server.listen(this.#init.address)
-      await once(this.#server, 'listening')
-    } catch (thrown) {
-      throw toListenError(this.#init.address, thrown)
-    }
+    await listenAt(this.#server, this.#init.address, 'metrics')
   }
 
   async stop(): Promise<void> {
@@ -92,24 +86,4 @@ function end(response: ServerResponse, status: number, text: string, type = 'tex
   response
     .writeHead(status, { 'content-type': type, ...defined({ allow: status === 405 ? 'GET' : undefined }) })
     .end(text)
-}
-
-function isLoopback(bound: AddressInfo | null): boolean {
-  return bound !== null && /^(127\.|::1$)/.test(bound.address)
-}
-
-function toListenError({ host, port }: MetricsAddress, cause: unknown): InstarError {
-  const where = host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
-  if (errorCodeOf(cause) === 'EADDRINUSE') {
-    return new InstarError(
-      'PortInUse',
-      `The peer cannot serve its metrics at ${where}, because another program uses this port: stop that program, or give another port with --metrics.`,
-      { detail: { address: where }, cause }
-    )
-  }
-  return new InstarError(
-    'BadConfig',
-    `The peer cannot serve its metrics at ${where}: ${messageOf(cause)}. Give another address with --metrics, or none with --no-metrics.`,
-    { detail: { address: where }, cause }
-  )
 }

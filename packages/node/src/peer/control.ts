@@ -45,6 +45,7 @@ import { whyOf } from './why.js'
 
 export interface PeerControlInit extends ConfigControlInit {
   readonly engine: Engine
+  readonly tokens: PeerControl['tokens']
   readonly trust: TrustService
   readonly admission: AdmissionService
   /** The status of trust document renewal. Undefined if this peer has no renewal keys. */
@@ -205,6 +206,7 @@ export function createPeerControl(init: PeerControlInit): ControlledPeer {
     catchUp: signal => catchUp(init, signal),
     trustDocuments: async () => trustDocumentsOf(trust.state()),
     ...upload,
+    tokens: init.tokens,
     ...createTimerControl(host, init.log),
     ...createConfigControl(init),
     ticket: () => encodeTicket({ network: config.network, addresses: overlay.addresses().slice(0, 16) }),

@@ -19,7 +19,7 @@ export async function callForOperator(
   signal: AbortSignal
 ): Promise<CallAnswer> {
   const { value, ...answer } = await ask(init, request, signal)
-  return { ...answer, result: toJson(value) }
+  return { ...answer, result: JSON.parse(toJsonText(value)) as Json }
 }
 
 /** Asks a peer for the contract (the methods) of a version. @throws CallError, InstarError BadInput */
@@ -82,12 +82,12 @@ async function classOf(
   throw new CallError('NotYet', { message: `${peer} has not joined the network yet`, retryAfterMs: 1000 })
 }
 
-/** Converts values that JSON cannot contain: `undefined` to null, bytes to base64, and bigints to strings. */
-function toJson(value: unknown): Json {
-  if (value === undefined) return null
-  const text = JSON.stringify(value, (_key, inner: unknown) => {
-    if (inner instanceof Uint8Array) return Buffer.from(inner).toString('base64')
-    return typeof inner === 'bigint' ? inner.toString() : inner
+/** Encodes a result as JSON. `undefined` becomes null, bytes become base64, and bigints become strings. */
+export function toJsonText(value: unknown): string {
+  return JSON.stringify(value ?? null, function (this: Record<string, unknown>, key, converted: unknown) {
+    // A Buffer has already converted itself into an object, so look at the original.
+    const original = this[key]
+    if (original instanceof Uint8Array) return Buffer.from(original).toString('base64')
+    return typeof converted === 'bigint' ? converted.toString() : converted
   })
-  return JSON.parse(text) as Json
 }

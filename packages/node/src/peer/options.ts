@@ -18,7 +18,8 @@ import type { Logger } from 'pino'
 import * as z from 'zod'
 import { defaultHoldLimits, type HoldLimits } from '../host/call-queue.js'
 import { canLockHosts } from '../host/lock-host.js'
-import { parseMetricsAddress, type MetricsAddress } from '../metrics/metrics-address.js'
+import { httpSettingsSchema, settleHttp, type HttpSettings } from '../http/settings.js'
+import { parseListenAddress, type ListenAddress } from '../control/listen-address.js'
 import { assertAddresses, isBootstrapAddress } from '../overlay/address-forms.js'
 import { policyFileSchema } from '../policy/policy-schema.js'
 import { onDisk } from '../store/disk-errors.js'
@@ -56,6 +57,8 @@ export interface PeerOptions {
   readonly allowPrograms?: boolean
   /** The address for metrics: `host:port`, or only `port` for loopback. `false` switches them off. Default: false. */
   readonly metrics?: string | false
+  /** The HTTP listener for callers of the service. `false` switches it off. Default: false. */
+  readonly http?: HttpSettings | false
   /** The logger. By default, JSON lines are written to the file `log` in the data directory. */
   readonly log?: Logger
   /** Overrides for the default timeouts and intervals; see `Timing`. */
@@ -106,6 +109,7 @@ const configSchema = z.strictObject({
   archive: z.boolean().optional(),
   confineHosts: z.boolean().optional(),
   allowPrograms: z.boolean().optional(),
+  http: httpSettingsSchema.optional(),
   metrics: z.string().optional()
 })
 
@@ -124,7 +128,8 @@ export interface PeerConfiguration {
   readonly archive: boolean
   readonly confineHosts: boolean
   readonly allowPrograms: boolean
-  readonly metrics: MetricsAddress | undefined
+  readonly http: HttpSettings | undefined
+  readonly metrics: ListenAddress | undefined
   /** The invitation from the ticket, which the peer uses to create its own certificate (§5). The invitation itself is never stored. */
   readonly invitation: BearerInvitation | undefined
 }
@@ -178,13 +183,13 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
       options.labels === undefined ? 'BadConfig' : 'BadInput',
       `The labels of the peer are wrong: ${flaw}`
     )
-  const { metrics: storedMetrics, announce: _, labels: _labels, ...others } = stored ?? {}
+  const { metrics: storedMetrics, http, announce: _, labels: _labels, ...others } = stored ?? {}
   const metrics = options.metrics ?? storedMetrics ?? false
   const next: StoredConfig = {
     ...others,
     format: 1,
     network,
-    ...defined({ className }),
+    ...defined({ className, http: settleHttp(options.http, http) }),
     groups: [...(options.groups ?? stored?.groups ?? invited?.terms.groups ?? [])],
     ...defined({ labels: Object.keys(labels).length === 0 ? undefined : labels }),
     listen: [...listen],
@@ -218,7 +223,8 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
     archive: next.archive ?? false,
     confineHosts: next.confineHosts ?? false,
     allowPrograms: next.allowPrograms ?? false,
-    metrics: metrics === false ? undefined : parseMetricsAddress(metrics),
+    metrics: metrics === false ? undefined : parseListenAddress(metrics),
+    http: next.http,
     queue: Object.freeze({ ...defaultHoldLimits, ...(next.queue as Partial<HoldLimits>) }),
     timing: Object.freeze({ ...defaultTiming, ...(next.timing as Partial<Timing>), ...options.timing })
   }

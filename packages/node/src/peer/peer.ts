@@ -13,6 +13,7 @@ import { openOnlineSigner } from '../trust/online-signer.js'
 import { openLog } from './log.js'
 import { settleConfig, type PeerOptions } from './options.js'
 import type { PartsInit } from './foundation.js'
+import type { RunningHttp } from './http-parts.js'
 import { createParts } from './parts.js'
 
 /** If the process is still alive this long after the peer has stopped, clients waiting for its exit get their response anyway. */
@@ -32,6 +33,8 @@ export interface Peer {
   addresses(): readonly string[]
   /** Returns the URL of the metrics for Prometheus. Undefined if the peer serves no metrics. */
   metricsUrl(): string | undefined
+  /** Returns the URL at which the service is called over HTTP. Undefined if the peer has no listener. */
+  httpUrl(): string | undefined
 }
 
 /**
@@ -86,6 +89,7 @@ async function runnable(init: Omit<PartsInit, 'log' | 'signal' | 'stop'>): Promi
     spentHost,
     stateTables
   } = parts
+  let http: RunningHttp | undefined
 
   async function start(): Promise<void> {
     // First kill host processes left over from an earlier run, because they may hold the lock on the state.
@@ -142,6 +146,8 @@ async function runnable(init: Omit<PartsInit, 'log' | 'signal' | 'stop'>): Promi
     renewal?.start()
     // The first peer of a network has no neighbour to catch up with, so it can sign new trust documents immediately.
     if (init.config.bootstrap.length === 0 && overlay.knownPeers(1).length === 0) renewal?.caughtUp()
+    await parts.tokens.start()
+    http = await parts.startHttp()
     await server.start()
     await metricsServer?.start()
     assertGoesOn()
@@ -163,7 +169,7 @@ async function runnable(init: Omit<PartsInit, 'log' | 'signal' | 'stop'>): Promi
     stopping.abort()
     // Wait for `start` to finish, so that it cannot start more components. Any error from `start` goes to the caller of `start`.
     await starting?.catch(() => undefined)
-    await rpc.stop()
+    await Promise.all([rpc.stop(), http?.stop()])
     health.stop()
     load.stop()
     await stateRehearsals.stop()
@@ -193,6 +199,7 @@ async function runnable(init: Omit<PartsInit, 'log' | 'signal' | 'stop'>): Promi
     peerId: overlay.peerId,
     addresses: () => overlay.addresses(),
     metricsUrl: () => metricsServer?.url,
+    httpUrl: () => http?.url,
     stopped: stopped.promise,
     async start() {
       try {

@@ -48,7 +48,8 @@ export async function resetPeer({ dataDirectory, now = Date.now }: ResetInit): P
     await onDisk(aside, async () => {
       await mkdir(aside, { recursive: true, mode: 0o700 })
       // Move the state before the journal. A crash in between leaves a journal without a state, and the peer safely refuses to start.
-      for (const path of [paths.state, paths.journal]) if (await moveInto(aside, path)) moved.push(basename(path))
+      for (const path of [paths.state, paths.httpKeys, paths.journal])
+        if (await moveInto(aside, path)) moved.push(basename(path))
       await syncDirectory(aside)
       await syncDirectory(paths.root)
     })

@@ -48,45 +48,52 @@ const answers: ReadonlySet<CallErrorCode> = new Set(['Failed', 'OutOfContract', 
 const retryAfterMsDefault = 200
 const spanMs = 1_000
 
-/** Creates the function that handles all incoming calls (R2, R3). It reads only the header of a call, and does not change the body. */
-export function createRouter(init: RouterInit): Router {
-  const { host, counters, now, notYetRetryAfterMs = retryAfterMsDefault } = init
+/** Counts a call for the metrics, and as use of its version. */
+export type CountCall = (caller: string, header: CallHeader, outcome: CallOutcome) => void
+
+export function createCountCall(init: RouterInit): CountCall {
+  const { counters, now } = init
   const isUseDue = createThrottle<number>({ spanMs, now })
-  const isNewsDue = createThrottle<string>({ spanMs, now })
-
-  function failed(header: CallHeader, error: CallError): CallError {
-    counters.failed(header.version, error.code)
-    init.onOutcome?.(header, error.code)
-    return error
-  }
-
-  function used(caller: string, { version, method }: CallHeader): void {
+  return (caller, header, outcome) => {
+    const { version, method } = header
+    if (outcome === 'ok') counters.answered(version)
+    else counters.failed(version, outcome)
+    init.onOutcome?.(header, outcome)
+    const hasRun = outcome === 'ok' || (answers.has(outcome) && (header.hops ?? 0) <= hopsMax)
+    if (!hasRun) return
     // Clients read the contract and open sessions automatically, so these calls do not count as use of the version.
     if (method === contractMethod || method === openSessionMethod) return
     init.onCaller?.(version, caller)
     if (isUseDue(version)) init.onUse?.(version)
   }
+}
+
+/** Creates the function that handles all incoming calls (R2, R3). It reads only the header of a call, and does not change the body. */
+export function createRouter(init: RouterInit, count = createCountCall(init)): Router {
+  const { host, now, notYetRetryAfterMs = retryAfterMsDefault } = init
+  const isNewsDue = createThrottle<string>({ spanMs, now })
+
+  function failed(caller: string, header: CallHeader, error: CallError): CallError {
+    count(caller, header, error.code)
+    return error
+  }
 
   return async (caller, header, body, call) => {
     const { version } = header
-    if ((header.hops ?? 0) > hopsMax) throw failed(header, tooManyHops(header))
+    if ((header.hops ?? 0) > hopsMax) throw failed(caller, header, tooManyHops(header))
     const routing = routeCall(header, init.routes(), notYetRetryAfterMs)
     if ('refusal' in routing) {
       if (routing.news && isNewsDue(caller)) init.onHigherVersion?.(caller, version)
-      throw failed(header, routing.refusal)
+      throw failed(caller, header, routing.refusal)
     }
     try {
       // The caller named in the header can be forged. Replace it with the connection's authenticated identity.
       const { revision } = routing
       const result = await host.call({ ...header, revision, caller, remainingMs: call.remainingMs }, body, call.signal)
-      counters.answered(version)
-      used(caller, header)
-      init.onOutcome?.(header, 'ok')
+      count(caller, header, 'ok')
       return result
     } catch (thrown) {
-      const error = toCallError(thrown)
-      if (answers.has(error.code)) used(caller, header)
-      throw failed(header, error)
+      throw failed(caller, header, toCallError(thrown))
     }
   }
 }

@@ -18,7 +18,7 @@ import type { Overlay } from '../overlay/overlay.js'
 import type { Refusals } from '../overlay/refusals.js'
 import { CallCounters } from './call-counters.js'
 import { createOutgoing, type Outgoing } from './outgoing.js'
-import { createRouter, type RouterInit } from './router.js'
+import { createCountCall, createRouter, type CountCall, type Router, type RouterInit } from './router.js'
 
 export interface RpcInit extends Pick<
   RouterInit,
@@ -53,6 +53,10 @@ export interface Rpc extends Outgoing {
   /** Returns the hello of a peer. Connects to it first if needed. @throws CallError Unreachable */
   helloOf(peer: string, options?: { signal?: AbortSignal }): Promise<Hello>
   readonly received: CallCounters
+  /** Handles a call that has arrived in another way, such as over HTTP. */
+  readonly router: Router
+  /** Counts a call that does not pass through the router. */
+  readonly countCall: CountCall
   connected(): readonly string[]
 }
 
@@ -68,7 +72,8 @@ export function createRpc(init: RpcInit): Rpc {
     ...defined({ limits: init.callerLimits }),
     onRefused: (caller, reason) => init.refusals?.count('call', reason, caller)
   })
-  const router = createRouter({ ...init, counters: received })
+  const countCall = createCountCall({ ...init, counters: received })
+  const router = createRouter({ ...init, counters: received }, countCall)
   const pool: ChannelPool = new ChannelPool({
     open: async (peer, signal) => meet(await overlay.openStream(peer, rpcProtocol, { signal }), peer, signal)
   })
@@ -144,6 +149,8 @@ export function createRpc(init: RpcInit): Rpc {
 
   return {
     received,
+    router,
+    countCall,
     counters: outgoing.counters,
     call: call => outgoing.call(call),
     connected: () => pool.peers(),

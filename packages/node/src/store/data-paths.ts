@@ -11,6 +11,8 @@ export interface DataPaths {
   readonly journal: string
   readonly bundles: string
   readonly state: string
+  /** The Idempotency-Keys of HTTP callers, with their answers. */
+  readonly httpKeys: string
   readonly controlSocket: string
   readonly log: string
   readonly audit: string
@@ -34,6 +36,7 @@ export function dataPaths(root: string): DataPaths {
     journal: join(root, 'journal'),
     bundles: join(root, 'bundles'),
     state: join(root, 'state'),
+    httpKeys: join(root, 'http-keys'),
     controlSocket: join(root, 'control.sock'),
     log: join(root, 'log'),
     audit: join(root, 'audit'),

@@ -1,6 +1,13 @@
 // The functions and types that both ends of a call use.
 export { decodeValue, encodeValue, InvalidInput } from './codec.js'
-export { contractMethod, parseServedContract, type ServedContract, type ServedMethod } from './served-contract.js'
+export {
+  contractMethod,
+  parseServedContract,
+  type JsonSchema,
+  type MethodSchemas,
+  type ServedContract,
+  type ServedMethod
+} from './served-contract.js'
 export { openSessionMethod, parseSessionName } from './session-name.js'
 export { callWithValues, openSession } from './value-call.js'
 export { fromHttpRequest, parameterNames, pathPattern } from '../contract/route-url.js'

@@ -27,6 +27,12 @@ export interface ServedMethod {
   readonly disallowed?: string
 }
 
+/** A JSON Schema of draft 2020-12. */
+export type JsonSchema = Readonly<Record<string, unknown>>
+
+/** What a method takes and returns over HTTP. An HTTP caller gets these in the field `schemas` of the contract. */
+export type MethodSchemas = Readonly<Partial<Record<'query' | 'body' | 'result', JsonSchema>>>
+
 const roles: readonly unknown[] = ['object', 'past', 'future'] satisfies Array<ServedContract['role']>
 const kinds: readonly unknown[] = ['query', 'command', 'flow'] satisfies MethodKind[]
 

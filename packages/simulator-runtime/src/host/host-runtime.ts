@@ -1,5 +1,5 @@
 import type { CausedBy, CodeRef, ErrorCode, HostPlan, InstarError, OldState, StateMeta } from '@instar/core'
-import type { MethodKind } from '../contract/contract.js'
+import type { Method, MethodKind } from '../contract/contract.js'
 import type { HttpExchange } from './call/http-answer.js'
 import type { ConfigValues } from '../definition/config.js'
 import type { BuildState } from './build/build-gauge.js'
@@ -305,7 +305,9 @@ export interface FacadeDescription {
   readonly className: string
   /** The name of the implementing class as it appears in stack traces. Empty for an anonymous class. */
   readonly implementation: string
-  readonly methods: ReadonlyArray<{ readonly name: string; readonly kind: MethodKind; readonly disallowed?: string }>
+  readonly methods: ReadonlyArray<
+    { readonly name: string; readonly kind: MethodKind; readonly disallowed?: string } & Pick<Method, 'http'>
+  >
 }
 
 /** Counts of one host since its start. `running`, `waiting` and `sessions` are current values. */

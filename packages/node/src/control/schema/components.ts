@@ -29,6 +29,7 @@ import { policyChangeSchema, policySchema } from './policy.js'
 import { configChangeSchema, configReportSchema } from './service-config.js'
 import { neighbourStatusSchema, peerPageSchema, peerStatusSchema } from './status.js'
 import { timerListSchema, timersClearedSchema, timerTargetSchema } from './timers.js'
+import { newTokenSchema, tokenListSchema, tokenNameSchema, tokenRequestSchema } from './tokens.js'
 import { whySchema } from './why.js'
 
 /** The schemas of all requests and answers of the control API, by their names in the OpenAPI document. */
@@ -44,6 +45,10 @@ export const components = {
   PolicyChange: policyChangeSchema,
   ConfigChange: configChangeSchema,
   ConfigReport: configReportSchema,
+  TokenList: tokenListSchema,
+  TokenRequest: tokenRequestSchema,
+  TokenName: tokenNameSchema,
+  NewToken: newTokenSchema,
   TimerList: timerListSchema,
   TimerTarget: timerTargetSchema,
   TimersCleared: timersClearedSchema,

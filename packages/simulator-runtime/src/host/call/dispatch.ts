@@ -5,6 +5,7 @@ import type { CallRequest, FacadeDescription } from '../host-runtime.js'
 import type { Chain } from './chain.js'
 import type { Facade, FacadeCode, FacadeMethod } from './facade.js'
 import { toCallError } from './failures.js'
+import { methodSchemas } from './method-schemas.js'
 import { validate } from './validate.js'
 
 export type Arguments = () => readonly unknown[] | Promise<readonly unknown[]>
@@ -25,8 +26,15 @@ export function target(chain: Chain, request: CallRequest): { facade: Facade; me
  * Describes the contract of the requested version, and the methods that this peer always refuses at this version (R8). @throws CallError
  */
 export function servedContract(chain: Chain, request: CallRequest): ServedContract {
-  const { className, role, methods } = describeFacade(withoutInterceptor(facadeOf(chain, request)))
-  return { className, version: request.version, role, methods }
+  const facade = withoutInterceptor(facadeOf(chain, request))
+  const { className, role, methods } = describeFacade(facade)
+  return {
+    className,
+    version: request.version,
+    role,
+    methods,
+    ...defined({ schemas: request.http && methodSchemas(facade) })
+  }
 }
 
 function facadeOf(chain: Chain, request: CallRequest): Facade {
@@ -108,10 +116,10 @@ export function describeFacade(code: FacadeCode): FacadeDescription {
     role: code.role,
     className: code.className,
     implementation: code.implementation.name,
-    methods: [...code.methods.values()].map(({ name, kind, disallowed }) => ({
+    methods: [...code.methods.values()].map(({ name, kind, disallowed, http }) => ({
       name,
       kind,
-      ...defined({ disallowed })
+      ...defined({ disallowed, http })
     }))
   }
 }

@@ -1,0 +1,69 @@
+import { defined, InstarError } from '@instar/core'
+import { tokenNamePattern } from '@instar/node/control'
+import type { Command } from 'commander'
+import { withPeer } from '../control/connect.js'
+import type { Io } from '../io.js'
+import { addPeerOptions, type PeerOptions } from '../options/common.js'
+import { collect } from '../options/numbers.js'
+import { createOutput } from '../output/output.js'
+
+export function addTokenCreate(token: Command, io: Io): void {
+  const command = token
+    .command('create')
+    .argument('<name>', 'a name for the caller, for example shop')
+    .summary('create a token, and print its secret once')
+    .description(
+      'Creates a token for the HTTP listener of this peer, and prints its secret. The peer stores only a hash, so you cannot show the secret again. Callers send it as "Authorization: Bearer <secret>".'
+    )
+    .option('--class <name>', 'the only class that the token can call (default: any)')
+    .option('--method <name>', 'a method that the token can call; may be repeated (default: everything)', collect)
+    .addHelpText('after', '\nExample:\n  $ instar token create reader --class Notes --method list --data ./one')
+    .action(async (name: string, options: PeerOptions & { readonly class?: string; readonly method?: string[] }) => {
+      assertName(name)
+      const request = { name, ...defined({ class: options.class, methods: options.method }) }
+      const created = await withPeer(options, io, client => client.createToken(request))
+      createOutput(io, options).result(created, () => created.secret)
+    })
+  addPeerOptions(command)
+}
+
+export function addTokenList(token: Command, io: Io): void {
+  const command = token
+    .command('list')
+    .summary('list the tokens and their scopes')
+    .description('Lists the tokens of the HTTP listener of this peer, without their secrets.')
+    .addHelpText('after', '\nExample:\n  $ instar token list --data ./one')
+    .action(async (options: PeerOptions) => {
+      const tokens = await withPeer(options, io, client => client.tokens())
+      const output = createOutput(io, options)
+      const rows = tokens.map(each => [each.name, each.class ?? 'any', each.methods?.join(', ') ?? 'all', each.created])
+      output.result({ tokens }, () =>
+        rows.length === 0 ? 'This peer has no token.' : output.table(['NAME', 'CLASS', 'METHODS', 'CREATED'], rows)
+      )
+    })
+  addPeerOptions(command)
+}
+
+export function addTokenRevoke(token: Command, io: Io): void {
+  const command = token
+    .command('revoke')
+    .argument('<name>', 'the name of the token')
+    .summary('revoke a token')
+    .description('Revokes a token at once. The peer also closes the open requests and streams that use it.')
+    .addHelpText('after', '\nExample:\n  $ instar token revoke reader --data ./one')
+    .action(async (name: string, options: PeerOptions) => {
+      assertName(name)
+      await withPeer(options, io, client => client.revokeToken(name))
+      createOutput(io, options).result({ revoked: name }, () => `Revoked the token ${name}.`)
+    })
+  addPeerOptions(command)
+}
+
+/** The error omits an invalid name, because it may be the secret. */
+function assertName(name: string): void {
+  if (!tokenNamePattern.test(name))
+    throw new InstarError(
+      'BadInput',
+      'The name of a token must begin with a letter, and have at most 40 letters, digits, dots, dashes and underscores.'
+    )
+}

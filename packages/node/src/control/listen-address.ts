@@ -1,0 +1,58 @@
+import { once } from 'node:events'
+import type { AddressInfo, Server } from 'node:net'
+import { InstarError, messageOf } from '@instar/core'
+import { errorCodeOf } from '../store/disk-errors.js'
+
+/** The address of an HTTP server of the peer. `host` is a name, or an IP address without brackets. */
+export interface ListenAddress {
+  readonly host: string
+  readonly port: number
+}
+
+/** The words for each server in messages, by the name of its command line option. */
+const servers = {
+  metrics: { subject: 'Metrics', object: 'its metrics', port: 9464 },
+  http: { subject: 'HTTP', object: 'HTTP', port: 8080 }
+}
+
+const form = /^(?:(?:\[([\da-f:.]+)\]|([\w.-]+)):)?(\d{1,5})$/i
+
+/** Parses an address: `9464` (on loopback), `host:9464` or `[::1]:9464`. @throws InstarError BadConfig */
+export function parseListenAddress(text: string, option: keyof typeof servers = 'metrics'): ListenAddress {
+  const [, bracketed, name, digits = ''] = form.exec(text) ?? []
+  if (digits === '' || Number(digits) > 65_535) {
+    const { subject, port } = servers[option]
+    throw new InstarError(
+      'BadConfig',
+      `${subject} cannot be served at "${text}": give a port, or host and port, for example 127.0.0.1:${port}.`
+    )
+  }
+  return { host: bracketed ?? name ?? '127.0.0.1', port: Number(digits) }
+}
+
+/** Starts a server, and returns its URL. @throws InstarError PortInUse, BadConfig */
+export async function listenAt(server: Server, at: ListenAddress, option: keyof typeof servers): Promise<string> {
+  try {
+    server.listen(at)
+    await once(server, 'listening')
+  } catch (cause) {
+    const address = toText(at)
+    const failure = `The peer cannot serve ${servers[option].object} at ${address}`
+    const isInUse = errorCodeOf(cause) === 'EADDRINUSE'
+    const message = isInUse
+      ? `${failure}, because another program uses this port: stop that program, or give another port with --${option}.`
+      : `${failure}: ${messageOf(cause)}. Give another address with --${option}, or none with --no-${option}.`
+    throw new InstarError(isInUse ? 'PortInUse' : 'BadConfig', message, { detail: { address }, cause })
+  }
+  const { address: host, port } = server.address() as AddressInfo
+  return `http://${toText({ host, port })}`
+}
+
+/** Whether an IP address can only belong to this machine. */
+export function isLoopback(address = ''): boolean {
+  return /^((::ffff:)?127\.|::1$)/.test(address)
+}
+
+function toText({ host, port }: ListenAddress): string {
+  return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
+}

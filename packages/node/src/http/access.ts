@@ -1,0 +1,84 @@
+import type { IncomingHttpHeaders } from 'node:http'
+import { whyForeign } from '../control/foreign-request.js'
+import { isLoopback } from '../control/listen-address.js'
+import type { ShownToken } from '../control/schema/tokens.js'
+import { Refusal } from './problem.js'
+import type { RequestHead } from './request-head.js'
+import type { Target } from './route-request.js'
+import type { HttpSettings } from './settings.js'
+import type { Tokens } from './tokens.js'
+
+/** Returns the caller's token, or undefined for a caller on this machine that needs none. @throws Refusal */
+export function authenticate(
+  { secret, headers }: RequestHead,
+  address: string | undefined,
+  settings: HttpSettings,
+  tokens: Pick<Tokens, 'find'>
+): ShownToken | undefined {
+  if (secret !== undefined) {
+    const token = tokens.find(secret)
+    if (token === undefined) throw unauthorized('This peer does not know the token, or has revoked it')
+    return token
+  }
+  // A reverse proxy on this machine connects from loopback, but its callers can be anywhere.
+  const isForwarded = (headers.forwarded ?? headers['x-forwarded-for'] ?? headers['x-real-ip']) !== undefined
+  if (settings.requireToken === true || !isLoopback(address) || isForwarded)
+    throw unauthorized('This request needs the header "Authorization: Bearer <token>"')
+  const foreign =
+    allowedOrigin(headers, settings) === undefined
+      ? (whyForeign(headers) ?? whyEmbedded(headers))
+      : whyForeign({ host: headers.host })
+  if (foreign === undefined) return undefined
+  throw new Refusal(
+    'Forbidden',
+    `The service refuses this request, because ${foreign}. Send a token, or allow a web page with --http-origin.`
+  )
+}
+
+function unauthorized(reason: string): Refusal {
+  const message = `${reason}. The operator makes a token with \`instar token create\`.`
+  return new Refusal('Unauthorized', message, ['www-authenticate', 'Bearer realm="instar"'])
+}
+
+/** A foreign page sends no Origin when it loads an image, a script or a frame. Following a link is allowed. */
+function whyEmbedded(headers: IncomingHttpHeaders): string | undefined {
+  const isEmbedded = headers['sec-fetch-site'] === 'cross-site' && headers['sec-fetch-dest'] !== 'document'
+  return isEmbedded ? 'a page of another web site has sent it' : undefined
+}
+
+/** Returns the origin of the calling web page, if the operator has allowed it. */
+export function allowedOrigin({ origin }: IncomingHttpHeaders, { origins }: HttpSettings): string | undefined {
+  return origin !== undefined && origins?.includes(origin) === true ? origin : undefined
+}
+
+/** Path spellings that web frameworks read in different ways: dot segments, hidden separators, control characters and double encoding. */
+const ambiguousPath = /\/(\.|%2e){1,2}(\/|$)|[\\;]|%(2f|5c|3b|[01]|25[\da-f]{2})/i
+/** Headers with which some web frameworks let a caller replace the HTTP method or the path. */
+const overridingHeader = /^x.((http.)?method(.override)?|(original|rewrite).ur[il])$/
+
+/** Checks that the scope of a token includes a request. @throws Refusal Forbidden */
+export function assertInScope(token: ShownToken, head: RequestHead, { className, method, contract }: Target): void {
+  const { name, methods } = token
+  assertClass(token, className)
+  if (methods === undefined) return
+  if (method === undefined || !methods.includes(method.name))
+    throw new Refusal('Forbidden', `The token ${name} can only call ${methods.join(', ')}.`)
+  // The program has its own router, which must not find another route than the one that was checked here.
+  const { verb, url, path, headers } = head
+  if (
+    ambiguousPath.test(path) ||
+    contract.findLoosely(verb, path) !== method ||
+    Object.keys(headers).some(each => overridingHeader.test(each)) ||
+    new URLSearchParams(url.slice(path.length)).has('_method')
+  )
+    throw new Refusal(
+      'Forbidden',
+      `The token ${name} is limited to some methods, and this request could be read as another one. Send a plain path, and override neither method nor URL.`
+    )
+}
+
+/** @throws Refusal Forbidden */
+export function assertClass(token: ShownToken, className: string): void {
+  if (token.class !== undefined && token.class !== className)
+    throw new Refusal('Forbidden', `The token ${token.name} can only call the class ${token.class}, not ${className}.`)
+}

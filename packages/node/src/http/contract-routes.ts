@@ -1,0 +1,60 @@
+import { unescape } from 'node:querystring'
+import { pathPattern } from '@instar/simulator-runtime/codec'
+import type { FacadeDescription } from '@instar/simulator-runtime/host'
+
+type DescribedMethod = FacadeDescription['methods'][number]
+
+/** A method of a contract, with the HTTP methods and the path that reach it. */
+export interface RoutedMethod extends DescribedMethod {
+  readonly verbs: readonly string[]
+  readonly path: string
+  readonly pattern: RegExp
+  readonly anyCase: RegExp
+}
+
+/** The HTTP routes of one contract. A method that declares no route is `POST /name`, and a query also `GET /name`. */
+export class ContractRoutes {
+  static readonly #known = new WeakMap<FacadeDescription, ContractRoutes>()
+  readonly methods: readonly RoutedMethod[]
+
+  private constructor(facade: FacadeDescription) {
+    this.methods = facade.methods.map(toRouted).sort((a, b) => vagueness(a).localeCompare(vagueness(b)))
+  }
+
+  static of(facade: FacadeDescription): ContractRoutes {
+    let routes = ContractRoutes.#known.get(facade)
+    if (routes === undefined) ContractRoutes.#known.set(facade, (routes = new ContractRoutes(facade)))
+    return routes
+  }
+
+  find(verb: string, path: string): RoutedMethod | undefined {
+    return this.methods.find(each => each.verbs.includes(verb) && each.pattern.test(path))
+  }
+
+  /** Finds the method as a tolerant router would: after percent-decoding, and ignoring case. */
+  findLoosely(verb: string, path: string): RoutedMethod | undefined {
+    const decoded = unescape(path)
+    return this.methods.find(
+      ({ verbs, anyCase }) => verbs.includes(verb) && (anyCase.test(decoded) || anyCase.test(path))
+    )
+  }
+
+  verbsAt(path: string): string[] {
+    return this.methods.filter(each => each.pattern.test(path)).flatMap(each => each.verbs)
+  }
+}
+
+function toRouted(method: DescribedMethod): RoutedMethod {
+  const { verb = 'POST', path = `/${encodeURIComponent(method.name)}` } = method.http ?? {}
+  const verbs = [...new Set(method.kind === 'query' ? ['GET', 'HEAD', verb] : [verb])]
+  const pattern = pathPattern(path)
+  return { ...method, verbs, path, pattern, anyCase: new RegExp(pattern, 'i') }
+}
+
+/** Returns a sort key that puts `/notes/new` before `/notes/{id}.txt`, and that before `/notes/{id}`. */
+function vagueness({ path }: RoutedMethod): string {
+  return path
+    .split('/')
+    .map(segment => Number(segment.includes('{')) + Number(/^\{.*\}$/.test(segment)))
+    .join('')
+}

@@ -1,0 +1,233 @@
+import { Agent } from 'node:http'
+import { setTimeout as pause } from 'node:timers/promises'
+import { CallError, type CallErrorCode } from '@instar/core'
+import {
+  contractMethod,
+  openSessionMethod,
+  parseSessionName,
+  type MethodSchemas
+} from '@instar/simulator-runtime/codec'
+import type { Logger } from 'pino'
+import type { HealthWatch } from '../health/health-watch.js'
+import type { ProgramGate, ProgramLease } from '../program/program-gate.js'
+import type { Rpc } from '../rpc/rpc.js'
+import { assertClass, assertInScope } from './access.js'
+import type { Exchange } from './exchange.js'
+import { answerOf, argumentsOf, callHost } from './host-calls.js'
+import { Idempotency, type Keyed } from './idempotency.js'
+import type { KeyStore } from './key-store.js'
+import type { HttpLimits } from './limits.js'
+import { openApiOf, openApiPath } from './openapi.js'
+import { Pipe } from './pipe.js'
+import { Refusal, type Answer } from './problem.js'
+import { callHeader, chooseVersion, noRoute, routeRequest, type Served, type Target } from './route-request.js'
+import type { HttpSettings } from './settings.js'
+
+export interface DispatcherInit {
+  readonly settings: HttpSettings
+  readonly limits: HttpLimits
+  /** How long a request waits for a switch or a restart. */
+  readonly holdMs: number
+  readonly served: () => Served
+  readonly isProgram: () => boolean
+  readonly programGate: Pick<ProgramGate, 'enter' | 'opened'>
+  readonly rpc: Pick<Rpc, 'router' | 'countCall'>
+  readonly health: Pick<HealthWatch, 'accountOf' | 'answered'>
+  readonly refuseCommands: () => CallError | undefined
+  readonly keys: KeyStore
+  /** Returns monotonic milliseconds. */
+  readonly now: () => number
+  readonly log: Pick<Logger, 'warn'>
+}
+
+const safeVerbs = new Set(['GET', 'HEAD', 'OPTIONS'])
+const repeatableVerbs = new Set([...safeVerbs, 'PUT', 'DELETE'])
+
+/**
+ * Answers authorized requests. A request for the running version of a program is piped to it. Any other request becomes a call in the host
+ * process. A request that meets a switch waits and is routed again, because its version may now need a translator.
+ */
+export class Dispatcher {
+  readonly #init: DispatcherInit
+  readonly #idempotency: Idempotency
+  /** Closes idle connections sooner than common servers do, so that no POST is sent into a connection that the program is closing. */
+  readonly #agent = new Agent({ keepAlive: true, timeout: 1000 })
+
+  constructor(init: DispatcherInit) {
+    this.#init = init
+    this.#idempotency = new Idempotency(init.keys, init.limits, init.log)
+  }
+
+  /** @throws CallError, Refusal */
+  async answer(exchange: Exchange): Promise<void> {
+    const { verb, path, headers } = exchange.head
+    if (path === openApiPath && safeVerbs.has(verb)) return this.#describe(exchange)
+    const key = safeVerbs.has(verb) ? undefined : headers['idempotency-key']?.toString()
+    if (key !== undefined)
+      return this.#idempotency.answer(exchange, key, {
+        openSession: () => this.#openSession(exchange),
+        send: keyed => this.#send(exchange, keyed)
+      })
+    // Reading a small body first also keeps a slow caller from delaying a switch. A chunked POST may be a stream in both directions.
+    if (exchange.body === undefined && (exchange.announcedBytes !== undefined || repeatableVerbs.has(verb)))
+      await exchange.read(this.#init.limits.repeatableBytesMax)
+    await this.#send(exchange, undefined)
+  }
+
+  stop(): void {
+    this.#agent.destroy()
+  }
+
+  /** Sends a request until it is answered. A request that may have run is sent only once more, in case it crashes the service. */
+  async #send(exchange: Exchange, keyed: Keyed | undefined): Promise<Answer | undefined> {
+    const { now, holdMs, programGate } = this.#init
+    const isRepeatable = repeatableVerbs.has(exchange.head.verb) || keyed?.session !== undefined
+    let untilMs: number | undefined
+    let interruptions = 0
+    for (;;) {
+      const mayHaveRun = interruptions > 0 || keyed?.isRepeat === true
+      try {
+        const attempt = this.#attempt(exchange, keyed && { ...keyed, isRepeat: mayHaveRun })
+        if (attempt !== 'wait') return await attempt
+        untilMs ??= now() + holdMs
+        await waitFor(programGate, exchange, untilMs - now())
+        if (now() >= untilMs || exchange.aborted) throw notRunning()
+      } catch (thrown) {
+        untilMs ??= now() + holdMs
+        const error = mayHaveRun ? toUncertain(thrown) : thrown
+        if (!isTransient(thrown) || !exchange.canRepeat || now() >= untilMs) throw error
+        if (thrown.detail.executed === 'unknown' && (++interruptions > 1 || !isRepeatable)) throw error
+        await pause(thrown.detail.retryAfterMs ?? 100)
+        if (exchange.aborted) throw error
+      }
+    }
+  }
+
+  #attempt(exchange: Exchange, keyed: Keyed | undefined): Promise<Answer | undefined> | 'wait' {
+    const target = this.#route(exchange)
+    // Only the host knows whether a request in a session has run.
+    if (keyed?.session !== undefined) return this.#callHost(exchange, target, keyed)
+    let pipe: Pipe | undefined
+    const lease = this.#init.programGate.enter(target.revision, () => pipe?.cut())
+    if (lease === 'wait') return lease
+    if (lease === undefined) return this.#callHost(exchange, target, keyed)
+    try {
+      pipe = this.#pipe(exchange, target, lease, keyed)
+      return pipe.done.finally(() => lease.release())
+    } catch (thrown) {
+      lease.release()
+      throw thrown
+    }
+  }
+
+  #route({ head, token, caller }: Exchange): Target {
+    const { served, settings, rpc } = this.#init
+    try {
+      const target = routeRequest(head, served(), settings.version)
+      if (token !== undefined) assertInScope(token, head, target)
+      return target
+    } catch (thrown) {
+      const version = head.version ?? settings.version ?? 0
+      if (thrown instanceof CallError) rpc.countCall(caller, callHeader({ version, className: '' }, ''), thrown.code)
+      throw thrown
+    }
+  }
+
+  #pipe(exchange: Exchange, target: Target, lease: ProgramLease, keyed: Keyed | undefined): Pipe {
+    const { rpc, health, limits, refuseCommands } = this.#init
+    const { caller, head, isWebSocket } = exchange
+    const header = callHeader(target, target.method?.name ?? '')
+    // The messages of a WebSocket can be commands.
+    const refusal = safeVerbs.has(head.verb) && !isWebSocket ? undefined : refuseCommands()
+    if (refusal !== undefined) {
+      rpc.countCall(caller, header, refusal.code)
+      throw refusal
+    }
+    const account = health.accountOf({ revision: target.revision, caller })
+    return new Pipe({
+      exchange,
+      agent: this.#agent,
+      port: lease.port,
+      version: target.version,
+      keptBytesMax: keyed && limits.keptBytesMax,
+      onStream: () => lease.streaming(),
+      onStatus: status => {
+        const code = codeOf(status)
+        rpc.countCall(caller, header, code ?? 'ok')
+        if (account !== undefined) health.answered(account, code)
+      }
+    })
+  }
+
+  async #callHost(exchange: Exchange, target: Target, keyed: Keyed | undefined): Promise<Answer> {
+    const { rpc, limits, isProgram } = this.#init
+    const { method, version } = target
+    if (method === undefined) throw isProgram() ? notRunning() : noRoute(exchange.head, target)
+    if (exchange.isWebSocket)
+      throw new CallError('Disallowed', { message: 'Only the running version of a program can open a WebSocket.' })
+    const args = argumentsOf(exchange.head, method, await exchange.readAll(limits.jsonBytesMax))
+    const plain = callHeader(target, method.name, limits.callMs)
+    const header = keyed?.session === undefined ? plain : { ...plain, ...keyed, seq: 1, doneBelow: 1 }
+    const answer = await answerOf(callHost(rpc.router, exchange, header, args), method, version)
+    exchange.reply(answer)
+    return answer
+  }
+
+  /** A class stores the answer to a command together with its effects (§12). A program cannot, so a session would not help it. */
+  async #openSession(exchange: Exchange): Promise<string | undefined> {
+    const { rpc, limits, isProgram } = this.#init
+    if (isProgram()) return undefined
+    const header = callHeader(this.#route(exchange), openSessionMethod, limits.callMs)
+    const { value } = await callHost(rpc.router, exchange, header, []).catch((thrown: unknown) => {
+      throw thrown instanceof CallError ? new CallError(thrown.code, { ...thrown.detail, executed: 'no' }) : thrown
+    })
+    return parseSessionName(value)
+  }
+
+  async #describe(exchange: Exchange): Promise<void> {
+    const { served, settings, rpc, limits } = this.#init
+    const { head, token } = exchange
+    const at = chooseVersion(served(), head.version ?? settings.version)
+    if (token !== undefined) assertClass(token, at.className)
+    const { value } = await callHost(rpc.router, exchange, callHeader(at, contractMethod, limits.callMs), [])
+    const methods = at.contract.methods.filter(({ name }) => token?.methods?.includes(name) !== false)
+    const document = openApiOf(at, methods, (value as { schemas: Record<string, MethodSchemas> }).schemas)
+    exchange.reply({
+      status: 200,
+      headers: ['content-type', 'application/json', 'instar-version', `${at.version}`],
+      body: Buffer.from(`${JSON.stringify(document, undefined, 2)}\n`)
+    })
+  }
+}
+
+/** Waits until the gate opens, the caller goes away, or the time is over. */
+async function waitFor(gate: DispatcherInit['programGate'], exchange: Exchange, ms: number): Promise<void> {
+  const waiting = new AbortController()
+  const stop = (): void => waiting.abort()
+  const timer = setTimeout(stop, Math.max(ms, 1))
+  exchange.addEventListener('abort', stop)
+  if (!exchange.aborted) await gate.opened(waiting.signal)
+  exchange.removeEventListener('abort', stop)
+  clearTimeout(timer)
+}
+
+function notRunning(): CallError {
+  return new CallError('Upgrading', { message: 'The program is being replaced or restarted.', retryAfterMs: 50 })
+}
+
+function isTransient(thrown: unknown): thrown is CallError {
+  return thrown instanceof CallError && (thrown.code === 'Upgrading' || thrown.code === 'Unreachable')
+}
+
+/** After an attempt that may have run, no error may say that the request has not run. */
+function toUncertain(thrown: unknown): unknown {
+  if (thrown instanceof Refusal) return new CallError('Upgrading', { message: thrown.message, executed: 'unknown' })
+  if (!(thrown instanceof CallError) || thrown.detail.isStored === true) return thrown
+  return new CallError(thrown.code, { ...thrown.detail, executed: 'unknown' })
+}
+
+/** Returns how a program's answer counts in metrics and trials. A missing answer counts like a server error. */
+function codeOf(status = 500): CallErrorCode | undefined {
+  if (status >= 500) return 'OutOfContract'
+  return status >= 400 ? 'Failed' : undefined
+}

@@ -1,0 +1,53 @@
+import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
+import type { HttpExchange } from '@instar/simulator-runtime/host'
+
+// Between a peer and its host, the call of an HTTP caller has an envelope for the headers. The arguments travel as
+// `[verb, headers, arguments]`, and the result as `[status, headers, result]`. The host recognizes such a call by the name of its caller,
+// which only the peer can set.
+
+const prefix = 'http:'
+
+/** Returns the name of a caller with this token, or without one. No token can have the name `(local)`. */
+export function httpCaller(token = '(local)'): string {
+  return `${prefix}${token}`
+}
+
+export function isHttpCaller(caller: string): boolean {
+  return caller.startsWith(prefix)
+}
+
+type Request = readonly [verb: string, headers: HttpExchange['headers'], args: Uint8Array]
+type Result = readonly [status: number | undefined, headers: readonly string[], result: Uint8Array]
+
+export function toEnvelope(...request: Request): Uint8Array {
+  return encodeValue(request)
+}
+
+export function fromEnvelope(bytes: Uint8Array): Result {
+  return decodeValue(bytes) as Result
+}
+
+/**
+ * Runs a call in the host process. The result gets the status and headers of the program's last answer to the caller's HTTP method, and the
+ * cookies of all its answers.
+ */
+export async function answerInEnvelope(
+  envelope: Uint8Array,
+  call: (args: Uint8Array, http: HttpExchange) => Promise<Uint8Array>
+): Promise<Uint8Array> {
+  const [callerVerb, headers, args] = decodeValue(envelope) as Request
+  let last: { status?: number; headers: string[] } = { headers: [] }
+  const cookies: string[] = []
+  const result = await call(args, {
+    headers,
+    answered(verb, status, { 'set-cookie': setCookie, ...others }) {
+      cookies.push(...toList({ 'set-cookie': setCookie }))
+      if (verb === callerVerb) last = { status, headers: toList(others) }
+    }
+  })
+  return encodeValue([last.status, [...last.headers, ...cookies], result] satisfies Result)
+}
+
+function toList(headers: Parameters<HttpExchange['answered']>[2]): string[] {
+  return Object.entries(headers).flatMap(([name, values]) => [values ?? []].flat().flatMap(value => [name, value]))
+}

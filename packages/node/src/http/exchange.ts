@@ -1,0 +1,140 @@
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import { CallError } from '@instar/core'
+import type { Cancellation } from '@instar/rpc'
+import type { ShownToken } from '../control/schema/tokens.js'
+import { httpCaller } from './envelope.js'
+import { Refusal, type Answer } from './problem.js'
+import type { Quota } from './quota.js'
+import { reply, writeHead } from './reply.js'
+import type { RequestHead } from './request-head.js'
+import type { HttpSettings } from './settings.js'
+
+interface ExchangeInit {
+  readonly response: ServerResponse
+  readonly head: RequestHead
+  readonly token: ShownToken | undefined
+  readonly isWebSocket: boolean
+  readonly settings: HttpSettings
+  readonly memory: Quota
+}
+
+const noBytes = Buffer.alloc(0)
+
+/** One authorized request and its answer. As a `Cancellation`, it is aborted when the caller has gone. */
+export class Exchange implements Cancellation {
+  readonly request: IncomingMessage
+  readonly response: ServerResponse
+  readonly head: RequestHead
+  readonly token: ShownToken | undefined
+  readonly caller: string
+  readonly isWebSocket: boolean
+  /** The whole body, once it is in memory. */
+  body: Buffer | undefined
+  /** False once a part of the body or of the answer has been passed on, so that the request cannot be sent again. */
+  canRepeat = true
+  readonly #init: ExchangeInit
+  #parts: Buffer[] = []
+  #heldBytes = 0
+
+  constructor(init: ExchangeInit) {
+    this.#init = init
+    this.response = init.response
+    this.request = init.response.req
+    this.head = init.head
+    this.token = init.token
+    this.caller = httpCaller(init.token?.name)
+    this.isWebSocket = init.isWebSocket
+    if (this.announcedBytes === 0 || init.isWebSocket) this.body = noBytes
+  }
+
+  /** The size of the body according to the headers. Undefined if the body is chunked. */
+  get announcedBytes(): number | undefined {
+    const { headers } = this.head
+    return headers['transfer-encoding'] === undefined ? Number(headers['content-length'] ?? 0) : undefined
+  }
+
+  /** The beginning of a body that was too large to read completely. */
+  get firstParts(): readonly Buffer[] {
+    return this.#parts
+  }
+
+  get aborted(): boolean {
+    return this.response.destroyed
+  }
+
+  addEventListener(_type: 'abort', listener: () => void): void {
+    this.response.on('close', listener)
+  }
+
+  removeEventListener(_type: 'abort', listener: () => void): void {
+    this.response.off('close', listener)
+  }
+
+  /** Reads the body until it ends or exceeds `bytesMax`. Sets `body` if it has ended. @throws CallError Busy, InvalidInput */
+  async read(bytesMax: number): Promise<void> {
+    if (this.body !== undefined || (this.announcedBytes ?? this.#heldBytes) > bytesMax) return
+    const { request } = this
+    if (request.readable)
+      await new Promise<void>((resolve, reject) => {
+        const stop = (refusal?: CallError): void => {
+          request.pause().off('data', onData).off('end', stop).off('close', stop)
+          if (refusal === undefined) resolve()
+          else reject(refusal)
+        }
+        const onData = (part: Buffer): void => {
+          // Each part costs more memory than its bytes, so many tiny parts are joined.
+          if (this.#parts.push(part) > 1024) this.#parts = [Buffer.concat(this.#parts)]
+          this.#hold(part.byteLength)
+          const refusal = this.#init.memory.refusal(this.caller)
+          if (refusal !== undefined || this.#heldBytes > bytesMax) stop(refusal)
+        }
+        request.on('data', onData).on('end', stop).on('close', stop).resume()
+      })
+    if (this.#heldBytes > bytesMax) return
+    if (!request.readableEnded) throw new CallError('InvalidInput', { message: 'The body is incomplete.' })
+    this.body = Buffer.concat(this.#parts.splice(0))
+  }
+
+  /** Returns the whole body. @throws Refusal TooLarge, and the errors of {@link read} */
+  async readAll(bytesMax: number): Promise<Buffer> {
+    await this.read(bytesMax)
+    if (this.body !== undefined) return this.body
+    throw new Refusal('TooLarge', `The body of this request can have at most ${bytesMax} bytes.`)
+  }
+
+  /** Returns the headers for the service, without those in `dropped`. They name the caller and its address. */
+  headersWithout(dropped: ReadonlySet<string>): Record<string, string> {
+    const { headers } = this.head
+    const kept: Record<string, string> = {}
+    for (const name in headers) {
+      const value = headers[name]
+      // CGI and WSGI treat `_` like `-`, so a caller could pose as another with `Instar_Caller`.
+      if (typeof value === 'string' && !dropped.has(name) && name !== 'instar_caller') kept[name] = value
+    }
+    const before = kept['x-forwarded-for']
+    const address = this.request.socket.remoteAddress ?? 'unknown'
+    kept['x-forwarded-for'] = before === undefined ? address : `${before}, ${address}`
+    kept['instar-caller'] = this.caller
+    return kept
+  }
+
+  writeHead(status: number, headers: readonly string[]): void {
+    this.canRepeat = false
+    writeHead(this.response, this.#init.settings, status, headers)
+  }
+
+  reply(answer: Answer): void {
+    this.#hold(answer.body.byteLength)
+    reply(this.response, this.#init.settings, answer)
+  }
+
+  /** Gives the memory back to the quota. Call it when the answer is sent, or the caller has gone. */
+  release(): void {
+    this.#hold(-this.#heldBytes)
+  }
+
+  #hold(bytes: number): void {
+    this.#heldBytes += bytes
+    this.#init.memory.add(this.caller, bytes)
+  }
+}

@@ -1,0 +1,104 @@
+import { createHash, hash } from 'node:crypto'
+import { CallError, InFlightMap, messageOf } from '@instar/core'
+import type { Logger } from 'pino'
+import type { Exchange } from './exchange.js'
+import type { KeyRecord, KeyStore } from './key-store.js'
+import type { HttpLimits } from './limits.js'
+import { Refusal, type Answer } from './problem.js'
+
+/** How to send a request that has an Idempotency-Key. */
+export interface Keyed {
+  /** The session in which the host runs the request. Only classes use one. */
+  readonly session: string | undefined
+  /** Whether the request may have run before in this session. */
+  readonly isRepeat: boolean
+}
+
+interface KeyedRequest {
+  readonly openSession: () => Promise<string | undefined>
+  /** Sends the request and answers the caller. Returns the answer if it can be kept. */
+  readonly send: (keyed: Keyed) => Promise<Answer | undefined>
+}
+
+/** Runs a request with an Idempotency-Key at most once, and gives its answer to each repeat (decision 95). */
+export class Idempotency {
+  readonly #store: KeyStore
+  readonly #limits: HttpLimits
+  readonly #log: Pick<Logger, 'warn'>
+  readonly #running = new InFlightMap<string, Promise<void>>()
+
+  constructor(store: KeyStore, limits: HttpLimits, log: Pick<Logger, 'warn'>) {
+    this.#store = store
+    this.#limits = limits
+    this.#log = log
+  }
+
+  /** A repeat waits while the first request runs. @throws CallError, Refusal */
+  async answer(exchange: Exchange, givenKey: string, request: KeyedRequest): Promise<void> {
+    if (givenKey === '') throw new CallError('InvalidInput', { message: 'The Idempotency-Key is empty: send a UUID.' })
+    const fingerprint = fingerprintOf(exchange, await exchange.readAll(this.#limits.jsonBytesMax))
+    const key = hash('sha256', givenKey, 'base64url')
+    const id = `${exchange.caller} ${key}`
+    const run = (): Promise<void> => this.#answerAlone(exchange, key, fingerprint, request)
+    const done = this.#running.get(id)?.then(run, run) ?? run()
+    this.#running.set(id, done)
+    try {
+      await done
+    } finally {
+      if (this.#running.get(id) === done) this.#running.delete(id)
+    }
+  }
+
+  async #answerAlone(exchange: Exchange, key: string, fingerprint: string, request: KeyedRequest): Promise<void> {
+    const { caller } = exchange
+    const known = await this.#store.get(caller, key).catch(this.#refuse)
+    if (known !== undefined) return this.#repeat(exchange, known, fingerprint, request)
+    const session = await request.openSession()
+    const record = await this.#store.begin(caller, key, fingerprint, session).catch(this.#refuse)
+    // If this write fails, the record still says that the request has begun, so a repeat does not run.
+    const end = (answer?: Answer): Promise<void> => this.#store.end(caller, key, record, answer).catch(this.#warn)
+    try {
+      const answer = await request.send({ session, isRepeat: false })
+      if (answer !== undefined && answer.body.byteLength <= this.#limits.keptBytesMax) await end(answer)
+    } catch (thrown) {
+      if (thrown instanceof Refusal || (thrown instanceof CallError && thrown.detail.executed === 'no')) await end()
+      throw thrown
+    }
+  }
+
+  async #repeat(exchange: Exchange, known: KeyRecord, fingerprint: string, request: KeyedRequest): Promise<void> {
+    const { outcome, session } = known
+    if (known.fingerprint !== fingerprint)
+      throw new Refusal(
+        'KeyReused',
+        'This Idempotency-Key was used with another URL, version, body, Authorization or Cookie. Use a new key for a new request.'
+      )
+    if (outcome !== undefined && !this.#store.hasGoneBack(outcome)) {
+      exchange.reply({ ...outcome.answer, headers: [...outcome.answer.headers, 'idempotent-replayed', 'true'] })
+    } else if (session !== undefined) {
+      await request.send({ session, isRepeat: true })
+    } else {
+      const why =
+        outcome === undefined
+          ? 'it was interrupted, or its answer was too large to keep'
+          : 'this peer has since gone back to an earlier version, which may have undone it'
+      const message = `The request with this Idempotency-Key was sent before, but ${why}. Read the data to see whether it took effect.`
+      throw new CallError('AnswerTooOld', { message, executed: 'unknown' })
+    }
+  }
+
+  readonly #warn = (thrown: unknown): void => {
+    this.#log.warn(`an Idempotency-Key cannot be stored: ${messageOf(thrown)}`)
+  }
+
+  readonly #refuse = (thrown: unknown): never => {
+    this.#warn(thrown)
+    throw new CallError('Busy', { message: 'This peer cannot store the Idempotency-Key now.', retryAfterMs: 1000 })
+  }
+}
+
+/** Includes the service's own credentials, so that one of its users cannot get the stored answer of another. */
+function fingerprintOf({ head: { verb, url, version, headers } }: Exchange, body: Buffer): string {
+  const head = JSON.stringify([verb, url, version, headers.authorization, headers.cookie])
+  return createHash('sha256').update(head).update(body).digest('base64url')
+}

@@ -1,0 +1,172 @@
+import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
+import { openWhole, WholeTables } from '@instar/simulator-runtime/host'
+import { InstarError } from '@instar/core'
+import { Level } from 'level'
+import type { Answer } from './problem.js'
+
+/** What the peer knows about the request with one Idempotency-Key. */
+export interface KeyRecord {
+  /** A hash of the request, to notice if the key is used for another one. */
+  readonly fingerprint: string
+  /** The position of the key in the caller's ring. */
+  readonly slot: number
+  /** The session in which the host ran the request. The host may know the outcome even if the peer does not. */
+  readonly session?: string | undefined
+  /** `version` is the version that ran at the time, and `backs` is how often the peer had gone back before. */
+  readonly outcome?: { readonly answer: Answer; readonly version: number; readonly backs: number }
+}
+
+/** The version that runs, and each version that the peer has ever gone back to, in order. */
+interface History {
+  readonly running: number
+  readonly backs: readonly number[]
+}
+
+type Change = readonly [key: string, value: unknown]
+type Database = Level<string, Uint8Array>
+
+/**
+ * Stores the newest Idempotency-Keys of each caller. The keys of a caller form a ring, in which a new key replaces the oldest one. The
+ * database has the entries `history`, `<caller>!next`, `<caller>!slot!<n>` and `<caller>!key!<key>`.
+ */
+export class KeyStore {
+  readonly #path: string
+  readonly #keysMax: number
+  readonly #running: () => number
+  readonly #nextSlots = new Map<string, number>()
+  #db: Database
+  #history: History
+  #savedHistory: History
+  /** The changes that wait for the running write. They go to the disk together, and in order. */
+  #waiting: { readonly changes: Change[]; isSynced: boolean } | undefined
+  #written: Promise<void> = Promise.resolve()
+  #hasFailed = false
+  #reopening: Promise<void> | undefined
+
+  private constructor(path: string, db: Database, keysMax: number, running: () => number) {
+    this.#running = running
+    this.#path = path
+    this.#db = db
+    this.#keysMax = keysMax
+    this.#history = (this.#read('history') as History | undefined) ?? { running: 0, backs: [] }
+    this.#savedHistory = this.#history
+  }
+
+  /**
+   * @param running - returns the version of the object, or 0 before it has started
+   * @throws InstarError DataDirectoryDamaged
+   */
+  static async open(path: string, keysMax: number, running: () => number): Promise<KeyStore> {
+    return new KeyStore(path, await openDatabase(path, new WholeTables()), keysMax, running)
+  }
+
+  async get(caller: string, key: string): Promise<KeyRecord | undefined> {
+    // After a failed write, LevelDB is safe to use only when it has been opened again.
+    if (this.#hasFailed) await (this.#reopening ??= this.#reopen().finally(() => (this.#reopening = undefined)))
+    return this.#read(`${caller}!key!${key}`) as KeyRecord | undefined
+  }
+
+  /** Records that a request is about to run. Resolves when the record is on the disk. */
+  async begin(caller: string, key: string, fingerprint: string, session: string | undefined): Promise<KeyRecord> {
+    const slot = this.#nextSlots.get(caller) ?? (this.#read(`${caller}!next`) as number | undefined) ?? 0
+    const next = (slot + 1) % this.#keysMax
+    this.#nextSlots.set(caller, next)
+    const oldest = this.#read(`${caller}!slot!${slot}`) as string | undefined
+    const record = { fingerprint, slot, session }
+    const changes: Change[] = oldest === undefined ? [] : [[`${caller}!key!${oldest}`, undefined]]
+    changes.push([`${caller}!key!${key}`, record], [`${caller}!slot!${slot}`, key], [`${caller}!next`, next])
+    await this.#write(changes, true)
+    return record
+  }
+
+  /** Stores the answer. Without an answer, frees the key of a request that has certainly not run. */
+  async end(caller: string, key: string, record: KeyRecord, answer: Answer | undefined): Promise<void> {
+    const slot = `${caller}!slot!${record.slot}`
+    if (this.#read(slot) !== key) return
+    const { running: version, backs } = this.#historyNow()
+    const ended = answer && { ...record, outcome: { answer, version, backs: backs.length } }
+    const changes: Change[] = [[`${caller}!key!${key}`, ended]]
+    await this.#write(answer === undefined ? [...changes, [slot, undefined]] : changes, false)
+  }
+
+  /** Stores a change of the running version. Call it whenever the version may have changed. */
+  async saveHistory(): Promise<void> {
+    if (this.#historyNow() !== this.#savedHistory && !this.#hasFailed) await this.#write([], true)
+  }
+
+  /** Whether the peer has since gone back to a version before the one that answered. The request's effects may then be lost. */
+  hasGoneBack({ version, backs }: NonNullable<KeyRecord['outcome']>): boolean {
+    return this.#historyNow()
+      .backs.slice(backs)
+      .some(to => to < version)
+  }
+
+  async forget(caller: string): Promise<void> {
+    await this.#db.clear({ gt: `${caller}!`, lt: `${caller}"` })
+  }
+
+  async close(): Promise<void> {
+    await Promise.allSettled([this.#written, this.#reopening])
+    await this.#db.close()
+  }
+
+  #historyNow(): History {
+    const { running: before, backs } = this.#history
+    const running = this.#running()
+    if (running !== before && running !== 0)
+      this.#history = { running, backs: running < before ? [...backs, running] : backs }
+    return this.#history
+  }
+
+  async #reopen(): Promise<void> {
+    await this.#db.close()
+    this.#db = await openDatabase(this.#path, undefined)
+    this.#hasFailed = false
+  }
+
+  #read(key: string): unknown {
+    const bytes = this.#db.getSync(key)
+    return bytes && decodeValue(bytes)
+  }
+
+  #write(changes: readonly Change[], isSynced: boolean): Promise<void> {
+    if (this.#waiting === undefined) {
+      const waiting = (this.#waiting = { changes: [] as Change[], isSynced })
+      const flush = (): Promise<void> => this.#flush(waiting.changes, waiting.isSynced)
+      this.#written = this.#written.then(flush, flush)
+    }
+    this.#waiting.changes.push(...changes)
+    this.#waiting.isSynced ||= isSynced
+    return this.#written
+  }
+
+  async #flush(changes: readonly Change[], sync: boolean): Promise<void> {
+    this.#waiting = undefined
+    if (this.#hasFailed) throw new Error('an earlier write has failed')
+    try {
+      this.#savedHistory = this.#history
+      const batch = this.#db.batch().put('history', encodeValue(this.#history))
+      for (const [key, value] of changes) {
+        if (value === undefined) batch.del(key)
+        else batch.put(key, encodeValue(value))
+      }
+      await batch.write({ sync })
+    } catch (thrown) {
+      this.#hasFailed = true
+      throw thrown
+    }
+  }
+}
+
+function openDatabase(directory: string, tables: WholeTables | undefined): Promise<Database> {
+  return openWhole({
+    directory,
+    tables,
+    make: () => new Level<string, Uint8Array>(directory, { valueEncoding: 'view' }),
+    damaged: (path, what) =>
+      new InstarError(
+        'DataDirectoryDamaged',
+        `${path} is damaged (${what}): restore the data directory from a backup, or delete ${directory} to forget all Idempotency-Keys.`
+      )
+  })
+}

@@ -1,0 +1,148 @@
+import { request as send, type Agent, type ClientRequest, type IncomingMessage } from 'node:http'
+import type { Socket } from 'node:net'
+import { CallError } from '@instar/core'
+import { errorCodeOf } from '../store/disk-errors.js'
+import type { Exchange } from './exchange.js'
+import { ownHeaders, without } from './headers.js'
+import type { Answer } from './problem.js'
+
+export interface PipeInit {
+  readonly exchange: Exchange
+  readonly agent: Agent
+  readonly port: number
+  readonly version: number
+  /** If set, an answer up to this size is kept, and the request continues when its caller has gone. */
+  readonly keptBytesMax: number | undefined
+  /** Runs once, with the program's status, or with undefined if the program closed the connection without an answer. */
+  readonly onStatus: (status: number | undefined) => void
+  /** Runs if the answer will not end by itself: server-sent events or a WebSocket. */
+  readonly onStream: () => void
+}
+
+const notSent = new Set([...ownHeaders, 'content-length'])
+
+/** Passes one request to the running program, and its answer back. Each side can slow down the other. */
+export class Pipe {
+  /** Resolves when the program is no longer needed, with the answer if it was kept. Rejects with a CallError. */
+  readonly done: Promise<Answer | undefined>
+  readonly #init: PipeInit
+  readonly #outcome = Promise.withResolvers<Answer | undefined>()
+  readonly #upstream: ClientRequest
+  #kept: Buffer[] | undefined
+  #isOver = false
+
+  constructor(init: PipeInit) {
+    const { exchange, agent, port } = init
+    const { head, body, request, response } = exchange
+    this.#init = init
+    this.done = this.#outcome.promise
+    if (init.keptBytesMax !== undefined) this.#kept = []
+    const headers = headersOf(exchange)
+    const upstream = send({ agent, host: '127.0.0.1', port, method: head.verb, path: head.url, headers })
+    this.#upstream = upstream
+    upstream.on('response', answer => this.#passOn(answer))
+    upstream.on('error', error => this.#broke(error))
+    if (exchange.isWebSocket) upstream.on('upgrade', (answer, socket, first) => this.#join(answer, socket, first))
+    response.on('close', this.#onCallerGone)
+    if (body !== undefined) {
+      upstream.end(body.byteLength === 0 ? undefined : body)
+      return
+    }
+    exchange.canRepeat = false
+    upstream.flushHeaders()
+    for (const part of exchange.firstParts) upstream.write(part)
+    request.pipe(upstream)
+  }
+
+  /** Ends the request, because the program is being stopped. */
+  cut(): void {
+    const message = 'The program was stopped while it worked on the request.'
+    this.#end(new CallError('Upgrading', { message, executed: 'unknown', retryAfterMs: 10 }))
+  }
+
+  readonly #onCallerGone = (): void => {
+    if (this.#kept === undefined) this.#end(undefined)
+  }
+
+  #passOn(answer: IncomingMessage): void {
+    const { exchange, version, onStatus, onStream } = this.#init
+    const { response } = exchange
+    const { statusCode: status = 0 } = answer
+    answer.on('error', error => this.#broke(error))
+    if (status < 200) return this.#broke(new Error(`its status is ${status}`))
+    const headers = without(answer.rawHeaders, ownHeaders)
+    headers.push('instar-version', `${version}`)
+    onStatus(status)
+    exchange.writeHead(status, headers)
+    if (answer.headers['content-length'] === undefined) {
+      // The first bytes of a stream can take a long time, and the caller waits for the headers.
+      process.nextTick(() => answer.complete || response.flushHeaders())
+      if (answer.headers['content-type']?.startsWith('text/event-stream') === true) onStream()
+    }
+    let bytes = 0
+    answer.on('data', (part: Buffer) => {
+      bytes += part.byteLength
+      if (bytes > (this.#init.keptBytesMax ?? 0)) this.#kept = undefined
+      this.#kept?.push(part)
+      if (exchange.aborted) this.#onCallerGone()
+      else if (!response.write(part) && this.#kept === undefined) {
+        answer.pause()
+        response.once('drain', () => answer.resume())
+      }
+    })
+    answer.on('end', () => {
+      response.end()
+      this.#end(
+        this.#kept && { status, headers: without(headers, lengthHeader), body: Buffer.concat(this.#kept) },
+        true
+      )
+    })
+  }
+
+  /** Connects the caller with the program, which has accepted a WebSocket. */
+  #join({ rawHeaders }: IncomingMessage, program: Socket, first: Buffer): void {
+    const { exchange, version, onStatus, onStream } = this.#init
+    const caller = exchange.request.socket
+    onStatus(101)
+    exchange.writeHead(101, [...rawHeaders, 'instar-version', `${version}`])
+    exchange.response.flushHeaders()
+    caller.write(first)
+    program.on('error', () => caller.destroy()).on('close', () => caller.destroySoon())
+    caller.on('close', () => program.destroy())
+    // The program may never close its side of the connection.
+    caller.on('end', () => program.destroySoon())
+    caller.pipe(program).pipe(caller)
+    onStream()
+  }
+
+  #broke(error: Error): void {
+    if (this.#isOver) return
+    const isUnsent = errorCodeOf(error) === 'ECONNREFUSED'
+    if (!isUnsent && !this.#init.exchange.response.headersSent) this.#init.onStatus(undefined)
+    const message = `The program did not answer: ${error.message}.`
+    this.#end(new CallError('Unreachable', { message, executed: isUnsent ? 'no' : 'unknown', retryAfterMs: 100 }))
+  }
+
+  #end(outcome: Answer | CallError | undefined, isAnswered = false): void {
+    if (this.#isOver) return
+    this.#isOver = true
+    const { request, response, body } = this.#init.exchange
+    response.off('close', this.#onCallerGone)
+    if (body === undefined) request.unpipe(this.#upstream)
+    // A connection can carry another request only if this one is complete in both directions.
+    if (!isAnswered || !this.#upstream.writableEnded) this.#upstream.destroy()
+    if (outcome instanceof CallError) this.#outcome.reject(outcome)
+    else this.#outcome.resolve(outcome)
+  }
+}
+
+const lengthHeader = new Set(['content-length'])
+
+/** The peer itself states where the body ends, so that the program cannot take a part of the body for a second request. */
+function headersOf(exchange: Exchange): Record<string, string> {
+  const headers = exchange.headersWithout(notSent)
+  const bytes = exchange.body?.byteLength ?? exchange.announcedBytes
+  if (bytes === undefined) headers['transfer-encoding'] = 'chunked'
+  else if (bytes > 0) headers['content-length'] = `${bytes}`
+  return exchange.isWebSocket ? { ...headers, connection: 'Upgrade', upgrade: 'websocket' } : headers
+}

@@ -1,0 +1,28 @@
+import { CallError } from '@instar/core'
+
+/** Limits a resource that callers share. One caller can take half of it, so that it cannot lock out the others. */
+export class Quota {
+  readonly #what: string
+  readonly #max: number
+  readonly #used = new Map<string, number>()
+  #total = 0
+
+  /** @param what - the resource in the plural, for the message */
+  constructor(what: string, max: number) {
+    this.#what = what
+    this.#max = max
+  }
+
+  /** Returns an error if the caller must not use more. */
+  refusal(caller: string): CallError | undefined {
+    if (this.#total <= this.#max && (this.#used.get(caller) ?? 0) <= this.#max / 2) return undefined
+    const message = `This peer has too many ${this.#what}. Send fewer requests at once.`
+    return new CallError('Busy', { message, retryAfterMs: 1000 })
+  }
+
+  /** A negative amount gives the resource back. */
+  add(caller: string, amount: number): void {
+    this.#total += amount
+    this.#used.set(caller, (this.#used.get(caller) ?? 0) + amount)
+  }
+}

@@ -1,0 +1,46 @@
+import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
+import { CallError } from '@instar/core'
+import { tokenPrefix } from './tokens.js'
+
+/** The first line and the headers of a request. The values that are meant for the peer are taken out. */
+export interface RequestHead {
+  readonly verb: string
+  /** The path and the query, as the service gets them. */
+  readonly url: string
+  readonly path: string
+  readonly headers: IncomingHttpHeaders
+  readonly version: number | undefined
+  /** The secret of the caller's token. */
+  readonly secret: string | undefined
+}
+
+const bearer = new RegExp(`^Bearer +(${tokenPrefix}.*)$`, 'i')
+
+/** Parses what a caller has sent before the body. @throws CallError InvalidInput */
+export function parseRequestHead(request: Pick<IncomingMessage, 'method' | 'url' | 'headers'>): RequestHead {
+  const { method: verb = '', url: target = '' } = request
+  if (!target.startsWith('/') || target.includes('#'))
+    throw new CallError('InvalidInput', { message: 'The URL of a request must begin with / and contain no #.' })
+  const queryAt = target.indexOf('?')
+  const path = queryAt < 0 ? target : target.slice(0, queryAt)
+  const { url, own } = target.includes('instar-', path.length) ? takeOwnParameters(path, target) : { url: target }
+  const token = bearer.exec(request.headers.authorization ?? '')?.[1]
+  const headers = token === undefined ? request.headers : { ...request.headers, authorization: undefined }
+  const version = headers['instar-version']?.toString() ?? own?.get('version')
+  if (version !== undefined && !/^[1-9]\d{0,8}$/.test(version))
+    throw new CallError('InvalidInput', { message: 'Instar-Version must be a positive whole number, for example 2.' })
+  const secret = headers['instar-token']?.toString() ?? token ?? own?.get('token')
+  return { verb, url, path, headers, version: version === undefined ? undefined : Number(version), secret }
+}
+
+/** Browsers cannot set headers for an EventSource or a WebSocket, so the version and the token can also be query parameters. */
+function takeOwnParameters(path: string, target: string): { url: string; own?: Map<string, string> } {
+  const own = new Map<string, string>()
+  const others: string[] = []
+  for (const pair of target.slice(path.length + 1).split('&')) {
+    const [, name, value = ''] = /^instar-(version|token)=(.*)$/.exec(pair) ?? []
+    if (name === undefined) others.push(pair)
+    else own.set(name, value)
+  }
+  return { url: others.length === 0 ? path : `${path}?${others.join('&')}`, own }
+}

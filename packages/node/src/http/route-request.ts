@@ -1,0 +1,104 @@
+import { CallError, type Routes } from '@instar/core'
+import type { CallHeader } from '@instar/rpc'
+import type { FacadeDescription } from '@instar/simulator-runtime/host'
+import { routeCall } from '../rpc/route-call.js'
+import { ContractRoutes, type RoutedMethod } from './contract-routes.js'
+import { Refusal } from './problem.js'
+import type { RequestHead } from './request-head.js'
+
+/** What a peer serves at one moment. */
+export interface Served {
+  readonly routes: Routes
+  readonly facades: readonly FacadeDescription[]
+  /** The version of the object. */
+  readonly running: number
+}
+
+/** A version that the peer serves. */
+export interface ServedVersion {
+  readonly version: number
+  readonly revision: number
+  readonly className: string
+  readonly isRunning: boolean
+  readonly contract: ContractRoutes
+}
+
+/** Where a request goes. Without a method, only a program can answer it. */
+export interface Target extends ServedVersion {
+  readonly method: RoutedMethod | undefined
+}
+
+const retryAfterMs = 250
+
+/**
+ * Chooses the version and the method of a request. The version that the caller names comes first, then the operator's default if it has the
+ * route, and then the oldest version that has it. A route that no contract has belongs to the running version.
+ *
+ * @throws CallError if the named version or the default is not served, and the errors of {@link noRoute}
+ */
+export function routeRequest(head: RequestHead, served: Served, byDefault: number | undefined): Target {
+  const { verb, path } = head
+  const wanted = chooseVersion(served, head.version ?? byDefault)
+  const method = wanted.contract.find(verb, path)
+  if (method !== undefined || (head.version !== undefined && wanted.isRunning)) return toTarget(wanted, method)
+  const all = onePerContract(served).map(version => servedAt(served, version))
+  const other = all.find(each => each.contract.find(verb, path) !== undefined)
+  if (other === undefined) return toTarget(all.find(each => each.isRunning) ?? wanted, undefined)
+  if (head.version !== undefined) throw noRoute(head, wanted)
+  return toTarget(other, other.contract.find(verb, path))
+}
+
+/** Returns the given version, or else the oldest served one. @throws CallError if it is not served */
+export function chooseVersion(served: Served, version: number | undefined): ServedVersion {
+  return servedAt(served, version ?? onePerContract(served)[0] ?? Math.max(served.running, 1))
+}
+
+/** Returns the error for a request that a version has no route for. */
+export function noRoute({ verb, path }: RequestHead, { className, version, contract }: ServedVersion): Error {
+  const message = `Version ${version} of ${className} has no route ${verb} ${path.slice(0, 200)}. /.instar/openapi.json lists its routes.`
+  const verbs = contract.verbsAt(path)
+  return verbs.length === 0
+    ? new CallError('UnknownMethod', { message })
+    : new Refusal('MethodNotAllowed', message, ['allow', verbs.join(', ')])
+}
+
+/** Returns the header of a call without a session. */
+export function callHeader(
+  { version, className }: Pick<ServedVersion, 'version' | 'className'>,
+  method: string,
+  remainingMs = 1
+): CallHeader {
+  return { version, className, method, seq: 0, doneBelow: 0, remainingMs }
+}
+
+function toTarget(at: ServedVersion, method: RoutedMethod | undefined): Target {
+  const { version, revision, className, isRunning, contract } = at
+  return { version, revision, className, isRunning, contract, method }
+}
+
+/**
+ * Returns one served version for each contract, oldest first. Of several versions with one contract, it takes the one nearest to the
+ * running version, so that the others can retire.
+ */
+function onePerContract({ routes, running }: Served): number[] {
+  const versions: number[] = []
+  let last: number | undefined
+  for (const { version, revision } of routes.entries) {
+    if (revision === undefined) continue
+    if (revision !== last) versions.push(version)
+    else if (version <= running) versions[versions.length - 1] = version
+    last = revision
+  }
+  return versions
+}
+
+function servedAt({ routes, facades }: Served, version: number): ServedVersion {
+  const className = routes.entries.find(each => each.version === version)?.className ?? ''
+  const routing = routeCall(callHeader({ version, className }, ''), routes, retryAfterMs)
+  if ('refusal' in routing) throw routing.refusal
+  const { revision } = routing
+  const facade = facades.find(each => each.revision === revision)
+  if (facade === undefined)
+    throw new CallError('Upgrading', { message: `Version ${version} is starting at this peer.`, retryAfterMs })
+  return { version, revision, className, isRunning: facade.role === 'object', contract: ContractRoutes.of(facade) }
+}
