@@ -1,0 +1,116 @@
+import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { afterEach, expect, test } from 'vitest'
+import { fixtureModule } from './fixtures/modules.js'
+import { runsEverything } from './fixtures/selection.js'
+
+let network: LocalNetwork
+let peer: LocalPeer
+afterEach(() => network.stop())
+
+async function start(module: string, faults = ''): Promise<void> {
+  network = await createLocalNetwork({ classes: [fixtureModule(module)] })
+  peer = network.addPeer('one')
+  await peer.start({ words: ['--allow-programs', '--http', '0'], faults })
+  await serves(1)
+}
+
+const serves = (version: number) => peer.until(`serves ${version}`, ({ served }) => served?.[1] === version)
+const runs = (version: number) => peer.until(`runs ${version}`, ({ running }) => running.version === version)
+const token = async (...words: string[]) =>
+  (await runInstar(['token', ...words, '--data', peer.dataDirectory])).out.trim()
+const at = (version: number) => ({ 'instar-version': `${version}` })
+const key = (name: string) => ({ 'idempotency-key': name })
+
+async function ask(line: string, headers: Record<string, string> = {}, body: string | null = null) {
+  const [method = '', path = ''] = line.split(' ')
+  const answer = await fetch(peer.httpUrl + path, { method, headers, body })
+  return {
+    status: answer.status,
+    headers: Object.fromEntries(answer.headers),
+    cookies: answer.headers.getSetCookie(),
+    body: JSON.parse((await answer.text()) || 'null') as Record<string, unknown>
+  }
+}
+
+test('a class is called as JSON, and its tokens and Idempotency-Keys survive SIGKILL', async () => {
+  await start('counter')
+  expect(await ask('POST /increment', key('first'))).toMatchObject({ status: 200, body: 1, headers: at(1) })
+  expect(await ask('POST /increment', {}, '[5]')).toMatchObject({ status: 400, body: { executed: 'no' } })
+  expect(await ask('GET /increment')).toMatchObject({ status: 405, headers: { allow: 'POST' } })
+  expect((await ask('GET /.instar/openapi.json')).body).toMatchObject({
+    paths: { '/increment': { post: { operationId: 'increment' } } },
+    components: { schemas: { 'increment.result': { type: 'integer' } } }
+  })
+  const reader = { authorization: `Bearer ${await token('create', 'reader', '--method', 'value')}` }
+
+  await peer.kill()
+  await peer.start()
+  await serves(1)
+  expect(await ask('POST /increment', key('first'))).toMatchObject({ status: 200, body: 1 })
+  expect(await ask('POST /increment', reader)).toMatchObject({ status: 403 })
+  expect(await ask('GET /value', reader)).toMatchObject({ status: 200, body: 1 })
+  expect(await token('list')).toMatch(/reader +any +value/)
+  await token('revoke', 'reader')
+  expect(await ask('GET /value', reader)).toMatchObject({ status: 401 })
+})
+
+test('a program answers both versions during its upgrade, and goes back when two callers get status 500', async () => {
+  await start('http/v1')
+  await network.upgrade(peer, { modules: [fixtureModule('http/v2')], schedule: 'manual', stable: '1h' })
+  await serves(2)
+  const credentials = { cookie: 'user=ann', authorization: 'Basic YW5u' }
+  for (const status of [202, 404])
+    expect(await ask(`GET /new/a%20b?status=${status}`, credentials)).toMatchObject({
+      status,
+      headers: { ...at(2), location: '/there', 'content-type': 'application/json' },
+      cookies: ['a=1', 'b=2'],
+      body: { version: 'one', url: `/old/a%20b?status=${status}`, headers: credentials }
+    })
+  const largest = JSON.stringify('x'.repeat(4 * 2 ** 20 - 2))
+  expect(await ask('POST /posts', at(2), largest)).toMatchObject({ body: { bytes: largest.length } })
+  expect(await ask('POST /posts', at(2), `${largest} `)).toMatchObject({ status: 413 })
+  const before = await ask('POST /posts', key('before'))
+  const stream = (await fetch(`${peer.httpUrl}/events`)).text().catch(() => 'cut')
+
+  let posts = 2
+  const calling = [1, 2].map(async version => {
+    for (let by: unknown; by !== 'two'; posts++) {
+      const answer = await ask('POST /posts', at(version))
+      expect(answer).toMatchObject({ status: 200, headers: at(version) })
+      by = answer.body['version']
+    }
+  })
+  await Promise.all([peer.control.approve(2), runs(2), ...calling])
+  expect(await stream).toBe('cut')
+  expect((await ask('POST /posts', key('before'))).body).toEqual(before.body)
+  expect((await ask('POST /posts', key('on trial'))).body).toMatchObject({ posts: posts + 1 })
+
+  // One caller is piped and the other is translated. A single caller cannot fail a trial, so both kinds must count.
+  const other = { 'instar-token': (await peer.control.createToken({ name: 'other' })).secret }
+  const fail = () => Promise.all([ask('GET /new/1?status=500'), ask('GET /old/1?status=500', other)])
+  await expect.poll(async () => (await fail())[1].body['version'], { interval: 1, timeout: 60_000 }).toBe('one')
+  expect((await ask('POST /posts', key('before'))).body).toEqual(before.body)
+  expect(await ask('POST /posts', key('on trial'))).toMatchObject({ status: 409, body: { executed: 'unknown' } })
+})
+
+test.runIf(runsEverything)(
+  'a command with a key is answered, although its host dies before it can answer',
+  async () => {
+    await start('counter', 'FAULT')
+    expect(await ask('POST /increment', key('first'))).toMatchObject({ status: 200, body: 1 })
+    expect(await ask('GET /value')).toMatchObject({ body: 1 })
+    expect((await peer.status()).host.restarts).toBe(1)
+  }
+)
+
+test.runIf(runsEverything)('a retired version answers 410, also to callers for which it is the default', async () => {
+  await start('http/v1')
+  await network.upgrade(peer, { modules: [fixtureModule('http/v2')], retireAfter: '0s' })
+  await peer.until('has retired version 1', ({ served }) => served?.[0] === 2)
+  expect(await ask('POST /posts', at(1))).toMatchObject({ status: 410, body: { code: 'Retired', served: [2, 2] } })
+  expect(await ask('POST /posts')).toMatchObject({ status: 200, headers: at(2) })
+  await peer.stop()
+  await peer.start({ words: ['--http', '0', '--http-version', '1'] })
+  await serves(2)
+  expect(await ask('POST /posts')).toMatchObject({ status: 410 })
+})
