@@ -87,18 +87,18 @@ export class Dispatcher {
     for (;;) {
       const mayHaveRun = interruptions > 0 || keyed?.isRepeat === true
       try {
+        if (exchange.aborted) throw new CallError('DeadlineExceeded', { message: 'The caller has gone.' })
         const attempt = this.#attempt(exchange, keyed && { ...keyed, isRepeat: mayHaveRun })
         if (attempt !== 'wait') return await attempt
         untilMs ??= now() + holdMs
         await waitFor(programGate, exchange, untilMs - now())
-        if (now() >= untilMs || exchange.aborted) throw notRunning()
+        if (now() >= untilMs) throw notRunning()
       } catch (thrown) {
         untilMs ??= now() + holdMs
         const error = mayHaveRun ? toUncertain(thrown) : thrown
         if (!isTransient(thrown) || !exchange.canRepeat || now() >= untilMs) throw error
         if (thrown.detail.executed === 'unknown' && (++interruptions > 1 || !isRepeatable)) throw error
         await pause(thrown.detail.retryAfterMs ?? 100)
-        if (exchange.aborted) throw error
       }
     }
   }
@@ -149,7 +149,7 @@ export class Dispatcher {
       agent: this.#agent,
       port: lease.port,
       version: target.version,
-      keptBytesMax: keyed && limits.keptBytesMax,
+      keeping: keyed && limits,
       onStream: () => lease.streaming(),
       onStatus: status => {
         const code = codeOf(status)
@@ -206,7 +206,7 @@ async function waitFor(gate: DispatcherInit['programGate'], exchange: Exchange, 
   const stop = (): void => waiting.abort()
   const timer = setTimeout(stop, Math.max(ms, 1))
   exchange.addEventListener('abort', stop)
-  if (!exchange.aborted) await gate.opened(waiting.signal)
+  await gate.opened(waiting.signal)
   exchange.removeEventListener('abort', stop)
   clearTimeout(timer)
 }

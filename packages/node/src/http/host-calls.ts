@@ -81,6 +81,9 @@ export function argumentsOf({ verb, url, path, headers }: RequestHead, method: R
   const isJson = /^application\/([\w.-]+\+)?json\s*(;|$)/i.test(headers['content-type'] ?? '')
   if ((headers['content-encoding'] ?? 'identity') !== 'identity')
     throw new Refusal('NotJson', 'This route takes JSON without compression: remove Content-Encoding.')
+  // Any web page can submit a form. Many services refuse such a request by its content type, which a translator would replace.
+  if (!isJson && body.byteLength > 0 && headers.origin !== undefined)
+    throw new Refusal('NotJson', 'A web page must send the header "Content-Type: application/json".')
   if (method.http !== undefined) {
     const argument = fromHttpRequest(method.pattern, url, toValue(body, isJson))
     if (argument === undefined) throw invalid('The path has an invalid percent-encoding.')
@@ -94,7 +97,7 @@ export function argumentsOf({ verb, url, path, headers }: RequestHead, method: R
 
 const utf8 = new TextDecoder('utf-8', { fatal: true })
 
-/** Accepts JSON with any content type, because `curl -d` and `fetch` label it as a form or as text. */
+/** Accepts JSON with any content type, because `curl -d` labels it as a form. */
 function toValue(bytes: Buffer, isLabelledJson: boolean): unknown {
   try {
     return bytes.byteLength === 0 ? undefined : JSON.parse(utf8.decode(bytes))

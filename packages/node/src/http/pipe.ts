@@ -4,6 +4,7 @@ import { CallError } from '@instar/core'
 import { errorCodeOf } from '../store/disk-errors.js'
 import type { Exchange } from './exchange.js'
 import { ownHeaders, without } from './headers.js'
+import type { HttpLimits } from './limits.js'
 import type { Answer } from './problem.js'
 
 export interface PipeInit {
@@ -11,8 +12,8 @@ export interface PipeInit {
   readonly agent: Agent
   readonly port: number
   readonly version: number
-  /** If set, an answer up to this size is kept, and the request continues when its caller has gone. */
-  readonly keptBytesMax: number | undefined
+  /** If set, a small answer is kept, and the request continues for `callMs` after its caller has gone. */
+  readonly keeping: Pick<HttpLimits, 'keptBytesMax' | 'callMs'> | undefined
   /** Runs once, with the program's status, or with undefined if the program closed the connection without an answer. */
   readonly onStatus: (status: number | undefined) => void
   /** Runs if the answer will not end by itself: server-sent events or a WebSocket. */
@@ -29,6 +30,7 @@ export class Pipe {
   readonly #outcome = Promise.withResolvers<Answer | undefined>()
   readonly #upstream: ClientRequest
   #kept: Buffer[] | undefined
+  #giveUp: NodeJS.Timeout | undefined
   #isOver = false
 
   constructor(init: PipeInit) {
@@ -36,13 +38,13 @@ export class Pipe {
     const { head, body, request, response } = exchange
     this.#init = init
     this.done = this.#outcome.promise
-    if (init.keptBytesMax !== undefined) this.#kept = []
+    if (init.keeping !== undefined) this.#kept = []
     const headers = headersOf(exchange)
     const upstream = send({ agent, host: '127.0.0.1', port, method: head.verb, path: head.url, headers })
     this.#upstream = upstream
-    upstream.on('response', answer => this.#passOn(answer))
+    upstream.on('response', answer => this.#guard(() => this.#passOn(answer)))
     upstream.on('error', error => this.#broke(error))
-    if (exchange.isWebSocket) upstream.on('upgrade', (answer, socket, first) => this.#join(answer, socket, first))
+    upstream.on('upgrade', (answer, socket, first) => this.#guard(() => this.#join(answer, socket, first)))
     response.on('close', this.#onCallerGone)
     if (body !== undefined) {
       upstream.end(body.byteLength === 0 ? undefined : body)
@@ -62,6 +64,16 @@ export class Pipe {
 
   readonly #onCallerGone = (): void => {
     if (this.#kept === undefined) this.#end(undefined)
+    else this.#giveUp ??= setTimeout(() => this.#end(undefined), this.#init.keeping?.callMs)
+  }
+
+  /** An answer that cannot be passed on must not end the peer. */
+  #guard(passOn: () => void): void {
+    try {
+      passOn()
+    } catch (thrown) {
+      this.#broke(thrown as Error)
+    }
   }
 
   #passOn(answer: IncomingMessage): void {
@@ -69,7 +81,7 @@ export class Pipe {
     const { response } = exchange
     const { statusCode: status = 0 } = answer
     answer.on('error', error => this.#broke(error))
-    if (status < 200) return this.#broke(new Error(`its status is ${status}`))
+    if (status < 200) throw new Error(`its status is ${status}`)
     const headers = without(answer.rawHeaders, ownHeaders)
     headers.push('instar-version', `${version}`)
     onStatus(status)
@@ -82,7 +94,7 @@ export class Pipe {
     let bytes = 0
     answer.on('data', (part: Buffer) => {
       bytes += part.byteLength
-      if (bytes > (this.#init.keptBytesMax ?? 0)) this.#kept = undefined
+      if (bytes > (this.#init.keeping?.keptBytesMax ?? 0)) this.#kept = undefined
       this.#kept?.push(part)
       if (exchange.aborted) this.#onCallerGone()
       else if (!response.write(part) && this.#kept === undefined) {
@@ -103,6 +115,7 @@ export class Pipe {
   #join({ rawHeaders }: IncomingMessage, program: Socket, first: Buffer): void {
     const { exchange, version, onStatus, onStream } = this.#init
     const caller = exchange.request.socket
+    if (!exchange.isWebSocket) throw new Error('it has switched protocols without being asked')
     onStatus(101)
     exchange.writeHead(101, [...rawHeaders, 'instar-version', `${version}`])
     exchange.response.flushHeaders()
@@ -126,6 +139,7 @@ export class Pipe {
   #end(outcome: Answer | CallError | undefined, isAnswered = false): void {
     if (this.#isOver) return
     this.#isOver = true
+    clearTimeout(this.#giveUp)
     const { request, response, body } = this.#init.exchange
     response.off('close', this.#onCallerGone)
     if (body === undefined) request.unpipe(this.#upstream)

@@ -15,7 +15,7 @@ export interface RunningHttp {
   stop(): Promise<void>
 }
 
-type Parts = Foundation & NetworkParts & ObjectParts & { readonly tokens: Tokens }
+type Parts = Omit<Foundation, 'faults'> & NetworkParts & ObjectParts & { readonly tokens: Tokens }
 
 /** Connects the HTTP listener with the other parts of the peer, and starts it. @throws InstarError PortInUse, BadConfig */
 export async function startHttp(settings: HttpSettings, parts: Parts): Promise<RunningHttp> {
