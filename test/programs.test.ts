@@ -1,11 +1,13 @@
-import { mkdir, mkdtemp, readdir } from 'node:fs/promises'
+import { mkdir, mkdtemp, readdir, readFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { notesApiV1, notesApiV2 } from '@instar/examples'
-import { createLocalNetwork, runInstar, type LocalNetwork } from '@instar/local-network'
+import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, expect, test } from 'vitest'
 import { exampleModule } from './fixtures/modules.js'
+import { hostsOf, killNow } from './fixtures/processes.js'
+import { runsEverything } from './fixtures/selection.js'
 
 let network: LocalNetwork
 afterEach(() => network.stop())
@@ -23,6 +25,13 @@ async function adoptNotes(): Promise<string> {
   return adopt
 }
 
+/** Finds the child processes of a peer whose command line contains a text. */
+async function processesOf(peer: LocalPeer, text: string): Promise<number[]> {
+  const children = await hostsOf(peer.pid!)
+  const lines = await Promise.all(children.map(pid => readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '')))
+  return children.filter((_, i) => lines[i]!.includes(text))
+}
+
 test('a program is adopted, upgraded and taken back while both versions are called, and loses no note', async () => {
   const original = await adoptNotes()
   const peer = network.addPeer('one')
@@ -32,9 +41,12 @@ test('a program is adopted, upgraded and taken back while both versions are call
   const next = client.object(notesApiV2, peer.id, { version: 2, deadlineMs: 60_000 })
   const notes = [{ id: 1, text: 'adopted', done: true }]
   expect(await old.list({})).toEqual(notes)
+  const [program] = await processesOf(peer, 'notes.mjs')
 
   await network.upgrade(peer, { modules: [exampleModule('notes/v2')], schedule: 'manual', stable: '1h' })
   await peer.until('serves version 2', status => status.served?.[1] === 2)
+  // The introduction replaces the host, but not the program.
+  expect(await processesOf(peer, 'notes.mjs')).toContain(program)
   await expect(next.move({ id: 1, body: 'doing' })).rejects.toMatchObject({ code: 'Disallowed' })
   await expect(next.move({ id: 0, body: 'done' })).rejects.toThrow('HTTP status 404')
 
@@ -59,3 +71,39 @@ test('a program is adopted, upgraded and taken back while both versions are call
   expect(await old.list({})).toEqual(notes)
   expect(await readdir(original)).toEqual(['notes.db'])
 })
+
+test.runIf(runsEverything)(
+  'a joining peer with confined hosts adopts data, restarts its program, and goes back to a copy if the new one keeps dying',
+  async () => {
+    const original = await adoptNotes()
+    const [first] = await network.startPeers(['one'], { words: ['--allow-programs'] })
+    const peer = network.addPeer('two')
+    await peer.start({ words: ['--allow-programs', '--adopt', original] })
+    await peer.until('serves version 1', status => status.served?.[0] === 1)
+    await peer.kill()
+    await peer.start({ words: ['--confine-hosts'] })
+    const list = async () => (await runInstar(['call', 'list', '--at-version', '1', '--data', peer.dataDirectory])).out
+    const isServing = () => expect.poll(list, { timeout: 60_000 }).toContain('adopted')
+    await isServing()
+    const programs = await processesOf(peer, 'notes.mjs')
+    expect(programs).toHaveLength(1)
+    killNow(programs)
+    await isServing()
+
+    await network.upgrade(first!, {
+      modules: [exampleModule('notes/v2')],
+      schedule: 'manual',
+      stable: '1h',
+      back: 'copy'
+    })
+    await peer.until('serves version 2', status => status.served?.[1] === 2)
+    await peer.control.approve(2)
+    await peer.until('runs version 2', status => status.running.version === 2)
+    const afterKill = async () => {
+      killNow(await processesOf(peer, '.object.2/'))
+      return (await peer.status()).problems.join()
+    }
+    await expect.poll(afterKill, { timeout: 60_000 }).toMatch(/wentBack.*program of version 2 ended/)
+    await isServing()
+  }
+)

@@ -83,5 +83,14 @@ export function checksOf(
   folder: string
 ): Promise<ReadonlyArray<ReturnType<typeof checkWords>>> {
   const changed = classes.filter(each => each.oldClass !== undefined)
-  return Promise.all(changed.map(async each => checkWords(each.newClass, await readCheckRecord(folder, each.bundle))))
+  return Promise.all(
+    changed.map(async ({ newClass, program, bundle }) =>
+      program === undefined
+        ? checkWords(newClass, await readCheckRecord(folder, bundle))
+        : {
+            text: `${newClass} is a program, which instar upgrade check cannot test: ask the author how it was tested.`,
+            isWarning: true
+          }
+    )
+  )
 }

@@ -24,7 +24,7 @@ export function toCommandLine(words: readonly string[], values: Values): Pick<Co
   const port = values.port?.toString()
   const known = new Map(Object.entries({ ...config, data, port, node: process.execPath }))
   return {
-    argv: words.map(word => word.replace(/\{(\w+)\}/g, (text, name: string) => known.get(name) ?? text)),
+    argv: words.map(word => word.replace(/(?<!\$)\{(\w+)\}/g, (text, name: string) => known.get(name) ?? text)),
     env: {
       ...Object.fromEntries(inherited.map(name => [name, process.env[name]])),
       ...config,

@@ -1,8 +1,14 @@
-import { rm } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { InstarError, rehearsalCommandOf, type ProgramPlan } from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import { copyDirectory, makeDirectory, openDirectory, stateError, syncDirectory } from '@instar/simulator-runtime/host'
+import {
+  copyDirectory,
+  makeDirectory,
+  openDirectory,
+  removeDirectory,
+  stateError,
+  syncDirectory
+} from '@instar/simulator-runtime/host'
 import { howItEnded } from '../host/process-exit.js'
 import { createRedaction } from '../service-config/redaction.js'
 import { toCommandLine } from './command-line.js'
@@ -82,7 +88,7 @@ export async function runMigration(
     if (words !== undefined) await untilSuccess(job, await launch(job, words, copy))
     await syncDirectory(copy, signal)
   } catch (thrown) {
-    if (copy !== undefined) await rm(copy, { recursive: true, force: true })
+    if (copy !== undefined) await removeDirectory(copy)
     throw stateError(thrown, stateDirectory)
   }
 }

@@ -30,13 +30,15 @@ export interface Requester {
   readonly signal: AbortSignal
 }
 
+type ServingHost = Pick<HostProcess, 'plan' | 'endWithProgram'>
+
 interface Current extends ReadyProgram {
   /** Identifies the version, the state and the configuration. */
   readonly key: string
   readonly job: ProgramJob
   readonly drainMs: number
   /** The host that serves calls with this program. */
-  host?: HostProcess
+  host?: ServingHost
   /** Says how the program has ended by itself. */
   ending?: string
 }
@@ -45,6 +47,8 @@ interface Current extends ReadyProgram {
 export class ProgramRunner {
   readonly gate = new ProgramGate()
   readonly #place: ProgramPlace
+  /** The folders that `prepare` has verified. Verifying them again would lengthen the pause. */
+  readonly #folders = new Map<string, string>()
   #current: Current | undefined
   #queue: Promise<unknown> = Promise.resolve()
 
@@ -61,7 +65,7 @@ export class ProgramRunner {
   async prepare(plans: readonly HostPlan[]): Promise<boolean> {
     const programs = plans.flatMap(programsOfPlan)
     if (this.#current === undefined && programs.length === 0) return false
-    for (const { bundle } of programs) await this.#place.folderOf(bundle)
+    for (const { bundle } of programs) this.#folders.set(bundle, await this.#place.folderOf(bundle))
     return true
   }
 
@@ -93,9 +97,11 @@ export class ProgramRunner {
    * Lets requests through to the program, now that its state is the current one. If the program ends by itself, the runner ends `host`
    * too. So the rules for crashed hosts apply: restarts with growing pauses, the restart limit, and going back during a trial.
    */
-  serve(host: HostProcess): void {
+  serve(host: ServingHost): void {
     const current = this.#current
     if (current === undefined) return this.gate.open()
+    // An upgrade from a class to a program has failed after the program became ready.
+    if (host.plan.object.program === undefined) return void this.close()
     current.host = host
     if (current.ending !== undefined) return host.endWithProgram(current.ending)
     const { object, past, future } = host.plan
@@ -145,7 +151,9 @@ export class ProgramRunner {
     const program = programOf(plan, version) ?? (back && programOf(back, version))
     if (program === undefined)
       throw new InstarError('HostFailed', `The host asked for a program of version ${version}, but its plan has none.`)
-    return { ...this.#place, program, version, signal, config: configOf(program, config) }
+    const folderOf = async (bundle: string): Promise<string> =>
+      this.#folders.get(bundle) ?? this.#place.folderOf(bundle)
+    return { ...this.#place, program, folderOf, version, signal, config: configOf(program, config) }
   }
 
   #inTurn<T>(work: () => Promise<T>): Promise<T> {

@@ -32,7 +32,11 @@ export function lineageOf(versions: Versions, given: ReadonlyArray<Specification
     if (i === 0 && definition.instar !== 'class') {
       throw new TypeError('Version 1 must be a class (defineClass), and the later versions upgrades.')
     }
-    const { contract, directory } = definition.instar === 'class' ? definition : definition.to
+    const { contract, directory, program } = definition.instar === 'class' ? definition : definition.to
+    if (program !== undefined)
+      throw new TypeError(
+        `${contract.name} is a program, and the check starts no programs. Test its translators with createTestObject, and its migration on a test network.`
+      )
     if (directory !== undefined)
       throw new TypeError(
         `${contract.name} keeps its state in files, which cannot be checked. Test its upgrade by hand.`

@@ -1,4 +1,3 @@
-import { defined } from '@instar/core'
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { Contract } from '../contract/contract.js'
 import type { HttpRoute } from '../contract/route-url.js'
@@ -52,9 +51,10 @@ export interface Migration {
 /**
  * Defines a class that is an existing program; see docs/programs.md. Use the result like that of `defineClass`.
  *
- * @throws TypeError if a method of the contract is not an HTTP route
+ * @throws TypeError if a method of the contract is not an HTTP route, or if the options contradict each other
  */
 export function defineProgram<C extends Contract>(contract: C, options: ProgramOptions): ClassDefinition<C> {
+  assertConsistent(contract.name, options)
   class Program {
     constructor(readonly ctx: object) {}
   }
@@ -78,7 +78,8 @@ export function defineProgram<C extends Contract>(contract: C, options: ProgramO
     implementation: Program,
     directory: {},
     program: { ...options, files: typeof files === 'string' ? { any: files } : files, config },
-    ...defined({ config: config.length === 0 ? undefined : requiring(config) })
+    config: requiring(config),
+    exampleConfig: Object.fromEntries(config.map(name => [name, '']))
   }
 }
 
@@ -91,6 +92,16 @@ export function migrate(command: readonly string[]): Migration {
     throw new TypeError('migrate(…) works only in an upgrade to a program: use defineProgram for `to`')
   }
   return Object.assign(refuse, { command })
+}
+
+function assertConsistent(name: string, { run, config = [], port, rehearse }: ProgramOptions): void {
+  for (const [placeholder, value = ''] of run.join(' ').matchAll(/(?<![$%{])\{([A-Z][A-Z0-9_]+)\}/g))
+    if (!config.includes(value))
+      throw new TypeError(`The command of the program ${name} uses ${placeholder}: add '${value}' to its \`config\`.`)
+  if (port !== undefined && rehearse === true)
+    throw new TypeError(
+      `The program ${name} cannot run twice on port ${port}: set \`rehearse\` to a command that listens on {port}.`
+    )
 }
 
 function requiring(names: readonly string[]): StandardSchemaV1 {

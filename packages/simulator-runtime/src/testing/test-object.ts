@@ -11,6 +11,7 @@ import type { CallRequest, HostRuntime, HostRuntimeInit, StateProgress } from '.
 import { exampleConfigOf } from './example-config.js'
 import { runTimers } from './run-timers.js'
 import { afterUpgrade, createTestPlans, type ServedVersions, type TestVersions } from './test-plans.js'
+import { testProgram } from './test-program.js'
 
 const network = '0'.repeat(64)
 const defaultCaller = 'test'
@@ -30,6 +31,8 @@ export interface TestObjectInit {
   readonly lowest?: number
   /** The operator's configuration values. Default: the `exampleConfig` of the classes. */
   readonly config?: ConfigValues
+  /** If version `start` is a program: the port on 127.0.0.1 at which the test has started it. */
+  readonly programPort?: number
   readonly durability?: 'os' | 'disk'
   readonly transformMs?: number
   /**
@@ -146,6 +149,7 @@ export async function createTestObject(init: TestObjectInit): Promise<TestObject
       load: ref => plans.load(ref),
       stateDirectory: directory,
       config,
+      programs: testProgram(init.versions, init.programPort),
       now: () => Date.now(),
       random: Math.random,
       log: { info: () => undefined, warn: () => undefined },

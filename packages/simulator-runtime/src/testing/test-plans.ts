@@ -72,7 +72,13 @@ export function createTestPlans(init: {
   }
 
   function objectPlan(version: number): ObjectPlan {
-    return { ...ref(version), version, chainId: chainIdOf(version), revision: revisionOf(version) }
+    return {
+      ...ref(version),
+      ...programOf(definitionOf(version)),
+      version,
+      chainId: chainIdOf(version),
+      revision: revisionOf(version)
+    }
   }
 
   function stepTo(version: number): UpgradeStep {
@@ -141,6 +147,11 @@ export function createTestPlans(init: {
       }
     }
   }
+}
+
+function programOf(definition: TestVersions[number] | undefined): Pick<ObjectPlan, 'program'> {
+  const { program } = (definition?.instar === 'upgrade' ? definition.to : definition) ?? {}
+  return defined({ program: program && { bundle: '', run: [...program.run], ready: program.ready, config: [] } })
 }
 
 function ref(version: number): CodeRef {

@@ -1,12 +1,12 @@
 // Data that an operator adopts wait in the directory `files/adopted.<version>`. The first host uses that directory as the object's state.
 
 import { existsSync } from 'node:fs'
-import { lstat, readdir, readlink, realpath, rename, rm } from 'node:fs/promises'
+import { lstat, readdir, readlink, realpath, rename } from 'node:fs/promises'
 import { dirname, isAbsolute, join, relative, resolve, sep } from 'node:path'
 import { InstarError, messageOf, type HostPlan } from '@instar/core'
 import { readStateMeta } from '../open/read-state-meta.js'
 import { copyDirectory } from './copy-directory.js'
-import { directoryOf, makeDirectory, syncDirectory } from './directories.js'
+import { directoryOf, makeDirectory, removeDirectory, syncDirectory } from './directories.js'
 
 const prefix = 'adopted.'
 const unfinished = 'adopting'
@@ -23,10 +23,11 @@ export async function adoptDirectory(source: string, stateDirectory: string, ver
   try {
     if ((await readStateMeta(stateDirectory)) !== undefined)
       throw new Error('this peer has a state already, so leave out --adopt or name a new folder with --data')
+    if (!existsSync(source)) throw new Error('it does not exist')
     if (isInside(source, stateDirectory)) throw new Error('it contains the peer, so name another folder with --data')
     const before = await listFiles(await realpath(source))
     for (const earlier of await adoptedSpaces(stateDirectory))
-      await rm(directoryOf(stateDirectory, earlier), { recursive: true })
+      await removeDirectory(directoryOf(stateDirectory, earlier))
     await copyDirectory(source, await makeDirectory(stateDirectory, unfinished), signal)
     if (before !== (await listFiles(await realpath(source))))
       throw new Error('its files are changing, so stop the service first')
@@ -34,7 +35,7 @@ export async function adoptDirectory(source: string, stateDirectory: string, ver
     await rename(copy, directoryOf(stateDirectory, `${prefix}${version}`))
     await syncDirectory(stateDirectory, signal)
   } catch (cause) {
-    await rm(copy, { recursive: true, force: true })
+    await removeDirectory(copy)
     throw new InstarError('BadInput', `The folder ${source} cannot be adopted: ${messageOf(cause)}.`, { cause })
   }
 }

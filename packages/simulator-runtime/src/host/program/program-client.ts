@@ -24,11 +24,10 @@ export class ProgramClient {
     this.#control = control
   }
 
-  /** Makes sure that the object's program runs on the current state. If the object is a class, makes sure that no program runs. */
+  /** Makes sure that the object's program runs on the current state. */
   async connect({ program, version }: ObjectPlan, { spaces }: StateMeta): Promise<void> {
-    const port = await this.#control?.(
-      program ? { action: 'start', version, space: spaces.object } : { action: 'stop' }
-    )
+    if (program === undefined) return
+    const port = await this.#control?.({ action: 'start', version, space: spaces.object })
     if (port !== undefined) this.#target = { port, agent: new (nodeHttp().Agent)({ keepAlive: true, timeout: idleMs }) }
   }
 

@@ -1,6 +1,5 @@
-import { rm } from 'node:fs/promises'
 import type { StateMeta } from '@instar/core'
-import { directoryOf, makeDirectory } from '../directory/directories.js'
+import { directoryOf, makeDirectory, removeDirectory } from '../directory/directories.js'
 import type { BringInit } from '../open/take-step.js'
 import type { TransformWork } from '../open/transform.js'
 import type { ProgramRequest } from './program-request.js'
@@ -33,7 +32,7 @@ export async function startProgram(init: BringInit, next: StateMeta, previous?: 
   } catch (error) {
     // The old program may need the disk space to start again.
     if (previous !== undefined && previous.spaces.object !== space)
-      await rm(directoryOf(init.directory, space), { recursive: true, force: true })
+      await removeDirectory(directoryOf(init.directory, space))
     throw error
   }
   if (!isLast || init.rehearsal !== undefined) await programs({ action: 'stop' })

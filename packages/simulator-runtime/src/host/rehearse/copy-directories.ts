@@ -84,7 +84,8 @@ class DirectoryCopy {
         await rm(join(this.#to, path), { recursive: true, force: true })
       if (each.isDirectory()) {
         seen.set(path, directoryMark)
-        await mkdir(join(this.#to, path), { recursive: true })
+        // Some databases refuse a folder that other users can read.
+        await mkdir(join(this.#to, path), { recursive: true, mode: 0o700 })
         changed += await whileItIsThere(0, () => this.#walk(path, seen, run))
         continue
       }

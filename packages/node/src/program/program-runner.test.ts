@@ -1,0 +1,128 @@
+import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import type { HostPlan, ProgramPlan } from '@instar/core'
+import { pino } from 'pino'
+import { beforeEach, expect, it, vi } from 'vitest'
+import { Launcher } from './process/launcher.js'
+import type { ProgramLease } from './program-gate.js'
+import { ProgramRunner, type Requester } from './program-runner.js'
+
+const server = `require('node:http').createServer((_, response) =>
+  response.end(JSON.stringify({ pid: process.pid, argv: process.argv.slice(1), env: process.env }))
+).listen(process.env.PORT, '127.0.0.1')`
+const run = ['{node}', '-e', server, '{data}', '--name={NAME}', '{OTHER}']
+const start = { action: 'start', version: 1, space: 'old' } as const
+
+let folder: string
+let runner: ProgramRunner
+beforeEach(async () => {
+  folder = await mkdtemp(join(tmpdir(), 'instar-runner-'))
+  await mkdir(join(folder, 'files/old'), { recursive: true })
+  await writeFile(join(folder, 'files/old/data'), 'old')
+  const launcher = new Launcher({ directory: join(folder, 'commands'), log: pino({ level: 'silent' }) })
+  runner = new ProgramRunner({
+    launcher,
+    folderOf: () => Promise.resolve(folder),
+    stateDirectory: folder,
+    isRehearsal: false
+  })
+  return async () => {
+    await runner.close()
+    await rm(folder, { recursive: true })
+  }
+})
+
+function hostWith(options: Partial<ProgramPlan> = {}, drainMs = 60_000): Requester {
+  const program = { bundle: '', run, ready: '/', config: ['NAME'], ...options }
+  const plan: HostPlan = {
+    ...{ format: 1, plan: 1, className: 'Test', past: [], future: [], steps: [], goBack: undefined, durability: 'os' },
+    object: { bundle: '', entry: '', version: 1, revision: 1, chainId: '', program },
+    limits: { loadMs: 0, drainMs, transformMs: 0, heapMiB: 0 }
+  }
+  return { plan, back: undefined, config: { NAME: 'a b', OTHER: 'secret' }, signal: new AbortController().signal }
+}
+
+async function started(host: Requester) {
+  const port = (await runner.perform(start, host))!
+  const answer = await fetch(`http://127.0.0.1:${port}`)
+  return { port, ...((await answer.json()) as { pid: number; argv: string[]; env: Record<string, string> }) }
+}
+
+it('gives a program only the values that it declares, and restarts it only if one of them changes', async () => {
+  const { pid, argv, env } = await started(hostWith())
+  expect(argv).toEqual([join(folder, 'files/old'), '--name=a b', '{OTHER}'])
+  expect(['NAME', 'OTHER', 'VITEST'].filter(name => name in env)).toEqual(['NAME'])
+  expect(await started({ ...hostWith(), config: { NAME: 'a b' } })).toMatchObject({ pid })
+  expect(await started({ ...hostWith(), config: { NAME: 'c' } })).toMatchObject({ env: { NAME: 'c' } })
+  expect(() => process.kill(pid, 0)).toThrow('ESRCH')
+})
+
+it('holds requests until a host serves, and at a stop cuts streams but waits for other requests', async () => {
+  const host = hostWith()
+  const { port } = await started(host)
+  const onCut = vi.fn()
+  expect(runner.gate.enter(1, onCut)).toBe('wait')
+  const opened = runner.gate.opened(host.signal)
+  runner.serve({ ...host, endWithProgram: onCut })
+  await opened
+  expect(runner.gate.enter(2, onCut)).toBeUndefined()
+  const request = runner.gate.enter(1, onCut) as ProgramLease
+  const streamCut = new Promise<void>(resolve => (runner.gate.enter(1, resolve) as ProgramLease).streaming())
+  const stopped = runner.perform({ action: 'stop' }, host)
+  await streamCut
+  expect((await fetch(`http://127.0.0.1:${port}`)).ok).toBe(true)
+  request.release()
+  await stopped
+  expect(onCut).not.toHaveBeenCalled()
+})
+
+it('ends the host of a program that dies, and cuts a request that is never released', async () => {
+  const host = hostWith({}, 1)
+  const { pid } = await started(host)
+  const cause = new Promise(endWithProgram => runner.serve({ ...host, endWithProgram }))
+  const onCut = vi.fn()
+  runner.gate.enter(1, onCut)
+  process.kill(pid, 'SIGKILL')
+  expect(await cause).toBe('the program of version 1 ended: SIGKILL')
+  expect((await started(host)).pid).not.toBe(pid)
+  expect(onCut).toHaveBeenCalledOnce()
+})
+
+it.runIf(process.platform === 'linux')('resumes a program if the host that suspended it ends', async () => {
+  const { pid } = await started(hostWith())
+  const ended = new AbortController()
+  await runner.perform({ action: 'suspend' }, { ...hostWith(), signal: ended.signal })
+  await expect.poll(() => readFile(`/proc/${pid}/status`, 'utf8')).toContain('(stopped)')
+  ended.abort()
+  expect(await started(hostWith())).toMatchObject({ pid })
+})
+
+it('says why a program did not get ready', async () => {
+  await expect(started(hostWith({ run: ['sleep', '600'], readyMs: 50 }))).rejects.toThrow('not ready within 50 ms')
+  await expect(started(hostWith({ run: ['sh', '-c', 'echo bad flag >&2; exit 3'] }))).rejects.toThrow(
+    'ended before it was ready: exit code 3, bad flag'
+  )
+})
+
+it('deletes the copy of a failed migration, and leaves the original unchanged', async () => {
+  const host = hostWith({ migrate: ['sh', '-c', 'echo new > "$0/data"; exit 1', '{data}'] })
+  await expect(runner.perform({ action: 'migrate', version: 1, from: 'old', to: 'new' }, host)).rejects.toMatchObject({
+    code: 'TransformFailed'
+  })
+  expect(await readdir(join(folder, 'files'))).toEqual(['old'])
+  expect(await readFile(join(folder, 'files/old/data'), 'utf8')).toBe('old')
+})
+
+it('refuses a version outside the plan, and a directory outside the state', async () => {
+  await expect(runner.perform({ ...start, version: 2 }, hostWith())).rejects.toThrow('its plan has none')
+  await expect(runner.perform({ ...start, space: '..' }, hostWith())).rejects.toThrow('not a valid directory name')
+})
+
+it('starts a program with configuration or a fixed port in a rehearsal only if its author says how', async () => {
+  runner = runner.forRehearsal(folder)
+  expect(await runner.perform(start, hostWith())).toBeUndefined()
+  expect(await runner.perform(start, hostWith({ config: [], port: 1 }))).toBeUndefined()
+  const { argv, env } = await started(hostWith({ port: 1, rehearse: [...run, '--alone'] }))
+  expect([argv.at(-1), env['INSTAR_REHEARSAL']]).toEqual(['--alone', '1'])
+})
