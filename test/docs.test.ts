@@ -149,7 +149,7 @@ describe('links', () => {
   })
 })
 
-describe.each(['docs/guide-authors.md', 'packages/examples/chat-tutorial.md'])('%s', page => {
+describe.each(['docs/guide-authors.md', 'docs/programs.md', 'packages/examples/chat-tutorial.md'])('%s', page => {
   const excerpts = [...read(page).matchAll(/^```ts\n\/\/ (packages\/\S+)\n([\s\S]*?)^```/gm)].map(
     ([, path = '', code = '']) => ({ path, code })
   )
