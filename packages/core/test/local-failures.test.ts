@@ -63,6 +63,15 @@ describe('entries that two peers cannot convert do not stop a third peer', () =>
     expect(phaseOf(afterAttack(attack, twinUpgrade), 2)).toBe('committed')
   })
 
+  it('if the transform fails after its rehearsal', () => {
+    const attack: Attack = victim => {
+      const { switching } = victim.state.host
+      if (switching?.purpose === 'upgrade')
+        victim.done(switching.effect, { of: 'switchHost', ok: false, cause, restored: true, stateVersion: 1 })
+    }
+    expect(phaseOf(afterAttack(attack, classUpgrade), 2)).toBe('committed')
+  })
+
   it.each(['simulationFailed', 'hostExited'] as const)('if the build of a twin ends with %s', fact => {
     const attack: Attack = victim => {
       const { building, plan } = victim.state.host
