@@ -14,25 +14,23 @@ export type ProgramFacts = Omit<Program, 'files'> & { readonly folders: Readonly
  * @throws TypeError if the settings are invalid
  */
 export function programFacts(
-  definition: Partial<ClassDefinition>,
+  { program }: Partial<ClassDefinition>,
   upgrade: Partial<UpgradeDefinition> = {}
 ): ProgramFacts | undefined {
-  const { program } = definition as { readonly program?: { readonly files?: string | object } }
   const migrations = defined({ migrate: commandOf(upgrade.transform), reverse: commandOf(upgrade.reverse?.transform) })
   if (program === undefined) {
     if (Object.keys(migrations).length === 0) return undefined
     throw new TypeError('`migrate` runs a command of the new program, but `to` is not a program (defineProgram)')
   }
-  const { files = {}, ...rest } = program
-  const folders = typeof files === 'string' ? { any: files } : files
-  if (Object.values(folders).some(folder => typeof folder !== 'string'))
+  const { files, ...commands } = { ...program, ...migrations }
+  const folders = { ...files }
+  if (Object.values<unknown>(folders).some(folder => typeof folder !== 'string'))
     throw new TypeError('the `files` of its program must be the path of a folder, or one such path for each platform')
-  const commands = { config: [], ...rest, ...migrations }
   // The bundles are not built yet, so the check uses a placeholder for their ids.
   const ids = Object.fromEntries(Object.keys(folders).map(platform => [platform, '0'.repeat(64)]))
   const flaw = flawOfProgram({ ...commands, files: ids })
   if (flaw !== undefined) throw new TypeError(`its program is not valid: ${flaw}`)
-  return { ...commands, folders } as unknown as ProgramFacts
+  return { ...commands, folders } as ProgramFacts
 }
 
 function commandOf(transform: object | undefined): unknown {

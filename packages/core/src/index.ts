@@ -54,13 +54,7 @@ export {
   type Descriptor
 } from './descriptor/descriptor.js'
 export { durationWords } from './descriptor/duration-words.js'
-export {
-  bundleForPlatform,
-  flawOfProgram,
-  rehearsalCommandOf,
-  type Program,
-  type ProgramPlan
-} from './descriptor/program.js'
+export { flawOfProgram, rehearsalCommandOf, type Program, type ProgramPlan } from './descriptor/program.js'
 export { peerIdText } from './descriptor/fields.js'
 export { flawOfHealth, healthPolicyOf, type Health, type HealthPolicy } from './descriptor/health.js'
 export {
@@ -231,3 +225,4 @@ export {
 export { whatStays, whyNotCleaned, type Staying } from './lifecycle/retire/clean.js'
 export type { OldState } from './lifecycle/retire/old-state.js'
 export { stayingStates, whyNotRestored } from './lifecycle/retire/old-states.js'
+export { refusedProgram } from './lifecycle/host/programs.js'

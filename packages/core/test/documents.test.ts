@@ -145,10 +145,28 @@ describe('a manifest', () => {
   it.each(['../a', '/a', 'a/../../b', 'a//b', './a', 'a/.', 'a\\b', 'C:a', '', 'a\u0000b', '..'])(
     'with the path %j is refused',
     path => {
-      const bytes = encodeManifest({ format: 1, files: [file(path)] })
-      expect(parseManifest(bytes)).toMatchObject({ verdict: 'reject' })
+      for (const format of [1, 2] as const)
+        expect(parseManifest(encodeManifest({ format, files: [file(path)] }))).toMatchObject({ verdict: 'reject' })
     }
   )
+
+  it('allows any ordinary file name for a program, but only portable names for a module', () => {
+    const files = ['@scope/aux.js', 'A', 'a', 'libstdc++.so.6', 'é (1).txt'].map(path => file(path))
+    expect(parseManifest(encodeManifest({ format: 2, files })).verdict).toBe('accept')
+    expect(parseManifest(encodeManifest({ format: 1, files })).verdict).toBe('reject')
+  })
+
+  it.each([
+    ['to a file', 'accept', { link: 'lib/a' }],
+    ['to a folder', 'accept', { link: 'lib' }],
+    ['out of the bundle', 'reject', { link: '../a' }],
+    ['to another link', 'reject', { one: 'two', two: 'lib' }],
+    ['in the place of a folder', 'reject', { lib: 'lib/a' }],
+    ['below another link', 'reject', { link: 'lib', 'link/b': 'lib' }]
+  ])('with a link %s gets the verdict %s', (_what, verdict, targets) => {
+    const links = Object.entries(targets).map(([path, target]) => ({ path, target }))
+    expect(parseManifest(encodeManifest({ format: 2, files: [file('lib/a')], links })).verdict).toBe(verdict)
+  })
 
   it.each([
     ['unsorted paths', [file('b'), file('a')]],

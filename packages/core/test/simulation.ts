@@ -78,6 +78,8 @@ export interface SimulationOptions {
   readonly seed: number
   readonly timing?: Partial<Timing>
   readonly policy?: Partial<LocalPolicy>
+  /** Overrides settings of a peer at each of its starts. */
+  readonly config?: () => Partial<PeerConfig>
   /** Faults to inject. If a function returns a cause, the step fails for this reason. */
   readonly faults?: {
     readonly machine?: (peer: SimulatedPeer) => Partial<MachineFacts>
@@ -253,7 +255,8 @@ export class SimulatedPeer {
         ...this.simulation.options.timing
       },
       policy: { ...defaultPolicy, ...this.simulation.options.policy },
-      archive: false
+      archive: false,
+      ...this.simulation.options.config?.()
     }
   }
 

@@ -18,6 +18,7 @@ export interface GenesisInit {
 
 export interface Genesis {
   readonly classes: readonly string[]
+  readonly hasPrograms: boolean
   readonly hints: readonly string[]
   /** Creates the keys, the trust documents, and the data directory of the first peer with its certificate. Returns the network id. */
   readonly write: (dataDirectory: string, keysDirectory: string, protection: NewProtection) => Promise<string>
@@ -45,6 +46,7 @@ export async function buildGenesis(init: GenesisInit): Promise<Genesis> {
   }
   return {
     classes: classes.map(each => each.className),
+    hasPrograms: classes.some(each => each.builtProgram !== undefined),
     hints,
     async write(dataDirectory, keysDirectory, protection) {
       const { certificateLifeMaxMs, createKeystore, createNetwork, openAdmissionLedger } =

@@ -19,12 +19,26 @@ export async function buildProgram({ folders, ...commands }: ProgramFacts, modul
   const files: Record<string, string> = {}
   const bundles = new Map<string, ProgramFiles>()
   for (const [platform, folder] of Object.entries(folders)) {
+    assertPlatform(platform, module)
     const read = await readProgramFiles(folder, module)
-    for (const command of [commands.run, commands.migrate, commands.reverse]) assertRunnable(command?.[0], read, module)
+    for (const command of [commands.run, commands.migrate, commands.reverse, commands.rehearse])
+      if (Array.isArray(command)) assertRunnable(command[0], read, module)
     files[platform] = read.bundle
     bundles.set(read.bundle, read)
   }
   return { program: { ...commands, files }, bundles: [...bundles.values()] }
+}
+
+/** The platforms that Node reports. Go, Docker and `uname` have other names, such as `amd64` and `aarch64`, which no peer would match. */
+const knownPlatform =
+  /^(any|(aix|android|darwin|freebsd|linux|netbsd|openbsd|sunos|win32)-(arm|arm64|ia32|loong64|mips|mipsel|ppc64|riscv64|s390x|x64))$/
+
+function assertPlatform(platform: string, module: string): void {
+  if (knownPlatform.test(platform)) return
+  throw new InstarError(
+    'BundleBuildFailed',
+    `${module} has files for the unknown platform ${platform}: use the names of Node.js, such as linux-x64, linux-arm64 or darwin-arm64.`
+  )
 }
 
 /**

@@ -16,6 +16,7 @@ interface Options extends AdoptOptions, JsonOptions, HttpOptions {
   readonly class?: string
   readonly group?: readonly string[]
   readonly label?: Labels
+  readonly allowPrograms?: true
 }
 
 export function addJoin(program: Command, io: Io): void {
@@ -51,6 +52,10 @@ export function addJoin(program: Command, io: Io): void {
       'address at which other peers reach this peer, for example behind a router; may be repeated',
       collect
     )
+    .option(
+      '--allow-programs',
+      'run signed versions that are programs; a program has all rights of the user that runs the peer'
+    )
     .addHelpText('after', '\nExample:\n  $ instar ticket --data ./one --keys ./keys | instar join - --data ./two')
     .action(async (argument: string, options: Options) => {
       const ticket = await ticketOf(argument, io)
@@ -64,6 +69,7 @@ export function addJoin(program: Command, io: Io): void {
           listen: options.listen,
           announce: options.announce,
           http: httpOf(options),
+          allowPrograms: options.allowPrograms,
           groups: options.group,
           labels: options.label
         })

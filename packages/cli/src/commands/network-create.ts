@@ -4,7 +4,7 @@ import { InstarError } from '@instar/core'
 import { isThere, stateFolderOf } from '@instar/node/control'
 import type { AdmissionPolicy } from '@instar/signer'
 import { Option, type Command } from 'commander'
-import { buildGenesis } from '../authoring/build-genesis.js'
+import { buildGenesis, type Genesis } from '../authoring/build-genesis.js'
 import type { Io } from '../io.js'
 import { adoptHelp, maybeAdopt, type AdoptOptions } from '../options/adopt.js'
 import { addDryRunOption, addJsonOption, type JsonOptions, type WriteOptions } from '../options/common.js'
@@ -85,13 +85,14 @@ In a script, where you cannot type a passphrase:
         ...(options.policy === 'open' ? [output.style('yellow', openWords)] : []),
         'One stolen key is enough to control this network. Require several signers with instar network rotate: with 3 of 4 keys, one dishonest holder can do no harm.',
         '',
-        ...nextCommands(options.data ?? directory, options, genesis.classes)
+        ...nextCommands(options.data ?? directory, options, genesis)
       ])
     })
   addJsonOption(addDryRunOption(addNewPassphraseOptions(command)))
 }
 
-function nextCommands(at: string, { keys, policy }: Options, classes: readonly string[]): readonly string[] {
+function nextCommands(at: string, { keys, policy }: Options, { classes, hasPrograms }: Genesis): readonly string[] {
+  const allow = hasPrograms ? ' --allow-programs' : ''
   const named = classes.length === 1 ? [''] : classes.map(each => ` --class ${each}`)
   const join = (of: string) =>
     policy === 'open'
@@ -99,9 +100,9 @@ function nextCommands(at: string, { keys, policy }: Options, classes: readonly s
       : `instar ticket --data ${at} --keys ${keys}${of} | instar join -`
   return [
     'Start its first peer:',
-    `  instar peer start --data ${at}${named[0] ?? ''}`,
+    `  instar peer start --data ${at}${named[0] ?? ''}${allow}`,
     'Then, in another terminal, the next one:',
-    ...named.map(of => `  ${join(of)} --data <another folder>`)
+    ...named.map(of => `  ${join(of)} --data <another folder>${allow}`)
   ]
 }
 

@@ -2,10 +2,12 @@ import { resolve } from 'node:path'
 import type { Command } from 'commander'
 import { functionsIn, verifyFunction, type VerifiedFunction } from '../authoring/schedule-code.js'
 import { findVersion, verifyBundles } from '../authoring/verify-bundles.js'
+import { verifyPrograms } from '../authoring/verify-programs.js'
 import type { Io } from '../io.js'
 import { addPeerOptions, type PeerOptions } from '../options/common.js'
+import { collect } from '../options/numbers.js'
 import { createOutput } from '../output/output.js'
-import { verifiedText } from '../output/verified-text.js'
+import { verifiedProgramsText, verifiedText } from '../output/verified-text.js'
 import { CheckFailed } from '../refused.js'
 
 export function addUpgradeVerify(upgrade: Command, io: Io): void {
@@ -13,6 +15,11 @@ export function addUpgradeVerify(upgrade: Command, io: Io): void {
     .command('verify')
     .argument('<version>', 'a proposal.json, or the number of a published version')
     .argument('<modules...>', 'the source modules of the version: first its classes, then its scheduling functions')
+    .option(
+      '--files <dir>',
+      'a folder with the files of a program, as you have built them; repeat it for each platform',
+      collect
+    )
     .summary('compare the code of a version with its source')
     .description(
       'Use this before you sign an upgrade, to be sure that its bundles contain the source code that you have reviewed. The command builds the modules again and compares the result with the bundles of the version. If they differ, it names the modules and shows the first difference. It never runs the code. For a proposal, it needs neither a key nor a running peer.'
@@ -23,26 +30,38 @@ export function addUpgradeVerify(upgrade: Command, io: Io): void {
 Examples:
   $ instar upgrade verify upgrade/proposal.json ./color-set.ts
   $ instar upgrade verify upgrade/proposal.json ./color-set.ts ./europe-first.ts
+  $ instar upgrade verify upgrade/proposal.json ./v2.ts --files dist/x64 --files dist/arm64
   $ instar upgrade verify 1 ./int-set.ts --data ./one
 
 Exit code 0: all bundles match the source. 1: at least one differs.`
     )
-    .action(async (named: string, modules: readonly string[], options: PeerOptions) => {
-      const output = createOutput(io, options)
-      const found = await findVersion(named, options, io)
-      let entries = modules.map(module => resolve(io.cwd, module))
-      const functions: VerifiedFunction[] = []
-      // Search from the end: scheduling functions come last in the module list, and an earlier module may have the same file name.
-      for (const code of functionsIn(found.descriptor).toReversed()) {
-        const verified = await verifyFunction(code, entries, found.folderOf(code.bundle))
-        functions.unshift(verified)
-        entries = entries.filter(each => each !== verified.module)
+    .action(
+      async (
+        named: string,
+        modules: readonly string[],
+        options: PeerOptions & { readonly files?: readonly string[] }
+      ) => {
+        const output = createOutput(io, options)
+        const found = await findVersion(named, options, io)
+        let entries = modules.map(module => resolve(io.cwd, module))
+        const functions: VerifiedFunction[] = []
+        // Search from the end: scheduling functions come last in the module list, and an earlier module may have the same file name.
+        for (const code of functionsIn(found.descriptor).toReversed()) {
+          const verified = await verifyFunction(code, entries, found.folderOf(code.bundle))
+          functions.unshift(verified)
+          entries = entries.filter(each => each !== verified.module)
+        }
+        const classes = await verifyBundles(found, entries)
+        const folders = (options.files ?? []).map(folder => resolve(io.cwd, folder))
+        const programs = await verifyPrograms(found, folders)
+        const same = [...classes, ...programs, ...functions].every(each => each.same)
+        const { version } = found.descriptor
+        output.result({ version, same, classes, functions, programs }, () => [
+          ...verifiedText(classes, functions, io.cwd, output),
+          ...verifiedProgramsText(programs, io.cwd, output)
+        ])
+        if (!same) throw new CheckFailed(`The code of version ${version} does not match this source.`)
       }
-      const classes = await verifyBundles(found, entries)
-      const same = [...classes, ...functions].every(each => each.same)
-      const { version } = found.descriptor
-      output.result({ version, same, classes, functions }, () => verifiedText(classes, functions, io.cwd, output))
-      if (!same) throw new CheckFailed(`The code of version ${version} does not match this source.`)
-    })
+    )
   addPeerOptions(command)
 }

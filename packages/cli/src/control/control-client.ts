@@ -189,7 +189,7 @@ async function send({ signal, authorization, ...target }: Target, body?: Body): 
     const asked = request({ ...target, headers, ...defined({ signal }) }, resolve).on('error', fail)
     // The peer may respond and disconnect before the upload ends. The upload error is then ignored, because the promise has already
     // resolved.
-    if (isStream) pipeline(Readable.from(body), asked).catch(fail)
+    if (isStream) pipeline(Readable.from(body).on('error', fail), asked).catch(fail)
     else asked.end(payload)
   })
   const status = response.statusCode ?? 0

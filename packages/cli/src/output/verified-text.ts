@@ -2,6 +2,7 @@ import { relative } from 'node:path'
 import type { SourceDifference } from '@instar/bundler'
 import type { VerifiedFunction } from '../authoring/schedule-code.js'
 import type { VerifiedClass } from '../authoring/verify-bundles.js'
+import type { VerifiedProgram } from '../authoring/verify-programs.js'
 import type { Output } from './output.js'
 
 /** Says for each class and scheduling function whether its bundle matches the source. If one differs, the text also lists common causes. */
@@ -16,6 +17,31 @@ export function verifiedText(
     ...functions.flatMap(each => functionLines(each, cwd, output))
   ]
   return [...classes, ...functions].some(each => each.difference !== undefined) ? [...lines, '', causes] : lines
+}
+
+const changedShownMax = 10
+
+/** Says for each platform of a program whether its bundle matches one of the reviewer's folders. */
+export function verifiedProgramsText(
+  programs: readonly VerifiedProgram[],
+  cwd: string,
+  output: Output
+): readonly string[] {
+  if (programs.length === 0) return []
+  const lines = programs.flatMap(({ newClass, platform, bundle, same, folder, changed = [] }) => {
+    const name = `Files of ${newClass} (${platform}), bundle ${bundle.slice(0, 16)}`
+    if (folder === undefined) return output.style('yellow', `${name}: NOT compared. Name their folder with --files.`)
+    if (same) return `${name}: match ${relative(cwd, folder)}.`
+    return [
+      output.style('yellow', `${name}: do NOT match ${relative(cwd, folder)}.`),
+      ...changed.slice(0, changedShownMax).map(path => `  differs   ${path}`),
+      ...(changed.length > changedShownMax ? [`  and ${changed.length - changedShownMax} more`] : [])
+    ]
+  })
+  return [
+    ...lines,
+    'Peers run the commands in the proposal, not those in the source. Read them with instar proposal show.'
+  ]
 }
 
 const causes =

@@ -59,7 +59,7 @@ export function bundleForPlatform({ files }: Program, platform: string): string 
 /** Says what is wrong with the description of a program. Returns undefined if the description is valid. */
 export function flawOfProgram(program: unknown): string | undefined {
   const [issue] = programSchema.safeParse(program).error?.issues ?? []
-  return issue && `\`${issue.path.join('.')}\`: ${issue.message}`
+  return issue && (issue.path.length === 0 ? issue.message : `\`${issue.path.join('.')}\`: ${issue.message}`)
 }
 
 /**

@@ -24,25 +24,42 @@ export interface UpgradeWords {
 export function upgradeWords(
   upgrade: Pick<
     ClassUpgrade,
-    'compatible' | 'future' | 'past' | 'transform' | 'state' | 'durability' | 'back' | 'loses' | 'stableMs' | 'health'
+    | 'compatible'
+    | 'future'
+    | 'past'
+    | 'transform'
+    | 'state'
+    | 'durability'
+    | 'back'
+    | 'loses'
+    | 'stableMs'
+    | 'health'
+    | 'program'
   >,
   names: { readonly old: string; readonly new: string }
 ): UpgradeWords {
   const { compatible, future, past, transform, back, loses } = upgrade
+  const isCopied = upgrade.program !== undefined && transform === 'none' && back !== 'exact'
   const same = `the contract is the same: one object answers the calls of ${names.old} and of ${names.new}`
   const simulated = (model: SimulationModel | undefined, served: string, missing: string): string =>
     model === undefined ? `${served} is not served: ${missing}` : `${served} is served ${modelWords[model]}`
   return {
     before: compatible ? same : simulated(future, names.new, 'its callers wait until the peer has upgraded'),
     after: compatible ? same : simulated(past, names.old, 'its callers are refused by a peer that has upgraded'),
-    state: `${transformWords[transform]}; ${stateWords(upgrade)}`,
+    state: `${isCopied ? 'copied during the upgrade, and callers wait as long as that takes' : transformWords[transform]}; ${stateWords(upgrade)}`,
     back: loses === undefined ? backWords[back] : `${backWords[back]} ${loses.replace(/\.\s*$/, '')}`,
     health: healthWords(upgrade)
   }
 }
 
 /** Describes where a class keeps its state and how durable that state is. */
-export function stateWords({ state, durability }: Pick<ClassUpgrade, 'state' | 'durability'>): string {
+export function stateWords({
+  state,
+  durability,
+  program
+}: Pick<ClassUpgrade, 'state' | 'durability' | 'program'>): string {
+  if (program !== undefined)
+    return 'kept in the FILES of the program, which has to make its changes atomic and durable itself'
   const event = durability === 'os' ? 'a killed process' : 'power loss'
   return state === 'managed'
     ? `an acknowledged call survives ${event}`

@@ -1,7 +1,7 @@
 import { invariant } from '../errors.js'
 import { talliesOf } from '../roster/count.js'
 import { announce } from './announce.js'
-import { fetched } from './introduce/bundles.js'
+import { fetched, fillArchive } from './introduce/bundles.js'
 import { cleaned, cleanUp } from './retire/clean.js'
 import type { Effect } from './effect.js'
 import { hearAnnouncement, maybeForgetDeparted, noticeCertificates } from './hear.js'
@@ -100,6 +100,7 @@ function runRules(turn: Turn): void {
   driveHost(turn)
   driveProbes(turn)
   watchCrashLoop(turn)
+  fillArchive(turn)
   cleanUp(turn)
   announce(turn)
   wakeAtMono(turn, turn.now.monoMs + turn.state.config.timing.lookEveryMs)

@@ -17,7 +17,7 @@ import {
   type FetchProgress
 } from './bundle-exchange.js'
 import { bundleProtocol } from './bundle-server.js'
-import { createBundleStore, type BundleStore } from './bundle-store.js'
+import { createBundleStore, manifestPartBytes, type BundleStore } from './bundle-store.js'
 
 const cleanUp: (() => Promise<void>)[] = []
 afterEach(async () => {
@@ -128,6 +128,21 @@ describe('fetching a bundle', () => {
     await late.exchange.fetch(bundle, { providers: () => [a!.id, b!.id, c!.id], signal: AbortSignal.timeout(10_000) })
     expect(await late.store.modulePath({ bundle, entry: 'a/code.mjs' })).toContain(bundle)
   })
+
+  it.each([manifestPartBytes, 2.5 * manifestPartBytes])(
+    'searches for a provider, and fetches a manifest of %d bytes in parts',
+    async size => {
+      const [far, near, me] = await network(3)
+      const padded = Buffer.from(Buffer.from(manifestBytes).toString().padEnd(size))
+      const id = await (await member(far!)).store.put(padded, files)
+      await member(near!)
+      const { exchange, store } = await member(me!)
+      let providers = [near!.id]
+      const search = () => (providers = [near!.id, far!.id])
+      await exchange.fetch(id, { providers: () => providers, search, signal: AbortSignal.timeout(20_000) })
+      expect(store.has(id)).toBe(true)
+    }
+  )
 
   it('drops a peer that sends a wrong chunk, and fetches the chunk from another peer', async () => {
     const [honest, evil, me] = await network(3)

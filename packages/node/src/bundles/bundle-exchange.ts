@@ -33,6 +33,8 @@ export interface BundleExchange {
 interface FetchOptions {
   /** Returns the ids of peers that may have the bundle. Called before each round of download attempts. */
   readonly providers: () => readonly string[]
+  /** Asks for more providers. Runs after each round once the known ones have sent nothing for several rounds. */
+  readonly search?: () => void
   readonly signal: AbortSignal
   /** Runs whenever the progress changes. If the fetch is stalled, `reason` says why (R18). */
   readonly onProgress?: (progress: FetchProgress) => void
@@ -174,6 +176,8 @@ async function fetchRounds(fetch: Fetch): Promise<void> {
     }
     const reached = await Promise.all(providers.map(provider => provider.reached()))
     report(0, whyIncomplete(known.length, reached.filter(Boolean).length, liars.size))
+    // All neighbours may run another platform, and then none of them will ever have this bundle.
+    if (backoffMs === lastMs) options.search?.()
     await wait(backoffMs, undefined, { signal })
     backoffMs = Math.min(lastMs, backoffMs * 2)
   }

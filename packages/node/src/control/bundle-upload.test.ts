@@ -1,7 +1,9 @@
+import { mkdtemp, readFile, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { bundleId, chunkBytes, encodeManifest, sha256Hex, type Manifest } from '@instar/core'
-import { describe, expect, it } from 'vitest'
-import type { ChunkRef } from '../bundles/bundle-folder.js'
-import type { BundleStore } from '../bundles/bundle-store.js'
+import { describe, expect, it, onTestFinished } from 'vitest'
+import { createBundleStore, type BundleStore } from '../bundles/bundle-store.js'
 import { createBundleUpload } from './bundle-upload.js'
 
 const large = new Uint8Array(chunkBytes + 10).map((_, i) => i % 251)
@@ -18,28 +20,12 @@ const manifest: Manifest = { format: 1, files: [fileOf('large.bin', large), file
 const id = bundleId(manifest)
 const signal = new AbortController().signal
 
-function createFakeStore() {
-  const here = new Set<string>()
-  const written: string[] = []
-  const missing = new Map<string, ChunkRef>()
-  for (const file of manifest.files)
-    for (const [chunk, sha256] of file.chunks.entries())
-      missing.set(`${file.path} ${chunk}`, { path: file.path, chunk, offset: 0, bytes: 0, sha256 })
-  const store = {
-    has: (bundle: string) => here.has(bundle),
-    openPartial: async () => ({
-      bundle: id,
-      manifest,
-      missing: () => [...missing.values()],
-      async write(chunk: ChunkRef, bytes: Uint8Array) {
-        if (sha256Hex(bytes) !== chunk.sha256) return false
-        written.push(`${chunk.path} ${chunk.chunk}`)
-        return missing.delete(`${chunk.path} ${chunk.chunk}`)
-      },
-      finish: async () => void here.add(id)
-    })
-  }
-  return { store: store as unknown as BundleStore, written }
+async function emptyStore(): Promise<BundleStore> {
+  const directory = await mkdtemp(join(tmpdir(), 'instar-upload-'))
+  onTestFinished(() => rm(directory, { recursive: true }))
+  const store = createBundleStore({ directory })
+  await store.start()
+  return store
 }
 
 async function* inParts(bytes: Uint8Array, partBytes: number): AsyncGenerator<Uint8Array> {
@@ -48,7 +34,7 @@ async function* inParts(bytes: Uint8Array, partBytes: number): AsyncGenerator<Ui
 
 describe('uploading a bundle', () => {
   it('writes whole chunks even if files arrive in other parts, and completes the bundle', async () => {
-    const { store, written } = createFakeStore()
+    const store = await emptyStore()
     const upload = createBundleUpload(store)
     expect(await upload.bundle(id)).toEqual({ id, complete: false, missing: [] })
     expect((await upload.putManifest(id, encodeManifest(manifest))).missing).toEqual(['large.bin', 'small.bin'])
@@ -58,7 +44,7 @@ describe('uploading a bundle', () => {
       complete: true,
       missing: []
     })
-    expect(written).toEqual(['large.bin 0', 'large.bin 1', 'small.bin 0'])
+    expect((await readFile(await store.modulePath({ bundle: id, entry: 'large.bin' }))).equals(large)).toBe(true)
     expect((await upload.putManifest(id, encodeManifest(manifest))).complete).toBe(true)
   })
 
@@ -67,7 +53,7 @@ describe('uploading a bundle', () => {
     ['longer', new Uint8Array(4), 'longer'],
     ['shorter', new Uint8Array(0), 'shorter']
   ])('refuses a file that is %s', async (_name, bytes, flaw) => {
-    const { store, written } = createFakeStore()
+    const store = await emptyStore()
     const upload = createBundleUpload(store)
     await upload.putManifest(id, encodeManifest(manifest))
     const refused = upload.putFile(id, 'small.bin', inParts(bytes, 100), signal)
@@ -75,7 +61,7 @@ describe('uploading a bundle', () => {
       code: 'BundleInvalid',
       message: expect.stringContaining(flaw) as string
     })
-    expect(written).toEqual([])
+    expect((await upload.bundle(id)).missing).toContain('small.bin')
   })
 
   it.each([
@@ -97,6 +83,6 @@ describe('uploading a bundle', () => {
       }
     ]
   ])('refuses %s', async (_name, attempt) => {
-    await expect(attempt(createBundleUpload(createFakeStore().store))).rejects.toMatchObject({ code: 'BundleInvalid' })
+    await expect(attempt(createBundleUpload(await emptyStore()))).rejects.toMatchObject({ code: 'BundleInvalid' })
   })
 })

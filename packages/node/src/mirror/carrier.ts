@@ -93,8 +93,8 @@ export class Carrier {
     return new Set(this.#dryRun ? [] : (await this.#peer.putManifest(id, manifest)).missing)
   }
 
-  async carryFile(id: string, path: string, bytes: AsyncIterable<Uint8Array> | Uint8Array): Promise<void> {
-    await this.#peer.putFile(id, path, bytes instanceof Uint8Array ? once(bytes) : bytes)
+  async carryFile(id: string, path: string, bytes: AsyncIterable<Uint8Array>): Promise<void> {
+    await this.#peer.putFile(id, path, bytes)
   }
 
   async endBundle(id: string): Promise<void> {
@@ -121,8 +121,4 @@ export class Carrier {
     const isKnown = code === 'Known' || code === 'Older'
     this.#counts[verdict === 'accept' ? 'documents' : isKnown ? 'known' : 'unused']++
   }
-}
-
-async function* once(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
-  yield bytes
 }

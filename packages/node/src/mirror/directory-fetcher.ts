@@ -1,60 +1,60 @@
 import { constants } from 'node:fs'
 import { open, realpath, type FileHandle } from 'node:fs/promises'
 import { join, sep } from 'node:path'
-import { InstarError, messageOf } from '@instar/core'
+import { chunkBytes, InstarError, messageOf } from '@instar/core'
 import { errorCodeOf } from '../store/disk-errors.js'
-import type { MirrorFetcher, MirrorPlace } from './mirror-place.js'
+import { toMirrorFetcher, type MirrorFetcher, type MirrorPlace } from './mirror-place.js'
 
 /**
  * Reads a mirror from an untrusted directory, such as a USB stick. Refuses symbolic links that point outside the directory. Also refuses
  * pipes and devices, because reading them could block forever.
  */
 export function createDirectoryFetcher(directories: Readonly<Record<MirrorPlace, string>>): MirrorFetcher {
-  return {
-    async fetch(place, path, bytesMax) {
-      const directory = directories[place]
-      const shown = join(directory, ...path)
-      if (path.some(name => name === '' || name === '.' || name === '..' || /[/\\\0]/.test(name))) {
-        throw refused(shown, 'its path is not valid')
-      }
-      try {
-        return await readInside(directory, path, bytesMax)
-      } catch (thrown) {
-        if (thrown instanceof InstarError) throw thrown
-        if (['ENOENT', 'ENOTDIR'].includes(errorCodeOf(thrown))) return undefined
-        throw new InstarError('Unreachable', `The mirror's file ${shown} cannot be read: ${messageOf(thrown)}.`, {
-          cause: thrown
-        })
-      }
+  return toMirrorFetcher(async (place, path, bytesMax, use) => {
+    const directory = directories[place]
+    const shown = join(directory, ...path)
+    if (path.some(name => name === '' || name === '.' || name === '..' || /[/\\\0]/.test(name))) {
+      throw refused(shown, 'its path is not valid')
     }
-  }
+    const fail = (cause: unknown): never => {
+      if (cause instanceof InstarError) throw cause
+      throw new InstarError('Unreachable', `The mirror's file ${shown} cannot be read: ${messageOf(cause)}.`, { cause })
+    }
+    const file = await openInside(directory, path).catch((thrown: unknown) =>
+      ['ENOENT', 'ENOTDIR'].includes(errorCodeOf(thrown)) ? undefined : fail(thrown)
+    )
+    if (file === undefined) return undefined
+    try {
+      const stat = await file.stat().catch(fail)
+      if (!stat.isFile()) throw refused(shown, 'it is not an ordinary file')
+      if (stat.size > bytesMax) throw refused(shown, `it is longer than the ${bytesMax} bytes that it may have`)
+      return await use(readAtMost(file, stat.size, fail))
+    } finally {
+      await file.close()
+    }
+  })
 }
 
-async function readInside(directory: string, path: readonly string[], bytesMax: number): Promise<Uint8Array> {
+async function openInside(directory: string, path: readonly string[]): Promise<FileHandle> {
   const found = await realpath(join(directory, ...path))
   const inside = (await realpath(directory)) + sep
   if (!found.startsWith(inside)) throw refused(found, 'a link leads out of the mirror')
   // Without `O_NONBLOCK`, opening a pipe would wait for a writer.
-  const file = await open(found, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK)
-  try {
-    const stat = await file.stat()
-    if (!stat.isFile()) throw refused(found, 'it is not an ordinary file')
-    if (stat.size > bytesMax) throw refused(found, `it is longer than the ${bytesMax} bytes that it may have`)
-    return await readAtMost(file, stat.size)
-  } finally {
-    await file.close()
-  }
+  return open(found, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK)
 }
 
-async function readAtMost(file: FileHandle, size: number): Promise<Uint8Array> {
-  const bytes = new Uint8Array(size)
-  let at = 0
-  while (at < size) {
-    const { bytesRead } = await file.read(bytes, at, size - at, at)
-    if (bytesRead === 0) break
+async function* readAtMost(
+  file: FileHandle,
+  size: number,
+  fail: (cause: unknown) => never
+): AsyncGenerator<Uint8Array> {
+  for (let at = 0; at < size;) {
+    const part = new Uint8Array(Math.min(chunkBytes, size - at))
+    const { bytesRead } = await file.read(part, 0, part.byteLength, at).catch(fail)
+    if (bytesRead === 0) return
     at += bytesRead
+    yield part.subarray(0, bytesRead)
   }
-  return bytes.subarray(0, at)
 }
 
 function refused(file: string, flaw: string): InstarError {

@@ -1,4 +1,5 @@
-import { copyFile, mkdir, readFile, rename, rm } from 'node:fs/promises'
+import { constants } from 'node:fs'
+import { chmod, copyFile, mkdir, readFile, rename, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { InstarError, parseManifest } from '@instar/core'
@@ -120,7 +121,9 @@ async function exportBundle(from: string, to: string, id: string, dryRun = false
     await rm(aside, { recursive: true, force: true })
     for (const { path } of manifest.value.files) {
       await mkdir(dirname(pathInside(aside, path)), { recursive: true })
-      await copyFile(pathInside(from, path), pathInside(aside, path))
+      await copyFile(pathInside(from, path), pathInside(aside, path), constants.COPYFILE_FICLONE)
+      // A web server usually runs as another user. It must be able to read the file, and must never run it.
+      await chmod(pathInside(aside, path), 0o644)
     }
     await replaceFile(join(aside, 'manifest.json'), bytes ?? new Uint8Array(), 0o644)
     await rm(to, { recursive: true, force: true })

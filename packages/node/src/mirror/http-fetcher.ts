@@ -1,5 +1,5 @@
 import { InstarError, messageOf } from '@instar/core'
-import type { MirrorFetcher } from './mirror-place.js'
+import { toMirrorFetcher, type MirrorFetcher } from './mirror-place.js'
 
 export interface HttpFetcherInit {
   /** The address of the metadata directory, with or without a final slash. */
@@ -36,27 +36,29 @@ export function createHttpFetcher(init: HttpFetcherInit): MirrorFetcher {
     bundles: bundlesUrl === undefined ? undefined : baseOf(bundlesUrl)
   }
   const { silenceMs, wholeMs } = init.timeouts ?? defaultTimeouts
-  return {
-    async fetch(place, path, bytesMax) {
-      const base = bases[place]
-      if (base === undefined) return undefined
-      const url = new URL(path.map(encodeURIComponent).join('/'), base)
-      const silent = new AbortController()
-      const tooLate = AbortSignal.timeout(wholeMs + Math.ceil(bytesMax / bytesPerMsMin))
-      const signal = AbortSignal.any([silent.signal, tooLate, ...(init.signal === undefined ? [] : [init.signal])])
-      const timer = setTimeout(() => silent.abort(), silenceMs)
-      try {
-        const response = await fetch(url, { redirect: 'manual', signal })
-        return await readAnswer(response, url, bytesMax, () => timer.refresh())
-      } catch (thrown) {
-        throw toFetchError(thrown, url, init.signal?.aborted === true, signal.aborted)
-      } finally {
-        clearTimeout(timer)
-        // Abort the request, in case its response was rejected before being fully read.
-        silent.abort()
-      }
+  return toMirrorFetcher(async (place, path, bytesMax, use) => {
+    const base = bases[place]
+    if (base === undefined) return undefined
+    const url = new URL(path.map(encodeURIComponent).join('/'), base)
+    const silent = new AbortController()
+    const tooLate = AbortSignal.timeout(wholeMs + Math.ceil(bytesMax / bytesPerMsMin))
+    const signal = AbortSignal.any([silent.signal, tooLate, ...(init.signal === undefined ? [] : [init.signal])])
+    const timer = setTimeout(() => silent.abort(), silenceMs)
+    const toError = (thrown: unknown): unknown =>
+      toFetchError(thrown, url, init.signal?.aborted === true, signal.aborted)
+    try {
+      const response = await fetch(url, { redirect: 'manual', signal }).catch((thrown: unknown) => {
+        throw toError(thrown)
+      })
+      if (missingStatus.includes(response.status)) return undefined
+      assertSuccess(response, url)
+      return await use(partsOf(response, { url, bytesMax, onData: () => timer.refresh(), toError }))
+    } finally {
+      clearTimeout(timer)
+      // Abort the request, in case its response was rejected before being fully read.
+      silent.abort()
     }
-  }
+  })
 }
 
 function baseOf(text: string): URL {
@@ -68,13 +70,7 @@ function baseOf(text: string): URL {
 /** The HTTP status codes that mean a missing file. Some file servers use 403 instead of 404. */
 const missingStatus = [403, 404, 410]
 
-async function readAnswer(
-  response: Response,
-  url: URL,
-  bytesMax: number,
-  onData: () => void
-): Promise<Uint8Array | undefined> {
-  if (missingStatus.includes(response.status)) return undefined
+function assertSuccess(response: Response, url: URL): void {
   if (response.status >= 300 && response.status < 400) {
     throw refused(url, 'it answers with a redirect, which is not followed; give the address that it leads to')
   }
@@ -84,16 +80,28 @@ async function readAnswer(
       `The mirror answers ${url.href} with status ${response.status}; try again later.`
     )
   }
-  const parts: Uint8Array[] = []
+}
+
+interface Download {
+  readonly url: URL
+  readonly bytesMax: number
+  readonly onData: () => void
+  readonly toError: (thrown: unknown) => unknown
+}
+
+async function* partsOf(response: Response, { url, bytesMax, onData, toError }: Download): AsyncGenerator<Uint8Array> {
   let total = 0
   const body: AsyncIterable<Uint8Array> | null = response.body
-  for await (const part of body ?? []) {
-    onData()
-    total += part.byteLength
-    if (total > bytesMax) throw refused(url, `it is longer than the ${bytesMax} bytes that it may have`)
-    parts.push(part)
+  try {
+    for await (const part of body ?? []) {
+      onData()
+      total += part.byteLength
+      if (total > bytesMax) throw refused(url, `it is longer than the ${bytesMax} bytes that it may have`)
+      yield part
+    }
+  } catch (thrown) {
+    throw toError(thrown)
   }
-  return new Uint8Array(Buffer.concat(parts, total))
 }
 
 function toFetchError(thrown: unknown, url: URL, stopped: boolean, late: boolean): unknown {

@@ -79,9 +79,9 @@ async function carryBundle(mirror: MirrorFetcher, carrier: Carrier, id: string):
   const missing = await carrier.beginBundle(id, bytes)
   for (const { path, bytes: bytesMax } of manifest.value.files) {
     if (!missing.has(path)) continue
-    const file = await mirror.fetch('bundles', [id, 'files', ...path.split('/')], bytesMax)
-    if (file === undefined) throw refused(id, `${path} is missing`)
-    await carrier.carryFile(id, path, file)
+    const carry = (parts: AsyncIterable<Uint8Array>) => carrier.carryFile(id, path, parts).then(() => true)
+    const isCarried = await mirror.stream('bundles', [id, 'files', ...path.split('/')], bytesMax, carry)
+    if (isCarried === undefined) throw refused(id, `${path} is missing`)
   }
   await carrier.endBundle(id)
 }

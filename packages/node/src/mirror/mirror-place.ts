@@ -1,3 +1,4 @@
+import { buffer } from 'node:stream/consumers'
 import type { RepositoryFetcher } from '@instar/signer'
 
 /**
@@ -8,4 +9,17 @@ export type MirrorPlace = 'metadata' | 'targets' | 'bundles'
 export interface MirrorFetcher extends RepositoryFetcher {
   /** Reads a file like {@link RepositoryFetcher}. Can also read from `bundles`. */
   fetch(place: MirrorPlace, path: readonly string[], bytesMax: number): Promise<Uint8Array | undefined>
+  /** Passes a file to `use` while it arrives, so the file can be larger than the memory. Returns undefined if the file is missing. */
+  stream<T>(
+    place: MirrorPlace,
+    path: readonly string[],
+    bytesMax: number,
+    use: (parts: AsyncIterable<Uint8Array>) => Promise<T>
+  ): Promise<T | undefined>
+}
+
+/** Completes a fetcher from its `stream` function. */
+export function toMirrorFetcher(stream: MirrorFetcher['stream']): MirrorFetcher {
+  const join = async (parts: AsyncIterable<Uint8Array>): Promise<Uint8Array> => new Uint8Array(await buffer(parts))
+  return { stream, fetch: (place, path, bytesMax) => stream(place, path, bytesMax, join) }
 }

@@ -8,6 +8,8 @@ const dialsAtOnce = 4
 const maintainMs = 2000
 /** How often a peer dials a random known peer even though it has enough neighbours. These dials reconnect a partitioned network. */
 const exploreMs = 60_000
+/** How many connections a search may add to the usual ones. */
+const searchedMax = 12
 
 export interface NeighboursInit {
   readonly book: AddressBook
@@ -18,6 +20,7 @@ export interface NeighboursInit {
   connected(): ReadonlySet<string>
   neighbours(): ReadonlySet<string>
   dial(peer: KnownPeer): Promise<void>
+  hangUp(peer: string): void
 }
 
 /** Keeps a peer connected. When neighbours are scarce, dials the bootstrap addresses and known peers, backing off after failures. */
@@ -27,6 +30,9 @@ export class Neighbours {
   #running = false
   #exploreAtMs = 0
   readonly #dialling = new Set<string>()
+  /** The peers that {@link search} has dialled, oldest first. */
+  readonly #searched: string[] = []
+  #searchAtMs = 0
 
   constructor(init: NeighboursInit) {
     this.#init = init
@@ -64,6 +70,18 @@ export class Neighbours {
     const first = candidates.filter(({ peer }) => peer === left?.peer)
     const others = candidates.filter(({ peer }) => peer !== left?.peer)
     for (const peer of [...first, ...others].slice(0, count)) void this.#dial(peer)
+  }
+
+  /** Dials a few random peers although this peer may have enough neighbours. They replace the peers of earlier searches. */
+  search(): void {
+    if (!this.#running || this.#init.now() < this.#searchAtMs) return
+    this.#searchAtMs = this.#init.now() + maintainMs
+    const busy = new Set([...this.#init.connected(), ...this.#dialling])
+    for (const known of this.#init.book.candidates(busy).slice(0, dialsAtOnce - this.#dialling.size)) {
+      if (!this.#searched.includes(known.peer)) this.#searched.push(known.peer)
+      void this.#dial(known)
+    }
+    for (const peer of this.#searched.splice(0, this.#searched.length - searchedMax)) this.#init.hangUp(peer)
   }
 
   async #dial(peer: KnownPeer): Promise<void> {

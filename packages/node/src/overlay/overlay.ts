@@ -87,6 +87,8 @@ export interface Overlay {
   topic(init: TopicInit): Topic
   /** Stores addresses that other peers have sent. This peer can dial them when it has few neighbours. */
   learn(peers: readonly KnownPeer[]): void
+  /** Connects to a few more peers, because the neighbours lack something that this peer needs. */
+  search(): void
   /** Returns random peers whose addresses are confirmed, so that this peer can tell others about them. */
   knownPeers(countMax: number): readonly KnownPeer[]
   /**
@@ -179,6 +181,7 @@ class Libp2pOverlay implements Overlay {
       random,
       connected: () => this.connected(),
       neighbours: () => this.#neighbourIds,
+      hangUp: peer => this.#hangUp(peer),
       dial: async ({ addresses }) => {
         await node.dial(addresses.map(multiaddr), { signal: AbortSignal.timeout(dialTimeoutMs) })
       }
@@ -298,6 +301,10 @@ class Libp2pOverlay implements Overlay {
     if (this.#book.hear(peers)) this.#dialler.maintain()
   }
 
+  search(): void {
+    this.#dialler.search()
+  }
+
   knownPeers(countMax: number): readonly KnownPeer[] {
     return this.#book.sample(countMax)
   }
@@ -305,6 +312,10 @@ class Libp2pOverlay implements Overlay {
   ban(peer: string, reason: string, forMs: number = banLimits.liarMs): void {
     this.#init.log.warn({ peer, reason }, 'banned a peer that broke a rule')
     this.#limiter.ban(peer, reason, forMs)
+    this.#hangUp(peer)
+  }
+
+  #hangUp(peer: string): void {
     this.#node.hangUp(peerIdFromString(peer)).catch((thrown: unknown) => {
       this.#init.log.debug({ peer, cause: messageOf(thrown) }, 'could not hang up')
     })

@@ -188,6 +188,7 @@ export function createObjectParts(foundation: Foundation, parts: NetworkParts) {
     ...{ cleaner, bundles, exchange, host, stateRehearsals, announcements, input, log, wallMs, signal },
     compactJournal: () => engine.compact(),
     providers: () => [...overlay.neighbours()],
+    searchProviders: () => overlay.search(),
     measure: () => measureMachine({ directory: paths.root, stateSize, log }),
     rehearse: (plans, signal) =>
       rehearse({

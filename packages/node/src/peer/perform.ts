@@ -29,6 +29,7 @@ export interface PerformInit {
   readonly bundles: BundleStore
   readonly exchange: BundleExchange
   readonly providers: () => readonly string[]
+  readonly searchProviders: () => void
   readonly host: HostManager
   /** Measures the disk and memory of this machine. Never rejects. */
   readonly measure: () => Promise<MachineFacts>
@@ -81,6 +82,7 @@ export function createPerformer(init: PerformInit): Performer {
     try {
       await init.exchange.fetch(bundle, {
         providers: init.providers,
+        search: init.searchProviders,
         signal,
         onProgress: progress => fetches.set(bundle, progress),
         onLiar: (peer, detail) => log.warn({ peer, bundle, detail }, 'a peer sent bytes that are not the bundle')

@@ -22,6 +22,8 @@ import {
   type PeerState,
   type RehearsedState,
   type TrialReport,
+  bundlesOfUpgrade,
+  refusedProgram,
   type VersionProgress
 } from '@instar/core'
 import type {
@@ -161,7 +163,9 @@ function progressShown(
   from: StatusSources
 ): VersionStatus['progress'] {
   if (phase === 'fetching') {
-    const bundle = entryOf(state.log, version).descriptor.classes.find(each => from.fetches.has(each.bundle))?.bundle
+    const bundle = entryOf(state.log, version)
+      .descriptor.classes.flatMap(bundlesOfUpgrade)
+      .find(id => from.fetches.has(id))
     const fetch = bundle === undefined ? undefined : from.fetches.get(bundle)
     if (fetch === undefined) return undefined
     return { stage: 'bytes', done: fetch.bytes, ...defined({ total: fetch.bytesTotal }) }
@@ -204,6 +208,8 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
     problems.push(`The trust metadata are stale: nothing new starts until ${whoRenews(from.trust)}.`)
   }
   const { host } = state
+  const refused = refusedProgram(state)
+  if (refused !== undefined) problems.push(refused.words)
   const loop = crashLoopOf(state, monoMs())
   if (loop !== undefined) {
     const help = loop.staysDown ? ' `instar upgrade resume` starts it again.' : ''

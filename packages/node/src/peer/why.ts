@@ -12,6 +12,7 @@ import {
   isTrouble,
   peerWaits,
   exclusionReason,
+  refusedProgram,
   trialReport,
   upgradeAt,
   upgradeWords,
@@ -102,6 +103,8 @@ function summaryHere(state: Readonly<PeerState>, versions: readonly VersionReaso
   if (state.lineage === undefined) return 'It has not joined the network yet.'
   const diverged = divergedAt(state)
   if (diverged !== undefined) return `It is diverged: ${divergedWords(state, diverged)}.`
+  const refused = refusedProgram(state)
+  if (refused?.version === state.running) return refused.words
   const pending = versions.filter(({ version }) => version > state.running)
   const onTrial = state.versions.get(state.running)?.phase === 'trial'
   if (onTrial) return `It runs version ${state.running}, which is still watched before it is committed.`

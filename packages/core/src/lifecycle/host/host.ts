@@ -13,7 +13,7 @@ import { isStopped, isSwitching, type Phase } from '../phase.js'
 import { arriveAt, leave } from '../upgrade/arrive.js'
 import { needsRehearsal } from '../upgrade/rehearse-state.js'
 import { stopOf } from '../versions/stop.js'
-import { planRefusal } from './programs.js'
+import { needsRefusedProgram } from './programs.js'
 import { rehearsePendingAgain } from './service-config.js'
 import { countCrash, goalNow } from './supervise.js'
 import { keepUnreadable, wayBackFailed } from '../trial/trial.js'
@@ -46,7 +46,7 @@ export function driveHost(turn: Turn): void {
     wakeAtMono(turn, host.retryMonoMs)
     return
   }
-  if (planRefusal(state, plan) !== undefined) return
+  if (needsRefusedProgram(state, plan)) return
   const missing = bundlesOf(plan).filter(bundle => ensureBundle(turn, bundle).status !== 'ready')
   if (missing.length > 0) return
   switchHost(turn, goal, plan)

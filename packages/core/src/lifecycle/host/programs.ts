@@ -1,8 +1,9 @@
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import { bundleForPlatform } from '../../descriptor/program.js'
 import type { HostPlan, ObjectPlan } from '../../host-plan/host-plan.js'
-import { classAt } from '../../version-log/version-log.js'
+import { classAt, upgradeAt } from '../../version-log/version-log.js'
 import type { PeerConfig } from '../config.js'
+import { isStopped } from '../phase.js'
 import type { PeerState } from '../state.js'
 
 /** Returns the code of a class upgrade for a host plan. A program that this peer must not or cannot run never gets into a plan. */
@@ -28,16 +29,41 @@ export function programRefusal({ programs }: PeerConfig, { program }: ClassUpgra
   if (programs === undefined)
     return 'it is a program, and this peer does not allow programs: start the peer with --allow-programs'
   if (bundleForPlatform(program, programs.platform) !== undefined) return undefined
-  return `its program has files for ${Object.keys(program.files).join(', ')}, but this machine is ${programs.platform}: ask the authors for a version that supports it`
+  return `its program has files for ${Object.keys(program.files).join(', ')}, but this machine is ${programs.platform}: ask the authors to supersede the version with one for this platform`
 }
 
-/** Says why this peer does not run one of the programs that a host plan needs. Returns undefined if it runs all of them. */
-export function planRefusal({ config, log, lineage }: Readonly<PeerState>, plan: HostPlan): string | undefined {
-  if (lineage === undefined) return undefined
+/** Whether a host plan needs a program that this peer does not run. */
+export function needsRefusedProgram({ config, log, lineage }: Readonly<PeerState>, plan: HostPlan): boolean {
+  if (lineage === undefined) return false
   const { object, steps, reverse = [] } = plan
-  for (const version of [object.version, ...steps.map(step => step.to), ...reverse.map(step => step.from)]) {
-    const refusal = programRefusal(config, classAt(log, lineage, version).upgrade)
-    if (refusal !== undefined) return `version ${version} cannot start, because ${refusal}`
+  const versions = [object.version, ...steps.map(step => step.to), ...reverse.map(step => step.from)]
+  return versions.some(version => programRefusal(config, classAt(log, lineage, version).upgrade) !== undefined)
+}
+
+/** Returns the first version, from the current one on, whose program this peer does not run. `words` is a sentence for the operator. */
+export function refusedProgram(
+  state: Readonly<PeerState>
+): { readonly version: number; readonly words: string } | undefined {
+  for (const { version, upgrade } of currentAndComing(state)) {
+    const refusal = programRefusal(state.config, upgrade)
+    if (refusal !== undefined) return { version, words: `Version ${version} cannot run here, because ${refusal}.` }
   }
   return undefined
+}
+
+/** Yields the class upgrade that this peer runs, and those of later versions that are not halted, forked or superseded. */
+export function* currentAndComing({
+  log,
+  lineage,
+  running,
+  versions
+}: Readonly<PeerState>): Generator<{ readonly version: number; readonly upgrade: ClassUpgrade }> {
+  if (lineage === undefined || running > log.length) return
+  yield { version: running, upgrade: classAt(log, lineage, running).upgrade }
+  for (let version = running + 1; version <= log.length; version++) {
+    const phase = versions.get(version)?.phase
+    if (phase === undefined || isStopped(phase)) continue
+    const upgrade = upgradeAt(log, lineage, version)
+    if (upgrade !== undefined) yield { version, upgrade }
+  }
 }

@@ -1,7 +1,7 @@
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import { functionsOf, type Schedule } from '../../descriptor/schedule.js'
 import { backoffMs } from '../config.js'
-import { bundlesToRun } from '../host/programs.js'
+import { bundlesToRun, currentAndComing } from '../host/programs.js'
 import type { LoadOutcome } from '../input.js'
 import type { BundleState } from '../state.js'
 import { nextEffectId, wakeAtMono, type Turn } from '../turn.js'
@@ -38,6 +38,13 @@ export function ensureClass(turn: Turn, upgrade: ClassUpgrade): BundleState | un
 /** Fetches the missing bundles of the custom scheduling functions in a schedule. */
 export function ensureFunctions(turn: Turn, { strategy }: Schedule): readonly BundleState[] {
   return functionsOf(strategy).map(({ bundle }) => ensureBundle(turn, bundle))
+}
+
+/** An archive peer fetches a program's files for all platforms, so that they stay available when the author's peer is gone. */
+export function fillArchive(turn: Turn): void {
+  if (!turn.state.config.archive) return
+  for (const { upgrade } of currentAndComing(turn.state))
+    for (const bundle of Object.values(upgrade.program?.files ?? {})) ensureBundle(turn, bundle)
 }
 
 export function fetched(turn: Turn, bundle: BundleState, outcome: LoadOutcome): void {

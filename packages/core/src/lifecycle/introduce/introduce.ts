@@ -7,6 +7,7 @@ import { supersederOf, upgradeAt } from '../../version-log/version-log.js'
 import { ensureClass, ensureFunctions } from './bundles.js'
 import { backoffMs } from '../config.js'
 import { isServableBefore, planBack, planOf } from '../host/goal.js'
+import { refusedProgram } from '../host/programs.js'
 import { beforeIn } from '../versions/history.js'
 import { isLeftOut, isLeftOutForGood, leftOutWords, maybeServeAgain } from './leave-out.js'
 import type { LoadOutcome } from '../input.js'
@@ -86,7 +87,11 @@ function introduce(turn: Turn, progress: VersionProgress): void {
       setPhase(turn, version, 'rehearsing', { reason: 'its bundle is loaded in a scratch host' })
   }
   if (progress.phase === 'rehearsing' && progress.effect === undefined) {
-    if (progress.isRehearsed) maybeBegin(turn, progress, upgrade)
+    // A rehearsal also runs the versions before this one. Without their programs it would fail, and blame this version.
+    const refused = refusedProgram(state)
+    if (refused !== undefined && refused.version <= version)
+      progress.reason = `this peer does not run the program of version ${refused.version}`
+    else if (progress.isRehearsed) maybeBegin(turn, progress, upgrade)
     else if (progress.neededConfig !== undefined)
       progress.reason = `it waits for its configuration: ${progress.neededConfig}`
     else if (isUndecided(state, version)) progress.reason = 'the switch to a version that it supersedes is still ending'

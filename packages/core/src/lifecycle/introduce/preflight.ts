@@ -153,11 +153,11 @@ function statesAtOnce({ walk, log, lineage }: PeerState, version: number): numbe
 
 /**
  * Whether a step builds a new state on the disk. The state of a twin is built at its introduction, and any other state at the upgrade. With
- * `back: 'copy'`, the upgrade also needs a copy of the old state (§8).
+ * `back: 'copy'`, and for most programs, the upgrade also needs a copy of the old state (§8).
  */
-function buildsState({ transform, back }: ClassUpgrade, step: PreflightStep): boolean {
+function buildsState({ transform, back, program }: ClassUpgrade, step: PreflightStep): boolean {
   if (transform === 'mapping') return step === 'introduce'
-  return step === 'upgrade' && (transform !== 'none' || back === 'copy')
+  return step === 'upgrade' && (transform !== 'none' || back === 'copy' || (program !== undefined && back !== 'exact'))
 }
 
 function statesKept(plan: HostPlan | undefined): number {

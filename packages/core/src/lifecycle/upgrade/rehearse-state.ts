@@ -6,6 +6,7 @@ import type { HostPlan } from '../../host-plan/host-plan.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
 import { backoffMs } from '../config.js'
 import { bundlesOf, planBack, upgradePlanOf } from '../host/goal.js'
+import { programRefusal } from '../host/programs.js'
 import { beforeIn } from '../versions/history.js'
 import type { Now, RehearsalOutcome } from '../input.js'
 import type { RehearsedState } from './rehearsed-state.js'
@@ -99,6 +100,8 @@ export function rehearsalPlan(
   const upgrade = upgradeAt(state.log, lineage, version)
   if (upgrade === undefined)
     return refused(`version ${version} does not change the class: there is nothing to rehearse`)
+  const refusal = programRefusal(state.config, upgrade)
+  if (refusal !== undefined) return refused(refusal)
   const stop = stopOf(state, version)
   if (stop !== undefined) return refused(stop.reason)
   const trust = trustGate(state, version, now)

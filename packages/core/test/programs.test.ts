@@ -1,0 +1,96 @@
+import { describe, expect, it } from 'vitest'
+import {
+  encodeDescriptor,
+  parseDescriptor,
+  refusedProgram,
+  sha256Hex,
+  type ClassUpgrade,
+  type PeerConfig
+} from '../src/index.js'
+import { classUpgrade, descriptor, versions } from './descriptors.js'
+import { Simulation, type SimulatedPeer } from './simulation.js'
+
+const filesOf = (version: number, platform: string): string => sha256Hex(`${version} ${platform}`)
+const onArm = { programs: { platform: 'linux-arm64' } }
+
+function program(version: number, platforms = ['linux-arm64', 'linux-x64']): ClassUpgrade {
+  const files = Object.fromEntries(platforms.map(platform => [platform, filesOf(version, platform)]))
+  return classUpgrade(version, { state: 'directory', program: { files, run: ['./serve'], ready: '/', config: [] } })
+}
+
+/** Starts a peer, publishes one version for each class upgrade, and lets a simulated minute pass. */
+function peerWith(config: () => Partial<PeerConfig>, ...upgrades: ClassUpgrade[]): SimulatedPeer {
+  const simulation = new Simulation({ peers: 1, seed: 1, config, asksOperators: true })
+  const peer = simulation.peers[0]!
+  peer.boot()
+  for (const entry of versions(upgrades.length, version => ({ classes: [upgrades[version - 1]!] })))
+    simulation.publish(entry.descriptor)
+  passMinute(peer)
+  return peer
+}
+
+function passMinute({ simulation }: SimulatedPeer): void {
+  const untilMs = simulation.wallMs() + 60_000
+  simulation.run(() => simulation.wallMs() >= untilMs)
+}
+
+function restart(peer: SimulatedPeer): void {
+  peer.kill()
+  peer.boot()
+  passMinute(peer)
+}
+
+describe('a peer that allows programs', () => {
+  it('fetches and runs only the files of its own platform', () => {
+    const peer = peerWith(() => onArm, program(1, ['any']), program(2, ['any', 'linux-arm64', 'linux-x64']))
+    expect(peer.state.host.plan?.object.program?.bundle).toBe(filesOf(2, 'linux-arm64'))
+    const modules = [program(1).bundle, program(2).bundle]
+    expect(peer.disk.bundles).toEqual(new Set([...modules, filesOf(1, 'any'), filesOf(2, 'linux-arm64')]))
+  })
+
+  it('fetches the files of all platforms if it is an archive', () => {
+    const peer = peerWith(() => ({ ...onArm, archive: true }), program(1), program(2))
+    expect(peer.disk.bundles).toContain(filesOf(2, 'linux-x64'))
+  })
+
+  it('keeps its version and gives the reason if the next one lacks its platform', () => {
+    const { state } = peerWith(() => onArm, program(1), program(2, ['linux-x64']))
+    expect(state.host).toMatchObject({ status: 'up', plan: { object: { version: 1 } } })
+    expect(state.versions.get(2)?.reason).toContain('files for linux-x64, but this machine is linux-arm64')
+  })
+})
+
+describe('a peer that does not allow programs', () => {
+  it('starts no host for a program until it is restarted with the permission', () => {
+    let config = {}
+    const peer = peerWith(() => config, program(1), classUpgrade(2))
+    expect(peer.state.host.plan).toBeUndefined()
+    expect(refusedProgram(peer.state)?.words).toMatch(/^Version 1 cannot run here.*--allow-programs/)
+    config = onArm
+    restart(peer)
+    expect(peer.isCommittedAt(2)).toBe(true)
+  })
+
+  it('neither rehearses nor runs a program that it introduced while programs were allowed', () => {
+    let config: Partial<PeerConfig> = onArm
+    const schedule = { ...program(2).schedule, strategy: { type: 'manual' as const } }
+    const peer = peerWith(() => config, classUpgrade(1), { ...program(2), schedule })
+    config = {}
+    restart(peer)
+    expect(peer.state.host).toMatchObject({ status: 'up', plan: { object: { version: 1 } } })
+    expect(peer.state.versions.get(2)?.reason).toContain('--allow-programs')
+  })
+})
+
+it.each([
+  [{ state: 'managed' }, 'must be a directory'],
+  [{ past: 'shadowed' }, 'no shadows'],
+  [{ transform: 'none', program: { ...program(2).program!, migrate: ['./up'] } }, 'has a migration'],
+  [{ program: { ...program(2).program!, reverse: ['./down'] } }, 'has a reverse migration']
+] satisfies [Partial<ClassUpgrade>, string][])(
+  'a descriptor with a contradictory program is refused (%#)',
+  (fields, flaw) => {
+    const bytes = encodeDescriptor(descriptor(versions(1), { classes: [{ ...program(2), ...fields }] }))
+    expect(parseDescriptor(bytes)).toMatchObject({ verdict: 'reject', detail: expect.stringContaining(flaw) as string })
+  }
+)
