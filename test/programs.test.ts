@@ -1,4 +1,4 @@
-import { mkdir, mkdtemp, readdir, readFile } from 'node:fs/promises'
+import { mkdir, mkdtemp, readdir, readFile, symlink } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
@@ -13,7 +13,7 @@ let network: LocalNetwork
 afterEach(() => network.stop())
 
 /** Creates a network that adopts a database with one note, and returns the folder of that database. */
-async function adoptNotes(): Promise<string> {
+async function adoptNotes(link?: string): Promise<string> {
   const directory = await mkdtemp(join(tmpdir(), 'instar-'))
   const adopt = join(directory, 'existing')
   await mkdir(adopt)
@@ -21,6 +21,7 @@ async function adoptNotes(): Promise<string> {
   db.exec(`CREATE TABLE notes (id INTEGER PRIMARY KEY, text TEXT NOT NULL, done INTEGER NOT NULL DEFAULT 0);
     INSERT INTO notes VALUES (1, 'adopted', 1)`)
   db.close()
+  if (link !== undefined) await symlink('notes.db', join(adopt, link))
   network = await createLocalNetwork({ classes: [exampleModule('notes/v1')], directory, adopt })
   return adopt
 }
@@ -33,7 +34,7 @@ async function processesOf(peer: LocalPeer, text: string): Promise<number[]> {
 }
 
 test('a program is adopted, upgraded and taken back while both versions are called, and loses no note', async () => {
-  const original = await adoptNotes()
+  const original = await adoptNotes('latest')
   const peer = network.addPeer('one')
   await peer.start({ words: ['--allow-programs'] })
   const client = await network.client()
@@ -69,7 +70,7 @@ test('a program is adopted, upgraded and taken back while both versions are call
   expect(await runInstar(['upgrade', 'back', '2', '--data', peer.dataDirectory])).toMatchObject({ code: 0 })
   await peer.until('runs version 1', status => status.running.version === 1)
   expect(await old.list({})).toEqual(notes)
-  expect(await readdir(original)).toEqual(['notes.db'])
+  expect(await readdir(original)).toEqual(['latest', 'notes.db'])
 })
 
 test.runIf(runsEverything)(
