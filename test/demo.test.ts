@@ -51,7 +51,8 @@ describe('npm run demo', () => {
         { version: 1, errors: 0 },
         { version: 2, errors: 0 }
       ])
-      // The demo must show both difficulties: clients had to repeat calls, and version 2 had to refuse some colours (R8).
+      // Check that the demo exercised both hard cases: clients retried calls, and peers that had not upgraded yet refused some colours
+      // (R8).
       expect(clients.every(({ calls, retries }) => calls > 500 && retries > 0)).toBe(true)
       expect(clients[0]?.disallowed).toBe(0)
       expect(clients[1]?.disallowed).toBeGreaterThan(0)

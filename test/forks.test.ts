@@ -84,7 +84,7 @@ describe.runIf(runsEverything)('two versions 2', () => {
     await first.start({ words: ['--bootstrap', second.addresses[0]!] })
     const joined = await first.until('has joined again', status => status.served?.[1] === 2)
     expect(joined).toMatchObject({ peer: id, running: (await second.status()).running })
-    // A client that has called the peer before remembers which version 2 this peer had, and refuses the other one.
+    // The existing client remembers which variant of version 2 this peer ran before, so it refuses the peer's new variant.
     await expect(at2(first).contains(1)).rejects.toMatchObject({ code: 'Diverged' })
     const anew = await network.client()
     expect(await anew.object(colorSet, first.id, { version: 2, deadlineMs: 30_000 }).contains(1)).toBe(false)
@@ -117,7 +117,7 @@ describe.runIf(runsEverything)('two versions 2', () => {
     for (const peer of [second, third]) await peer.until('takes the version that was kept', phaseAt(2, 'committed'))
     const { running } = await first.status()
     for (const peer of [second, third]) expect((await peer.status()).running).toEqual(running)
-    // Version 2 has the data that version 1 has acknowledged.
+    // Data that was written at version 1 must still be there at version 2.
     const client2 = client.object(colorSet, second.id, { version: 2, deadlineMs: 30_000 })
     expect(await client2.contains(7)).toBe(true)
   }, 240_000)

@@ -1,4 +1,4 @@
-// While a version is on trial, the peer judges its health by the calls of all callers. A single caller cannot decide alone (§15).
+// These tests check how a peer judges a new version's health during its trial. No single caller may decide the result (§15).
 
 import { colorSet, intSet } from '@instar/examples'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
@@ -81,7 +81,7 @@ describe('a version that fails three of ten calls', () => {
     await third.until('has heard of both', ({ peers: others }) =>
       others.every(each => each.versions.some(({ version, phase }) => version === 2 && phase === 'wentBack'))
     )
-    // The schedule would wait for the two peers that went back. `now` ends this wait.
+    // Approve with `now` to bypass the schedule, which would wait for the two peers that rolled back.
     await third.control.approve(2, { now: true })
     const health = async (peer: LocalPeer) =>
       (await peer.control.why()).versions[0]?.gates.find(each => each.gate === 'health')
@@ -91,7 +91,7 @@ describe('a version that fails three of ten calls', () => {
     await first.start()
     expect(isPhase('wentBack')(await first.status())).toBe(true)
     expect(await health(first)).toMatchObject({ open: false, reason: expect.stringMatching(/failed here/) as string })
-    // The operator can ignore the failures at other peers (§1).
+    // `resume` lets this peer upgrade even though the version has failed at other peers (§1).
     await third.control.resume(2)
     await untilPhase(third, 'trial')
     expect((await third.status()).running.version).toBe(2)

@@ -1,4 +1,5 @@
-// A peer can announce any text as a reason. Operators see this text, so it must not be able to control their terminal.
+// A peer's announcement can contain arbitrary text, which operators see in the status. That text must not be able to control their
+// terminal.
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, expect, test } from 'vitest'
 import { contentAt, startPeer, stopPeers } from '../packages/node/test/peers.js'

@@ -71,8 +71,7 @@ describe('the key-value store', { timeout: 300_000 }, () => {
   test.runIf(runsEverything)(
     'serves all four versions through three upgrades, a restart and a kill, until the older ones are retired',
     async () => {
-      // The second peer runs version 1 until the end. This keeps the old versions in service, because no peer retires a version that
-      // another peer can still call (§14).
+      // Keep the second peer at version 1, so that the first peer cannot retire the old versions yet (§14).
       const [peer, other] = (await start(['first', 'other'])) as [LocalPeer, LocalPeer]
       let callers = await callersOf(peer)
       await callers.texts.put('old', 'x')
@@ -127,7 +126,7 @@ describe('the key-value store', { timeout: 300_000 }, () => {
       await causal.put('both', 'ours', { context: [] })
       await causal.put('both', 'theirs', { context: [] })
       await values.put('brief', 'x', { ttlMs: 1 })
-      // Use three callers, because the peer does not go back for the errors of a single caller (§15).
+      // Use three callers, because the peer does not roll back for the errors of a single caller (§15).
       const others = [
         causal,
         ...(await Promise.all([callersOf(peer, 10_000), callersOf(peer, 10_000)])).map(each => each.causal)

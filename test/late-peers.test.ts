@@ -54,7 +54,7 @@ describe('a peer that was down', () => {
     expect(await versionsRun(twin!)).toEqual([1, 2, 3])
     expect(await versionsRun(late!)).toEqual([1])
 
-    // Announcements are rate-limited, so a commit can be announced some seconds later.
+    // Wait until each peer has learned of the other's commit. Announcements are rate-limited, so this can take a few seconds.
     for (const peer of [here!, twin!])
       await peer.until('has heard of the other commit', ({ peers }) => peers.some(({ floor }) => floor === 3))
     await late!.start()

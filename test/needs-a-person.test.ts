@@ -72,7 +72,7 @@ test('the status names a killed peer and the command that declares it gone, and 
   const { code, out } = await runInstar(['status', '--check', '--json', '--data', first.dataDirectory])
   expect([code, out.includes(`instar gone ${name}`)]).toEqual([1, true])
 
-  // Use a twin, because it upgrades and goes back without starting another process.
+  // Use a twin upgrade, which needs no new process to upgrade or to roll back.
   await network.upgrade(second, { modules: [twinModule], schedule: 'manual', deadline: '1h', stable: '1h' })
   const waits = await untilProblem(first, new RegExp(`^Version 2 waits here for ${name}. It has been silent since`))
   expect(waits).toMatch(/The wait ends at \S+Z at the latest/)

@@ -1,7 +1,6 @@
-// Faults that one caller causes must not stop an upgrade, but faults of the version itself must (§2c, decision 59):
-// - If a caller uses a method that blocks the host process, the peer refuses further calls of this caller to this method. The upgrade still
-//   reaches all peers.
-// - If a version fails without any caller, its peer withdraws it. After failures at two peers, no other peer introduces it.
+// These tests check that a faulty version stops an upgrade, but a single hostile caller does not (§2c, decision 59):
+// - A caller that blocks the host process is banned from the method. The upgrade still reaches all peers.
+// - A version that fails without being called is withdrawn. Once it has failed at two peers, no other peer starts serving it.
 
 import { CallError } from '@instar/core'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'

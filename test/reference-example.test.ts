@@ -11,9 +11,9 @@ afterEach(() => network.stop())
 async function callersOf(peer: LocalPeer) {
   const [old, young] = [await network.client(), await network.client()]
   return {
-    /** Calls at version 1. The object answers them before the upgrade, and the past simulation object after it. */
+    /** A client for version 1. After the upgrade, a simulation object answers its calls. */
     o: old.object(intSet, peer.id, { version: 1, deadlineMs: 60_000 }),
-    /** Calls at version 2. The future simulation object answers them before the upgrade, and the object after it. */
+    /** A client for version 2. Before the upgrade, a simulation object answers its calls. */
     so: young.object(colorSet, peer.id, { version: 2, deadlineMs: 60_000 })
   }
 }

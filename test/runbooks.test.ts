@@ -41,7 +41,7 @@ import { chaptersOf, runStep, type Shell } from './fixtures/runbook.js'
 const page = await readFile(new URL('../docs/runbooks.md', import.meta.url), 'utf8')
 const chapters = chaptersOf(page)
 
-/** A network with the keys that the page expects. Its only peer is a fake, but it verifies documents with the real code. */
+/** A test network with the keys that docs/runbooks.md expects. Its only peer is a fake, but verifies documents with the real code. */
 interface World {
   readonly folder: string
   readonly peer: FakePeer
@@ -57,12 +57,12 @@ interface World {
 }
 
 interface Case {
-  /** Causes the incident. Returns the values of the variables in the commands of the page. */
+  /** Causes the incident. Returns values for the shell variables that the runbook's commands use. */
   readonly before: (world: World) => Promise<Record<string, string>>
   readonly after: (state: TrustState, names: Record<string, string>, peer: FakePeer) => void
   /** Whether the user lacks the snapshot and timestamp keys, so that a peer with those keys must sign both documents afterwards. */
   readonly leavesJoin?: true
-  /** The error that prevents the export of a mirror before the commands have run. */
+  /** The error that exporting a mirror must fail with until the runbook's commands have repaired the network. */
   readonly noMirrorBefore?: RegExp
 }
 

@@ -28,7 +28,7 @@ const window = (from: string, to: string) => ({
 function network(peers: number, strategy: Strategy, over: Partial<ClassUpgrade> = {}): Simulation {
   const simulation = new Simulation({
     ...{ peers, seed: 1 },
-    // Simulated peers do not repeat their announcements.
+    // Use a long timeout, because simulated peers send no periodic announcements and would otherwise look unreachable.
     timing: { unreachableAfterMs: 24 * hour, introduceGraceMs: hour, lookEveryMs: 10 * minute },
     evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, timeIn)
   })
@@ -233,7 +233,8 @@ describe('strangers', () => {
 })
 
 describe('the status of a waiting peer', () => {
-  // The simulation uses the sources of the core, and the node uses its build. The compiler takes their classes for different types.
+  // The cast is needed because the simulation imports `core` from source, while `node` imports its compiled output. TypeScript treats the
+  // two as different types.
   const problemsOf = ({ state, now }: SimulatedPeer): string =>
     heldBackProblems(state as unknown as PeerState, now).join('\n')
 

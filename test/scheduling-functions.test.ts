@@ -1,4 +1,4 @@
-// The examples in these tests come from the guide, so that the guide cannot become wrong.
+// These tests run the scheduling functions shown in the guide, to keep the guide correct.
 
 import { execFile } from 'node:child_process'
 import { mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises'
@@ -124,7 +124,7 @@ test.runIf(runsEverything)('peers in three time zones get a function in three wa
 
   await instar('bundle', 'import', file, '--data', two.dataDirectory)
   await instar('mirror', 'import', mirror, '--bundles', '--data', three.dataDirectory)
-  // One peer runs at a time, so that none can fetch the function from another one.
+  // Run one peer at a time, so that each must use its imported copy of the scheduling function instead of downloading it.
   for (const [peer, TZ] of [
     [two, zones[1]],
     [three, zones[2]]

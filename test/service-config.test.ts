@@ -68,7 +68,7 @@ test.runIf(runsEverything)(
     await config(['set', 'SENDER'], 'ada@example.org')
     await peer.until('serves version 2', ({ served }) => served?.[1] === 2)
 
-    // Stop the peer first, so that it cannot refuse a configuration change that is invalid for version 2.
+    // Stop the peer first, because a running peer would refuse to unset a value that version 2 needs.
     await peer.stop()
     await config(['unset', 'SENDER'])
     await peer.start()

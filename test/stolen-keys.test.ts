@@ -26,7 +26,7 @@ async function start(): Promise<readonly [LocalPeer, LocalPeer]> {
   const own = await loadKeystore(network.keysDirectory)
   const idOf = (role: MetadataRole) => own.keysFor(role)[0]!.key.keyId
   await run(one, 'From one key to several', { ROOT: idOf('root'), AUTHOR: idOf('targets') })
-  // These three folders keep the keys that the founder of the network does not give to other people.
+  // The runbook expects the online, halt and admission keys in these three folders. Copy the founder's keys into each.
   for (const place of ['online', 'oncall', 'door'])
     await cp(network.keysDirectory, join(network.directory, place), { recursive: true })
   return [one, two]

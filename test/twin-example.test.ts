@@ -1,4 +1,4 @@
-// Upgrades with twins (§8): the peer builds the new state while it serves the old version. It then upgrades, and can go back, with a single
+// Upgrades with twins (§8): the peer builds the new state while it serves the old version. It then upgrades or rolls back with a single
 // write to its database. No acknowledged call may be lost, whichever process is killed.
 
 import { colorSet, intSet } from '@instar/examples'

@@ -1,4 +1,4 @@
-// These tests check which data each `back` mode keeps and loses when a peer goes back from a failed trial (§8).
+// These tests check which data each rollback mode (`back`) keeps or loses after a failed trial (§8).
 
 import { join } from 'node:path'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
@@ -21,7 +21,7 @@ async function instar(words: readonly string[]): Promise<string> {
   return out
 }
 
-/** Creates a peer whose counter is at 3, and publishes version 2. @param back how the peer can go back from version 2 */
+/** Creates a peer whose counter is at 3, and publishes version 2. @param back how the peer can roll back from version 2 */
 async function published(back: 'copy' | 'transform', stable: string) {
   network = await createLocalNetwork({ classes: [fixtureModule('counter')] })
   const peer = network.addPeer('peer')

@@ -107,7 +107,7 @@ describe.runIf(lacks === undefined)('a clock that jumps a day', () => {
       await network.publish(peer, await build({}))
       await peer.until('waits', waits)
       await clock.setDays(days[direction])
-      // Wait until the peer has checked its schedule several times without upgrading.
+      // Poll the status several times to confirm that the peer keeps waiting for the approval.
       let looks = 0
       await peer.until('has looked again and again', status => waits(status) && ++looks >= looksMin)
       await peer.control.approve(2)

@@ -82,7 +82,7 @@ describe.runIf(runsEverything && canMount).each(ways)(
       }
     })
 
-    /** Publishes version 2 if necessary, and approves it. If the test is about going back, also orders the peer to go back. */
+    /** Publishes version 2 if necessary, and approves it. In rollback tests, also orders the rollback. */
     async function publishAndApprove(): Promise<void> {
       if ((await peer.status()).newest < 2) await network.publish(peer, proposal)
       const known = await peer.until('can be approved', ({ newest }) => newest === 2)

@@ -1,5 +1,5 @@
 // In these tests, the code of version 2 has a fault. The process that runs it (the host) hangs, loads slowly, answers slowly or crashes.
-// - The fault happens in each phase of the upgrade, and while the peer goes back.
+// - The fault happens in each phase of the upgrade, and while the peer rolls back.
 // - Callers of version 1 must see no error.
 // - The status must say what happened.
 // - Without the fault, the upgrade must continue.
@@ -47,7 +47,7 @@ const cell = (planted: string, ends: RegExp, reason?: RegExp): Cell => ({
 let load: Steady | undefined
 afterEach(() => load?.stop())
 
-/** Creates one network for all cases of a suite, because a new network for each case would be slow. */
+/** Creates one network that all cases of a suite share, because starting a network per case would be slow. */
 function useStage(from: Setting['from'], name: string, over: Partial<Setting> = {}) {
   const results: string[] = []
   let tried = 0
@@ -172,7 +172,7 @@ describe.runIf(runsEverything)('version 2, while it waits,', () => {
     const callers = await suite.begin(cell('nothing', each.ends), false)
     await suite.peer.stop()
     await suite.peer.start({ env: { NODE_ENV: `planted: ${each.planted}` } })
-    // No caller uses version 2. The peer blames it for the crashes only because it is the newest version.
+    // Call only version 1. The peer must still blame the crashes on version 2, because that is its newest code.
     load = keepAdding(suite.peer, callers, { who: [{}, {}, {}] })
     const { running } = await suite.expectEnd(each)
     expect(running.version).toBe(1)
@@ -181,7 +181,7 @@ describe.runIf(runsEverything)('version 2, while it waits,', () => {
 
   it.each([
     cell('exits at once in end for real', /^failed$/, /code 9/),
-    // When this code exits, version 2 already runs, and a single crash does not end its trial.
+    // This delayed exit happens after the upgrade has finished. A single crash does not fail the trial of version 2.
     cell('exits later in end for real', /^trial$/)
   ])('ends as expected if its transform $planted', async each => {
     const callers = await suite.begin(each)
@@ -208,7 +208,7 @@ describe.runIf(runsEverything)('version 2, on trial,', () => {
       const by = await stage.network.client()
       await callers.add(peer, 2, { by, isPoison: true, timeoutMs: 4000 })
       await peer.until('has met the fault', status => status.host.restarts > host.restarts, patienceMs)
-      // The peer does not go back yet, because crashes triggered by only one or two callers may be those callers' fault (§15).
+      // The peer does not roll back yet, because crashes triggered by only one or two callers may be those callers' fault (§15).
       if (times < 3) expect(phaseOf(await peer.status())).toBe('trial')
       await by.close()
     }

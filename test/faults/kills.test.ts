@@ -1,5 +1,5 @@
 // These tests kill a peer, its hosts (the processes that run the service) or both with SIGKILL, while clients call the peer. The kills come
-// before and after every step of an upgrade and of going back, and at random times. In crash-matrix.test.ts, one peer is killed at all
+// before and after every step of an upgrade and of rolling back, and at random times. In crash-matrix.test.ts, one peer is killed at all
 // steps in turn.
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
@@ -50,12 +50,12 @@ describe.runIf(runsEverything).each(Object.entries(everyWindow))('%s:', (name, w
       await load.stop()
     }
     if (window.back === 'copy') {
-      // Going back to a copy of the old state loses all lines that were acknowledged during the trial.
+      // Rolling back to a copy of the old state loses all lines that were acknowledged during the trial.
       const gone = await callers.checkGoneBack(peer, linesBefore, where)
       expect(gone, `${where}: what only the trial knew`).toBeGreaterThanOrEqual(linesBefore)
     }
     await callers.check(peer, where)
-    // If the kill ended all processes while the peer went back, also check that it can still upgrade.
+    // If the kill ended all processes while the peer rolled back, also check that it can still upgrade.
     if (window.from === 'trial' && victim === 'kill-all') {
       await peer.control.resume(2)
       await recover(peer, hasUpgraded, where)
@@ -76,7 +76,7 @@ describe.runIf(runsEverything).each(Object.entries(everyWindow))('%s:', (name, w
     tried++
     const word = `${victim}:${side}:${moment}`
     const planted = planFault(stage.peer, word)
-    // The kill can happen as soon as the peer serves.
+    // The planned kill may already happen during this restart, as soon as the peer serves calls.
     const callers = await stage.reset(planted.options)
     await seeThrough(callers, `${name}, ${word}`, planted.within(strikeMs), victim)
     passed++

@@ -27,8 +27,7 @@ const timing = {
 const patienceMs = 180_000
 
 /**
- * A twin keeps a complete state of its own. This state is built while the peer serves calls, so there is no rehearsal on a copy of the real
- * state.
+ * The test cases. The twin upgrade has no rehearsal case, because a twin builds its state in the background without rehearsing on a copy.
  */
 const cells = [
   { module: 'ledger/v2-misbehaves', when: 'seen by its rehearsal' },

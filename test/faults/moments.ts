@@ -14,7 +14,7 @@ export const inPhases = [
 ] as const
 
 /**
- * Resolves when version 2 reaches this phase. Also resolves when version 2 is committed or has gone back, because some upgrades skip
+ * Resolves when version 2 reaches this phase. Also resolves when version 2 is committed or has rolled back, because some upgrades skip
  * phases. Rejects if the peer ends first.
  */
 export async function reaches(peer: LocalPeer, moment: string): Promise<void> {

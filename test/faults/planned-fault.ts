@@ -13,7 +13,10 @@ export interface PlannedFault {
   within(ms: number): Promise<void>
 }
 
-/** @param word the fault, in the format of `INSTAR_FAULTS` */
+/**
+ * Prepares a fault to inject when the peer starts.
+ * @param word the fault, in the format of `INSTAR_FAULTS`
+ */
 export function planFault(peer: LocalPeer, word: string): PlannedFault {
   const lives = /^(kill-hosts|hold):/.test(word)
   const struck = Promise.withResolvers<unknown>()

@@ -30,7 +30,7 @@ const randomMoments = Array.from(
 const laterMsMax = 30
 const momentMsMax = 6000
 
-/** The upgrade during which the power is cut. If `back` is true, the power is cut while the peer goes back. */
+/** The upgrade during which the power is cut. If `back` is true, the power is cut while the peer rolls back. */
 interface Way {
   readonly module: string
   readonly moments: readonly string[]
@@ -88,7 +88,7 @@ describe.runIf(lacks === undefined).each(cells)(
         const published = publishAndApprove().catch(() => undefined)
         await isDue
         const hosts = await hostsOf(peer.pid!)
-        // Ignore all answers from now on: after a power cut, the kernel can still report that it has stored data.
+        // Ignore all answers from now on, because the kernel can still report writes as successful after the simulated power cut.
         callers.listens = false
         await disk.cut()
         killNow(hosts)

@@ -13,7 +13,10 @@ export interface Proposed {
   readonly template: string
 }
 
-/** @param stays whether the trial lasts an hour, so that the test has time to make the peer go back */
+/**
+ * Creates a peer and a signed, unpublished upgrade.
+ * @param stays whether the trial lasts an hour, which gives the test time to trigger a rollback
+ */
 export async function propose(
   module: string,
   { stays, durability }: { readonly stays: boolean; readonly durability?: 'os' | 'disk' }

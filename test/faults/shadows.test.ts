@@ -76,7 +76,10 @@ function useStage(name: string, setting: Setting) {
 const poison = { isPoison: true, timeoutMs: 60_000 } as const
 const over = /took longer than 1000 ms/
 
-/** Faults that occur while version 2 shadows a command of version 1, each with the reason that the peer gives for withdrawing version 2. */
+/**
+ * Faults in the code that repeats version 1 commands on version 2's state. `reason` is what the peer must report when it withdraws version
+ * 2.
+ */
 const before = [
   { what: 'throws', reason: /failed in \$add: planted: it stumbles/ },
   { what: 'hangs', reason: over },

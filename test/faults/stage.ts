@@ -8,7 +8,7 @@ import { keepTemplate } from './template.js'
 
 /** The state that a peer must be in before a test case injects its fault. */
 export interface Setting {
-  /** Default: `build`. */
+  /** The `instar upgrade` subcommand that creates the upgrade. Defaults to `build`. */
   readonly command?: 'patch'
   readonly module: string
   readonly back?: 'copy' | 'transform'

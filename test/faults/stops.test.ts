@@ -34,7 +34,7 @@ const phases = {
   // After a halt, the peer keeps serving a version that it has already introduced.
   waiting: /^waiting$/,
   preparing: /^(waiting|wentBack)$/,
-  // The test pauses the peer process but not the host, so the upgrade may finish before the halt arrives. If so, the peer goes back
+  // The test pauses the peer process but not the host, so the upgrade may finish before the halt arrives. If so, the peer rolls back
   // immediately.
   draining: /^(waiting|wentBack)$/,
   transforming: /^(waiting|wentBack)$/,
@@ -79,7 +79,7 @@ describe.runIf(runsEverything)('version 2,', () => {
     version2 = await network.buildUpgrade(peer, {
       modules: [fixtureModule('ledger/v2-back')],
       back: 'transform',
-      // The trial is long enough for one test to make the peer go back, and short enough for another test to wait for the commit.
+      // The trial is long enough for one test to make the peer roll back, and short enough for another test to wait for the commit.
       stable: '8s',
       retireAfter: '1h'
     })
@@ -105,7 +105,8 @@ describe.runIf(runsEverything)('version 2,', () => {
   async function holdIn(phase: Phase): Promise<Callers> {
     tried++
     const held = planFault(peer, `hold:${phase}@2`)
-    // Version 2's own documents do not end the pause, because they arrive before the paused phase begins.
+    // Any new trust document ends the injected pause. Publishing version 2 is still safe, because its documents arrive before the pause
+    // begins.
     await startAgain(held.options)
     await rm(network.keysDirectory, { recursive: true })
     await cp(keys, network.keysDirectory, { recursive: true })
@@ -165,7 +166,7 @@ describe.runIf(runsEverything)('a transform that does not end', () => {
       await peer.start({ env: { NODE_ENV: 'planted: hangs' } })
       await peer.until('serves', isServing)
       const callers = createCallers()
-      // The transform hangs at the seventh line. With only five lines, the rehearsal succeeds.
+      // Write only five ledger lines, so that the rehearsal succeeds: the faulty transform hangs at the seventh line.
       for (let i = 0; i < 5; i++) await callers.add(peer)
       const upgrade = { modules: [fixtureModule('ledger/v2-misbehaves')], schedule: 'manual', stable: '0s' }
       await network.upgrade(peer, { ...upgrade, retireAfter: '1h' })

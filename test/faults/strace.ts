@@ -5,8 +5,8 @@ import { promisify } from 'node:util'
 const run = promisify(execFile)
 
 /**
- * A system call that strace makes fail: the `nth` call of a thread after the injection began. If there is a path, only calls for this path
- * are counted.
+ * Selects the system call that strace makes fail: a thread's `nth` call after tracing starts. If `path` is set, only calls on that path are
+ * counted.
  */
 export interface Injection {
   readonly call: string

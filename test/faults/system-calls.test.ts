@@ -80,7 +80,7 @@ describe.runIf(runsEverything && lacks === undefined).each(Object.entries(window
       const callers = await stage.reset()
       const tracing = await trace(await pids(), Object.keys(errorsOf))
       const load = callers.start(peer, 2)
-      // Ignore errors, because the test uses a deliberately failing call to make the peer go back.
+      // Ignore errors, because the test uses a deliberately failing call to make the peer roll back.
       await window.open(stage.peer, stage.publish).catch(() => undefined)
       await peer.until('is through', window.closed)
       await load.stop()
@@ -148,7 +148,7 @@ function rowsOf(traced: readonly TracedCall[], dataDirectory: string): readonly 
   const counts = new Map<string, number>()
   for (const { call, path } of traced) {
     if (!ofProcesses.has(call) && path?.startsWith(dataDirectory) !== true) continue
-    // Folders in `scratch` have random names. So count system calls in these folders by their kind, without the path.
+    // Paths under `scratch` differ in each run, so group their system calls by name alone and ignore the path.
     const isNamed = !ofProcesses.has(call) && path?.startsWith(join(dataDirectory, 'scratch')) !== true
     const key = isNamed ? `${call} ${path ?? ''}` : call
     counts.set(key, (counts.get(key) ?? 0) + 1)

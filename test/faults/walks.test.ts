@@ -15,7 +15,7 @@ import { keepTemplate } from './template.js'
 
 const victims = { kill: 'the peer', 'kill-hosts': 'its hosts', 'kill-all': 'both' } as const
 const sides = ['before', 'after'] as const
-/** The steps of this upgrade at which the test kills processes. Only version 3 has a trial, and version 2 is committed together with it. */
+/** The upgrade steps at which the test kills processes. Version 2 has no steps of its own, because the peer goes straight to version 3. */
 const moments = [
   'rehearse@3',
   'walk',

@@ -12,7 +12,7 @@ export interface Window extends Setting {
   readonly moments: readonly string[]
 }
 
-/** Makes the peer go back from its trial by sending a call that breaks version 1's simulation object. */
+/** Makes the peer roll back from its trial by sending a call that breaks version 1's simulation object. */
 export const goBackFrom = (peer: LocalPeer) =>
   peer.control.call({ method: 'enter', args: [unspeakable], version: 2, timeoutMs: 20_000 })
 
@@ -75,7 +75,10 @@ export const windows: Readonly<Record<string, Window>> = {
 
 const switchBack = ['goingBack@2', 'switchHost@2', 'stage-transforming', 'stage-transformed', 'running@1', 'wentBack@2']
 
-/** The `back` modes that replace the host (§8). `copy` loses the ledger lines written during the trial. The other modes keep all lines. */
+/**
+ * The rollback modes that start a new host process (§8). `copy` loses the ledger lines written during the trial. The other modes keep all
+ * lines.
+ */
 export const waysBack: Readonly<Record<string, Window>> = {
   'going back by a reverse transform': {
     module: 'ledger/v2-back',

@@ -3,7 +3,7 @@ import { mutateBytes } from './mutate-bytes.js'
 import { mutateJson } from './mutate-json.js'
 import { createRandom } from './random.js'
 
-/** Larger inputs would find nothing new, because peers refuse larger messages before they read them. */
+/** The maximum size of a fuzz input. Peers reject larger messages without parsing them. */
 const mutantBytesMax = 640 * 1024
 /**
  * A decoder is too slow if it uses this much CPU time three times in a row. A single slow run may be due to garbage collection. A good

@@ -169,7 +169,7 @@ async function signAs(keystore: Keystore, body: Uint8Array): Promise<Uint8Array 
   try {
     const signed = JSON.parse(Buffer.from(body).toString()) as JsonObject | null
     const { _type: type, instar } = (signed ?? {}) as { _type?: unknown; instar?: { role?: unknown } | null }
-    // Documents for halts and admission name their role in a separate field.
+    // Halt and admission documents store their role in `instar.role`. All other documents use `_type`.
     const role = metadataRoles.find(each => each === (instar?.role ?? type)) ?? 'root'
     return await signDocument(signed ?? {}, keystore.keysFor(role))
   } catch {

@@ -8,7 +8,7 @@ import { describe, expect, test } from 'vitest'
 import { folderWith, repository, runScript } from './run-script.js'
 
 describe('lint', () => {
-  // If CI is set, typed rules read each file only once, from disk. Prevent this, because the samples exist only in memory.
+  // In CI, typescript-eslint reads files once from disk. Turn that mode off, because the code samples exist only in memory.
   process.env['TSESTREE_SINGLE_RUN'] = 'false'
   const eslint = new ESLint({ cwd: repository })
 

@@ -44,7 +44,7 @@ export function signerDecoders(net: FuzzedNetwork): readonly Decoder[] {
   const { state, newest, nextBodies, network } = net
   const documents = [...net.documents, ...net.descriptors]
   const isBadInput = (thrown: unknown) => thrown instanceof InstarError && thrown.code === 'BadInput'
-  /** Lets three peers judge the document: one knows only the network id, one lacks the newest documents, and one has all documents. */
+  /** Verifies the document against three trust states: empty, outdated and up to date. */
   const judged = (bytes: Uint8Array) =>
     [emptyTrust(network), state, newest].map(each => trust(each, bytes, nowMs).verdict)
   const isRead = (verdicts: unknown) =>
@@ -60,7 +60,7 @@ export function signerDecoders(net: FuzzedNetwork): readonly Decoder[] {
       isRead
     },
     {
-      // Whatever a holder of the keys signs, the peer must continue to work and accept later documents.
+      // Even a malicious document with valid signatures must not crash the peer or block later documents.
       name: 'trusted state after a document by its holders',
       covers: [],
       seeds: nextBodies,
@@ -218,7 +218,7 @@ function repositoryDecoders(net: FuzzedNetwork): readonly Decoder[] {
   ]
 }
 
-/** Tells whether a TUF repository has a separate file for this document. Halts and the admission policy are parts of other files. */
+/** Whether the document belongs to one of TUF's top-level roles. Halt and admission documents belong to delegated roles. */
 function isTopLevel(document: Uint8Array): boolean {
   return !Buffer.from(document).includes('"instar":{"role"')
 }
@@ -267,7 +267,7 @@ function keyDecoders(isBadInput: (thrown: unknown) => boolean): readonly Decoder
       seeds: pairs.map(each => seed(toKeyJson(each.key))),
       // Compute the key id from the changed key. Otherwise, the decoder would refuse every changed key because of its id.
       decode: bytes => {
-        // Check the depth and the values first, as for a real document.
+        // Validate the JSON's nesting depth and values first, as a peer does before it reads a key.
         const json = parseShape(bytes)
         if (json.verdict !== 'accept' || flawOfValues(json.value) !== undefined) return json
         return readKeyJson(canonicalHash(json.value), json.value)
