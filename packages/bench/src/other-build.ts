@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 
-/** Returns the display name for a subject that is measured in another clone of Instar (`--against`). */
+/** Returns the label for results that were measured in another checkout of Instar (`--against`). */
 export function ofOtherBuild(subject: string): string {
   return `${subject} (other build)`
 }

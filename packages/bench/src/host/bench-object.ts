@@ -21,7 +21,7 @@ export interface Calls {
 
 export type HostSample = Record<keyof typeof hostUnits, number>
 
-/** The unit of each result. `cpu` is processor time, including that of the threads that write to the disk. */
+/** The unit of each metric. `cpu` is processor time, including the time of the threads that write to disk. */
 export const hostUnits = { time: 'µs', cpu: 'µs' } as const
 
 const inFlight = 64

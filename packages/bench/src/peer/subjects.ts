@@ -38,7 +38,7 @@ export async function measureProgram(args: readonly string[], rest: Rest): Promi
   }
 }
 
-/** Measures the second start of a peer, together with its host. The first start creates the data directory. */
+/** Measures a restarted peer and its host process. The peer's first start is not measured, because it also creates the data directory. */
 export async function measurePeer(build: Build, rest: Rest): Promise<Life> {
   const network = await build.createLocalNetwork({ classes: [build.benchClass] })
   try {

@@ -12,25 +12,25 @@ export const wholeUpgrade: readonly Phase[] = [
   'committed'
 ]
 
-/** Other peers that upgrade from one version to the next. */
+/** A group of simulated peers that announce their progress through an upgrade. */
 export interface Crowd {
   readonly network: string
   readonly className: string
   readonly from: VersionRef
   readonly to: VersionRef
   readonly peers: readonly string[]
-  /** Each peer announces these phases in a circle, so every announcement changes a phase. */
+  /** The phases that each simulated peer cycles through, so that every announcement reports a phase change. */
   readonly phases: readonly Phase[]
 }
 
-/** Returns the announcement with this index. The peers take turns. */
+/** Generates the announcement with this index. The senders are chosen round-robin. */
 export function announcementOf({ network, className, from, to, peers, phases }: Crowd, index: number): Announcement {
   const member = index % peers.length
   const round = Math.floor(index / peers.length)
   const peer = peers[member] ?? ''
   const phase = phases[(member + round) % phases.length] ?? 'known'
   const isServed = wholeUpgrade.indexOf(phase) >= wholeUpgrade.indexOf('probation')
-  // Only the reason of a waiting peer depends on other peers. Here no two of these reasons are equal.
+  // A real peer's reason for waiting mentions other peers and so varies. Simulate that by making each such reason unique.
   const reason =
     phase === 'waiting'
       ? `canary: stage 4 of 4 waits for …a1b2c3d4, …e5f6g7h8, …i9j1k2m3 and ${index} more`

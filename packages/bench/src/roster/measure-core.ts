@@ -4,7 +4,7 @@ import { chainIdPrefix, invariant, parseAnnouncement, type Fact, type Phase, typ
 import { announcementOf, type Crowd } from './crowd.js'
 import { className, cpuMicros, network, peerId, startWallMs, WaitingCore } from './waiting-core.js'
 
-/** A situation in which a peer waits with an upgrade. */
+/** A benchmark scenario: the measured peer waits to upgrade while other peers send announcements. */
 export interface Situation {
   readonly strategy: Strategy
   /** The phases that the other peers announce. */
@@ -17,12 +17,15 @@ export interface Situation {
 export type CoreSample = Record<'cpu' | 'strategy' | 'memory', number>
 
 /**
- * Each peer announces once in this time, as in an idle network. During a real upgrade, more announcements share one evaluation of the
- * schedule, and each costs less.
+ * The interval between two announcements of one peer, as in an idle network. During a real upgrade, each announcement costs less, because
+ * more announcements share one evaluation of the schedule.
  */
 const roundMs = 600_000
 
-/** Measures the core in three ways, one after the other on the same roster. Each way uses about `budgetMicros` of processor time. */
+/**
+ * Measures the cost of handling one announcement in three modes: normally, with the schedule's rate limit disabled, and with all peers
+ * recounted each time as well. Each mode uses about `budgetMicros` of processor time.
+ */
 export function measureCore(
   { strategy, phases, waitsIn }: Situation,
   size: number,

@@ -13,8 +13,8 @@ import { announcementOf, wholeUpgrade } from './crowd.js'
 const batchLength = 100
 
 /**
- * Returns the microseconds of processor time that a real peer needs for one announcement while it waits with an upgrade. This includes the
- * signature, the admission, the core, the store, and the control API that carries the announcements.
+ * Returns the processor time per announcement, in microseconds, of a real peer that is waiting to upgrade. The time covers receiving the
+ * announcement over the control API, verifying it, processing it and storing it.
  */
 export async function measurePeer(size: number, count: number, signal: AbortSignal): Promise<number> {
   const fixture = (name: string): string => fileURLToPath(new URL(`../fixtures/${name}.js`, import.meta.url))

@@ -9,7 +9,7 @@ import { measurePeer } from './measure-peer.js'
 const sizes = { full: [1000, 10_000, 100_000], quick: [1000] }
 const canary: Strategy = { type: 'canary', stages: [{ percent: 1 }, { percent: 10 }, { percent: 50 }] }
 const notUpgrading = wholeUpgrade.filter(phase => phase !== 'preparing' && phase !== 'trial')
-/** One peer in a hundred is upgrading at any time. */
+/** A cycle of phases that is padded so that only about 1% of the peers are upgrading at any time. */
 const fewAtOnce = [...wholeUpgrade, ...Array.from({ length: 32 }, () => notUpgrading).flat()]
 const situations: Readonly<Record<string, Situation>> = {
   canary: { strategy: canary, phases: wholeUpgrade, waitsIn: 'waiting' },
@@ -44,7 +44,7 @@ export const rosterSuite: Suite = {
         await runCase(`${size} peers, core, ${name}`, { cpu: 'µs', strategy: 'µs', memory: 'B' }, () =>
           measureCore(situation, size, quick ? 300_000 : 3_000_000)
         )
-      // A peer accepts only 30 announcements a minute from each other peer.
+      // Send at most ten announcements per simulated peer, to stay below the receiver's rate limit of 30 a minute.
       const count = Math.min(10 * size, quick ? 1000 : 10_000)
       await runCase(`${size} peers, real peer`, { cpu: 'µs' }, async () => ({
         tallies: { cpu: await measurePeer(size, count, signal) }

@@ -30,14 +30,14 @@ export function cpuMicros(): number {
   return user + system
 }
 
-/** The core of a peer that runs version 1, with a simulated clock. Every effect succeeds at once. */
+/** Runs the decision logic (`core`) of a version 1 peer with a simulated clock. Every action that it requests succeeds immediately. */
 export class WaitingCore {
   readonly state = createPeerState({
     ...{ peer: peerId('self'), className, groups: [], labels: {}, instar: '0.0.0', alone: true },
     ...{ namedPeers: new Set(), timing: defaultTiming, policy: defaultPolicy, archive: false }
   })
   readonly log: VersionLog
-  /** The processor time that the strategy has used, which runs outside the core. */
+  /** Processor time spent evaluating the upgrade schedule. It is tracked separately because schedules run outside the core. */
   strategyMicros = 0
   #monoMs = 0
   #wakeMonoMs = Infinity
@@ -52,12 +52,12 @@ export class WaitingCore {
     this.input({ fact: 'oldStates', states: [] })
   }
 
-  /** Makes the versions up to this one known. */
+  /** Makes the simulated peer trust all versions up to `version`. */
   trust(version: number): void {
     for (const { descriptor } of this.log.slice(0, version)) this.input({ fact: 'versionTrusted', descriptor })
   }
 
-  /** Lets time pass, and wakes the core if it has asked for that. */
+  /** Advances the simulated clock, and sends the core a `tick` if its wake-up time has come. */
   pass(ms: number): void {
     this.#monoMs += ms
     if (this.#monoMs >= this.#wakeMonoMs) this.input({ fact: 'tick' })

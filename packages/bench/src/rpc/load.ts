@@ -1,4 +1,4 @@
-/** The size of calls, and how many are open at the same time. Every subject is measured with each load. */
+/** A workload: the size of each call and the number of concurrent calls. Every RPC implementation is measured with each workload. */
 export interface Load {
   readonly name: string
   /** Size of the argument in bytes. The result has the same size. */

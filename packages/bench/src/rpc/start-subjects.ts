@@ -17,7 +17,7 @@ export interface Subjects {
   stop(): Promise<void>
 }
 
-/** Display names of the subjects that serve as baselines. */
+/** Display names of the RPC implementations that serve as baselines. */
 export const grpcName = 'grpc-js'
 export const bareName = 'Instar without versions, query'
 
@@ -53,7 +53,7 @@ interface Started {
   readonly pid: number
 }
 
-/** Starts a server process and a client process for each subject. Subjects that need the same kind of Instar peer share one peer. */
+/** Starts a server and a client process for each benchmark case. Cases that need the same kind of Instar peer share that peer. */
 export async function startSubjects(
   plans: readonly SubjectPlan[],
   signal: AbortSignal,

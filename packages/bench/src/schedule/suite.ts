@@ -10,7 +10,10 @@ import { fill } from '../switch/fill.js'
 import { startCaller } from '../switch/paced-caller.js'
 
 const baseline = 'no function'
-/** The bodies of the functions. The step limit stops the first loop. The time limit stops the second loop, whose steps are slow. */
+/**
+ * Source code of the scheduling functions to measure. Both loop forever: the first hits the sandbox's instruction limit, and the second
+ * hits its time limit.
+ */
 const subjects = {
   [baseline]: undefined,
   'a function that loops': 'for (;;);',
@@ -41,7 +44,10 @@ export const scheduleSuite: Suite = {
   }
 }
 
-/** Calls a peer that waits for its schedule. The pauses after a failure do not grow here, so the function runs again and again. */
+/**
+ * Measures call latency at a peer that is waiting to upgrade. The retry delay is capped at one second, so a failing scheduling function
+ * runs repeatedly.
+ */
 async function measure(body: string | undefined, durationMs: number, signal: AbortSignal): Promise<Sample> {
   const network = await createLocalNetwork({ classes: [fixture('store')] })
   try {

@@ -8,7 +8,7 @@ export const spreadUnits = { known: 'ms', 'bundle complete': 'ms', introduced: '
 
 export type SpreadSample = Record<keyof typeof spreadUnits, number>
 
-/** For each metric, the phase at which timing stops. The start of the rehearsal shows that the bundle is complete. */
+/** For each metric, the phase at which timing stops. A peer enters `rehearsing` once it has downloaded the whole bundle. */
 const phaseOf: Readonly<Record<keyof SpreadSample, Phase>> = {
   known: 'known',
   'bundle complete': 'rehearsing',

@@ -40,7 +40,7 @@ export interface StorePeer {
   introduce(shape: Shape): Promise<EventSample>
   /** Upgrades the peer to version 2. Measures from the operator's approval until version 2 is on trial. */
   upgrade(): Promise<EventSample>
-  /** Makes the peer go back. Measures from a halt until the peer runs version 1 again. */
+  /** Halts version 2, and measures until the peer has rolled back to version 1. */
   goBack(): Promise<SwitchSample>
   /** Measures how long it takes to stop and start the peer without calls. An upgrade without Instar would take at least this time. */
   restart(): Promise<number>
@@ -162,7 +162,7 @@ async function introduce(network: LocalNetwork, peer: LocalPeer, shape: Shape): 
     modules: [fixture(`store-${shape}`)],
     schedule: 'manual',
     ...defined({ command: shape === 'patch' ? 'patch' : undefined }),
-    // Twins and patches have `back: exact`.
+    // Twins and patches roll back without loss by default. The other kinds of upgrade need a copy of the old state.
     ...defined({ back: shape === 'twin' || shape === 'patch' ? undefined : 'copy' }),
     probation: '0s',
     stable: '1h',
@@ -183,7 +183,7 @@ function phaseIs(phase: Phase): (status: Status) => boolean {
   return ({ versions }) => versions.some(each => each.version === 2 && each.phase === phase)
 }
 
-/** Returns how long calls had to wait during the last switch, as the peer measured it. */
+/** Returns how long the peer paused calls during its latest version change, according to its status. */
 function pauseOf({ versions }: Status): number {
   return versions.findLast(each => each.lastPauseMs !== undefined)?.lastPauseMs ?? 0
 }

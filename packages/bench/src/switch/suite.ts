@@ -62,7 +62,9 @@ function add(samples: Map<Shape, SwitchSample[]>, shape: Shape, sample: SwitchSa
   samples.set(shape, [...(samples.get(shape) ?? []), sample])
 }
 
-/** Computes the results for each event. The baseline is an upgrade whose transform function runs while calls wait. */
+/**
+ * Computes the results for each measured event, such as an upgrade or a rollback. The baseline pauses calls for the whole state conversion.
+ */
 function figures(place: string, samples: Samples): readonly Measurement[] {
   return events.flatMap(event =>
     compare({

@@ -187,7 +187,7 @@ function entriesOf(descriptors: readonly Uint8Array[]): Json {
   )
 }
 
-/** Adds a halt order to a document. The order is for a version that does not exist yet. */
+/** Adds a halt order to a document body. The order halts a version that does not exist yet. */
 function haltBody(body: Body, version: number, network: string): Body {
   const order = {
     format: 1,

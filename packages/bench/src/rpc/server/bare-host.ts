@@ -1,4 +1,4 @@
-// The host process for the subject `Instar without versions`, see `subjects/bare.ts`.
+// The process that runs the service in the benchmark case `Instar without versions` (see `subjects/bare.ts`).
 
 import { Socket } from 'node:net'
 import { createChannel, fromSocket } from '@instar/rpc'

@@ -1,4 +1,4 @@
-// The server process for each compared protocol that needs no Instar peer.
+// The server process for benchmark cases that need no Instar peer, such as gRPC and HTTP/2.
 
 import { answerParent } from '../../processes/answer-parent.js'
 import { serveBare } from '../subjects/bare.js'

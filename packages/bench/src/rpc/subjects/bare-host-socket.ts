@@ -1,4 +1,4 @@
-/** File descriptor of the socket between peer and host process, for the subject `Instar without versions`. */
+/** File descriptor of the socket between peer and host process in the benchmark case `Instar without versions`. */
 export const bareDescriptor = 4
 
 export const bareChannelLimits = {

@@ -8,9 +8,9 @@ import { bareChannelLimits, bareDescriptor } from './bare-host-socket.js'
 import { listenFor } from './libp2p-node.js'
 import type { Target } from './target.js'
 
-// The subject `Instar without versions` uses the same client, processes, connections and encoding as a real call. However, the peer
-// forwards calls unread, and the host calls a plain object. Comparing this subject with a real call shows the cost of versioning: routes,
-// simulation objects, contract checks and snapshots.
+// The benchmark case `Instar without versions` is the baseline for the cost of versioning: routing, simulation objects, contract checks and
+// snapshots. It uses the same client, processes, connections and encoding as a real call. However, the peer forwards calls without parsing
+// them, and the host calls a plain object.
 
 const network = '0'.repeat(64)
 const versionName = '0123456789abcdef'

@@ -3,7 +3,7 @@ import type { Echo } from '../driver/drive.js'
 import { listenFor, openStream } from './libp2p-node.js'
 import type { Target } from './target.js'
 
-// The subject `@instar/rpc channel`: two processes exchange calls in Instar's format, without a peer or host.
+// The benchmark case `@instar/rpc channel`: two processes exchange calls in Instar's wire format, without a peer or host.
 
 const protocol = '/bench/channel/1'
 const header = { version: 1, className: 'Bench', method: 'echo', seq: 0, doneBelow: 0, remainingMs: 10_000 }

@@ -5,7 +5,7 @@ import type { Echo } from '../driver/drive.js'
 import { createSelfSigned } from './self-signed.js'
 import type { Target } from './target.js'
 
-// The subject `HTTP/2`: one TLS connection, and one stream for each call. The messages are not encoded.
+// The benchmark case `HTTP/2`: one TLS connection, with one stream per call. Messages are sent as raw bytes.
 
 const hostName = 'localhost'
 

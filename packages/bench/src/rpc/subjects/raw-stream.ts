@@ -3,9 +3,8 @@ import type { Echo } from '../driver/drive.js'
 import { listenFor, openStream } from './libp2p-node.js'
 import type { Target } from './target.js'
 
-// The subject `raw libp2p stream`: the simplest protocol for calls over one stream. A frame has the form `u32 length | u32 id | bytes`.
-// Frames that are written in the same event-loop tick are sent together. Otherwise each frame would be encrypted separately, and this
-// subject would be four times slower.
+// The benchmark case `raw libp2p stream`: a minimal call protocol over one stream, with frames of the form `u32 length | u32 id | bytes`.
+// Frames written in the same event-loop tick are sent together, because encrypting each frame separately is four times slower.
 
 const protocol = '/bench/raw/1'
 const headBytes = 8

@@ -10,5 +10,5 @@ export type Target =
       readonly version: number
     }
 
-/** The subjects that use `server/main.ts` as their server. Instar peers are started with the `instar` command instead. */
+/** The benchmark cases whose server is `server/main.ts`. Instar peers are started with the `instar` command instead. */
 export type ServedKind = Exclude<Target['kind'], 'instar'>
