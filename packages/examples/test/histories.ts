@@ -7,11 +7,11 @@ import { join } from 'node:path'
 
 export type Versions = readonly [ClassDefinition, ...UpgradeDefinition[]]
 
-/** A simple model of an object. For each call at any version, it knows the right answer (R9). */
+/** A reference model that computes the expected answer to any call at any version (R9). */
 export interface Reference {
   /** Returns the right answer, or `'Failed'` if the call must fail with that error. */
   call(version: number, method: string, args: readonly unknown[]): unknown
-  /** Removes all data that only this version could see. This happens when a version is withdrawn before its upgrade (R22). */
+  /** Removes the data that exists only at this version, as a peer does when it withdraws the version before upgrading (R22). */
   withdraw(version: number): void
 }
 

@@ -40,27 +40,27 @@ describe('reference example A', () => {
     const v2 = object.at(2, colorSet)
     await object.introduce(2)
 
-    // A1: red is refused, and the element is not inserted at all.
+    // Step A1 (docs/model.md): inserting a red element is refused and changes nothing.
     await expect(v2.insertColor(1, 'red')).rejects.toEqual(disallowed)
     expect(await v1.contains(1)).toBe(false)
     await v2.insertColor(1, 'blue')
     expect(await v1.contains(1)).toBe(true)
-    // A2
+    // Step A2: an element deleted at version 1 is also gone at version 2.
     await v1.delete(1)
     expect(await v2.contains(1)).toBe(false)
-    // A3, A4
+    // Steps A3 and A4: an element reinserted at version 1 is blue.
     await v1.insert(1)
     expect(await v2.getColor(1)).toBe('blue')
-    // A5
+    // Step A5: the upgrade changes no answer.
     await v1.insert(5)
     const before = await Promise.all([v1.contains(1), v1.contains(2), v2.getColor(1), v2.getColor(5), v2.contains(2)])
     await object.upgrade()
     const after = await Promise.all([v1.contains(1), v1.contains(2), v2.getColor(1), v2.getColor(5), v2.contains(2)])
     expect(after).toEqual(before)
-    // A6
+    // Step A6: after the upgrade, elements inserted at version 1 are still blue.
     await v1.insert(2)
     expect(await v2.getColor(2)).toBe('blue')
-    // A7
+    // Step A7: a red element becomes blue if version 1 deletes and reinserts it.
     await v2.insertColor(3, 'red')
     await v1.delete(3)
     await v1.insert(3)
@@ -147,17 +147,17 @@ describe.each([
 
     // Elements inserted before version 2 was introduced are blue.
     expect(await v2.getColor(7)).toBe('blue')
-    // A1
+    // Step A1 (docs/model.md): a red element inserted at version 2 is visible at both versions.
     await v2.insertColor(1, 'red')
     expect(await v1.contains(1)).toBe(true)
     expect(await v2.getColor(1)).toBe('red')
-    // A2
+    // Step A2: an element deleted at version 1 is also gone at version 2.
     await v1.delete(1)
     expect(await v2.contains(1)).toBe(false)
-    // A3, A4: the element is blue and not red.
+    // Steps A3 and A4: after version 1 reinserts the element, it is blue and no longer red.
     await v1.insert(1)
     expect(await v2.getColor(1)).toBe('blue')
-    // A5
+    // Step A5: the upgrade changes no answer.
     await v2.insertColor(5, 'green')
     const answers = (): Promise<unknown> =>
       Promise.all([v1.contains(1), v1.size(), v1.contains(2), v2.getColor(1), v2.getColor(5), v2.contains(2)])
@@ -165,10 +165,10 @@ describe.each([
     expect(before).toEqual([true, 3, false, 'blue', 'green', false])
     await object.upgrade(2)
     expect(await answers()).toEqual(before)
-    // A6
+    // Step A6: after the upgrade, elements inserted at version 1 are still blue.
     await v1.insert(2)
     expect(await v2.getColor(2)).toBe('blue')
-    // A7
+    // Step A7: a red element becomes blue if version 1 deletes and reinserts it.
     await v2.insertColor(3, 'red')
     await v1.delete(3)
     await v1.insert(3)

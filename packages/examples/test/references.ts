@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { colours, defaultMode, everyone, type Acl, type Colour, type Mode } from '../src/index.js'
 import type { Call, Reference } from './histories.js'
 
-/** Knows the right answers for reference example A. It stores the colour of each element. */
+/** Computes the expected answers for the integer set (reference example A), by storing the colour of each element. */
 class ColouredIntegers implements Reference {
   readonly #items = new Map<number, Colour>()
 
@@ -64,8 +64,8 @@ function callOf(method: string, ...args: Array<fc.Arbitrary<unknown>>): fc.Arbit
 }
 
 /**
- * Knows the right answers for reference example B. It stores the access control list of each file. Version 1 uses only the entries of the
- * owner and of `everyone`.
+ * Computes the expected answers for the file permissions (reference example B), by storing each file's access control list. Version 1 uses
+ * only the entries of the owner and of `everyone`.
  */
 class FilesWithLists implements Reference {
   readonly #files = new Map<string, { owner: string; acl: Acl }>()

@@ -1,5 +1,5 @@
-// Three users post messages until the service accepts a percent sign. Then they look for every message that the peer has acknowledged.
-// The only argument is a ticket.
+// A demo client: three users post messages until the service accepts a percent sign, which the faulty patch rejects. The program then
+// checks that no acknowledged message was lost. Its only argument is a ticket for connecting to the network.
 import { randomUUID } from 'node:crypto'
 import { setTimeout } from 'node:timers/promises'
 import { CallError, command, connect, defineContract, query } from '@instar/client'

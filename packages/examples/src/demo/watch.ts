@@ -20,7 +20,7 @@ export interface WatchedPeer {
 
 const version = 2
 
-/** A peer's status reports only its latest pause in serving calls. In these phases, introducing version 2 caused that pause. */
+/** The phases in which the peer's latest pause in serving calls was caused by introducing version 2. */
 const introducedPhases: ReadonlySet<string> = new Set(['probation', 'introduced', 'waiting'])
 /** The phases in which the peer's latest pause in serving calls was caused by the upgrade to version 2. */
 const upgradedPhases: ReadonlySet<string> = new Set(['trial', 'committed'])

@@ -113,6 +113,6 @@ export default defineUpgrade({
   to: shadowed.to,
   future: { model: 'interceptor', implementation: FutureColorSet, instead: IntSetMeanwhile },
   past: { model: 'interceptor', implementation: PastIntSet, instead: ColorSetMeanwhile },
-  // Reuse the transform function of the shadowed model, which has the same state format.
+  // Reuse the transform function of v2-shadowed.ts, which has the same state format.
   transform: shadowed.transform as NonNullable<typeof shadowed.transform>
 })

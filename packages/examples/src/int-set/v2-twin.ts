@@ -40,8 +40,8 @@ class PastIntSet extends IntSet {
 }
 
 /**
- * The upgrade to version 2 as a twin: the classes of both versions run, each with its own complete state. So no call is refused, and going
- * back loses nothing.
+ * The upgrade to version 2 as a twin: the classes of both versions run, each with its own complete state. No call is refused, and a
+ * rollback loses nothing.
  */
 export default defineUpgrade({
   from: oldClass,

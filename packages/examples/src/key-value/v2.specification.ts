@@ -48,8 +48,7 @@ export default defineSpecification(upgrade, {
     }
   },
   disallow: {
-    // In the shadowed model, the simulation object of version 1 can read only 1,000 entries, so it may refuse longer lists. A twin never
-    // refuses a call.
+    // In v2-shadowed.ts, version 1's `list` can scan only 1,000 entries, so allow it to refuse calls once the store is that large.
     old: { list: (_, { new: entries }) => (Object.keys(entries).length >= 1000 ? 'too many other entries' : undefined) }
   },
   arguments: {

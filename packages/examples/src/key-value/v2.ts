@@ -45,7 +45,7 @@ export class TypedKeyValue implements ObjectOf<typeof typedKeyValue> {
   }
 
   async sweep(limit: number): Promise<string[]> {
-    // This range also includes values that expire exactly now. Their entries begin with the time and a space, and `!` sorts after a space.
+    // Append `!` to include values that expire exactly now: their index keys are `<time> <key>`, and a space sorts before `!`.
     const expired = await this.#expiry.values({ lt: `${timeKey(this.ctx.now())}!`, limit }).all()
     for (const key of expired) await this.remove(key)
     return expired

@@ -40,7 +40,7 @@ export default defineSpecification(upgrade, {
         thread === 'general' ? append(rooms, room, text) : rooms
     }
   },
-  // Random names would hardly ever be "general".
+  // Pick names from fixed lists, because random names would almost never hit the special thread "general".
   arguments: {
     post: fc => fc.tuple(fc.constantFrom(...roomNames), fc.constantFrom(...texts)),
     read: fc => fc.tuple(fc.constantFrom(...roomNames)),

@@ -19,7 +19,7 @@ export class Threads {
   }
 }
 
-/** Repeats each message of version 1 in the thread `general`. */
+/** Serves version 2 before the upgrade. It copies each message posted at version 1 into the thread `general`. */
 class FutureThreads extends Threads {
   async $post({ args: [room, text] }: Shadowed<typeof rooms, 'post'>) {
     await this.postToThread(room, 'general', text)
@@ -27,7 +27,7 @@ class FutureThreads extends Threads {
   }
 }
 
-/** Repeats each message of the thread `general` in its room. Version 1 does not show other threads. */
+/** Serves version 1 after the upgrade. It copies messages of the thread `general` into the room, and ignores other threads. */
 class PastRooms extends Rooms {
   async $postToThread({ args: [room, thread, text] }: Shadowed<typeof threads, 'postToThread'>) {
     if (thread !== 'general') return []
