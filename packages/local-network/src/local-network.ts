@@ -33,14 +33,14 @@ export interface PublishInit {
   readonly probation?: string
   /** The minimum duration of the trial after the upgrade. Default `500ms`. */
   readonly stable?: string
-  /** How a peer can go back to the old version during the trial. Default: what the module allows. */
+  /** How a peer rolls back to the old version during the trial. If omitted, the upgrade module determines the mode. */
   readonly back?: 'transform' | 'copy' | 'none'
   /** The health policy, which decides whether a trial succeeds. */
   readonly health?: string
   readonly retireAfter?: string
   readonly retireBy?: string
   readonly compatible?: boolean
-  /** The first version that this upgrade replaces. The upgrade replaces all later versions too. */
+  /** The first faulty version that peers should skip. This upgrade replaces that version and all versions published since. */
   readonly supersedes?: number
   /** Modules for peers that upgrade from a version other than the previous one, keyed by the version that they upgrade from. */
   readonly from?: Readonly<Record<number, string>>
