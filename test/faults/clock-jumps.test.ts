@@ -92,7 +92,10 @@ describe.runIf(lacks === undefined)('a clock that jumps a day', () => {
           const took = await recover(peer, hasCommitted, where)
           await load.stop()
           await callers.check(peer, where)
-          await peer.until('reports no problem', ({ problems }) => problems.length === 0)
+          // A day ago, the peer's new certificate was not valid yet. The peer rightly blames the clock for that.
+          await peer.until('reports no other problem', ({ problems }) =>
+            problems.every(each => direction === 'back' && each.includes('check the clocks'))
+          )
           expect([took, peer.pid], where).toEqual([[], pid])
           results.push(`${where}: ${callers.acknowledged} acknowledged`)
         }

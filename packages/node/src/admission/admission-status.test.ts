@@ -97,3 +97,8 @@ test('a new peer gets no admission warning before its first complete exchange', 
   expect(admissionProblems(unknown, newcomer, now)).toEqual([])
   expect(admissionProblems(unknown, { ...newcomer, synced: true }, now)).toHaveLength(1)
 })
+
+test('a certificate that is not valid yet points the operator to the clock', () => {
+  const early = status(certificate(91), { admitted: false })
+  expect(admissionProblems(early, stateWith({}), now)).toEqual([expect.stringContaining('check the clocks')])
+})

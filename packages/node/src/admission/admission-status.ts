@@ -81,6 +81,10 @@ function reasonOf(admission: Admission, state: Readonly<PeerState>, wallMs: numb
 export function admissionProblems(status: AdmissionStatus, state: Readonly<PeerState>, now: Now): readonly string[] {
   if (isNewcomer(state)) return []
   const { policy, admitted, certificate, reason = 'NotAdmitted' } = status
+  if (!admitted && certificate !== undefined && now.wallMs < Date.parse(certificate.notBefore))
+    return [
+      `This peer is not admitted (${reason}), and its clock shows ${new Date(now.wallMs).toISOString()}: check the clocks here and on the machine that signed the certificate.`
+    ]
   if (!admitted)
     return [
       `This peer is not admitted (${reason}): other peers ignore its announcements until ${remedyOf(status, state)}.`
