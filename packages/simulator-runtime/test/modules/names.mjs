@@ -1,6 +1,6 @@
 // Built modules as workers load them: a class, an upgrade with shadowed simulation objects, and a specification.
 import { command, defineClass, defineContract, query } from '@instar/simulator-runtime'
-import { z } from 'zod'
+import * as z from 'zod'
 
 export const key = z.enum(['a', 'b'])
 export const names = defineContract('Names', {

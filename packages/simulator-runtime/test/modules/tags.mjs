@@ -1,5 +1,5 @@
 import { callsOf, command, defineClass, defineContract, defineUpgrade, query } from '@instar/simulator-runtime'
-import { z } from 'zod'
+import * as z from 'zod'
 import { key, names } from './names.mjs'
 
 export const tags = defineContract('Tags', {
