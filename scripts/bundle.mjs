@@ -3,7 +3,7 @@
 //
 //   node scripts/bundle.mjs [bundler | cli | node]
 
-import { globSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { copyFileSync, globSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, join, relative, sep } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { build } from 'esbuild'
@@ -15,22 +15,41 @@ const packages = join(root, 'packages')
 const programs = {
   bundler: ['dist/inspect-child.js'],
   cli: ['dist/main.js'],
-  node: ['dist/host/child.js', 'dist/host/watch-worker.js']
+  node: ['dist/host/watch-worker.js']
+}
+
+/** The long-running programs, by package and name. They start through `bundle-loader.mjs`, which caches their compiled code. */
+const cachedPrograms = {
+  cli: { peer: 'dist/main.js' },
+  node: { child: 'dist/host/child.js' }
 }
 
 /** These packages load native code from their own folders, so they stay there. */
-const native = ['level', 'esbuild', 'msgpackr-extract']
+const native = ['esbuild', 'msgpackr-extract']
 
 /** Fastify loads these large packages only for features that the control API does not use. */
 const unused = ['@fastify/ajv-compiler', '@fastify/fast-json-stringify-compiler', 'light-my-request']
 
-const ownModules = {
+/** Adapts the modules of Instar to a bundle. `adapt` makes a further change to the code of each module. */
+const ownModules = (adapt = code => code) => ({
   name: 'own-modules',
   setup({ onLoad }) {
     onLoad({ filter: /packages.[\w-]+.dist.*\.js$/ }, ({ path }) => {
       if (relative(root, path).includes('node_modules')) return undefined
-      return { contents: skipIndexFiles(keepModuleUrl(readFileSync(path, 'utf8'), path)) }
+      return { contents: adapt(skipIndexFiles(keepModuleUrl(readFileSync(path, 'utf8'), path))) }
     })
+  }
+})
+
+/** Bundles the JavaScript of LevelDB, but loads its native code from the installed package. */
+const levelBinding = {
+  name: 'level-binding',
+  setup({ onResolve, onLoad }) {
+    onResolve({ filter: /^level$/ }, ({ kind }) => (kind === 'require-resolve' ? { external: true } : undefined))
+    onLoad({ filter: /classic-level.binding\.js$/ }, () => ({
+      contents:
+        "module.exports = require('node:module').createRequire(require.resolve('level'))('classic-level/binding.js')"
+    }))
   }
 }
 
@@ -66,9 +85,26 @@ const requireBuiltins = {
   }
 }
 
+const commonOptions = {
+  absWorkingDir: root,
+  external: [...native, ...unused],
+  bundle: true,
+  platform: 'node',
+  target: 'node22',
+  // Without comments and spaces, the source takes less memory. Names stay, so that stack traces remain readable.
+  legalComments: 'none',
+  minifyWhitespace: true,
+  lineLimit: 200,
+  sourcemap: true,
+  sourcesContent: false,
+  metafile: true
+}
+
+const loader = join(import.meta.dirname, 'bundle-loader.mjs')
 const changedMs = file => statSync(file, { throwIfNoEntry: false })?.mtimeMs ?? 0
 const inputs = [
   import.meta.filename,
+  loader,
   join(root, 'package-lock.json'),
   ...globSync('*/dist/.tsbuildinfo', { cwd: packages }).map(file => join(packages, file))
 ]
@@ -80,32 +116,54 @@ for (const name of process.argv.length > 2 ? process.argv.slice(2) : Object.keys
   const licences = join(outdir, 'LICENSES.txt')
   if (changedMs(licences) > compiledMs) continue
   rmSync(outdir, { recursive: true, force: true })
-  const { metafile } = await build({
-    absWorkingDir: root,
+  const cached = Object.entries(cachedPrograms[name] ?? {})
+  const built = await Promise.all([
+    bundleModules(name, outdir),
+    ...cached.map(([program, entry]) => bundleForLoader(join(packages, name, entry), join(outdir, program)))
+  ])
+  const parts = built
+    .flatMap(({ metafile }) => Object.values(metafile.outputs))
+    .flatMap(output => Object.keys(output.inputs))
+  if (parts.some(file => file.endsWith('zod/v4/locales/de.js')))
+    throw new Error('The bundle contains all of zod. Replace `import { z }` with `import * as z` in the sources.')
+  writeFileSync(licences, licencesOf(built.flatMap(({ metafile }) => Object.keys(metafile.inputs))))
+}
+
+function bundleModules(name, outdir) {
+  return build({
+    ...commonOptions,
     entryPoints: programs[name].map(file => join(packages, name, file)),
     outdir,
-    external: [...native, ...unused],
-    bundle: true,
     // Each command loads only the parts that it needs.
     splitting: name === 'cli',
     format: 'esm',
-    platform: 'node',
-    target: 'node22',
-    // Without comments and spaces, the source takes less memory. Names stay, so that stack traces remain readable.
-    legalComments: 'none',
-    minifyWhitespace: true,
-    lineLimit: 200,
-    sourcemap: true,
-    sourcesContent: false,
-    metafile: true,
     // CommonJS dependencies call `require`, which an ES module does not have.
     banner: { js: "const require = process.getBuiltinModule('node:module').createRequire(import.meta.url);" },
-    plugins: [ownModules, requireBuiltins]
+    plugins: [ownModules(), levelBinding, requireBuiltins]
   })
-  const parts = Object.values(metafile.outputs).flatMap(output => Object.keys(output.inputs))
-  if (parts.some(file => file.endsWith('zod/v4/locales/de.js')))
-    throw new Error('The bundle contains all of zod. Replace `import { z }` with `import * as z` in the sources.')
-  writeFileSync(licences, licencesOf(Object.keys(metafile.inputs)))
+}
+
+/** Bundles a program into one function. A script has no `import.meta` and no `import()`, so the loader passes both to the function. */
+async function bundleForLoader(entry, target) {
+  const built = await build({
+    ...commonOptions,
+    entryPoints: [entry],
+    outfile: `${target}.cjs`,
+    format: 'cjs',
+    define: { 'import.meta': 'importMeta' },
+    supported: { 'dynamic-import': false },
+    // The function is both the value of the script and the export of the CommonJS module.
+    banner: {
+      js: "(typeof module === 'object' ? module : {}).exports = (function (require, importMeta, importModule) { 'use strict';"
+    },
+    footer: { js: '})' },
+    plugins: [ownModules(code => code.replace(/(?<![.#\w])import\((?!')/g, 'importModule(')), levelBinding]
+  })
+  // esbuild leaves other characters than ASCII in regular expressions. With one of them, V8 would need two bytes for every character.
+  const escaped = character => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`
+  writeFileSync(`${target}.cjs`, readFileSync(`${target}.cjs`, 'utf8').replace(/[\x80-\uffff]/g, escaped))
+  copyFileSync(loader, `${target}.js`)
+  return built
 }
 
 /** The licences of all packages that the files belong to. A published bundle must contain them. */

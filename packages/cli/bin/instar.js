@@ -11,7 +11,9 @@ if (older < 0) {
   // Node keeps compiled code in this folder if it may write there. Its default folder is shared by all users, who could plant code in it.
   var cache = process.getBuiltinModule('node:path').join(import.meta.dirname, '../dist/bundled/compiled')
   process.getBuiltinModule('node:module').enableCompileCache(cache)
-  import('../dist/bundled/main.js').catch(function (error) {
+  // Both bundles contain all commands. One starts a peer faster, and the other starts short commands faster.
+  var runsPeer = process.argv[2] === 'join' || (process.argv[2] === 'peer' && process.argv[3] === 'start')
+  import(runsPeer ? '../dist/bundled/peer.js' : '../dist/bundled/main.js').catch(function (error) {
     console.error(error)
     process.exitCode = 1
   })
