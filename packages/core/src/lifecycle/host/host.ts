@@ -16,7 +16,7 @@ import { stopOf } from '../versions/stop.js'
 import { needsRefusedProgram } from './programs.js'
 import { rehearsePendingAgain } from './service-config.js'
 import { countCrash, goalNow } from './supervise.js'
-import { keepUnreadable, wayBackFailed } from '../trial/trial.js'
+import { failedOnTrial, keepUnreadable, wayBackFailed } from '../trial/trial.js'
 import type { Goal, SwitchPurpose } from './host-state.js'
 import type { PeerState } from '../state.js'
 import { nextEffectId, progressOf, setPhase, wakeAtMono, type Turn } from '../turn.js'
@@ -216,6 +216,10 @@ function switchFailed(
     if (purpose === 'start' && !isMachines) {
       countCrash(turn, outcome.cause)
       withdrawSuspect(turn, outcome.cause)
+      // A program starts after the host has opened its state. If that start fails, the version on trial is to blame.
+      const progress = state.versions.get(state.running)
+      if (progress?.phase === 'trial' && switching.plan.object.program !== undefined && switching.stage === 'opened')
+        failedOnTrial(turn, progress, outcome.cause, undefined)
     }
   }
 }
