@@ -87,6 +87,8 @@ export interface SimulationOptions {
     /** Makes the rehearsal of a multi-version upgrade fail. `step` is the version that caused the failure, if the peer can know it. */
     readonly walk?: (plan: HostPlan) => { readonly cause: string; readonly step: number | undefined } | undefined
     readonly rehearseState?: (plan: HostPlan, back?: HostPlan) => { cause: string; transient: boolean } | undefined
+    /** Returns the failures of a round trip. Default: none. */
+    readonly roundTrip?: () => readonly string[]
     readonly switch?: (
       plan: HostPlan,
       attempt: number
@@ -390,11 +392,13 @@ export class SimulatedPeer {
       case 'rehearseState': {
         const stateVersion = this.disk.meta?.current ?? 0
         const fault = simulation.options.faults?.rehearseState?.(effect.plan, effect.back)
+        const failures = simulation.options.faults?.roundTrip?.() ?? []
+        const tested = effect.roundTrip && { roundTrip: { calls: 1, unchecked: [], failures } }
         return simulation.later(this, 50, () =>
           this.done(effect.id, {
             of: 'rehearseState',
             ...(fault === undefined
-              ? { ok: true, rehearsed: { ...rehearsed, stateVersion, atMs: simulation.nowMs } }
+              ? { ok: true, rehearsed: { ...rehearsed, ...tested, stateVersion, atMs: simulation.nowMs } }
               : { ok: false, ...fault })
           })
         )

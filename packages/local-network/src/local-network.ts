@@ -34,7 +34,7 @@ export interface PublishInit {
   /** The minimum duration of the trial after the upgrade. Default `500ms`. */
   readonly stable?: string
   /** How a peer rolls back to the old version during the trial. If omitted, the upgrade module determines the mode. */
-  readonly back?: 'transform' | 'copy' | 'none'
+  readonly back?: 'exact' | 'transform' | 'copy' | 'none'
   /** The health policy, which decides whether a trial succeeds. */
   readonly health?: string
   readonly retireAfter?: string

@@ -215,7 +215,7 @@ it('refuses to go back if there is no reverse transform, and the trial continues
   expect(object.current).toBe(2)
 })
 
-it('goes back from files to managed state, and only reads the files', async () => {
+it('goes back from files to managed state, and a failed attempt leaves the files unchanged', async () => {
   const files = defineContract('Files', methods)
   class Files {
     constructor(readonly ctx: { readonly directory: string }) {}
@@ -238,7 +238,10 @@ it('goes back from files to managed state, and only reads the files', async () =
     reverse: {
       loses: 'nothing',
       transform: async ({ newDirectory, oldState }) => {
-        if (!isHonest) await writeFile(join(newDirectory, 'first'), 'changed')
+        if (!isHonest) {
+          await writeFile(join(newDirectory, 'more'), 'changed')
+          throw new Error('it fails after a write')
+        }
         for (const name of await readdir(newDirectory))
           await oldState.put(name, Number(await readFile(join(newDirectory, name), 'utf8')))
       }

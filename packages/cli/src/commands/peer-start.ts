@@ -10,9 +10,10 @@ import { addHttpOptions, httpOf, type HttpOptions } from '../options/http.js'
 import { collectLabels } from '../options/labels.js'
 import { collect } from '../options/numbers.js'
 import { addPassphraseOption, passphraseOf, type PassphraseOptions } from '../options/passphrase.js'
+import { addProgramLimitOptions, type ProgramLimitOptions } from '../options/program-limits.js'
 import { runPeer } from '../peer/run-peer.js'
 
-interface Options extends JsonOptions, HttpOptions, PassphraseOptions {
+interface Options extends JsonOptions, HttpOptions, PassphraseOptions, ProgramLimitOptions {
   readonly data?: string
   readonly listen?: readonly string[]
   readonly announce?: readonly string[] | false
@@ -104,9 +105,11 @@ Examples:
           allowPrograms: options.allowPrograms,
           metrics: options.metrics
         }),
+        programLimits: defined({ memoryMiB: options.programMemory, cpus: options.programCpus }),
         ...onlineKeysOf(options, io)
       })
     })
+  addProgramLimitOptions(command)
   addHttpOptions(command)
   addJsonOption(addPassphraseOption(command))
 }

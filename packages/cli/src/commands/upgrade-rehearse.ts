@@ -62,6 +62,18 @@ function backText({ pauseMs, entries, differs }: NonNullable<RehearsalReport['ba
   return `  going back          about ${toWords(Math.max(1, pauseMs))}, tested on the copy: ${entries} entries, ${same}`
 }
 
+function roundTripLines({ calls, unchecked, failures }: NonNullable<RehearsalReport['roundTrip']>): string[] {
+  const verdict =
+    failures.length === 0
+      ? `exact: old → new → old on the copy changed no answer (calls compared: ${calls})`
+      : 'by copy, which LOSES the calls of the trial, because old → new → old on the copy failed:'
+  return [
+    `  going back          ${verdict}`,
+    ...failures.map(each => `                      ${each}`),
+    ...(unchecked.length === 0 ? [] : [`  not compared        ${unchecked.join(', ')}: no call returned lasting data`])
+  ]
+}
+
 function reportText(report: RehearsalReport): Lines {
   const { version, entries, files, bytesBefore, bytesAfter, diskBytes, transformMs, pauseMs, elapsedMs, unread } =
     report
@@ -73,6 +85,7 @@ function reportText(report: RehearsalReport): Lines {
     `  state               ${entries} entries${filesWords}, ${toSizeWords(bytesBefore)}; afterwards ${report.entriesAfter} entries, ${toSizeWords(bytesAfter)}`,
     `  needed on disk      ${toSizeWords(diskBytes)} in addition`,
     ...(report.back === undefined ? [] : [backText(report.back)]),
+    ...(report.roundTrip === undefined ? [] : roundTripLines(report.roundTrip)),
     `  took                ${toWords(elapsedMs)}`,
     ...(unread.length === 0 ? [] : [`  not checked         ${unread.join(', ')}: the class has no readEntry for it`])
   ]

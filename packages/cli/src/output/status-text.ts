@@ -6,6 +6,7 @@ import type { Output } from './output.js'
 import { shortPeer } from './peer-name.js'
 import { toSizeWords } from './size-words.js'
 import { trialSummary } from './trial-text.js'
+import { programLimitsLines } from './program-limits-text.js'
 
 /** Maximum number of rows in a table of peers, unless the user passes `--peers`. */
 export const peerRowsMax = 40
@@ -54,6 +55,7 @@ function peerLines(status: PeerStatus, output: Output): Lines {
     `peers    ${countsText(status.peerCounts, output)}`,
     ...renewalLine(trust),
     `audit    line ${status.audit.seq}, head ${status.audit.hash.slice(0, 16)}`,
+    ...programLimitsLines(status, output),
     ...outboxLine(host, output),
     ...((host.timers ?? 0) === 0 ? [] : [`timers   ${host.timers} set`]),
     ...admissionLines(status, output)

@@ -40,6 +40,7 @@ export function upgradeWords(
 ): UpgradeWords {
   const { compatible, future, past, transform, back, loses } = upgrade
   const isCopied = upgrade.program !== undefined && transform === 'none' && back !== 'exact'
+  const condition = back === 'exact' && upgrade.state === 'directory' ? roundTripWords : ''
   const same = `the contract is the same: one object answers the calls of ${names.old} and of ${names.new}`
   const simulated = (model: SimulationModel | undefined, served: string, missing: string): string =>
     model === undefined ? `${served} is not served: ${missing}` : `${served} is served ${modelWords[model]}`
@@ -47,7 +48,7 @@ export function upgradeWords(
     before: compatible ? same : simulated(future, names.new, 'its callers wait until the peer has upgraded'),
     after: compatible ? same : simulated(past, names.old, 'its callers are refused by a peer that has upgraded'),
     state: `${isCopied ? 'copied during the upgrade, and callers wait as long as that takes' : transformWords[transform]}; ${stateWords(upgrade)}`,
-    back: loses === undefined ? backWords[back] : `${backWords[back]} ${loses.replace(/\.\s*$/, '')}`,
+    back: loses === undefined ? backWords[back] + condition : `${backWords[back]} ${loses.replace(/\.\s*$/, '')}`,
     health: healthWords(upgrade)
   }
 }
@@ -80,6 +81,9 @@ const transformWords: Readonly<Record<ClassUpgrade['transform'], string>> = {
   none: 'taken as it is',
   whole: 'built during the upgrade, and callers wait as long as that takes'
 }
+
+const roundTripWords =
+  '; each peer first tests this on a copy of its files, and uses the way back `copy` if the test fails'
 
 const backWords: Readonly<Record<ClassUpgrade['back'], string>> = {
   exact: 'exact: every acknowledged call and answer of both versions is kept',

@@ -4,6 +4,7 @@ import type { ScheduleInputs } from '../gates/schedule-inputs.js'
 import type { CodeRef, HostPlan } from '../host-plan/host-plan.js'
 import type { JournalEntry } from '../journal/entries.js'
 import type { SwitchPurpose } from './host/host-state.js'
+import type { RoundTripPlans } from './upgrade/rehearsed-state.js'
 
 /**
  * The actions that the core asks the calling code to run. The calling code first writes `persist` to disk (§11), then starts the other
@@ -37,6 +38,7 @@ export type Effect =
       readonly plan: HostPlan
       /** The host plan for the rollback, if the rollback runs a reverse transform. */
       readonly back?: HostPlan
+      readonly roundTrip?: RoundTripPlans
     }
   /** Stop a `rehearse` or `rehearseState` whose result is no longer needed. */
   | { readonly effect: 'cancelRehearsal'; readonly id: number }

@@ -1,7 +1,7 @@
 import type { Json } from '@instar/core'
 import type { ServedContract } from '@instar/simulator-runtime/codec'
 import type { ShownRule } from '../policy/shown-policy.js'
-import type { StateRehearsalReport } from '../host/rehearse-state.js'
+import type { StateRehearsalReport } from '../host/state-rehearsal-report.js'
 import type { ControlEvent } from './schema/events.js'
 import type { PolicyChange } from './schema/policy.js'
 import type { CertificateStatus, PeerPage, PeerStatus } from './schema/status.js'

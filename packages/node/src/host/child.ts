@@ -67,8 +67,9 @@ const hooks: RuntimeHooks = {
 
 async function load(request: LoadRequest): Promise<readonly FacadeDescription[]> {
   const { locked, scratch, back } = request
-  if (locked) lockHost(scratch === false ? 'open' : 'refused')
-  else if (scratch !== false) refuseNetwork()
+  const hasNetwork = scratch === false || request.callsProgram === true
+  if (locked) lockHost(hasNetwork ? 'open' : 'refused')
+  else if (!hasNetwork) refuseNetwork()
   loaded = request
   if (Object.keys(request.config).length > 0) redact = createRedaction(request.config)
   if (scratch === 'copy') {

@@ -1,7 +1,6 @@
 import type { Readable } from 'node:stream'
 import type { Logger } from 'pino'
 
-const linesPerSecondMax = 50
 const lineCharactersMax = 2000
 const lastBytesMax = 4096
 
@@ -14,7 +13,8 @@ export function followOutput(
   streams: { readonly stdout: Readable | null; readonly stderr: Readable | null },
   log: Pick<Logger, 'info' | 'warn'>,
   now: () => number,
-  redact: (text: string) => string
+  redact: (text: string) => string,
+  linesPerSecondMax = 50
 ): HostOutput {
   let last = ''
   let second = -1
@@ -24,7 +24,7 @@ export function followOutput(
   function admit(): boolean {
     const at = Math.floor(now() / 1000)
     if (at !== second) {
-      if (dropped > 0) log.warn({ lines: dropped }, 'the host wrote too much output; these lines were not logged')
+      if (dropped > 0) log.warn({ lines: dropped }, 'the process wrote too much output; these lines were not logged')
       second = at
       lines = 0
       dropped = 0
@@ -59,6 +59,9 @@ export function followLines(stream: Readable, onLine: (line: string) => void): v
     const parts = (rest + text).split('\n')
     rest = (parts.pop() ?? '').slice(0, restCharactersMax)
     for (const line of parts) onLine(line)
+  })
+  stream.on('end', () => {
+    if (rest !== '') onLine(rest)
   })
   // Ignore errors. They occur only when the process ends, and its exit is reported separately.
   stream.on('error', () => undefined)

@@ -134,7 +134,12 @@ export interface HostProcessInit {
   /** Records the host process on disk, so that a peer restarting after a crash can find and kill the orphaned host. */
   readonly record?: HostRecord
   /** If set, the process is a rehearsal: it has no network and can access only some folders. */
-  readonly scratch?: { readonly execArgv: readonly string[]; readonly isCopy?: boolean; readonly back?: HostPlan }
+  readonly scratch?: {
+    readonly execArgv: readonly string[]
+    readonly isCopy?: boolean
+    readonly back?: HostPlan
+    readonly callsProgram?: boolean
+  }
   /** For tests: kills the process after this many commands; see `parseFaults`. */
   readonly dieAfterCommand?: number | undefined
 }

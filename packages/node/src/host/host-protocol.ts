@@ -115,6 +115,8 @@ export interface LoadRequest {
    * real state.
    */
   readonly scratch: boolean | 'copy'
+  /** Whether the host of a rehearsal keeps the network, because it sends HTTP requests to a program. */
+  readonly callsProgram?: boolean | undefined
   /** Whether the operator limits what hosts can do; see `lockHost`. */
   readonly locked: boolean
   /** Whether the peer runs programs for this host. */

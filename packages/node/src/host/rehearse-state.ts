@@ -1,10 +1,22 @@
 import { constants, setPriority } from 'node:os'
 import { dirname, join } from 'node:path'
-import { defined, codeOfPlan, InstarError, messageOf, type CodeRef, type ErrorCode, type HostPlan } from '@instar/core'
+import {
+  defined,
+  codeOfPlan,
+  InstarError,
+  messageOf,
+  type CodeRef,
+  type ErrorCode,
+  type HostPlan,
+  type RoundTrip,
+  type RoundTripPlans
+} from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import type { CopiedState, RehearsalRun } from '@instar/simulator-runtime/host'
+import { removeDirectory, type CopiedState, type RehearsalRun } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
 import type { ProgramRunner } from '../program/program-runner.js'
+import { makeRoundTrip, refusalOfPrograms, type WithHost } from '../round-trip/round-trip.js'
+import { createRedaction } from '../service-config/redaction.js'
 import { sizeOfFolder } from '../store/folder-size.js'
 import { spareBytes, watchFreeSpace, type FreeSpace } from '../store/free-space.js'
 import type { ScratchFolder } from '../store/scratch-folder.js'
@@ -13,6 +25,7 @@ import type { CopyOptions, HostProcess } from './host-process.js'
 import { moduleKey } from './host-protocol.js'
 import type { HostRecord } from './host-record.js'
 import { startHostProcess } from './start-host-process.js'
+import { toReport, withRoundTrip, type Runs, type StateRehearsalReport } from './state-rehearsal-report.js'
 import type { WatchLimits } from './watch-report.js'
 
 export interface StateRehearsalInit {
@@ -20,6 +33,7 @@ export interface StateRehearsalInit {
   readonly plan: HostPlan
   /** The code and versions that the host would serve after a rollback. Set only if the author wrote a reverse transform. */
   readonly back?: HostPlan
+  readonly roundTrip?: RoundTripPlans
   readonly modulePath: (ref: CodeRef) => string | Promise<string>
   readonly network: string
   readonly programs?: ProgramRunner | undefined
@@ -45,7 +59,7 @@ export interface StateRehearsalInit {
 
 /** The progress of a rehearsal. `done` and `total` count bytes while the state is being copied, and entries while the transform runs. */
 export interface StateRehearsalProgress {
-  readonly stage: 'copying' | `rehearsing ${number} of ${number}`
+  readonly stage: 'copying' | `rehearsing ${number} of ${number}` | 'rehearsing old → new → old'
   readonly done?: number
   readonly total?: number
 }
@@ -54,27 +68,6 @@ export type StateRehearsalResult =
   | { readonly ok: true; readonly report: StateRehearsalReport }
   /** `transient` is true if the failure was not the upgrade's fault, so a later attempt may succeed. */
   | { readonly ok: false; readonly error: InstarError; readonly transient: boolean }
-
-/** The measurements of a rehearsal. `diskBytes` is actual disk usage. All other sizes add up the lengths of keys, values and files. */
-export interface StateRehearsalReport {
-  readonly stateVersion: number
-  readonly entries: number
-  readonly files: number
-  readonly bytesBefore: number
-  readonly entriesAfter: number
-  readonly bytesAfter: number
-  /** The additional disk space that the upgrade needs. */
-  readonly diskBytes: number
-  readonly copyMs: number
-  readonly transformMs: number
-  readonly pauseMs: number
-  readonly elapsedMs: number
-  readonly runs: number
-  /** The states whose entries were counted but not validated, because their class has no decoder for single entries. */
-  readonly unread: readonly string[]
-  /** The result of rehearsing a rollback with the reverse transform. `differs` counts the entries and files that the round trip changed. */
-  readonly back?: { readonly pauseMs: number; readonly entries: number; readonly differs: number }
-}
 
 /**
  * The rehearsal kills the transform after one third of its operations, and again after two thirds (R13). The last run is not interrupted.
@@ -122,7 +115,8 @@ async function rehearseIn(init: StateRehearsalInit, scratch: string): Promise<St
     const copyMs = now() - begun
     const programs = init.programs?.forRehearsal(join(scratch, 'state'))
     const runs = await runAll({ ...init, signal, programs }, scratch, copied).finally(() => programs?.close())
-    return { ...toReport(copied, runs), copyMs, elapsedMs: now() - begun }
+    const roundTrip = init.roundTrip && (await roundTripIn({ ...init, signal }, init.roundTrip, scratch))
+    return withRoundTrip({ ...toReport(copied, runs), copyMs, elapsedMs: now() - begun }, roundTrip)
   } catch (thrown) {
     // If the disk became too full, report that. The thrown error is only a consequence.
     isShort.signal.throwIfAborted()
@@ -130,6 +124,34 @@ async function rehearseIn(init: StateRehearsalInit, scratch: string): Promise<St
   } finally {
     space.stop()
   }
+}
+
+async function roundTripIn(init: StateRehearsalInit, plans: RoundTripPlans, scratch: string): Promise<RoundTrip> {
+  const refusal = refusalOfPrograms(plans)
+  if (refusal !== undefined) return refusal
+  const { signal } = init
+  const state = join(scratch, 'state')
+  // The new version has already run on the first copy.
+  await removeDirectory(state)
+  await copy(init, state, signal)
+  init.onProgress({ stage: 'rehearsing old → new → old' })
+  const withHost: WithHost = async (plan, work) => {
+    const programs = init.programs?.forRehearsal(state)
+    const host = await startConfined({ ...init, plan, programs }, scratch, 'queries')
+    try {
+      await host.load(signal)
+      await host.open({ signal })
+      const result = await work(host)
+      await host.drain()
+      await host.close()
+      await host.end()
+      return result
+    } finally {
+      await host.kill()
+      await programs?.close()
+    }
+  }
+  return createRedaction(init.config)(await makeRoundTrip(plans, withHost, signal))
 }
 
 async function copy(init: StateRehearsalInit, to: string, signal: AbortSignal): Promise<CopiedState> {
@@ -144,11 +166,6 @@ async function copy(init: StateRehearsalInit, to: string, signal: AbortSignal): 
   }
 }
 
-interface Runs {
-  readonly whole: readonly RehearsalRun[]
-  readonly diskBytes: number
-}
-
 async function runAll(init: StateRehearsalInit, scratch: string, copied: CopiedState): Promise<Runs> {
   const whole: RehearsalRun[] = []
   // An empty state needs no interrupted runs. The transform was already tried on an empty state when its code arrived (§2a).
@@ -158,11 +175,13 @@ async function runAll(init: StateRehearsalInit, scratch: string, copied: CopiedS
   const deaths = isNothing ? [] : isProgram ? [1 / 2] : interruptions
   const count = deaths.length + 1
   const before = await sizeOfFolder(scratch)
-  let diskBytes = 0
+  // A transform function reads a temporary copy of the old files, which is already deleted when the folder is measured.
+  const hasFunction = init.plan.steps.some(each => each.transform === 'whole' && each.program?.migrate === undefined)
+  let diskBytes = hasFunction && copied.files > 0 ? copied.bytes : 0
   const started = new Set<HostProcess>()
   /** Starts a process and lets it load its code. The next process loads its code while the current one runs the transform. */
   const start = async (): Promise<{ readonly host: HostProcess; readonly loaded: Promise<void> }> => {
-    const host = await startConfined(init, scratch)
+    const host = await startConfined(init, scratch, 'transform')
     started.add(host)
     const loaded = host.load(init.signal)
     loaded.catch(() => undefined)
@@ -197,7 +216,7 @@ async function runAll(init: StateRehearsalInit, scratch: string, copied: CopiedS
           run.differences,
           'two runs of the migration wrote different bytes; this is normal if it stores times'
         )
-      if (i === 0) diskBytes = Math.max(0, (await sizeOfFolder(scratch)) - before)
+      if (i === 0) diskBytes += Math.max(0, (await sizeOfFolder(scratch)) - before)
       if (dieAt !== undefined) {
         // Normally the process kills itself after a number of state operations. If the transform performs none, this timeout kills it
         // midway.
@@ -228,7 +247,11 @@ async function runOnce(
   }
 }
 
-async function startConfined(init: StateRehearsalInit, scratch: string): Promise<HostProcess> {
+async function startConfined(
+  init: StateRehearsalInit,
+  scratch: string,
+  runs: 'transform' | 'queries'
+): Promise<HostProcess> {
   const modules = new Map<string, string>()
   const { plan, back } = init
   const refs = [plan, ...(back === undefined ? [] : [back])].flatMap(codeOfPlan)
@@ -243,7 +266,8 @@ async function startConfined(init: StateRehearsalInit, scratch: string): Promise
     stateDirectory: join(scratch, 'state'),
     ...defined({ watch: init.watch, record: init.record, locked: init.locked, config: init.config }),
     scratch: {
-      isCopy: true,
+      isCopy: runs === 'transform',
+      callsProgram: runs === 'queries' && plan.object.program !== undefined,
       ...defined({ back }),
       execArgv: confinement(
         [...modules.values()].map(path => dirname(path)),
@@ -273,33 +297,6 @@ function assertSame({ className, object }: HostPlan, { differences }: RehearsalR
     `The transform to version ${object.version} of ${className} builds another state when it is interrupted and begun again (R13): ${named}.`,
     { detail: { differences: differences.count } }
   )
-}
-
-function toReport(copied: CopiedState, { whole, diskBytes }: Runs): Omit<StateRehearsalReport, 'copyMs' | 'elapsedMs'> {
-  const [first] = whole
-  return {
-    stateVersion: copied.meta.current,
-    entries: copied.entries,
-    files: copied.files,
-    bytesBefore: copied.bytes,
-    entriesAfter: first?.entries ?? 0,
-    bytesAfter: first?.bytes ?? 0,
-    diskBytes,
-    // Report the longest times. The first run is often slower, and a busy machine can slow down any run.
-    transformMs: Math.max(...whole.map(each => each.transformMs)),
-    pauseMs: Math.max(...whole.map(each => each.pauseMs)),
-    runs: whole.length,
-    unread: first?.unread ?? [],
-    ...defined({ back: first?.back && toBack(first.back) })
-  }
-}
-
-function toBack({
-  tookMs,
-  entries,
-  differences
-}: NonNullable<RehearsalRun['back']>): NonNullable<StateRehearsalReport['back']> {
-  return { pauseMs: tookMs, entries, differs: differences.count }
 }
 
 /** Thrown when a rehearsal fails for a reason unrelated to the upgrade. `cause` holds that reason. */

@@ -184,6 +184,7 @@ export function startHostProcess(init: HostProcessInit): HostProcess {
         stateDirectory: init.stateDirectory,
         modules,
         config,
+        callsProgram: init.scratch?.callsProgram,
         scratch: init.scratch?.isCopy === true ? 'copy' : init.scratch !== undefined,
         hasPrograms: (await programs?.prepare(plans)) ?? false,
         locked: init.locked ?? init.confined !== undefined,

@@ -42,6 +42,7 @@ import { announcementsToCarry, hearAll } from './carried-announcements.js'
 import { submitAll, trustDocumentsOf } from './trust-documents.js'
 import { trustStatus, type RenewalSource } from './trust-status.js'
 import { whyOf } from './why.js'
+import type { Launcher } from '../program/process/launcher.js'
 
 export interface PeerControlInit extends ConfigControlInit {
   readonly engine: Engine
@@ -57,6 +58,7 @@ export interface PeerControlInit extends ConfigControlInit {
   readonly sync: Sync
   readonly clocks: NeighbourClocks
   readonly host: HostManager
+  readonly launcher: Launcher
   readonly rpc: Rpc
   readonly bundles: BundleStore
   readonly performer: Performer
@@ -132,6 +134,7 @@ export function createPeerControl(init: PeerControlInit): ControlledPeer {
         heldCalls: hostStats?.held.calls ?? 0,
         ...defined({ stateBytes, lastError: hostState.lastError })
       },
+      programLimits: config.allowPrograms ? init.launcher.status() : undefined,
       callsPerVersion: rpc.received.perVersion(),
       problems: [
         init.audit.problem,

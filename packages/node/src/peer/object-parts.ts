@@ -59,7 +59,7 @@ export function createObjectParts(foundation: Foundation, parts: NetworkParts) {
   const faultRecord = new FaultRecord(wallMs)
   const tally = new CallTally()
   const hostRecord = createHostRecord(paths.hosts, log)
-  const launcher = new Launcher({ directory: paths.commands, log })
+  const launcher = new Launcher({ directory: paths.commands, log, limits: config.programLimits })
   const folderOf = (bundle: string): Promise<string> => bundles.programFolder(bundle)
   const programs = new ProgramRunner({ launcher, folderOf, stateDirectory: paths.state, isRehearsal: false })
   const host = createHostManager({

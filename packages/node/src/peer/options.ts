@@ -22,6 +22,7 @@ import { httpSettingsSchema, settleHttp, type HttpSettings } from '../http/setti
 import { parseListenAddress, type ListenAddress } from '../control/listen-address.js'
 import { assertAddresses, isBootstrapAddress } from '../overlay/address-forms.js'
 import { policyFileSchema } from '../policy/policy-schema.js'
+import { limitsSchema, mergeLimits, type ProgramLimits } from '../program/process/limits.js'
 import { onDisk } from '../store/disk-errors.js'
 import { replaceFile } from '../store/durable-file.js'
 import { toPathError } from '../store/path-errors.js'
@@ -55,6 +56,8 @@ export interface PeerOptions {
   readonly confineHosts?: boolean
   /** Whether this peer runs programs. A program has all rights of the peer's user. The setting is remembered. */
   readonly allowPrograms?: boolean
+  /** The limits of each program and migration. They need a delegated cgroup. `false` removes a saved limit. Default: none. */
+  readonly programLimits?: { readonly memoryMiB?: number | false; readonly cpus?: number | false }
   /** The address for metrics: `host:port`, or only `port` for loopback. `false` switches them off. Default: false. */
   readonly metrics?: string | false
   /** The HTTP listener for callers of the service. `false` switches it off. Default: false. */
@@ -109,6 +112,7 @@ const configSchema = z.strictObject({
   archive: z.boolean().optional(),
   confineHosts: z.boolean().optional(),
   allowPrograms: z.boolean().optional(),
+  programLimits: limitsSchema.optional(),
   http: httpSettingsSchema.optional(),
   metrics: z.string().optional()
 })
@@ -128,6 +132,7 @@ export interface PeerConfiguration {
   readonly archive: boolean
   readonly confineHosts: boolean
   readonly allowPrograms: boolean
+  readonly programLimits: ProgramLimits
   readonly http: HttpSettings | undefined
   readonly metrics: ListenAddress | undefined
   /** The invitation from the ticket, which the peer uses to create its own certificate (§5). The invitation itself is never stored. */
@@ -195,6 +200,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
     listen: [...listen],
     ...defined({ announce: announce.length === 0 ? undefined : [...announce] }),
     bootstrap: [...bootstrap],
+    ...defined({ programLimits: mergeLimits(stored?.programLimits, options.programLimits) }),
     ...defined({ allowPrograms: options.allowPrograms }),
     ...defined({ confineHosts: options.confineHosts, metrics: metrics === false ? undefined : metrics })
   }
@@ -222,6 +228,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
     policy: next.policy ?? {},
     archive: next.archive ?? false,
     confineHosts: next.confineHosts ?? false,
+    programLimits: next.programLimits ?? {},
     allowPrograms: next.allowPrograms ?? false,
     metrics: metrics === false ? undefined : parseListenAddress(metrics),
     http: next.http,

@@ -1,5 +1,6 @@
-import { mkdir, rm } from 'node:fs/promises'
+import { mkdir } from 'node:fs/promises'
 import { InstarError } from '@instar/core'
+import { removeDirectory } from '@instar/simulator-runtime/host'
 import { toEntries } from '../engine/engine.js'
 import { parseFaults } from '../engine/faults.js'
 import { isHostCommand } from '../host/fork-host.js'
@@ -96,7 +97,7 @@ async function runnable(init: Omit<PartsInit, 'log' | 'signal' | 'stop'>): Promi
     await endOrphans(paths.hosts, isHostCommand, log)
     await parts.launcher.endLeftOvers()
     await mkdir(paths.state, { recursive: true, mode: 0o700 })
-    await rm(paths.scratch, { recursive: true, force: true })
+    await removeDirectory(paths.scratch)
     await mkdir(paths.scratch, { mode: 0o700 })
     await directory.audit.append({
       event: 'started',

@@ -1,5 +1,6 @@
 import { readFile } from 'node:fs/promises'
 import {
+  defined,
   messageOf,
   type CodeRef,
   type Effect,
@@ -115,12 +116,12 @@ export function createPerformer(init: PerformInit): Performer {
   }
 
   const rehearseState = async (
-    { id, version, plan, back }: Extract<Effect, { effect: 'rehearseState' }>,
+    { id, version, plan, back, roundTrip }: Extract<Effect, { effect: 'rehearseState' }>,
     cancelled: AbortSignal
   ): Promise<void> => {
     const result = await init.stateRehearsals.run(
       version,
-      back === undefined ? { plan } : { plan, back },
+      { plan, ...defined({ back, roundTrip }) },
       AbortSignal.any([signal, cancelled])
     )
     if (!cancelled.aborted) done(id, toOutcome(result, init.wallMs()))

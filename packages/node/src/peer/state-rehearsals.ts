@@ -1,5 +1,6 @@
 import {
   blockOf,
+  defined,
   InstarError,
   nextVersion,
   rehearsalPlan,
@@ -26,7 +27,7 @@ export interface StateRehearsals {
   stop(): Promise<void>
 }
 
-type Plans = Pick<RehearsedPlans, 'plan' | 'back'>
+type Plans = Pick<RehearsedPlans, 'plan' | 'back' | 'roundTrip'>
 
 export interface StateRehearsalsInit {
   readonly rehearse: (
@@ -139,7 +140,11 @@ export function toOutcome(result: StateRehearsalResult, wallMs: number): Rehears
   const { stateVersion, pauseMs, transformMs, entries, files, bytesBefore, bytesAfter, diskBytes } = result.report
   const rounded = { pauseMs: Math.ceil(pauseMs), transformMs: Math.ceil(transformMs) }
   const rehearsed = { stateVersion, atMs: wallMs, ...rounded, entries, files, bytesBefore, bytesAfter, diskBytes }
-  return { of: 'rehearseState', ok: true, rehearsed }
+  return {
+    of: 'rehearseState',
+    ok: true,
+    rehearsed: { ...rehearsed, ...defined({ roundTrip: result.report.roundTrip }) }
+  }
 }
 
 function notNow(sentence: string): StateRehearsalResult {

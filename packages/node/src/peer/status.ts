@@ -47,6 +47,7 @@ import { silenceProblems } from './silent-peers.js'
 import type { StateRehearsals } from './state-rehearsals.js'
 import { neededVersions } from './needed-versions.js'
 import { stopProblems } from './stops-shown.js'
+import { fallbackProblems } from '../round-trip/round-trip-words.js'
 
 /** The data for the status that the core does not have. */
 export interface StatusSources {
@@ -58,6 +59,7 @@ export interface StatusSources {
   readonly admission: AdmissionStatus
   readonly audit: AuditHead
   readonly host: Omit<HostStatus, 'plan' | 'restarts'>
+  readonly programLimits?: PeerStatus['programLimits']
   readonly callsPerVersion: Readonly<Record<string, CallCounts>>
   readonly problems: readonly string[]
   readonly banned: readonly BannedPeer[]
@@ -105,9 +107,11 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources): PeerS
       .map(progress => versionStatus(state, progress, from, spread.get(progress.version))),
     needed,
     host: { ...from.host, plan: state.host.plan?.plan ?? 0, restarts: state.host.crashes },
+    ...defined({ programLimits: from.programLimits }),
     ...others,
     problems: [
       ...problemsOf(state, from),
+      ...fallbackProblems(state),
       ...heldBackProblems(state, now),
       ...silenceProblems(state, now, from.contacts, held),
       ...stopProblems(state, from.trust)

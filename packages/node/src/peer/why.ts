@@ -28,6 +28,7 @@ import type { Fault } from '../host/fault-record.js'
 import { revokeCommand, until } from './silent-peers.js'
 import { toTrialStatus } from './status.js'
 import { untilOf, waitChain } from './wait-chain.js'
+import { fallbackReason } from '../round-trip/round-trip-words.js'
 
 /**
  * Explains why this peer is in its current state. For another peer, uses what that peer has announced (R18). @throws InstarError BadInput
@@ -75,13 +76,16 @@ function facadesHere({ host, log, lineage, running }: Readonly<PeerState>): Faca
  */
 function wayBack(
   state: Readonly<PeerState>,
-  { version, phase }: VersionProgress
+  progress: VersionProgress
 ): Pick<VersionReason, 'back' | 'judged'> | undefined {
+  const { version, phase } = progress
   if (state.lineage === undefined || phase === 'committed' || phase === 'retired') return undefined
   const upgrade = upgradeAt(state.log, state.lineage, version)
   if (upgrade === undefined) return undefined
-  const words = upgradeWords(upgrade, { old: `version ${version - 1}`, new: `version ${version}` })
-  return { back: words.back, judged: words.health }
+  const fallback = fallbackReason(state, progress)
+  const here = fallback === undefined ? upgrade : { ...upgrade, back: 'copy' as const }
+  const words = upgradeWords(here, { old: `version ${version - 1}`, new: `version ${version}` })
+  return { back: fallback === undefined ? words.back : `${words.back}, because ${fallback}`, judged: words.health }
 }
 
 function toReason({ className, revision, role, method, kind, count, lastWallMs, cause, caller }: Fault): FaultReason {

@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto'
-import { mkdir, rm } from 'node:fs/promises'
+import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
+import { removeDirectory } from '@instar/simulator-runtime/host'
 import { onDisk } from './disk-errors.js'
 
 /**
@@ -36,7 +37,7 @@ export class ScratchFolder {
   /** Removes a folder, and rejects if some files remain. Either way, the folder is no longer marked as in use. */
   async remove(path: string): Promise<void> {
     try {
-      await rm(path, { recursive: true, force: true })
+      await removeDirectory(path)
     } finally {
       this.#inUse.delete(path.slice(this.#directory.length + 1))
     }

@@ -29,6 +29,7 @@ import type { Goal } from './host-state.js'
 import { codeOf } from './programs.js'
 import type { PeerState } from '../state.js'
 import { defined } from '../../defined.js'
+import { effectiveBack } from '../upgrade/round-trip.js'
 
 /**
  * Derives from the phases of all versions what the host must serve. No other function decides this. It adds new versions one at a time, so
@@ -177,7 +178,7 @@ function objectPlan(state: PeerState, { codeVersion, revision, upgrade }: ClassA
 
 function wayBackFrom(state: PeerState, lineage: Lineage, to: ClassAt): Pick<HostPlan, 'goBack' | 'reverse'> {
   const from = classAt(state.log, lineage, state.running)
-  const { back } = from.upgrade
+  const back = effectiveBack(state, from.codeVersion, from.upgrade)
   if (back === 'none') return { goBack: undefined }
   return back === 'transform' ? { goBack: back, reverse: [reverseStep(state, from, to)] } : { goBack: back }
 }
@@ -215,7 +216,7 @@ function wayBackTo(state: PeerState, lineage: Lineage, { codeVersion, upgrade }:
   if (upgrade.back === 'none') return undefined
   if (upgrade.back === 'transform') return { by: 'transform' }
   const before = classAt(state.log, lineage, beforeIn(state, codeVersion))
-  if (upgrade.back === 'copy') return { by: 'copy', to: before.codeVersion }
+  if (effectiveBack(state, codeVersion, upgrade) === 'copy') return { by: 'copy', to: before.codeVersion }
   return { by: 'exact', object: objectPlan(state, before) }
 }
 

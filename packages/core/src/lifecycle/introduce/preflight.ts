@@ -13,6 +13,7 @@ import type { Lack, MachineFacts, PreflightStep } from './machine.js'
 import { rehearsalOf } from '../upgrade/rehearse-state.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { nextEffectId, wakeAtMono, type Turn } from '../turn.js'
+import { effectiveBack } from '../upgrade/round-trip.js'
 
 // The peer checks the machine's resources before it fetches, introduces or upgrades to a version. If resources are short, the peer waits
 // and reports the shortage. It repeats the check with backoff, so it notices freed disk space without a restart.
@@ -135,7 +136,7 @@ function diskNeed(
   state: PeerState,
   progress: VersionProgress
 ): number {
-  if (!buildsState(upgrade, step)) return spareDiskBytes
+  if (!buildsState({ ...upgrade, back: effectiveBack(state, progress.version, upgrade) }, step)) return spareDiskBytes
   const reckoned = Math.ceil((facts.stateBytes ?? 0) / statesKept(state.host.plan))
   const built = rehearsalOf(state, progress)?.diskBytes ?? reckoned
   return Math.max(built, upgrade.needs?.diskBytes ?? 0) * statesAtOnce(state, progress.version) + spareDiskBytes

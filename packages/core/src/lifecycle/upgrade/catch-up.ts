@@ -18,6 +18,7 @@ import { isLooping } from '../host/supervise.js'
 import type { PeerState, VersionProgress, Walk } from '../state.js'
 import { nextEffectId, progressOf, setPhase, wakeAtMono, type Turn } from '../turn.js'
 import { keepEvaluated } from './upgrade.js'
+import { needsRoundTrip } from './round-trip.js'
 
 // A peer that has fallen behind upgrades through several versions in one host switch, which the code calls a *walk* (§14). A walk has one
 // rehearsal, and only its last version gets a trial. This is safe because other peers have already committed all of its versions.
@@ -127,7 +128,7 @@ function walkDestination(turn: Turn): number | undefined {
   const isTried = walk !== undefined && (walk.isRehearsed || walk.effect !== undefined)
   if (isTried && walk.from === state.running && walk.to <= end) return walk.to
   const steps = stepsTo(state, end).slice(0, stepsMax)
-  while (steps.length > 1 && !keepsPromise(steps.map(each => each.upgrade.back))) steps.pop()
+  while (steps.length > 1 && !keepsPromise(steps.map(each => each.upgrade))) steps.pop()
   return steps.length > 1 ? steps.at(-1)?.progress.version : undefined
 }
 
@@ -135,14 +136,16 @@ function walkDestination(turn: Turn): number | undefined {
  * Whether a rollback of a multi-version upgrade loses no more data than the last version's `back` mode allows (R22). A rollback undoes
  * every step, so the weakest `back` mode determines the loss.
  */
-function keepsPromise(backs: ReadonlyArray<ClassUpgrade['back']>): boolean {
+function keepsPromise(upgrades: readonly ClassUpgrade[]): boolean {
+  const backs = upgrades.map(each => each.back)
   switch (backs.at(-1)) {
     case 'none':
       return true
     case 'copy':
       return !backs.includes('none')
     case 'exact':
-      return backs.every(each => each === 'exact')
+      // A walk has no rehearsal on the real state, so it cannot make a round trip.
+      return upgrades.every(each => each.back === 'exact' && !needsRoundTrip(each))
     default:
       return false
   }

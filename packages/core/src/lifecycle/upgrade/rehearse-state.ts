@@ -5,16 +5,20 @@ import { rehearsalCommandOf } from '../../descriptor/program.js'
 import type { HostPlan } from '../../host-plan/host-plan.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
 import { backoffMs } from '../config.js'
-import { bundlesOf, planBack, upgradePlanOf } from '../host/goal.js'
+import { bundlesOf, goalAt, planBack, planOf, upgradePlanOf } from '../host/goal.js'
 import { programRefusal } from '../host/programs.js'
 import { beforeIn } from '../versions/history.js'
 import type { Now, RehearsalOutcome } from '../input.js'
-import type { RehearsedState } from './rehearsed-state.js'
+import type { RehearsedState, RoundTripPlans } from './rehearsed-state.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { stopOf } from '../versions/stop.js'
 import { isLooping } from '../host/supervise.js'
 import { nextEffectId, setPhase, wakeAtMono, type Turn } from '../turn.js'
 import { defined } from '../../defined.js'
+import type { ClassUpgrade } from '../../descriptor/descriptor.js'
+import { healthPolicyOf } from '../../descriptor/health.js'
+import { isSwitching } from '../phase.js'
+import { needsRoundTrip } from './round-trip.js'
 
 // A transform can fail on a single entry among a million. So the peer first rehearses the whole transform on a copy of its real state (R13,
 // P2), while the host keeps serving. The stored result stays valid until the state's version changes.
@@ -52,13 +56,13 @@ export function rehearseBeforeUpgrade(turn: Turn, progress: VersionProgress): st
   if ('refused' in plan)
     return tried ?? `its transform has yet to be tried on a copy of the state (R13): ${plan.refused}`
   rehearsal.effect = nextEffectId(turn)
-  const { back } = plan
+  const { back, roundTrip } = plan
   turn.effects.push({
     effect: 'rehearseState',
     id: rehearsal.effect,
     version,
     plan: plan.plan,
-    ...defined({ back })
+    ...defined({ back, roundTrip })
   })
   return tried ?? 'its transform is tried on a copy of the state (R13)'
 }
@@ -67,6 +71,7 @@ export function rehearseBeforeUpgrade(turn: Turn, progress: VersionProgress): st
 export function needsRehearsal({ log, lineage }: Readonly<PeerState>, version: number): boolean {
   const upgrade = lineage === undefined ? undefined : upgradeAt(log, lineage, version)
   if (upgrade?.program !== undefined && rehearsalCommandOf(upgrade.program) !== undefined) return true
+  if (upgrade !== undefined && needsRoundTrip(upgrade)) return true
   return upgrade?.transform === 'whole' || upgrade?.transform === 'entries' || upgrade?.back === 'transform'
 }
 
@@ -82,6 +87,7 @@ export function rehearsalOf(
 export interface RehearsedPlans {
   readonly plan: HostPlan
   readonly back?: HostPlan
+  readonly roundTrip?: RoundTripPlans
   readonly stateVersion: number
 }
 
@@ -114,7 +120,19 @@ export function rehearsalPlan(
   const needed = [...bundlesOf(plan), ...(back === undefined ? [] : bundlesOf(back))]
   const missing = needed.find(bundle => state.bundles.get(bundle)?.status !== 'ready')
   if (missing !== undefined) return refused(`bundle ${missing.slice(0, 12)}… is not here yet`)
-  return { plan, ...defined({ back }), stateVersion: host.stateVersion }
+  const roundTrip =
+    needsRoundTrip(upgrade) && plan.steps.length === 1 ? roundTripPlans(state, plan, upgrade) : undefined
+  return { plan: roundTrip?.upgraded ?? plan, ...defined({ back, roundTrip }), stateVersion: host.stateVersion }
+}
+
+function roundTripPlans(state: Readonly<PeerState>, plan: HostPlan, upgrade: ClassUpgrade): RoundTripPlans {
+  const before = planOf(state, goalAt(state, state.running), 0)
+  return {
+    before,
+    upgraded: { ...plan, wayBack: { by: 'exact', object: before.object } },
+    back: { ...before, goBack: 'exact' },
+    ...defined({ probe: healthPolicyOf(upgrade).probe })
+  }
 }
 
 function refused(reason: string): { readonly refused: string } {
@@ -128,6 +146,8 @@ export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: R
   rehearsal.effect = undefined
   if (outcome.ok) {
     if (outcome.rehearsed.stateVersion !== state.host.stateVersion) return
+    // The result decides whether the upgrade keeps a copy, so it must not change once the upgrade has begun.
+    if (isSwitching(progress.phase)) return
     Object.assign(rehearsal, { attempt: 0, retryMonoMs: 0, cause: undefined, passed: outcome.rehearsed })
     const chainId = chainIdPrefix(state.log, version) ?? ''
     turn.entries.push({ type: 'rehearsed', version, chainId, ...outcome.rehearsed })

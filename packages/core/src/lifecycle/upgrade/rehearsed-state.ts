@@ -1,3 +1,5 @@
+import type { HostPlan } from '../../host-plan/host-plan.js'
+
 /** The result of running a transform on a copy of the state. */
 export interface RehearsedState {
   /** The version of the copied state. The result does not apply to the state of another version. */
@@ -17,4 +19,24 @@ export interface RehearsedState {
   readonly bytesBefore: number
   readonly bytesAfter: number
   readonly diskBytes: number
+  readonly roundTrip?: RoundTrip
+}
+
+/** The result of running the old, the new and again the old version on a copy of the files, to test `back: exact`. */
+export interface RoundTrip {
+  /** The number of calls whose answers were compared. */
+  readonly calls: number
+  /** The queries that returned no data to compare. */
+  readonly unchecked: readonly string[]
+  /** Why the old version cannot continue with the new version's files. Empty if the round trip has passed. */
+  readonly failures: readonly string[]
+}
+
+/** The hosts of a round trip, in order. */
+export interface RoundTripPlans {
+  readonly before: HostPlan
+  readonly upgraded: HostPlan
+  readonly back: HostPlan
+  /** The health probe of the upgrade, which is one more query to compare. `args` is a JSON array. */
+  readonly probe?: { readonly method: string; readonly args: string }
 }

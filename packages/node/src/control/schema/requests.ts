@@ -1,6 +1,7 @@
 import type { Json } from '@instar/core'
 import * as z from 'zod'
 import { certificateStatusSchema } from './status.js'
+import { roundTripSchema } from './round-trip.js'
 
 const version = z.int().min(1)
 export const jsonSchema = z.json() as z.ZodType<Json>
@@ -48,6 +49,7 @@ export const rehearsalSchema = z.object({
     })
     .optional()
     .meta({ description: 'The rollback by a reverse transform, which was tried right after the upgrade.' }),
+  roundTrip: roundTripSchema.optional(),
   unread: z.array(z.string()).meta({
     description:
       'States whose class does not define how to decode an entry. Their entries were counted and compared, but not decoded.'

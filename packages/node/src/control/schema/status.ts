@@ -1,6 +1,8 @@
 import { phases } from '@instar/core'
 import * as z from 'zod'
 import { trialReportSchema } from './trial.js'
+import { programLimitsSchema } from './program-limits.js'
+import { roundTripSchema } from './round-trip.js'
 
 const version = z.int().min(1)
 const isoTime = z.iso.datetime()
@@ -79,6 +81,7 @@ const versionStatusSchema = z.object({
       files: z.int().min(0),
       bytesBefore: z.int().min(0),
       bytesAfter: z.int().min(0),
+      roundTrip: roundTripSchema.optional(),
       diskBytes: z.int().min(0).meta({ description: 'What the upgrade needs on disk beside the state that it finds.' })
     })
     .optional()
@@ -271,6 +274,7 @@ export const peerStatusSchema = z.object({
     description: 'Older versions that are still served, and which peers and callers need them (§14); ascending.'
   }),
   host: hostStatusSchema,
+  programLimits: programLimitsSchema.optional(),
   peerCounts: peerCountsSchema,
   peers: z.array(neighbourStatusSchema).meta({
     description:

@@ -9,14 +9,8 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { messageOf } from '@instar/core'
+import type { ProgramLimits } from './limits.js'
 import { findProcess, readProc } from './process-table.js'
-
-/** The limits for each program and each migration, including its child processes. */
-export interface ProgramLimits {
-  readonly memoryMiB?: number | undefined
-  /** The processor time, as a number of processors. 0.5 is half of one processor. */
-  readonly cpus?: number | undefined
-}
 
 type Controller = 'memory' | 'cpu'
 

@@ -1,12 +1,14 @@
 import { spawn, type ChildProcess } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
-import { InstarError, messageOf } from '@instar/core'
+import { defined, InstarError, messageOf } from '@instar/core'
 import { hideDescriptors } from '@instar/simulator-runtime/confinement'
 import type { Logger } from 'pino'
+import type { ProgramLimitsStatus } from '../../control/schema/program-limits.js'
 import { followOutput } from '../../host/host-output.js'
-import { Cgroups, type ProgramLimits } from './cgroups.js'
+import { Cgroups } from './cgroups.js'
 import { CommandRecord } from './command-record.js'
+import type { ProgramLimits } from './limits.js'
 import { findPrivileges, type Privileges } from './privileges.js'
 import { findProcess } from './process-table.js'
 import { idVariable, ProcessTree } from './process-tree.js'
@@ -34,6 +36,8 @@ export interface Command {
 
 /** The grace period between SIGTERM and SIGKILL for processes left over from a crash of the peer. */
 const leftOverGraceMs = 5000
+/** Servers often print hundreds of lines when they start or crash. */
+const linesPerSecondMax = 500
 
 /** Starts programs and migrations without a shell, each in its own process group and within the operator's limits. */
 export class Launcher {
@@ -92,6 +96,21 @@ export class Launcher {
     await Promise.all([...this.#running.values()].map(each => each.kill()))
   }
 
+  /** Says which restrictions the kernel enforces. */
+  status(): ProgramLimitsStatus {
+    const { cgroups, noNewPrivileges } = this.#machine
+    const enforcement = (reason: string | undefined) => ({ enforced: reason === undefined, ...defined({ reason }) })
+    const limit = (max: number | undefined, reason: string | undefined) =>
+      max === undefined ? undefined : { max, ...enforcement(reason) }
+    return {
+      ...defined({
+        memoryMiB: limit(this.#limits.memoryMiB, cgroups.failures.get('memory')),
+        cpus: limit(this.#limits.cpus, cgroups.failures.get('cpu'))
+      }),
+      noNewPrivileges: enforcement(noNewPrivileges ? undefined : 'setpriv of util-linux is not installed')
+    }
+  }
+
   /** Detects `setpriv` and sets up cgroups on first use, so that peers that run no programs skip this cost. */
   get #machine(): Privileges & { readonly cgroups: Cgroups } {
     return (this.#found ??= { ...findPrivileges(), cgroups: new Cgroups(this.#limits) })
@@ -104,7 +123,7 @@ export class Launcher {
     cgroups.limit(id, () => tree.members())
     this.#tolerate('record the process id', () => this.#record.started(root))
     const log = this.#log.child({ version, source })
-    const output = followOutput(child, log, () => performance.now(), redact ?? (text => text))
+    const output = followOutput(child, log, () => performance.now(), redact ?? (text => text), linesPerSecondMax)
     const onGone = (): string | undefined => {
       const isOutOfMemory = this.#tolerate('read the cgroup', () => cgroups.ranOutOfMemory(id)) === true
       this.#cleanUp(id)

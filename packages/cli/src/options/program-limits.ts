@@ -1,0 +1,35 @@
+import { InvalidArgumentError, type Command } from 'commander'
+
+/** A limit is `false` if the operator removes it. */
+export interface ProgramLimitOptions {
+  readonly programMemory?: number | false
+  readonly programCpus?: number | false
+}
+
+export function addProgramLimitOptions(command: Command): Command {
+  return command
+    .option(
+      '--program-memory <size>',
+      'memory limit of each program and migration, such as 512M or 4G, or none; needs a delegated cgroup (default: as before, or none)',
+      toMiB
+    )
+    .option(
+      '--program-cpus <number>',
+      'processor limit of each program and migration, such as 0.5 or 2, or none; needs a delegated cgroup (default: as before, or none)',
+      toCpus
+    )
+}
+
+function toMiB(text: string): number | false {
+  if (text === 'none') return false
+  const [, number, unit] = /^(\d{1,6}(?:\.\d+)?)([MG])(?:I?B)?$/.exec(text.toUpperCase()) ?? []
+  const mebibytes = Math.round(Number(number) * (unit === 'G' ? 1024 : 1))
+  if (mebibytes >= 1) return mebibytes
+  throw new InvalidArgumentError('It must be a size such as 512M or 4G, or none.')
+}
+
+function toCpus(text: string): number | false {
+  if (text === 'none') return false
+  if (/^\d{1,4}(\.\d+)?$/.test(text) && Number(text) >= 0.01) return Number(text)
+  throw new InvalidArgumentError('It must be a number of processors such as 0.5 or 2, at least 0.01, or none.')
+}

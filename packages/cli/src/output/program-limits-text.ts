@@ -1,0 +1,16 @@
+import type { PeerStatus } from '@instar/node/control'
+import type { Output } from './output.js'
+
+/** Says which restrictions of programs the kernel enforces. */
+export function programLimitsLines({ programLimits }: PeerStatus, output: Output): readonly string[] {
+  if (programLimits === undefined) return []
+  const { memoryMiB, cpus, noNewPrivileges } = programLimits
+  const shown = (words: string, { enforced, reason = '' }: typeof noNewPrivileges): string =>
+    enforced ? words : output.style('red', `${words} NOT enforced (${reason})`)
+  const parts = [
+    memoryMiB === undefined ? 'no memory limit' : shown(`memory limit ${memoryMiB.max} MiB`, memoryMiB),
+    cpus === undefined ? 'no processor limit' : shown(`processor limit ${cpus.max}`, cpus),
+    shown('no new privileges', noNewPrivileges)
+  ]
+  return [`programs ${parts.join(', ')}`]
+}

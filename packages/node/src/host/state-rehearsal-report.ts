@@ -1,0 +1,71 @@
+import { defined, type RoundTrip } from '@instar/core'
+import type { CopiedState, RehearsalRun } from '@instar/simulator-runtime/host'
+
+/** The measurements of a rehearsal. `diskBytes` is actual disk usage. All other sizes add up the lengths of keys, values and files. */
+export interface StateRehearsalReport {
+  readonly stateVersion: number
+  readonly entries: number
+  readonly files: number
+  readonly bytesBefore: number
+  readonly entriesAfter: number
+  readonly bytesAfter: number
+  /** The additional disk space that the upgrade needs. */
+  readonly diskBytes: number
+  readonly copyMs: number
+  readonly transformMs: number
+  readonly pauseMs: number
+  readonly elapsedMs: number
+  readonly runs: number
+  /** The states whose entries were counted but not validated, because their class has no decoder for single entries. */
+  readonly unread: readonly string[]
+  /** The result of rehearsing a rollback with the reverse transform. `differs` counts the entries and files that the round trip changed. */
+  readonly back?: { readonly pauseMs: number; readonly entries: number; readonly differs: number }
+  readonly roundTrip?: RoundTrip
+}
+
+export interface Runs {
+  readonly whole: readonly RehearsalRun[]
+  readonly diskBytes: number
+}
+
+export function toReport(
+  copied: CopiedState,
+  { whole, diskBytes }: Runs
+): Omit<StateRehearsalReport, 'copyMs' | 'elapsedMs'> {
+  const [first] = whole
+  return {
+    stateVersion: copied.meta.current,
+    entries: copied.entries,
+    files: copied.files,
+    bytesBefore: copied.bytes,
+    entriesAfter: first?.entries ?? 0,
+    bytesAfter: first?.bytes ?? 0,
+    diskBytes,
+    // Report the longest times. The first run is often slower, and a busy machine can slow down any run.
+    transformMs: Math.max(...whole.map(each => each.transformMs)),
+    pauseMs: Math.max(...whole.map(each => each.pauseMs)),
+    runs: whole.length,
+    unread: first?.unread ?? [],
+    ...defined({ back: first?.back && toBack(first.back) })
+  }
+}
+
+function toBack({
+  tookMs,
+  entries,
+  differences
+}: NonNullable<RehearsalRun['back']>): NonNullable<StateRehearsalReport['back']> {
+  return { pauseMs: tookMs, entries, differs: differences.count }
+}
+
+/** Adds the result of a round trip. After a failed round trip, the upgrade also needs time and disk space to copy the state. */
+export function withRoundTrip(report: StateRehearsalReport, roundTrip: RoundTrip | undefined): StateRehearsalReport {
+  if (roundTrip === undefined) return report
+  if (roundTrip.failures.length === 0) return { ...report, roundTrip }
+  return {
+    ...report,
+    roundTrip,
+    pauseMs: report.pauseMs + report.copyMs,
+    diskBytes: report.diskBytes + report.bytesBefore
+  }
+}

@@ -1,0 +1,59 @@
+import { isDeepStrictEqual } from 'node:util'
+
+/** The outcome of one query. */
+export type Answer =
+  { readonly value: unknown; readonly bytes: number } | { readonly error: string; readonly code: string }
+
+export interface Comparison {
+  /** The number of plain values, such as strings and numbers, that were compared and are equal. */
+  readonly values: number
+  /** Describes the first difference. */
+  readonly difference?: string
+}
+
+/**
+ * Compares an answer from before the upgrade with the answer after the rollback.
+ *
+ * @param control - a second answer from before the upgrade. The parts that differ from `before`, such as the time, are ignored.
+ */
+export function compare(before: unknown, control: unknown, after: unknown, path = ''): Comparison {
+  if (isContainer(before) && hasSameKeys(before, control)) {
+    if (!hasSameKeys(before, after)) return differs(path, before, after)
+    let values = 0
+    for (const [key, value] of Object.entries(before)) {
+      const inner = compare(
+        value,
+        control[key],
+        after[key],
+        Array.isArray(before) ? `${path}[${key}]` : `${path}.${key}`
+      )
+      if (inner.difference !== undefined) return inner
+      values += inner.values
+    }
+    return { values }
+  }
+  if (!isDeepStrictEqual(before, control)) return { values: 0 }
+  if (!isDeepStrictEqual(before, after)) return differs(path, before, after)
+  return { values: before === null || before === undefined ? 0 : 1 }
+}
+
+export function isContainer(value: unknown): value is Record<string, unknown> {
+  return typeof value === 'object' && value !== null && !ArrayBuffer.isView(value) && !(value instanceof Date)
+}
+
+/** Returns the beginning of a value as JSON, for a message. */
+export function excerptOf(value: unknown): string {
+  const text = JSON.stringify(value ?? null, (_, each: unknown) => (typeof each === 'bigint' ? String(each) : each))
+  return text.length > 60 ? `${text.slice(0, 60)}…` : text
+}
+
+function hasSameKeys(container: object, other: unknown): other is Record<string, unknown> {
+  if (!isContainer(other) || Array.isArray(container) !== Array.isArray(other)) return false
+  const keys = Object.keys(container)
+  return keys.length === Object.keys(other).length && keys.every(key => Object.hasOwn(other, key))
+}
+
+function differs(path: string, before: unknown, after: unknown): Comparison {
+  const words = (value: unknown): string => (Array.isArray(value) ? `a list of ${value.length}` : excerptOf(value))
+  return { values: 0, difference: `${path} was ${words(before)}, and is ${words(after)} after the rollback` }
+}

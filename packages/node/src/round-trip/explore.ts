@@ -1,0 +1,69 @@
+import { isContainer, type Answer } from './answers.js'
+
+export interface QueryCall {
+  readonly method: string
+  readonly args: readonly unknown[]
+}
+
+/** A call, and the value that the old version answered before the upgrade. */
+export interface Sample extends QueryCall {
+  readonly value: unknown
+}
+
+export type Ask = (call: QueryCall) => Promise<Answer>
+
+/** How many items of each list in an answer are tried as arguments. They are spread evenly from the first to the last. */
+const itemsMax = 20
+const argumentsMax = 200
+/** The peer keeps the answers in memory, and makes no further calls once they have this size. */
+const bytesMax = 16 * 1024 * 1024
+
+/**
+ * Finds calls of the given queries that succeed on the real data.
+ *
+ * It first calls each query without arguments. The other queries then get parts of these answers as their argument. For example, the notes
+ * that `list()` returns provide the ids for `get(id)` and for `GET /notes/{id}`.
+ *
+ * @param given - calls whose arguments the author has written down
+ */
+export async function explore(queries: readonly string[], given: readonly QueryCall[], ask: Ask): Promise<Sample[]> {
+  const samples: Sample[] = []
+  const tooSlow = new Set<string>()
+  let bytes = 0
+  async function succeeds(call: QueryCall): Promise<boolean> {
+    if (bytes > bytesMax || tooSlow.has(call.method)) return false
+    const answer = await ask(call)
+    if ('error' in answer) {
+      if (answer.code === 'DeadlineExceeded') tooSlow.add(call.method)
+      return false
+    }
+    bytes += answer.bytes
+    samples.push({ ...call, value: answer.value })
+    return true
+  }
+
+  const needArguments: string[] = []
+  for (const method of queries) if (!(await succeeds({ method, args: [] }))) needArguments.push(method)
+  for (const call of given) if (call.args.length > 0) await succeeds(call)
+  const candidates = [...new Set(samples.flatMap(({ value }) => argumentsIn(value)))]
+  for (const argument of [{}, ...spread(candidates, argumentsMax)])
+    for (const method of needArguments) await succeeds({ method, args: [argument] })
+  return samples
+}
+
+function argumentsIn(value: unknown): unknown[] {
+  if (!isContainer(value)) return couldBeKey(value) ? [value] : []
+  const entries = spread(Object.entries(value), itemsMax)
+  const inside = entries.flatMap(([, each]) => argumentsIn(each))
+  if (Array.isArray(value)) return inside
+  return [Object.fromEntries(entries.filter(([, each]) => couldBeKey(each))), ...inside]
+}
+
+function couldBeKey(value: unknown): boolean {
+  return typeof value === 'number' || (typeof value === 'string' && value.length <= 256)
+}
+
+function spread<T>(items: readonly T[], count: number): readonly T[] {
+  if (items.length <= count) return items
+  return Array.from({ length: count }, (_, i) => items[Math.round((i * (items.length - 1)) / (count - 1))] as T)
+}

@@ -1,0 +1,23 @@
+import { effectiveBack, needsRoundTrip, upgradeAt, type PeerState, type VersionProgress } from '@instar/core'
+
+/** Explains why this peer uses `back: copy` although the descriptor says `exact`. Undefined if it does not, or has yet to rehearse. */
+export function fallbackReason(state: Readonly<PeerState>, progress: VersionProgress): string | undefined {
+  const { version, phase, rehearsal } = progress
+  const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
+  if (upgrade === undefined || !needsRoundTrip(upgrade) || effectiveBack(state, version, upgrade) === 'exact')
+    return undefined
+  if (rehearsal.passed === undefined && phase !== 'trial') return undefined
+  const failures = rehearsal.passed?.roundTrip?.failures ?? []
+  return failures.length === 0
+    ? 'the exact way back was not tested here'
+    : `the test of the exact way back failed: ${failures.join('; ')}`
+}
+
+/** Warns about each pending version whose rollback would lose more than its descriptor says. */
+export function fallbackProblems(state: Readonly<PeerState>): string[] {
+  return [...state.versions.values()].flatMap(progress => {
+    const reason = ['waiting', 'trial'].includes(progress.phase) ? fallbackReason(state, progress) : undefined
+    if (reason === undefined) return []
+    return `A rollback from version ${progress.version} restores a copy and loses the calls of the trial, because ${reason}.`
+  })
+}

@@ -1,0 +1,108 @@
+// A peer tests `back: exact` for state in files by running old → new → old on a copy. If that fails, a rollback restores a copy instead.
+
+import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { afterEach, describe, expect, test } from 'vitest'
+import { fixtureModule } from './fixtures/modules.js'
+import { runsEverything } from './fixtures/selection.js'
+import { shelfApi } from './fixtures/shelf/program.js'
+import { shelf } from './fixtures/shelf/shelf.js'
+
+let network: LocalNetwork
+let peer: LocalPeer
+afterEach(() => network.stop())
+
+const atVersion1 = { version: 1, deadlineMs: 60_000 }
+
+async function start(module: string, words: readonly string[] = []): Promise<void> {
+  network = await createLocalNetwork({ classes: [fixtureModule(`shelf/${module}`)] })
+  peer = network.addPeer('one')
+  await peer.start({ words })
+}
+
+/** Publishes version 2, and returns the result of the peer's round trip. */
+async function publish(module: string) {
+  const modules = [fixtureModule(`shelf/${module}`)]
+  await network.upgrade(peer, { modules, compatible: true, back: 'exact', schedule: 'manual', stable: '1h' })
+  const { versions } = await peer.until('has rehearsed', status => status.versions.at(-1)?.rehearsed !== undefined)
+  return versions.at(-1)?.rehearsed?.roundTrip
+}
+
+async function upgradeAndGoBack(duringTrial: () => Promise<unknown>): Promise<void> {
+  await peer.control.approve(2)
+  await peer.until('runs version 2', status => status.running.version === 2)
+  await duringTrial()
+  await peer.control.goBack(2)
+  await peer.until('runs version 1', status => status.running.version === 1)
+}
+
+const instar = async (...words: string[]) => (await runInstar([...words, '--data', peer.dataDirectory])).out
+
+describe('a directory class', () => {
+  async function startShelf() {
+    await start('v1')
+    const object = (await network.client()).object(shelf, peer.id, atVersion1)
+    await object.put('a', 'first')
+    return object
+  }
+
+  test('goes back to a copy if the old version would misread the files of the new one', async () => {
+    const object = await startShelf()
+    const difference = 'read("a") was "first", and is "#2 first" after the rollback'
+    expect(await publish('v2-converting')).toEqual({ calls: 2, unchecked: ['has'], failures: [difference] })
+    expect((await peer.control.status()).problems.join()).toContain(difference)
+    expect((await peer.control.why()).versions.at(-1)?.back).toContain('LOST')
+    await upgradeAndGoBack(async () => object.put('b', await object.read('a')))
+    expect((await object.list()).names).toEqual(['a'])
+    expect(await object.read('a')).toBe('first')
+  })
+
+  test.runIf(runsEverything)('keeps the calls of the trial if the round trip has passed', async () => {
+    const object = await startShelf()
+    expect(await publish('v2-harmless')).toMatchObject({ failures: [] })
+    expect(await instar('upgrade', 'rehearse')).toMatch(/going back +exact.*\n +not compared +has/)
+    await upgradeAndGoBack(() => object.put('b', 'second'))
+    expect(await object.read('b')).toBe('second')
+  })
+
+  test.runIf(runsEverything)('does not pass a round trip that had no data to compare', async () => {
+    await start('v1')
+    expect(await publish('v2-converting')).toMatchObject({
+      failures: ['no query returned data that could be compared']
+    })
+  })
+})
+
+describe.runIf(runsEverything)('a program', () => {
+  const connect = async () => (await network.client()).object(shelfApi, peer.id, atVersion1)
+
+  test.each([
+    ['harmless', /^$/, ['a', 'b']],
+    ['converting', /^read\({"name":"a"}\) was "first", and is "#2 first"/, ['a']],
+    ['marking', /^version 1 does not start again after version 2: .*newer format/, ['a']],
+    ['unrehearsed', /^a rehearsal may not start the program of version 2/, ['a']]
+  ])('goes back from the %s release to files that it can read, also after kill -9', async (release, failure, names) => {
+    await start('program', ['--allow-programs'])
+    const before = await connect()
+    await before.put({ name: 'a', body: 'first' })
+    expect((await publish(`program-${release}`))?.failures.join()).toMatch(failure)
+    await upgradeAndGoBack(async () => {
+      await before.put({ name: 'b', body: 'second' })
+      await peer.kill()
+      await peer.start()
+    })
+    const after = await connect()
+    expect((await after.list({})).texts.map(each => each.name)).toEqual(names)
+    expect(await after.read({ name: 'a' })).toBe('first')
+  })
+
+  test('shows its output in the log and its stored limits in the status', async () => {
+    await start('program', ['--allow-programs', '--program-memory', '1.5G', '--program-cpus', '2'])
+    await peer.stop()
+    await peer.start({ words: ['--program-cpus', 'none'] })
+    const { pid } = await (await connect()).list({})
+    expect(await instar('log')).toMatch(new RegExp(`"version":1,"source":"program".*release first has pid ${pid}`))
+    expect(await instar('status')).toMatch(
+      /programs memory limit 1536 MiB NOT enforced \(.*cgroup.*\), no processor limit/
+    )
+  })
+})
