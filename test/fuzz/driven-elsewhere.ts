@@ -23,6 +23,7 @@ export const driven: Readonly<Record<string, string>> = {
   'node:readChunkAt': 'compares bytes with their digest',
   'node:openPartialBundle': 'parseManifest, then bytes that are compared with their digest',
   'node:readStateVersion': opens,
+  'node:readProc': 'returns a text of the kernel unchanged',
   'node:readOrMakeIdentity': 'the key that this peer made; the tests of the data directory damage it',
   'node:readGenesisSeed': 'what `instar network create` left here; its tests damage it',
   'node:openDataDirectory': opens,
