@@ -38,7 +38,7 @@ class Counter {
   fillHeap () { const all = []; while (true) all.push({ n: all.length }) }
   fillBuffers () { const all = []; while (true) all.push(Buffer.alloc(4 * 1024 * 1024, 1)) }
 }
-// Imitates a minified bundle, in which only the `name` property keeps the real class name.
+// Imitates a minified bundle, in which only the name property keeps the real class name.
 class e extends Counter {
   static { Object.defineProperty(this, 'name', { value: 'FutureCounter' }) }
   constructor (ctx) { super(ctx) }
