@@ -27,6 +27,7 @@ function connect(handlers: Partial<Handlers>) {
       simulationFailed: note,
       unreadable: note,
       timers: note,
+      program: () => undefined,
       crashed: note
     }
   })
