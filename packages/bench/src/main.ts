@@ -7,6 +7,7 @@ import { createProgress } from './output/progress.js'
 import { toTable } from './output/table.js'
 import { catchUpSuite } from './catch-up/suite.js'
 import { hostSuite } from './host/suite.js'
+import { httpSuite } from './http/suite.js'
 import { peerSuite } from './peer/suite.js'
 import { rosterSuite } from './roster/suite.js'
 import { rpcSuite } from './rpc/suite.js'
@@ -18,6 +19,7 @@ import type { Suite } from './suite.js'
 
 const suites: readonly Suite[] = [
   rpcSuite,
+  httpSuite,
   peerSuite,
   hostSuite,
   spreadSuite,

@@ -1,9 +1,11 @@
 import { createHash } from 'node:crypto'
 import { generateKeyPairFromSeed } from '@libp2p/crypto/keys'
-import { crc32c, encodeAnnouncement, InstarError, type Announcement } from '@instar/core'
+import { CallError, crc32c, encodeAnnouncement, InstarError, type Announcement } from '@instar/core'
 import { headsOf } from '@instar/signer'
+import { fromHttpRequest, pathPattern } from '@instar/simulator-runtime/codec'
 import { readLine } from '../../../packages/node/dist/audit/audit-line.js'
 import { parseFaults } from '../../../packages/node/dist/engine/faults.js'
+import { parseRequestHead } from '../../../packages/node/dist/http/request-head.js'
 import { parseReport } from '../../../packages/node/dist/host/watch-report.js'
 import {
   openAnnouncement,
@@ -170,6 +172,17 @@ function diskDecoders(heads: object): readonly Decoder[] {
       covers: ['node:parseReport'],
       seeds: [seed(report), seed({ ...report, type: 'memory', usedMiB: 1, limitMiB: 2 })],
       decode: bytes => parseReport(Buffer.from(bytes).toString())
+    },
+    {
+      name: 'URL and token of an HTTP request',
+      covers: ['node:parseRequestHead'],
+      seeds: [seed('/notes/a%20b?tag=1&tag=2&instar-version=2\nBearer instar_secret')],
+      decode(bytes) {
+        const [url, authorization] = Buffer.from(bytes).toString('latin1').split('\n')
+        const head = parseRequestHead({ method: 'GET', url, headers: { authorization } })
+        return fromHttpRequest(pathPattern('/notes/{id}'), head.url, undefined)
+      },
+      mayThrow: thrown => thrown instanceof CallError && thrown.code === 'InvalidInput'
     },
     {
       name: 'fault words',

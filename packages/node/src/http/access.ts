@@ -69,7 +69,7 @@ export function assertInScope(token: ShownToken, head: RequestHead, { className,
     ambiguousPath.test(path) ||
     contract.findLoosely(verb, path) !== method ||
     Object.keys(headers).some(each => overridingHeader.test(each)) ||
-    new URLSearchParams(url.slice(path.length)).has('_method')
+    (url !== path && new URLSearchParams(url.slice(path.length)).has('_method'))
   )
     throw new Refusal(
       'Forbidden',

@@ -33,7 +33,7 @@ export class ContractRoutes {
 
   /** Finds the method as a tolerant router would: after percent-decoding, and ignoring case. */
   findLoosely(verb: string, path: string): RoutedMethod | undefined {
-    const decoded = unescape(path)
+    const decoded = path.includes('%') ? unescape(path) : path
     return this.methods.find(
       ({ verbs, anyCase }) => verbs.includes(verb) && (anyCase.test(decoded) || anyCase.test(path))
     )

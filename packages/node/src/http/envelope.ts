@@ -16,7 +16,7 @@ export function isHttpCaller(caller: string): boolean {
   return caller.startsWith(prefix)
 }
 
-type Request = readonly [verb: string, headers: HttpExchange['headers'], args: Uint8Array]
+type Request = readonly [verb: string, headers: readonly string[], args: Uint8Array]
 type Result = readonly [status: number | undefined, headers: readonly string[], result: Uint8Array]
 
 export function toEnvelope(...request: Request): Uint8Array {
@@ -35,7 +35,9 @@ export async function answerInEnvelope(
   envelope: Uint8Array,
   call: (args: Uint8Array, http: HttpExchange) => Promise<Uint8Array>
 ): Promise<Uint8Array> {
-  const [callerVerb, headers, args] = decodeValue(envelope) as Request
+  const [callerVerb, list, args] = decodeValue(envelope) as Request
+  const headers: Record<string, string> = {}
+  for (let at = 0; at < list.length; at += 2) headers[list[at] as string] = list[at + 1] as string
   let last: { status?: number; headers: string[] } = { headers: [] }
   const cookies: string[] = []
   const result = await call(args, {

@@ -102,19 +102,18 @@ export class Exchange implements Cancellation {
     throw new Refusal('TooLarge', `The body of this request can have at most ${bytesMax} bytes.`)
   }
 
-  /** Returns the headers for the service, without those in `dropped`. They name the caller and its address. */
-  headersWithout(dropped: ReadonlySet<string>): Record<string, string> {
+  /** Returns the names and values of the headers for the service, without those in `dropped`. They name the caller and its address. */
+  headersWithout(dropped: ReadonlySet<string>): string[] {
     const { headers } = this.head
-    const kept: Record<string, string> = {}
+    const kept: string[] = []
     for (const name in headers) {
       const value = headers[name]
-      // CGI and WSGI treat `_` like `-`, so a caller could pose as another with `Instar_Caller`.
-      if (typeof value === 'string' && !dropped.has(name) && name !== 'instar_caller') kept[name] = value
+      if (typeof value === 'string' && !dropped.has(name) && name !== 'x-forwarded-for') kept.push(name, value)
     }
-    const before = kept['x-forwarded-for']
+    const before = headers['x-forwarded-for']?.toString()
     const address = this.request.socket.remoteAddress ?? 'unknown'
-    kept['x-forwarded-for'] = before === undefined ? address : `${before}, ${address}`
-    kept['instar-caller'] = this.caller
+    kept.push('x-forwarded-for', before === undefined ? address : `${before}, ${address}`)
+    kept.push('instar-caller', this.caller)
     return kept
   }
 

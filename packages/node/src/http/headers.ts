@@ -1,7 +1,9 @@
 /** Headers that describe one connection (RFC 9110, 7.6.1), or that only the peer may set. They are never passed on. */
 export const ownHeaders: ReadonlySet<string> = new Set([
   ...['connection', 'keep-alive', 'proxy-connection', 'proxy-authorization', 'te', 'trailer', 'transfer-encoding'],
-  ...['upgrade', 'http2-settings', 'expect', 'instar-token', 'instar-version', 'instar-caller']
+  ...['upgrade', 'http2-settings', 'expect', 'instar-token', 'instar-version', 'instar-caller'],
+  // CGI and WSGI treat `_` like `-`, so a caller could pose as another with this spelling.
+  'instar_caller'
 ])
 
 /** Headers that describe one request or its exact bytes. A translator makes them wrong, in both directions. */

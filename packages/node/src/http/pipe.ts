@@ -20,6 +20,8 @@ export interface PipeInit {
   readonly onStream: () => void
 }
 
+const lengthHeader = new Set(['content-length'])
+const bodilessVerbs = new Set(['GET', 'HEAD', 'OPTIONS', 'DELETE'])
 const notSent = new Set([...ownHeaders, 'content-length'])
 
 /** Passes one request to the running program, and its answer back. Each side can slow down the other. */
@@ -97,6 +99,8 @@ export class Pipe {
       if (bytes > (this.#init.keeping?.keptBytesMax ?? 0)) this.#kept = undefined
       this.#kept?.push(part)
       if (exchange.aborted) this.#onCallerGone()
+      // Ending together with the last part saves a system call.
+      else if (answer.complete && answer.readableLength === 0) response.end(part)
       else if (!response.write(part) && this.#kept === undefined) {
         answer.pause()
         response.once('drain', () => answer.resume())
@@ -150,13 +154,13 @@ export class Pipe {
   }
 }
 
-const lengthHeader = new Set(['content-length'])
-
 /** The peer itself states where the body ends, so that the program cannot take a part of the body for a second request. */
-function headersOf(exchange: Exchange): Record<string, string> {
+function headersOf(exchange: Exchange): string[] {
   const headers = exchange.headersWithout(notSent)
   const bytes = exchange.body?.byteLength ?? exchange.announcedBytes
-  if (bytes === undefined) headers['transfer-encoding'] = 'chunked'
-  else if (bytes > 0) headers['content-length'] = `${bytes}`
-  return exchange.isWebSocket ? { ...headers, connection: 'Upgrade', upgrade: 'websocket' } : headers
+  if (bytes === undefined) headers.push('transfer-encoding', 'chunked')
+  else if (bytes > 0 || !bodilessVerbs.has(exchange.head.verb)) headers.push('content-length', `${bytes}`)
+  if (exchange.head.headers.host === undefined) headers.push('host', 'localhost')
+  if (exchange.isWebSocket) headers.push('connection', 'Upgrade', 'upgrade', 'websocket')
+  return headers
 }

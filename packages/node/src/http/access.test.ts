@@ -1,0 +1,78 @@
+import { expect, test } from 'vitest'
+import { startListener } from '../../test/http-listener.js'
+import { authenticate } from './access.js'
+import { parseRequestHead } from './request-head.js'
+
+test('a caller on another machine needs a token, and so does every caller if the operator requires it', () => {
+  const head = parseRequestHead({ method: 'GET', url: '/', headers: { host: 'localhost' } })
+  const from = (address: string, requireToken = false) =>
+    authenticate(head, address, { address: '0', requireToken }, { find: () => undefined })
+  for (const address of ['127.0.0.1', '::1', '::ffff:127.0.0.1']) expect(from(address)).toBeUndefined()
+  for (const address of ['192.0.2.1', '::ffff:192.0.2.1', '2001:db8::1']) expect(() => from(address)).toThrow('Bearer')
+  expect(() => from('127.0.0.1', true)).toThrow('Bearer')
+})
+
+test('foreign web pages, rebound host names and forwarded requests need a token', async () => {
+  const { ask, tokens } = await startListener()
+  const { secret } = await tokens.create({ name: 'shop' })
+  for (const [status, headers] of [
+    [403, { origin: 'https://foreign.example' }],
+    [403, { origin: 'https://foreign.example', connection: 'upgrade', upgrade: 'websocket' }],
+    [403, { host: 'rebound.example', origin: 'http://rebound.example' }],
+    [403, { 'sec-fetch-site': 'cross-site', 'sec-fetch-dest': 'image' }],
+    [401, { 'x-forwarded-for': '192.0.2.1' }],
+    [401, { 'instar-token': 'instar_wrong' }]
+  ] as const) {
+    expect(await ask('GET /notes/1', headers)).toMatchObject({ status, body: { executed: 'no' } })
+    expect(await ask('GET /notes/1', { ...headers, 'instar-token': secret })).toMatchObject({ status: 200 })
+  }
+})
+
+test('an allowed web page passes the preflight, and can read answers and errors', async () => {
+  const origin = 'https://app.example'
+  const { ask } = await startListener({ settings: { origins: [origin] } })
+  const headers = { 'access-control-allow-origin': origin }
+  const question = { 'access-control-request-method': 'PUT', 'access-control-request-headers': 'instar-version' }
+  expect(await ask('OPTIONS /notes/1', { origin, ...question })).toMatchObject({
+    status: 204,
+    headers: { ...headers, 'access-control-allow-methods': 'PUT', 'access-control-allow-headers': 'instar-version' }
+  })
+  expect(await ask('GET /notes/1', { origin })).toMatchObject({ status: 200, headers })
+  expect(await ask('GET /notes/1', { origin, 'instar-version': '2' })).toMatchObject({ status: 503, headers })
+  expect(await ask('OPTIONS /notes/1', { origin: `${origin}.org`, ...question })).toMatchObject({ status: 403 })
+})
+
+test("the program learns the caller's true name, and never the secret", async () => {
+  const { ask, tokens } = await startListener()
+  const { secret } = await tokens.create({ name: 'shop' })
+  const forged = { 'instar-caller': 'forged', instar_caller: 'forged' }
+  for (const { body } of [
+    await ask('GET /a?b=1', { ...forged, authorization: `Bearer ${secret}` }),
+    await ask('GET /a?b=1', { ...forged, 'instar-token': secret }),
+    await ask(`GET /a?instar-token=${secret}&b=1&instar-version=1`)
+  ]) {
+    expect(body).toMatchObject({ url: '/a?b=1', headers: { 'instar-caller': 'http:shop' } })
+    expect(JSON.stringify(body)).not.toMatch(/instar_|forged/)
+  }
+})
+
+test('a token reaches only the class and the methods in its scope, however the path is spelled', async () => {
+  const { ask, tokens } = await startListener()
+  const reader = { 'instar-token': (await tokens.create({ name: 'a', class: 'Notes', methods: ['read'] })).secret }
+  const stranger = { 'instar-token': (await tokens.create({ name: 'b', class: 'Mail' })).secret }
+  expect(await ask('GET /notes/a%20b', reader)).toMatchObject({ status: 200 })
+  for (const id of ['secrets', 'Secrets', '%73ecrets', '..', '%2e', 'a%2Fb', 'a;b', 'a/b', '1?_method=GET'])
+    expect(await ask(`GET /notes/${id}`, reader), id).toMatchObject({ status: 403 })
+  expect(await ask('DELETE /notes/1', reader)).toMatchObject({ status: 403 })
+  expect(await ask('GET /notes/1', { ...reader, 'x-http-method-override': 'GET' })).toMatchObject({ status: 403 })
+  expect(await ask('GET /notes/1', stranger)).toMatchObject({ status: 403 })
+  const { body } = await ask('GET /notes/1', { ...reader, connection: 'upgrade', upgrade: 'other' })
+  expect(body).toHaveProperty('url')
+  expect(body).not.toHaveProperty('headers.upgrade')
+})
+
+test('revoking a token ends its open streams', async () => {
+  const { begin, tokens } = await startListener({ program: (_, response) => response.flushHeaders() })
+  const stream = await begin('GET /events', { 'instar-token': (await tokens.create({ name: 'a' })).secret })
+  await Promise.all([expect(stream.toArray()).rejects.toThrow('aborted'), tokens.revoke('a')])
+})
