@@ -114,3 +114,20 @@ test.runIf(runsEverything)('a retired version answers 410, also to callers for w
   await serves(2)
   expect(await ask('POST /posts')).toMatchObject({ status: 410 })
 })
+
+test.runIf(runsEverything)('a class with declared routes validates, answers and describes them', async () => {
+  await start('http/trees')
+  const tree = '{"children":[]}'
+  expect(await ask('POST /trees', {}, tree)).toMatchObject({ status: 201, body: { children: [] } })
+  expect(await ask('POST /trees', {}, '{}')).toMatchObject({ status: 400 })
+  expect(await ask('POST /trees', {}, 'a=1')).toMatchObject({ status: 415 })
+  expect(await ask('POST /trees', { origin: peer.httpUrl }, tree)).toMatchObject({ status: 415 })
+  expect(await ask('GET /trees/7?depth=2')).toMatchObject({ status: 404, body: { id: '7', query: { depth: 2 } } })
+  expect(await ask('DELETE /trees/7')).toMatchObject({ status: 204 })
+  expect(await ask('GET /bytes?args=["abc"]')).toMatchObject({ body: 'YWJj' })
+  const children = { items: { $ref: '#/components/schemas/plant.body' } }
+  expect((await ask('GET /.instar/openapi.json')).body).toMatchObject({
+    paths: { '/trees/{id}': { get: { parameters: [{ name: 'id' }, { name: 'depth' }, { name: 'Instar-Version' }] } } },
+    components: { schemas: { 'plant.body': { properties: { children } } } }
+  })
+})

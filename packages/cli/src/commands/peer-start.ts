@@ -34,7 +34,7 @@ export function addPeerStart(peer: Command, io: Io): void {
     .command('start')
     .summary('start a peer')
     .description(
-      'Runs a peer in the foreground and prints its events. Ctrl-C stops it after running calls have ended. A second Ctrl-C stops it immediately. In both cases it continues at its next start with the same state. The options for addresses, confinement and metrics are stored, so you need to give them only once.'
+      'Runs a peer in the foreground and prints its events. Ctrl-C stops it after running calls have ended. A second Ctrl-C stops it immediately. In both cases it continues at its next start with the same state. The options for addresses, HTTP, confinement and metrics are stored, so you need to give them only once.'
     )
     .option('--data <dir>', 'data directory of the peer (default: $INSTAR_DATA, or .instar in this folder)')
     .option(

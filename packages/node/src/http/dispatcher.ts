@@ -17,7 +17,7 @@ import { answerOf, argumentsOf, callHost } from './host-calls.js'
 import { Idempotency, type Keyed } from './idempotency.js'
 import type { KeyStore } from './key-store.js'
 import type { HttpLimits } from './limits.js'
-import { openApiOf, openApiPath } from './openapi.js'
+import { toOpenApi, openApiPath } from './openapi.js'
 import { Pipe } from './pipe.js'
 import { Refusal, type Answer } from './problem.js'
 import { callHeader, chooseVersion, noRoute, routeRequest, type Served, type Target } from './route-request.js'
@@ -191,7 +191,7 @@ export class Dispatcher {
     if (token !== undefined) assertClass(token, at.className)
     const { value } = await callHost(rpc.router, exchange, callHeader(at, contractMethod, limits.callMs), [])
     const methods = at.contract.methods.filter(({ name }) => token?.methods?.includes(name) !== false)
-    const document = openApiOf(at, methods, (value as { schemas: Record<string, MethodSchemas> }).schemas)
+    const document = toOpenApi(at, methods, (value as { schemas: Record<string, MethodSchemas> }).schemas)
     exchange.reply({
       status: 200,
       headers: ['content-type', 'application/json', 'instar-version', `${at.version}`],

@@ -18,7 +18,7 @@ const problemSchema = {
 }
 
 /** Describes one version in OpenAPI 3.1. A value whose validator has no JSON Schema appears as any JSON. */
-export function openApiOf(
+export function toOpenApi(
   { className, version }: ServedVersion,
   methods: readonly RoutedMethod[],
   schemasByMethod: Readonly<Record<string, MethodSchemas>>

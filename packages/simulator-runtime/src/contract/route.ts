@@ -20,7 +20,7 @@ export type PathNames<Path extends string> = Path extends `${string}{${infer Nam
 
 /** The only argument of a route: its path parameters, its query parameters and its body. */
 export type RouteArgument<Path extends string, Parameter, Q, Body> = Readonly<Record<PathNames<Path>, Parameter>> &
-  (Record<never, never> extends Q ? { readonly query?: Q | undefined } : { readonly query: Q }) &
+  (Partial<Q> extends Q ? { readonly query?: Q | undefined } : { readonly query: Q }) &
   (undefined extends Body ? { readonly body?: Body } : { readonly body: Body })
 
 /** A method of a contract that is also an HTTP route. */
