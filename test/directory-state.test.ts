@@ -29,7 +29,7 @@ test.runIf(runsEverything)(
     ]
     expect(await runInstar([...build, '--dry-run'])).toMatchObject({
       code: 2,
-      err: expect.stringContaining('nobody can be told of a command in its step') as string
+      err: expect.stringContaining('does not work with a class that keeps its state in files') as string
     })
 
     const answers: number[] = []

@@ -79,7 +79,7 @@ function reportText(report: RehearsalReport): Lines {
     report
   const filesWords = files === 0 ? '' : ` and ${files} files`
   return [
-    `The upgrade to v${version} works on a copy of the state of v${report.stateVersion}: ${report.runs} runs had the same result.`,
+    `The upgrade to v${version} works on a copy of the state of v${report.stateVersion}${report.runs > 1 ? `: ${report.runs} runs had the same result` : ''}.`,
     `  calls will wait     about ${toWords(Math.max(1, pauseMs))}`,
     `  transform           ${toWords(Math.max(1, transformMs))}`,
     `  state               ${entries} entries${filesWords}, ${toSizeWords(bytesBefore)}; afterwards ${report.entriesAfter} entries, ${toSizeWords(bytesAfter)}`,

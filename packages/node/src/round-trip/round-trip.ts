@@ -66,9 +66,13 @@ export async function makeRoundTrip(
     }
     const controls = await withHost(before, askAll)
     failure = `version ${upgraded.object.version} does not run on the copy`
-    await withHost(upgraded, askAll)
+    const newAnswers = await withHost(upgraded, askAll)
     failure = `version ${before.object.version} does not start again after version ${upgraded.object.version}`
-    return judge(queries, samples, controls, await withHost(back, askAll))
+    const result = judge(queries, samples, controls, await withHost(back, askAll))
+    const isDamaged = result.failures.length > 0 && result.unchecked.length < queries.length
+    if (!isDamaged || judge(queries, samples, controls, newAnswers).failures.length === 0) return result
+    const warning = `version ${upgraded.object.version} also answers differently, so the upgrade itself may lose data`
+    return { ...result, failures: [...result.failures, warning] }
   } catch (thrown) {
     signal.throwIfAborted()
     if (thrown instanceof InstarError && machineErrors.has(thrown.code)) throw thrown
