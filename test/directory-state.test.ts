@@ -44,7 +44,7 @@ test.runIf(runsEverything)(
       retireAfter: '1h'
     })
     const plan = await runInstar(['upgrade', 'plan', join(folder, 'proposal.json'), '--data', peer!.dataDirectory])
-    expect(plan.out).toMatch(/state +built anew .*kept in FILES/)
+    expect(plan.out).toMatch(/state +built during the upgrade.*kept in FILES/)
     await network.publish(peer!, folder)
     await peer!.until('serves version 2', status => status.served?.[1] === 2)
     expect((await peer!.control.why()).facades).toMatchObject([
