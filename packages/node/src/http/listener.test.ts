@@ -119,3 +119,11 @@ test('answers pipelined requests in order, and closes a connection with too many
   expect(await text(raw(requests))).toMatch(/"\/1".*"\/2".*"\/3"/s)
   await closed(raw(head('GET /a').repeat(4)))
 })
+
+test('ends the request to the program if a caller leaves before its WebSocket is accepted', async () => {
+  const { raw, server } = await startListener({ program: silent })
+  const caller = raw(head('GET /live', 'Connection: upgrade\r\nUpgrade: websocket\r\n'))
+  const [, response] = (await once(server, 'request')) as Arrival
+  caller.end()
+  await once(response, 'close')
+})

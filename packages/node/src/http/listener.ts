@@ -106,6 +106,10 @@ export class Listener {
     response.shouldKeepAlive = false
     response.on('finish', () => socket.destroySoon())
     socket.on('drain', () => response.emit('drain')).on('timeout', () => this.#onSilence(socket))
+    socket.on('end', () => {
+      // An accepted WebSocket first passes its last bytes on to the program.
+      if (response.statusCode !== 101) socket.destroy()
+    })
     socket.unshift(first)
     void this.#answer(connection, response, true)
   }
