@@ -1,0 +1,86 @@
+import { setTimeout as delay } from 'node:timers/promises'
+import type { LocalPeer } from '@instar/local-network'
+import { expect } from 'vitest'
+
+type Note = Readonly<{ id: number; text: string; done: boolean }>
+const shown = ({ done, ...note }: Note, version: number) =>
+  version === 1 ? { ...note, done } : { ...note, status: done ? 'done' : 'open' }
+
+/** One HTTP caller for each version of the notes service, and a model of their acknowledged calls. */
+export class NotesCallers {
+  longestMs = 0
+  errors = 0
+  readonly notes = new Map<string, Note>([['adopted', { id: 1, text: 'adopted', done: true }]])
+  /** The texts of POST requests with an unknown outcome. Each may exist once. */
+  readonly #unknown = new Set<string>()
+  readonly #peer: LocalPeer
+  #sent = 0
+  #lastError = 'no answer'
+
+  constructor(peer: LocalPeer) {
+    this.#peer = peer
+  }
+
+  /** Calls the versions while `work` runs, and then compares the service with the model. */
+  async during(work: () => Promise<unknown>, versions = [1, 2]): Promise<void> {
+    const over = new AbortController()
+    const calling = versions.map(async version => {
+      while (!over.signal.aborted) await this.round(version)
+    })
+    await Promise.all([work(), ...calling].map(each => each.finally(() => over.abort())))
+    for (const version of versions) await this.check(version)
+  }
+
+  /** Adds a note, marks every second note as done, and reads the note back. */
+  async round(version: number): Promise<void> {
+    const text = `note ${++this.#sent}`
+    const added = await this.#send(version, 'POST', '/notes', { text })
+    if (added === 'unknown') this.#unknown.add(text)
+    if (typeof added === 'string') return
+    const { id } = added as Note
+    expect(added).toEqual(shown({ id, text, done: false }, version))
+    const note = { id, text, done: id % 2 === 0 }
+    const [field, value] = version === 1 ? ['done', note.done] : ['status', note.done ? 'done' : 'open']
+    expect(await this.#repeat(version, 'PUT', `/notes/${id}/${field}`, value)).toEqual(shown(note, version))
+    this.notes.set(text, note)
+    expect(await this.#repeat(version, 'GET', '/notes')).toContainEqual(shown(note, version))
+  }
+
+  async check(version: number): Promise<void> {
+    const listed = (await this.#repeat(version, 'GET', '/notes')) as Note[]
+    const unknown = new Set(this.#unknown)
+    const expected = [...this.notes.values()].sort((a, b) => a.id - b.id).map(note => shown(note, version))
+    expect(
+      listed.filter(({ text }) => !unknown.delete(text)),
+      'the notes differ from the model'
+    ).toEqual(expected)
+  }
+
+  async #repeat(version: number, method: string, path: string, body?: unknown): Promise<object> {
+    for (const deadline = AbortSignal.timeout(60_000); !deadline.aborted;) {
+      const answer = await this.#send(version, method, path, body)
+      if (typeof answer !== 'string') return answer
+    }
+    throw new Error(`${method} ${path} of version ${version} keeps failing: ${this.#lastError}`)
+  }
+
+  /** Returns the answer. After an error, returns whether the request has run. */
+  async #send(version: number, method: string, path: string, body?: unknown): Promise<object | 'no' | 'unknown'> {
+    await delay(10)
+    const begun = performance.now()
+    let executed: 'no' | 'unknown' = 'unknown'
+    try {
+      const headers = { 'instar-version': `${version}` }
+      const response = await fetch(this.#peer.httpUrl + path, { method, headers, body: JSON.stringify(body) })
+      const answer = (await response.json()) as { executed?: string }
+      this.longestMs = Math.max(this.longestMs, performance.now() - begun)
+      if (response.ok) return answer
+      this.#lastError = JSON.stringify(answer)
+      if (answer.executed === 'no') executed = 'no'
+    } catch {
+      // The peer is down or has cut the connection, so the outcome is unknown.
+    }
+    this.errors++
+    return executed
+  }
+}
