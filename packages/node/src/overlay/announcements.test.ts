@@ -26,6 +26,17 @@ test('a new neighbour receives the announcements of all known peers at once', as
   expect([...late.statements.keys()].sort()).toEqual([first.id, second.id].sort())
 })
 
+test("a peer gossips a neighbour's own announcement that arrived by sync", async () => {
+  const first = await startPeer({ network })
+  const second = await startPeer({ network, bootstrap: [first.address] })
+  await until(() => first.announcements.followers().includes(second.id), 'the second peer subscribes')
+  await second.sync.stop()
+  const key = await generateKeyPair('Ed25519')
+  const { peer } = statementOf(key)
+  await first.announcements.hearFrom(peer, await sealAnnouncement(statementOf(key), key), 0)
+  await until(() => second.statements.has(peer), 'the second peer receives the announcement without a sync')
+})
+
 test('accepts only newer announcements, and keeps them across a restart', async () => {
   const peer = await startPeer({ network })
   const key = await generateKeyPair('Ed25519')

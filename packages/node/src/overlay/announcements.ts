@@ -281,7 +281,19 @@ class GossipedAnnouncements implements Announcements {
     const about = isVouched ? undefined : readStoredAnnouncement(envelope)?.peer
     if (about !== undefined && about !== neighbour && about !== overlay.peerId && (!counts || namedPeers.has(about)))
       return ignore('Hearsay', 'its sender is not trusted to report about this peer')
-    return this.submit(envelope, neighbour, ageMs)
+    const verdict = await this.submit(envelope, neighbour, ageMs)
+    if (verdict.verdict === 'accept' && verdict.value.peer === neighbour) await this.#relay(envelope)
+    return verdict
+  }
+
+  /**
+   * Gossips a neighbour's own announcement that arrived by sync (decision 102). Gossip would not relay the neighbour's copy, because this
+   * peer knows the announcement by then.
+   */
+  async #relay(envelope: Uint8Array): Promise<void> {
+    await this.#topic.publish(envelope).catch((thrown: unknown) => {
+      this.#init.log.debug({ cause: messageOf(thrown) }, 'could not relay an announcement')
+    })
   }
 
   get #roster() {
