@@ -269,6 +269,7 @@ export function createHostManager(init: HostManagerInit): HostManager {
     },
     keepStates: stay => serving?.host.keepStates(stay) ?? Promise.resolve(undefined),
     broken: () => (serving === undefined ? undefined : broken.get(serving.host)),
+    callCount: () => gate.counters().total,
     async stats() {
       const current = serving
       const counters = gate.counters()

@@ -55,6 +55,8 @@ export interface HostManager extends HostPort {
   unreadConfig(values: ConfigValues): Promise<readonly string[]>
   /** Returns the timers of the object. @throws InstarError Stopped if no host is running */
   timers(): HostProcess['timers']
+  /** Returns the number of calls since the peer started. Unlike `stats`, it does not ask the host process. */
+  callCount(): number
   stats(): Promise<HostStats>
   /** Deletes old states except the generations in `stay`. Returns the remaining states, or undefined if no host is running. */
   keepStates(stay: readonly number[] | 'all'): Promise<readonly OldState[] | undefined>

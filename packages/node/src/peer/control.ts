@@ -11,7 +11,7 @@ import type { PeerStatus } from '../control/schema/status.js'
 import type { AuditLog } from '../audit/audit-log.js'
 import type { Engine } from '../engine/engine.js'
 import type { FaultRecord } from '../host/fault-record.js'
-import type { HostManager, HostStats } from '../host/host-manager.js'
+import type { HostManager } from '../host/host-manager.js'
 import type { StageDetail } from '../host/switch-result.js'
 import type { StateRehearsalProgress } from '../host/rehearse-state.js'
 import type { PeerMetrics } from '../metrics/peer-metrics.js'
@@ -31,6 +31,7 @@ import { monoMs, wallMs } from './clock.js'
 import { tailOf } from './log.js'
 import { catchUp } from './catch-up.js'
 import { EventFeed } from './event-feed.js'
+import { HostStatsCache } from './host-stats-cache.js'
 import { pageOfPeers } from './known-peers.js'
 import { callForOperator, describeForOperator } from './operator-call.js'
 import type { PeerConfiguration } from './options.js'
@@ -86,30 +87,19 @@ export interface ControlledPeer extends PeerControl {
   close(): Promise<void>
 }
 
-const hostStatsEveryMs = 1000
-
 export function createPeerControl(init: PeerControlInit): ControlledPeer {
   const { engine, trust, overlay, host, rpc, config } = init
   const upload = createBundleUpload(init.bundles)
   const pausesMs = new Map<number, number>()
   let transform: StageDetail['transform']
-  let hostStats: HostStats | undefined
 
   const now = (): string => new Date(wallMs()).toISOString()
 
-  // Poll the host's statistics and cache them, so that a status request never waits for the host.
-  const polling = setInterval(() => {
-    host.stats().then(
-      stats => {
-        hostStats = stats
-        feed.statusChanged()
-      },
-      (thrown: unknown) => init.log.debug({ err: thrown }, 'the host did not report its status')
-    )
-  }, hostStatsEveryMs).unref()
+  const statsCache = new HostStatsCache({ host, onUpdate: () => feed.statusChanged(), now: monoMs, log: init.log })
 
   const status = (): PeerStatus => {
     const { host: hostState } = engine.state
+    const hostStats = statsCache.stats
     const problem = engine.problem()
     const admission = admissionStatus(init.admission, trust.state(), engine.state, wallMs())
     const stateBytes = init.stateSize.bytes()
@@ -210,7 +200,7 @@ export function createPeerControl(init: PeerControlInit): ControlledPeer {
     trustDocuments: async () => trustDocumentsOf(trust.state()),
     ...upload,
     tokens: init.tokens,
-    ...createTimerControl(host, init.log),
+    ...createTimerControl(host, init.log, () => statsCache.wake()),
     ...createConfigControl(init),
     ticket: () => encodeTicket({ network: config.network, addresses: overlay.addresses().slice(0, 16) }),
     call: (request, signal) => callForOperator(init, request, signal),
@@ -219,7 +209,10 @@ export function createPeerControl(init: PeerControlInit): ControlledPeer {
     log: linesMax => tailOf(init.logPath, linesMax),
     stop: init.stop,
     subscribe: listener => feed.subscribe(listener),
-    changed: () => feed.changed(),
+    changed() {
+      statsCache.wake()
+      feed.changed()
+    },
     stage(version, detail) {
       transform = detail.transform
       if (transform === undefined || version === undefined) return
@@ -251,7 +244,7 @@ export function createPeerControl(init: PeerControlInit): ControlledPeer {
       feed.send({ type: 'stopping', at: now() })
     },
     async close() {
-      clearInterval(polling)
+      statsCache.close()
       feed.close()
     }
   }

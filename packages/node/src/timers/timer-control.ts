@@ -7,7 +7,11 @@ import type { HostManager } from '../host/host-manager.js'
 import { routeOf } from './timer-runner.js'
 
 /** Creates the operations behind `instar timer`. */
-export function createTimerControl(host: HostManager, log: Logger): Pick<PeerControl, 'timers' | 'clearTimers'> {
+export function createTimerControl(
+  host: HostManager,
+  log: Logger,
+  onCleared: () => void
+): Pick<PeerControl, 'timers' | 'clearTimers'> {
   return {
     timers: async countMax =>
       (await host.timers().list(countMax)).map(({ revision, nextMs, everyMs, name, method, attempts }) => ({
@@ -23,6 +27,7 @@ export function createTimerControl(host: HostManager, log: Logger): Pick<PeerCon
     async clearTimers(target) {
       const cleared = await host.timers().clear('name' in target ? target : { revision: target.version })
       log.info({ target, cleared }, 'the operator has cleared timers')
+      onCleared()
       return cleared
     }
   }
