@@ -24,13 +24,14 @@ export class Queries {
     return this.#underWay.size
   }
 
-  /** @throws CallError */
-  async run(serving: Serving, facade: Facade, method: FacadeMethod, request: CallRequest): Promise<Uint8Array> {
+  /** @throws CallError synchronously if the query cannot begin */
+  run(serving: Serving, facade: Facade, method: FacadeMethod, request: CallRequest): Promise<Uint8Array> {
     const { limits, deadlines } = this.#requests
     if (method.disallowed !== undefined) throw disallowed(facade, method.name, method.disallowed)
     if (this.#underWay.size >= limits.queriesMax) throw busy(`${limits.queriesMax} queries are under way`)
     const args = argumentsOf(facade, method, request)
     const remainingMs = this.#requests.remainingMs(request)
+    if (request.signal.aborted) throw abandoned()
     const { store, simulations } = serving
     const id = this.begun++
     const query = new Query({
@@ -42,20 +43,21 @@ export class Queries {
       scope: this.#requests.scope(request, remainingMs),
       onFailures: failures => this.#lane.push(new Withdrawal(store, simulations, failures))
     })
+    // A synchronous query has ended already, so it needs no deadline and cannot be cancelled.
+    if (query.isOver) return query.answer
     this.#underWay.set(id, query)
-    const abandon = (): void => void query.cut(deadlineExceeded('the caller stopped waiting', 'no'))
+    const abandon = (): void => void query.cut(abandoned())
     const deadline = deadlines.add(remainingMs, () => {
       query.cut(deadlineExceeded(`${nameOf(facade)} did not answer ${method.name} in time`, 'no'))
     })
     request.signal.addEventListener('abort', abandon)
-    if (request.signal.aborted) abandon()
-    try {
-      return await query.answer
-    } finally {
+    const forget = (): void => {
       this.#underWay.delete(id)
       deadline.cancel()
       request.signal.removeEventListener('abort', abandon)
     }
+    query.answer.then(forget, forget)
+    return query.answer
   }
 
   /** Warns queries that the host is about to stop. Only queries that are waiting for another peer are affected. */
@@ -70,4 +72,8 @@ export class Queries {
   async settled(): Promise<void> {
     await Promise.allSettled([...this.#underWay].map(([, each]) => each.answer))
   }
+}
+
+function abandoned(): CallError {
+  return deadlineExceeded('the caller stopped waiting', 'no')
 }

@@ -23,21 +23,26 @@ export interface QueryInit {
 
 /** One query. It reads the state as it was when the query began. So it can run at the same time as commands. */
 export class Query {
-  readonly answer: Promise<Uint8Array>
   readonly #init: QueryInit
-  readonly #settle: { resolve(answer: Uint8Array): void; reject(error: unknown): void }
   readonly #access: QueryAccess
   #scope: Scope
   #over = false
+  readonly #settle = Promise.withResolvers<Uint8Array>()
 
   constructor(init: QueryInit) {
-    const { promise, resolve, reject } = Promise.withResolvers<Uint8Array>()
-    this.answer = promise
     this.#init = init
-    this.#settle = { resolve, reject }
     this.#access = new QueryAccess(init.store)
     this.#scope = this.#newScope()
     void this.#run(init.facade, [])
+  }
+
+  get answer(): Promise<Uint8Array> {
+    return this.#settle.promise
+  }
+
+  /** True once the query has its result or error. If its method is synchronous, this is true as soon as the query is created. */
+  get isOver(): boolean {
+    return this.#over
   }
 
   /** Ends the query with an error. Returns false if the query has already ended. */
@@ -57,7 +62,8 @@ export class Query {
     const method = facade.methods.get(asked.name) ?? asked
     try {
       const valid = args()
-      const value = await this.#scope.execute(facade, method, valid instanceof Promise ? await valid : valid)
+      const result = this.#scope.execute(facade, method, valid instanceof Promise ? await valid : valid)
+      const value = isThenable(result) ? await result : result
       const answer = validate(method.output, value, flaw =>
         outOfContract(facade, method.name, `its answer is invalid: ${flaw}`)
       )
@@ -108,4 +114,8 @@ export class Query {
     this.#scope.end('the request has been answered')
     this.#access.release()
   }
+}
+
+function isThenable(value: unknown): value is PromiseLike<unknown> {
+  return typeof (value as Partial<PromiseLike<unknown>> | null | undefined)?.then === 'function'
 }

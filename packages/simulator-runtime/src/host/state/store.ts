@@ -175,7 +175,8 @@ export class Store {
     if (layer.entries.size === 0) return
     const sync = this.#sync || this.#syncNext
     this.#syncNext = false
-    await this.db.batch(toOperations(layer), { sync })
+    // `level` copies the options into every operation, which is slow unless they are empty.
+    await this.db.batch(toOperations(layer), sync ? { sync } : {})
   }
 
   #notifyIdle(): void {
