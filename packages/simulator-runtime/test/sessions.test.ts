@@ -57,6 +57,23 @@ describe('a session', () => {
     expect(await both()).toEqual([48, 52])
   })
 
+  it('keeps the answers of one batch across a kill, until the caller has confirmed the last of them', async () => {
+    // These commands fail without waiting, so they share a batch. A second run would fail with the code `Failed`.
+    const run = (seq: number, how: string, doneBelow = 1): Promise<unknown> =>
+      object.call(1, 'failAfterWriting', [how], { session, seq, doneBelow }).catch((error: unknown) => error)
+    const { commits } = object.host.stats()
+    await Promise.all([run(3, 'bug'), run(1, 'disallowed'), run(2, 'invalid')])
+    expect(object.host.stats().commits).toBe(commits + 1)
+    await object.crash()
+    expect(await run(1, 'failed')).toMatchObject({ code: 'Disallowed' })
+    expect(await run(2, 'failed')).toMatchObject({ code: 'InvalidInput' })
+    await move(4, 3)
+    await object.crash()
+    await move(5, 3)
+    expect(await run(3, 'failed', 3)).toMatchObject({ code: 'OutOfContract' })
+    expect(await run(2, 'failed')).toMatchObject({ code: 'AnswerTooOld' })
+  })
+
   it('runs a request again if a kill cut it off before its commit', async () => {
     expect(await move(1)).toBe(49)
     const cut = move(2)

@@ -263,7 +263,7 @@ export class Command implements LaneJob {
     const given = outcome instanceof CallError ? failures.filter(each => each.again) : failures
     const layer = outcome instanceof CallError || attempt === undefined ? new Layer() : attempt.written
     if (given.length > 0) simulations.adopt(simulations.without(given), layer)
-    turn?.keep(outcome, layer)
+    turn?.keep(outcome, layer, store.nextBatch)
     this.#changeTimers(outcome, attempt?.timers, layer)
     const sends = attempt?.sends?.take(layer) ?? []
     const waiting = sends.length === 0 ? [] : outbox.add(sends, layer)

@@ -3,6 +3,7 @@ import { CallError, isCallErrorCode, type CallErrorDetail } from '@instar/core'
 import { decodeValue, encodeValue } from '../../codec/codec.js'
 import { Layer, type ByteKey } from '../state/layer.js'
 import { storedEntries, type Database } from '../state/merged-entries.js'
+import { recordsIn, sessionOf, toEntryValue } from './record-groups.js'
 
 export type Outcome = Uint8Array | CallError
 
@@ -33,13 +34,6 @@ const recordSpace = { lower: 's!', lowerInside: true, upper: 's"', upperInside: 
 const headBytes = 12
 /** The maximum length of a stored error text. It matches the limit that `encodeFailure` in the rpc package applies when sending errors. */
 const textCharactersMax = 1000
-
-const nameAt = 2
-const nameEnd = 34
-
-export function recordKey(session: string, seq: number): ByteKey {
-  return `s!${session}!${seq.toString(16).padStart(14, '0')}`
-}
 
 export function encodeRecord({ doneBelow, use, version, method, content }: SessionRecord): Buffer {
   const body = encodeValue([version, method, ...content])
@@ -79,16 +73,18 @@ export function outcomeIn(record: Buffer | undefined, method: string): Outcome {
 
 export async function eachRecord(
   db: Database,
-  onRecord: (session: string, seq: number, head: RecordHead, record: Buffer) => void
+  onRecord: (session: string, seq: number, head: RecordHead, key: ByteKey) => void
 ): Promise<void> {
+  await eachEntry(db, (key, value) => {
+    for (const [seq, record] of recordsIn(key, value)) onRecord(sessionOf(key), seq, headOf(record), key)
+  })
+}
+
+async function eachEntry(db: Database, onEntry: (key: ByteKey, value: Buffer) => void): Promise<void> {
   const stored = storedEntries(db, recordSpace, { reverse: false, limit: -1 })
   try {
     for (let part = await stored.next(1000); part.length > 0; part = await stored.next(1000)) {
-      for (const [key, record] of part) {
-        const isWhole = record.byteLength >= headBytes
-        const head = isWhole ? { doneBelow: record.readUIntBE(0, 6), use: record.readUIntBE(6, 6) } : unknownHead
-        onRecord(key.slice(nameAt, nameEnd), Number.parseInt(key.slice(nameEnd + 1), 16), head, record)
-      }
+      for (const [key, value] of part) onEntry(key, value)
     }
   } finally {
     await stored.close()
@@ -103,11 +99,15 @@ export async function eachRecord(
  */
 export async function undoneAnswers(db: Database, version: number): Promise<Layer> {
   const layer = new Layer()
-  await eachRecord(db, (session, seq, head, record) => {
+  const marked = (record: Buffer): Buffer => {
     const [ranAt, method, kind] = bodyOf(record)
-    if ((kind !== 'answer' && kind !== 'digest') || !(Number(ranAt) > version)) return
-    const undone: SessionRecord = { ...head, version: Number(ranAt), method: String(method), content: ['undone'] }
-    layer.entries.set(recordKey(session, seq), encodeRecord(undone))
+    if ((kind !== 'answer' && kind !== 'digest') || !(Number(ranAt) > version)) return record
+    return encodeRecord({ ...headOf(record), version: Number(ranAt), method: String(method), content: ['undone'] })
+  }
+  await eachEntry(db, (key, value) => {
+    const records = recordsIn(key, value).map(([seq, record]) => [seq, marked(record)] as const)
+    const next = toEntryValue(key, records)
+    if (!next.equals(value)) layer.entries.set(key, next)
   })
   return layer
 }
@@ -116,7 +116,10 @@ export function tooOld(why: string): CallError {
   return new CallError('AnswerTooOld', { message: `the request ran before: ${why}`, executed: 'unknown' })
 }
 
-const unknownHead: RecordHead = { doneBelow: 1, use: 0 }
+function headOf(record: Buffer): RecordHead {
+  if (record.byteLength < headBytes) return { doneBelow: 1, use: 0 }
+  return { doneBelow: record.readUIntBE(0, 6), use: record.readUIntBE(6, 6) }
+}
 
 function bodyOf(record: Buffer | undefined): readonly unknown[] {
   try {

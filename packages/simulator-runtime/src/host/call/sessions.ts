@@ -1,14 +1,14 @@
 import { hash, randomBytes } from 'node:crypto'
 import { CallError, InFlightMap } from '@instar/core'
-import { toBytes, type ByteKey, type Layer } from '../state/layer.js'
+import type { ByteKey, Layer } from '../state/layer.js'
 import type { Database } from '../state/merged-entries.js'
 import { busy } from './failures.js'
+import { RecordGroups } from './record-groups.js'
 import {
   contentOf,
   eachRecord,
   encodeRecord,
   outcomeIn,
-  recordKey,
   tooOld,
   type Content,
   type Outcome
@@ -40,8 +40,8 @@ export interface Turn {
   begin(layer: Layer): void
   /** Registers the request's pending answer, so that a retry that arrives while the request runs can wait for it. */
   answeredBy(answer: Promise<Uint8Array>): void
-  /** Adds the outcome to the batch that stores the command's effects. */
-  keep(outcome: Outcome, layer: Layer): void
+  /** Adds the outcome to the batch that stores the command's effects. For `nextBatch`, see {@link RecordGroups.append}. */
+  keep(outcome: Outcome, layer: Layer, nextBatch?: Layer): void
   committed(): void
   /** Releases the request without storing an outcome. The caller can retry the request unless `begin` was called. */
   drop(): void
@@ -56,6 +56,7 @@ interface Session {
   doneBelow: number
   /** The sequence numbers of the requests that have a stored record. */
   readonly kept: Set<number>
+  readonly records: RecordGroups
   readonly running: InFlightMap<number, Promise<Uint8Array> | undefined>
   /** The sequence numbers of records that are no longer needed. The session's next request deletes these records. */
   stale: number[]
@@ -103,9 +104,10 @@ export class Sessions {
 
   static async read(db: Database, limits: SessionLimits, version: number): Promise<Sessions> {
     const sessions = new Sessions(db, limits, version)
-    await eachRecord(db, (name, seq, { doneBelow, use }) => {
+    await eachRecord(db, (name, seq, { doneBelow, use }, key) => {
       const session = sessions.#sessions.get(name) ?? sessions.#add(name)
       session.kept.add(seq)
+      session.records.found(seq, key)
       session.doneBelow = Math.max(session.doneBelow, doneBelow)
       session.lastUse = Math.max(session.lastUse, use)
       sessions.#uses = Math.max(sessions.#uses, use)
@@ -150,7 +152,7 @@ export class Sessions {
     const join = session.running.get(seq)
     if (join !== undefined) return { join }
     if (session.kept.has(seq)) {
-      return { answer: outcomeIn(this.#db.getSync(toBytes(recordKey(session.name, seq))), method) }
+      return { answer: outcomeIn(session.records.read(this.#db, seq), method) }
     }
     if (seq >= Math.max(doneBelow, session.doneBelow) + this.#limits.sessionWindow) {
       throw busy(`at most ${this.#limits.sessionWindow} requests of a session may be open`)
@@ -190,6 +192,7 @@ export class Sessions {
       lastUse: 0,
       doneBelow: 1,
       kept: new Set(),
+      records: new RecordGroups(name),
       running: new InFlightMap(),
       stale: []
     }
@@ -198,14 +201,19 @@ export class Sessions {
   }
 
   #turn(session: Session, seq: number, method: string): Turn {
+    let hasBegun = false
     return {
       answeredBy: answer => session.running.set(seq, answer),
       begin: layer => {
+        hasBegun = true
         session.kept.add(seq)
         this.#write(session, seq, method, ['begun'], layer)
       },
-      keep: (outcome, layer) =>
-        this.#write(session, seq, method, contentOf(outcome, this.#limits.keptAnswerBytesMax), layer),
+      keep: (outcome, layer, nextBatch) => {
+        const content = contentOf(outcome, this.#limits.keptAnswerBytesMax)
+        // The outcome must overwrite the record of `begin`, so it cannot join a group.
+        this.#write(session, seq, method, content, layer, hasBegun ? undefined : nextBatch)
+      },
       committed: () => {
         if (seq >= session.doneBelow) session.kept.add(seq)
         else session.stale.push(seq)
@@ -215,18 +223,20 @@ export class Sessions {
     }
   }
 
-  #write(session: Session, seq: number, method: string, content: Content, layer: Layer): void {
-    for (const old of session.stale) layer.entries.set(recordKey(session.name, old), null)
+  #write(session: Session, seq: number, method: string, content: Content, layer: Layer, nextBatch?: Layer): void {
+    for (const old of session.stale) session.records.delete(old, layer)
     session.stale = []
     for (const key of this.#forgotten) layer.entries.set(key, null)
     this.#forgotten = []
     const { doneBelow, lastUse: use } = session
     const record = encodeRecord({ doneBelow, use, version: this.#version, method, content })
-    layer.entries.set(recordKey(session.name, seq), record)
+    if (nextBatch === undefined) layer.entries.set(session.records.keyOf(seq), record)
+    else session.records.append(seq, record, layer, nextBatch)
   }
 
   #ended(session: Session, seq: number): void {
     if (!session.running.delete(seq) || session.running.size > 0) return
+    session.records.shrink()
     this.#count(session, 1)
     this.#makeRoom()
   }
@@ -257,7 +267,7 @@ export class Sessions {
     this.#count(found, -1)
     this.#sessions.delete(name)
     if (--owner.names === 0) this.#owners.delete(name.slice(0, tagDigits))
-    for (const seq of [...kept, ...stale]) this.#forgotten.push(recordKey(name, seq))
+    for (const seq of [...kept, ...stale]) this.#forgotten.push(found.records.keyOf(seq))
   }
 }
 

@@ -52,6 +52,11 @@ export class Store {
     return this.#flushing === undefined ? [this.#pending] : [this.#flushing, this.#pending]
   }
 
+  /** The writes that wait for the next batch. Only the store may change them. */
+  get nextBatch(): Layer {
+    return this.#pending
+  }
+
   /** Returns the value that the next command would read. */
   read(key: ByteKey): Buffer | undefined {
     const pending = this.#pending.get(key)
