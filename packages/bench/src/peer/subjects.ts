@@ -38,11 +38,15 @@ export async function measureProgram(args: readonly string[], rest: Rest): Promi
   }
 }
 
+/** A peer has written its code cache after this time. */
+const codeCachedAfterMs = 3500
+
 /** Measures a restarted peer and its host process. The peer's first start is not measured, because it also creates the data directory. */
 export async function measurePeer(build: Build, rest: Rest): Promise<Life> {
   const network = await build.createLocalNetwork({ classes: [build.benchClass] })
   try {
     const [peer] = (await network.startPeers(['peer'])) as [LocalPeer]
+    await delay(codeCachedAfterMs, undefined, { signal: rest.signal })
     await peer.stop()
     await peer.start()
     await peer.until('serves calls', ({ host }) => host.pid !== undefined)
