@@ -56,6 +56,6 @@ function saveCache(script, sourceChecksum) {
       rmSync(temporary, { force: true })
     }
   } catch {
-    // A confined host cannot write the cache, and neither can a peer in a read-only installation. The next start is only slower.
+    // A read-only installation has no cache. The next start is only slower.
   }
 }

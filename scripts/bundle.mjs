@@ -15,13 +15,12 @@ const packages = join(root, 'packages')
 const programs = {
   bundler: ['dist/inspect-child.js'],
   cli: ['dist/main.js'],
-  node: ['dist/host/watch-worker.js']
+  node: ['dist/host/child.js', 'dist/host/watch-worker.js']
 }
 
-/** The long-running programs, by package and name. They start through `bundle-loader.mjs`, which caches their compiled code. */
+/** The programs that start through `bundle-loader.mjs`, which caches their compiled code. Decision 101 says why the host does not. */
 const cachedPrograms = {
-  cli: { peer: 'dist/main.js' },
-  node: { child: 'dist/host/child.js' }
+  cli: { peer: 'dist/main.js' }
 }
 
 /** These packages load native code from their own folders, so they stay there. */
