@@ -14,7 +14,7 @@ export interface Running {
 /** A call that was running when its host process ended. */
 export interface RunningCall extends Running {
   readonly caller: string
-  readonly hops?: number | undefined
+  readonly hops?: number
   readonly isProbe?: true
 }
 

@@ -1,7 +1,7 @@
 import { CallError, messageOf, type CallErrorCode, type Routes } from '@instar/core'
 import type { CallHeader, Cancellation } from '@instar/rpc'
 import { contractMethod, openSessionMethod } from '@instar/simulator-runtime/codec'
-import type { HostCallHeader, HostPort } from '../host/host-port.js'
+import type { HostPort } from '../host/host-port.js'
 import type { CallOutcome } from '../metrics/call-tally.js'
 import type { CallCounters } from './call-counters.js'
 import { routeCall } from './route-call.js'
@@ -87,40 +87,14 @@ export function createRouter(init: RouterInit, count = createCountCall(init)): R
       throw failed(caller, header, routing.refusal)
     }
     try {
-      const result = await host.call(
-        toHostHeader(header, routing.revision, caller, call.remainingMs),
-        body,
-        call.signal
-      )
+      // The caller named in the header can be forged. Replace it with the connection's authenticated identity.
+      const { revision } = routing
+      const result = await host.call({ ...header, revision, caller, remainingMs: call.remainingMs }, body, call.signal)
       count(caller, header, 'ok')
       return result
     } catch (thrown) {
       throw failed(caller, header, toCallError(thrown))
     }
-  }
-}
-
-/**
- * Copies the fields that a caller may set. They are listed by name, because a spread with added fields is slow in V8.
- *
- * @param caller - the connection's authenticated identity. A caller named in the header could be forged.
- */
-function toHostHeader(header: CallHeader, revision: number, caller: string, remainingMs: number): HostCallHeader {
-  const { version, chainId, className, method, session, seq, doneBelow, isRepeat, hops, trail } = header
-  return {
-    version,
-    chainId,
-    className,
-    method,
-    session,
-    seq,
-    doneBelow,
-    isRepeat,
-    hops,
-    trail,
-    revision,
-    caller,
-    remainingMs
   }
 }
 

@@ -37,9 +37,9 @@ export interface CallHeader {
   /** The kind of the method in the caller's contract. Present if and only if `peer` is present. */
   readonly kind?: CallKind
   /** Number of peers that the call has passed through, at least 1. Absent if a client made the call. */
-  readonly hops?: number | undefined
+  readonly hops?: number
   /** The chain of methods that led to this call, for error messages; at most 200 bytes. See `extendTrail` in the core. */
-  readonly trail?: string | undefined
+  readonly trail?: string
 }
 
 export const callHeaderBytesMax = 1024
