@@ -20,6 +20,8 @@ export const driven: Readonly<Record<string, string>> = {
   'node:readAuditFile': 'readLine over a file',
   'node:openAuditLog': opens,
   'node:openLog': 'writes only',
+  'node:readRange': 'returns bytes of a file without interpreting them',
+  'node:readIfThere': 'returns bytes of a file without interpreting them',
   'node:readChunkAt': 'compares bytes with their digest',
   'node:openPartialBundle': 'parseManifest, then bytes that are compared with their digest',
   'node:readStateVersion': opens,

@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto'
-import { open } from 'node:fs/promises'
+import { closeSync, fstatSync, openSync, readSync } from 'node:fs'
+import { setImmediate } from 'node:timers/promises'
 import { chunkBytes, type Manifest, type ManifestFile } from '@instar/core'
 
 /** Creates the manifest of a bundle. It lists the files, sorted by path, with their sizes, their hashes and the hash of every chunk. */
@@ -19,22 +20,24 @@ export function manifestOf(files: ReadonlyMap<string, Uint8Array>): Manifest {
 
 /** Returns the size and the hashes of a file. Keeps only one chunk in memory. */
 export async function hashFile(path: string): Promise<Pick<ManifestFile, 'bytes' | 'sha256' | 'chunks'>> {
-  const file = await open(path)
+  // Synchronous calls are much faster for thousands of small files. The pause after each chunk lets the process react to Ctrl-C.
+  const file = openSync(path, 'r')
   try {
-    const { size } = await file.stat()
+    const { size } = fstatSync(file)
     const buffer = Buffer.allocUnsafe(Math.min(size, chunkBytes))
     const whole = createHash('sha256')
     const chunks = []
     for (let from = 0; from < size; from += chunkBytes) {
       const chunk = buffer.subarray(0, size - from)
-      const { bytesRead } = await file.read(chunk, 0, chunk.byteLength, from)
+      const bytesRead = readSync(file, chunk, 0, chunk.byteLength, from)
       if (bytesRead < chunk.byteLength) throw new Error(`${path} changed while it was read`)
       whole.update(chunk)
       chunks.push(sha256(chunk))
+      await setImmediate()
     }
     return { bytes: size, sha256: whole.digest('hex'), chunks }
   } finally {
-    await file.close()
+    closeSync(file)
   }
 }
 

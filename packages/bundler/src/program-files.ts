@@ -1,5 +1,5 @@
-import { constants } from 'node:fs'
-import { copyFile, mkdir, readdir, realpath, rm, stat, writeFile } from 'node:fs/promises'
+import { constants, mkdirSync, statSync } from 'node:fs'
+import { copyFile, readdir, realpath, rm, stat, writeFile } from 'node:fs/promises'
 import { dirname, join, relative, resolve, sep } from 'node:path'
 import {
   bundleBytesMax,
@@ -60,7 +60,7 @@ export async function writeProgramFiles(dir: string, { manifest, manifestBytes, 
   await rm(join(dir, 'files'), { recursive: true, force: true })
   for (const { path } of manifest.files) {
     const target = join(dir, 'files', path)
-    await mkdir(dirname(target), { recursive: true })
+    mkdirSync(dirname(target), { recursive: true })
     await copyFile(join(folder, path), target, constants.COPYFILE_FICLONE)
   }
   await writeFile(join(dir, 'manifest.json'), manifestBytes)
@@ -84,7 +84,7 @@ async function manifestOfFolder(folder: string, flawOfFile: (path: string) => st
       links.push({ path, target: nameOf(target) })
       continue
     }
-    const found = await stat(at)
+    const found = statSync(at)
     const flaw = found.isFile() ? flawOfFile(at) : `${path} is not a file, a folder or a link; remove it`
     if (flaw !== undefined) throw new Error(flaw)
     bytes += found.size

@@ -71,12 +71,14 @@ describe('a peer that does not allow programs', () => {
     expect(peer.isCommittedAt(2)).toBe(true)
   })
 
-  it('neither rehearses nor runs a program that it introduced while programs were allowed', () => {
+  it('does not upgrade to a program that it introduced while programs were allowed', () => {
     let config: Partial<PeerConfig> = onArm
     const schedule = { ...program(2).schedule, strategy: { type: 'manual' as const } }
     const peer = peerWith(() => config, classUpgrade(1), { ...program(2), schedule })
     config = {}
     restart(peer)
+    peer.input({ fact: 'operator', word: 'approve', version: 2 })
+    passMinute(peer)
     expect(peer.state.host).toMatchObject({ status: 'up', plan: { object: { version: 1 } } })
     expect(peer.state.versions.get(2)?.reason).toContain('--allow-programs')
   })

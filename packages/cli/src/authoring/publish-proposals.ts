@@ -32,7 +32,7 @@ export interface ReadyProposal {
 }
 
 /**
- * Publishes completely signed proposals, in the given order.
+ * Publishes completely signed proposals, in the given order, after uploading their bundles.
  * 1. Fetch the newest documents from all reachable peers. This finds a conflicting document with the same number.
  * 2. Give the signed documents to the local peer.
  * 3. Sign a new snapshot and timestamp with the online keys of the keystore. If it has none, wait until a peer with online keys does it.
@@ -49,11 +49,11 @@ export async function publishProposals(
   const isDry = options.dryRun === true
   for (const { proposal } of isDry ? [] : ready)
     if (proposal.kind === 'upgrade') await askIfIrreversible(proposal.change.descriptor, options, io, 'publish')
+  if (!isDry) await uploadAll(ready, options, io, output)
   const finished = await withPeer(options, io, async client => {
     await catchUp(client, output)
     const finished = await finish(ready, client, options, io)
     if (isDry) return finished
-    for (const { proposal, path } of ready) await upload(proposal, path, client, options, io, output)
     await submitDocuments(client, finished, output)
     return finished
   })
@@ -103,6 +103,25 @@ async function onlineKeysAt(
 ): Promise<OnlineKeys | undefined> {
   const { keys } = options
   return keys === undefined ? undefined : maybeOnlineKeysOf(await openKeystore({ ...options, keys }, io), state)
+}
+
+/** Uploads the bundles of all upgrades. `--timeout` does not limit the upload, because the files of a program can take minutes. */
+async function uploadAll(
+  ready: readonly ReadyProposal[],
+  options: PublishOptions,
+  io: Io,
+  output: Output
+): Promise<void> {
+  const proposals = ready.map(each => each.proposal)
+  if (proposals.every(each => each.kind !== 'upgrade')) return
+  const { finishProposals } = await import('@instar/signer')
+  // Check the proposals first, so that the author does not wait for an upload that cannot be published.
+  await withPeer(options, io, async client => {
+    await client.catchUp()
+    await finishProposals(proposals, await readTrustState(client), undefined, io.now())
+  })
+  for (const { proposal, path } of ready)
+    await withPeer(options, io, client => upload(proposal, path, client, options, io, output), 'endless')
 }
 
 async function upload(

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { text } from 'node:stream/consumers'
-import { CallError, InstarError } from '@instar/core'
+import { CallError, InstarError, manifestBytesMax } from '@instar/core'
 import { pino } from 'pino'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { ask, open } from '../../test/control/control-client.js'
@@ -215,7 +215,7 @@ describe('bad input', () => {
   })
 
   it('refuses a manifest above the maximum size', async () => {
-    const answer = await send('PUT', `/v1/bundles/${someBundle}/manifest`, new Uint8Array(1024 * 1024 + 1))
+    const answer = await send('PUT', `/v1/bundles/${someBundle}/manifest`, new Uint8Array(manifestBytesMax + 1))
     expect(answer).toMatchObject({ status: 422, body: { error: { code: 'BundleInvalid' } } })
   })
 })
