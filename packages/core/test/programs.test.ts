@@ -80,7 +80,8 @@ describe('a peer that does not allow programs', () => {
     peer.input({ fact: 'operator', word: 'approve', version: 2 })
     passMinute(peer)
     expect(peer.state.host).toMatchObject({ status: 'up', plan: { object: { version: 1 } } })
-    expect(peer.state.versions.get(2)?.reason).toContain('--allow-programs')
+    expect(peer.state.versions.get(2)?.phase).toBe('waiting')
+    expect(refusedProgram(peer.state)?.version).toBe(2)
   })
 })
 
