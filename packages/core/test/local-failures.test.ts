@@ -67,7 +67,14 @@ describe('entries that two peers cannot convert do not stop a third peer', () =>
     const attack: Attack = victim => {
       const { switching } = victim.state.host
       if (switching?.purpose === 'upgrade')
-        victim.done(switching.effect, { of: 'switchHost', ok: false, cause, restored: true, stateVersion: 1 })
+        victim.done(switching.effect, {
+          of: 'switchHost',
+          ok: false,
+          cause,
+          stage: 'transforming',
+          restored: true,
+          stateVersion: 1
+        })
     }
     expect(phaseOf(afterAttack(attack, classUpgrade), 2)).toBe('committed')
   })

@@ -1,4 +1,4 @@
-import { ClassicLevel } from 'classic-level'
+import { Level } from 'level'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -35,7 +35,7 @@ const settled = (): Promise<void> => until(() => sender.host.stats().outbox.wait
 
 it('a call leaves only when a power loss can neither undo its command nor bring back an earlier call', async () => {
   type Batch = [operations: Array<{ key: Buffer }>, options?: { sync?: boolean }]
-  const batches = vi.spyOn(ClassicLevel.prototype, 'batch').mock.calls as unknown as Batch[]
+  const batches = vi.spyOn(Level.prototype, 'batch').mock.calls as unknown as Batch[]
   const wasSynced: unknown[] = []
   post.before = () => {
     const lastOfOutbox = batches.findLast(([operations]) =>
