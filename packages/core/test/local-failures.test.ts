@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import type { ClassUpgrade } from '../src/index.js'
+import { sha256Hex, type CausedBy, type ClassUpgrade } from '../src/index.js'
 import { classUpgrade, twinUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -16,11 +16,15 @@ function wait(simulation: Simulation): void {
 
 /** Attacks two of three peers and restarts them. Then lets the third peer upgrade, and returns it. */
 function afterAttack(attack: Attack, upgrade: (version: number) => ClassUpgrade, compact = false): SimulatedPeer {
-  const simulation = new Simulation({ peers: 3, seed: 1, compact })
+  const config = () => ({ programs: { platform: 'linux-x64' } })
+  const simulation = new Simulation({ peers: 3, seed: 1, compact, config })
   const [other, ...victims] = simulation.peers as [SimulatedPeer, ...SimulatedPeer[]]
   for (const peer of simulation.peers) peer.boot()
   other.input({ fact: 'operator', word: 'hold' })
-  for (const { descriptor } of versions(2, version => ({ classes: [upgrade(version)] }))) simulation.publish(descriptor)
+  for (const { descriptor } of versions(2, version => ({ classes: [upgrade(version)] }))) {
+    simulation.publish(descriptor)
+    simulation.run(() => victims.every(victim => victim.state.host.status === 'up'))
+  }
   simulation.run(() => {
     for (const victim of victims) attack(victim)
     return victims.every(victim => /failed|wentBack/i.test(phaseOf(victim, 2) ?? ''))
@@ -118,5 +122,86 @@ describe('after callers have made two peers go back, a third peer', () => {
   it('does not try the version if going back would lose writes', () => {
     const byCopy = (version: number) => classUpgrade(version, { back: version === 1 ? 'none' : 'copy' })
     expect(phaseOf(afterAttack(strangers, byCopy), 2)).toBe('waiting')
+  })
+})
+
+function programUpgrade(version: number): ClassUpgrade {
+  const program = { files: { any: sha256Hex(`files ${version}`) }, run: ['./serve'], ready: '/', config: [] }
+  return classUpgrade(version, { state: 'directory', program, back: version === 1 ? 'none' : 'transform' })
+}
+
+function crash(victim: SimulatedPeer, suspect: number, by?: CausedBy): void {
+  const { status, switching, plan } = victim.state.host
+  if (status === 'up' && switching === undefined)
+    victim.input({ fact: 'hostExited', plan: plan!.plan, cause, crash: true, suspect, ...(by && { by }) })
+}
+
+function crashOnTrial(suspect: number, by?: CausedBy): Attack {
+  return victim => {
+    if (phaseOf(victim, 2) === 'trial') crash(victim, suspect, by)
+  }
+}
+
+/** Fails a starting host at the stage at which it starts its program. */
+function failStart(victim: SimulatedPeer, purpose: 'start' | 'introduce' | 'upgrade'): void {
+  const { switching } = victim.state.host
+  if (switching?.purpose !== purpose) return
+  const { effect: id } = switching
+  const stage = 'opened'
+  victim.input({ fact: 'switchStage', id, stage })
+  victim.done(id, { of: 'switchHost', ok: false, cause, stage, restored: false, stateVersion: victim.state.running })
+}
+
+describe('crashes that two peers cannot trace to a caller do not stop a third peer', () => {
+  function expectCommit(attack: Attack, upgrade: (version: number) => ClassUpgrade): void {
+    const other = afterAttack(attack, upgrade)
+    reportCalls(other, [])
+    expect(phaseOf(other, 2)).toBe('committed')
+  }
+
+  it('if a program ends on trial', () => expectCommit(crashOnTrial(2, 'unknown'), programUpgrade))
+
+  it('if a class crashes on trial', () => expectCommit(crashOnTrial(2, 'unknown'), twinUpgrade))
+
+  it('if the code that serves the old version crashes on trial', () =>
+    expectCommit(crashOnTrial(1, 'unknown'), twinUpgrade))
+
+  it('if a program on trial does not start again', () =>
+    expectCommit(victim => {
+      if (phaseOf(victim, 2) !== 'trial') return
+      crash(victim, 2, 'unknown')
+      failStart(victim, 'start')
+    }, programUpgrade))
+
+  it('if the old program does not start again while the new version is on probation', () =>
+    expectCommit(victim => {
+      if (phaseOf(victim, 2) !== 'probation') return
+      crash(victim, 1, 'unknown')
+      failStart(victim, 'start')
+    }, programUpgrade))
+
+  it('if the old program does not start again while the new version is being introduced', () =>
+    expectCommit(victim => failStart(victim, 'introduce'), programUpgrade))
+
+  it('if a new program that has no rehearsal does not start on their data', () => {
+    const unrehearsed = (version: number): ClassUpgrade => {
+      const upgrade = programUpgrade(version)
+      return { ...upgrade, transform: 'none', back: 'none', program: { ...upgrade.program!, rehearse: false } }
+    }
+    expectCommit(victim => failStart(victim, 'upgrade'), unrehearsed)
+  })
+})
+
+describe('crashes at two peers do stop a third peer', () => {
+  it.each([1, 2])('if the code of version %i crashes on trial outside any call', suspect => {
+    expect(phaseOf(afterAttack(crashOnTrial(suspect), twinUpgrade), 2)).toBe('waiting')
+  })
+
+  it.each([1, 2])('if the code of version %i crashes on trial, and going back loses writes', suspect => {
+    const byCopy = (version: number): ClassUpgrade => ({
+      ...programUpgrade(version),
+      back: version === 1 ? 'none' : 'copy'
+    })
+    expect(phaseOf(afterAttack(crashOnTrial(suspect, 'unknown'), byCopy), 2)).toBe('waiting')
   })
 })

@@ -37,7 +37,7 @@ export function hostExited(turn: Turn, fact: Extract<Fact, { fact: 'hostExited' 
   if (isObjects) host.broughtDown = [...host.broughtDown.slice(-7), { monoMs: now.monoMs, caller }]
   const onTrial = state.versions.get(state.running)
   if (onTrial?.phase === 'trial') {
-    if (isObjects) failedOnTrial(turn, onTrial, cause, caller)
+    if (isObjects) failedOnTrial(turn, onTrial, cause, by)
     else if (caller === undefined) onTrial.watchedMonoMs = now.monoMs
   }
   if (suspect === undefined) suspectNewest(turn, cause, by)
@@ -66,11 +66,11 @@ const suspectAfter = 2
 /**
  * Removes the newest future simulation object from a host that keeps failing. So new code does not harm callers of the old version (P2).
  */
-export function withdrawSuspect(turn: Turn, cause: string): void {
+export function withdrawSuspect(turn: Turn, cause: string, mayBeByStrangers = false): void {
   const { state } = turn
   const version = suspectedVersion(turn)
   if (version === undefined) return
-  failIntroduction(turn, version, cause)
+  failIntroduction(turn, version, cause, mayBeByStrangers)
   progressOf(state, version).isSuspected = true
 }
 

@@ -190,6 +190,8 @@ function switchFailed(
   const { host } = state
   const { purpose, version } = switching
   const isMachines = outcome.transient === true && !switching.isCancelled
+  // A program starts after the host has opened its state. Data that any caller has stored can make that start fail (decision 103).
+  const isProgramStart = switching.plan.object.program !== undefined && switching.stage === 'opened'
   if (purpose === 'upgrade' && version !== undefined) {
     const moved =
       outcome.stateVersion === switching.plan.object.version &&
@@ -205,7 +207,12 @@ function switchFailed(
     // The halt or the failure that cancelled the switch has already changed the phase.
   } else if (purpose === 'introduce' && version !== undefined && isComplete(turn, switching.plan)) {
     // If the machine lacked resources, that must not count as a failure of the version (§1).
-    if (!isMachines) setPhase(turn, version, 'introduceFailed', { cause: outcome.cause, reason: outcome.cause })
+    if (!isMachines)
+      setPhase(turn, version, 'introduceFailed', {
+        cause: outcome.cause,
+        reason: outcome.cause,
+        isLocal: isProgramStart
+      })
   }
   // If the stored state is already at the old version, the rollback has succeeded. Only the host still needs to start.
   if (purpose === 'goBack' && outcome.stateVersion !== switching.plan.object.version)
@@ -215,11 +222,9 @@ function switchFailed(
     host.retryMonoMs = now.monoMs + backoffMs(timing, host.failures)
     if (purpose === 'start' && !isMachines) {
       countCrash(turn, outcome.cause)
-      withdrawSuspect(turn, outcome.cause)
-      // A program starts after the host has opened its state. If that start fails, the version on trial is to blame.
+      withdrawSuspect(turn, outcome.cause, isProgramStart)
       const progress = state.versions.get(state.running)
-      if (progress?.phase === 'trial' && switching.plan.object.program !== undefined && switching.stage === 'opened')
-        failedOnTrial(turn, progress, outcome.cause, undefined)
+      if (progress?.phase === 'trial' && isProgramStart) failedOnTrial(turn, progress, outcome.cause, 'unknown')
     }
   }
 }
@@ -243,10 +248,12 @@ function upgradeFailed(turn: Turn, version: number, cause: string, isMachines: b
   const progress = progressOf(turn.state, version)
   progress.attempt++
   if (progress.attempt >= timing.upgradeAttemptsMax && !isMachines) {
+    const { log, lineage } = turn.state
+    const isProgram = lineage !== undefined && classAt(log, lineage, version).upgrade.program !== undefined
     return setPhase(turn, version, 'failed', {
       cause,
-      // A caller may have written an entry after the rehearsal that the transform cannot convert.
-      isLocal: needsRehearsal(turn.state, version),
+      // A caller may have written data that the transform cannot convert, or on which the new program does not start.
+      isLocal: isProgram || needsRehearsal(turn.state, version),
       reason: `${progress.attempt} attempts failed, the last one: ${cause}`
     })
   }

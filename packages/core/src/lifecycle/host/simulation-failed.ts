@@ -27,7 +27,7 @@ export function simulationFailed(turn: Turn, fact: Extract<Fact, { fact: 'simula
   if (revision > plan.object.revision && fact.transient === true) postpone(turn, revision, cause)
   else if (revision > plan.object.revision) futureFailed(turn, revision, cause, by)
   else if (revision < plan.object.revision && !(canGoBack(state, lineage) && isForTrial(turn, cause, by)))
-    pastFailed(turn, lineage, revision, cause)
+    pastFailed(turn, lineage, revision, cause, by)
 }
 
 /** When a past simulation object crashes the host this many times in a row, the peer retires the versions that it serves. */
@@ -52,7 +52,7 @@ export function broughtDown(turn: Turn, revision: number, cause: string, by: Cau
   const isRefused = enteredThrough(by, revision, object)
   if (revision > object) futureFailed(turn, revision, cause, by, isRefused)
   else if (canGoBack(state, lineage) ? !isForTrial(turn, cause, by) : times >= blamedAfter && !isRefused)
-    pastFailed(turn, lineage, revision, cause)
+    pastFailed(turn, lineage, revision, cause, by)
 }
 
 /**
@@ -75,7 +75,7 @@ function isForTrial(turn: Turn, cause: string, by: CausedBy | undefined): boolea
   const { versions, running } = turn.state
   const progress = versions.get(running)
   if (progress === undefined || by === undefined || by === 'unknown' || isEvidence(turn, progress, by)) return false
-  failedOnTrial(turn, progress, cause, by.caller)
+  failedOnTrial(turn, progress, cause, by)
   return true
 }
 
@@ -109,10 +109,10 @@ function postpone(turn: Turn, version: number, cause: string): void {
   host.building = new Set([...host.building].filter(each => each < version))
 }
 
-function pastFailed(turn: Turn, lineage: Lineage, revision: number, cause: string): void {
+function pastFailed(turn: Turn, lineage: Lineage, revision: number, cause: string, by: CausedBy | undefined): void {
   const { state } = turn
   if (canGoBack(state, lineage)) {
-    goBack(turn, state.running, cause)
+    goBack(turn, state.running, cause, by === 'unknown')
     return
   }
   // Do not retire the old version during a rollback to it, even though its simulation object may fail again in the meantime.

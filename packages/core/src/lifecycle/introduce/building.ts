@@ -21,11 +21,11 @@ export function isBuilding(state: PeerState, { version, phase }: VersionProgress
 }
 
 /** Ends an introduction whose code has failed in the host. While a twin is being built, an entry of any caller can be the cause. */
-export function failIntroduction(turn: Turn, version: number, cause: string): void {
+export function failIntroduction(turn: Turn, version: number, cause: string, mayBeByStrangers = false): void {
   const { state } = turn
   // A host begins the build before it reports the end of its switch.
   const isStarting = state.host.switching?.plan.future.some(each => each.revision === version && each.model === 'twin')
-  const isLocal = isStarting === true || isBeingBuilt(state, version)
+  const isLocal = mayBeByStrangers || isStarting === true || isBeingBuilt(state, version)
   setPhase(turn, version, 'introduceFailed', { cause, reason: cause, isLocal })
 }
 

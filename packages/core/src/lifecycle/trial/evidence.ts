@@ -33,7 +33,7 @@ export function isEvidence({ state, now }: Turn, { witnesses }: VersionProgress,
 
 /** Whether a trial has seen a failure that unknown callers cannot have caused alone. */
 export function hasTrialEvidence({ state, now }: Turn, { crashes, probes, figures }: TrialWatch): boolean {
-  if (crashes.own > 0 || probes.missed > 0) return true
+  if (crashes.isOutsideCalls || probes.missed > 0) return true
   const callers = new Set([...crashes.callers, ...(figures?.failing ?? []).map(({ caller }) => caller)])
   return [...callers].filter(caller => isVouchedCaller(state, caller, now)).length >= witnessesMin
 }

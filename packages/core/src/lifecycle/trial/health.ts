@@ -62,9 +62,9 @@ export interface TrialWatch {
   answered: number
   /**
    * Counts how often the object crashed its host or failed to serve an older version. `callers` lists the callers that triggered a failure,
-   * and `own` counts the failures without a known caller.
+   * and `own` counts the failures without a known caller. `isOutsideCalls` is true if one failure happened while no call was running.
    */
-  readonly crashes: { own: number; readonly callers: Set<string>; cause: string | undefined }
+  readonly crashes: { own: number; isOutsideCalls: boolean; readonly callers: Set<string>; cause: string | undefined }
   /** The number of probes missed in a row, the number of all answered probes, and the last error. */
   readonly probes: { missed: number; answered: number; cause: string | undefined }
   /** Why the trial failed, if the peer still runs the version. */
@@ -96,7 +96,7 @@ export function createTrialWatch(
     missedBefore: before.missed === true,
     figures: undefined,
     answered: 0,
-    crashes: { own: 0, callers: new Set(), cause: undefined },
+    crashes: { own: 0, isOutsideCalls: false, callers: new Set(), cause: undefined },
     probes: { missed: 0, answered: 0, cause: undefined },
     failure: undefined,
     unreadable: undefined,

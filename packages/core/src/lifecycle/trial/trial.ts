@@ -6,7 +6,7 @@ import { trustGate } from '../../gates/trust-gate.js'
 import { upgradeAt } from '../../version-log/version-log.js'
 import { hasTrialEvidence } from './evidence.js'
 import { countCrash, judgeTrial, usualShare, type TrialWatch } from './health.js'
-import type { Fact } from '../input.js'
+import type { CausedBy, Fact } from '../input.js'
 import { isSwitching } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { stopOf } from '../versions/stop.js'
@@ -100,7 +100,7 @@ function trialFailed(turn: Turn, progress: VersionProgress, watch: TrialWatch, c
       returns: progress.returns,
       ...defined({ retryAtMs: mayRetry ? turn.now.wallMs + policy.retryAfterMs : undefined })
     })
-    goBack(turn, version, cause, !hasTrialEvidence(turn, watch) && !losesWrites(state, version))
+    goBack(turn, version, cause, !hasTrialEvidence(turn, watch))
     return
   }
   if (watch.failure !== undefined) return
@@ -114,7 +114,7 @@ function heldWords({ version }: VersionProgress, cause: string): string {
 }
 
 /** Starts to roll back from a trial if the upgrade allows it (§8). Otherwise the peer keeps the version and reports the failure. */
-export function goBack(turn: Turn, version: number, cause: string, isLocal = false): void {
+export function goBack(turn: Turn, version: number, cause: string, mayBeByStrangers = false): void {
   const { state } = turn
   const progress = state.versions.get(version)
   if (progress?.phase !== 'trial' || version !== state.running || state.lineage === undefined) return
@@ -126,7 +126,11 @@ export function goBack(turn: Turn, version: number, cause: string, isLocal = fal
     progress.reason = `the upgrade has no way back, so it stays until another version takes its place: ${cause}`
     return
   }
-  setPhase(turn, version, 'goingBack', { cause, reason: cause, isLocal })
+  setPhase(turn, version, 'goingBack', {
+    cause,
+    reason: cause,
+    isLocal: mayBeByStrangers && !losesWrites(state, version)
+  })
 }
 
 /**
@@ -192,14 +196,12 @@ export function recordCallFigures(turn: Turn, fact: Extract<Fact, { fact: 'healt
  * Records that the object on trial crashed its host or failed to serve an older version (§15). The failure restarts the `stableMs` period
  * unless a caller triggered it, because a caller must not be able to delay the commit forever.
  */
-export function failedOnTrial(
-  { now }: Turn,
-  progress: VersionProgress,
-  cause: string,
-  caller: string | undefined
-): void {
-  if (progress.trial !== undefined) countCrash(progress.trial, cause, caller)
+export function failedOnTrial({ now }: Turn, progress: VersionProgress, cause: string, by: CausedBy | undefined): void {
+  const caller = by === 'unknown' ? undefined : by?.caller
   if (caller === undefined) progress.watchedMonoMs = now.monoMs
+  if (progress.trial === undefined) return
+  countCrash(progress.trial, cause, caller)
+  if (by === undefined) progress.trial.crashes.isOutsideCalls = true
 }
 
 /** Restarts the trial's health checks at the operator's request. */
@@ -210,6 +212,7 @@ export function judgeAnew(turn: Turn, progress: VersionProgress): void {
   trial.figures = undefined
   trial.answered = 0
   trial.crashes.own = 0
+  trial.crashes.isOutsideCalls = false
   trial.crashes.callers.clear()
   trial.probes.missed = 0
   trial.begunMonoMs = turn.now.monoMs
