@@ -54,7 +54,13 @@ export {
   type Descriptor
 } from './descriptor/descriptor.js'
 export { durationWords } from './descriptor/duration-words.js'
-export { flawOfProgram, rehearsalCommandOf, type Program, type ProgramPlan } from './descriptor/program.js'
+export {
+  flawOfProgram,
+  flawOfReplicated,
+  rehearsalCommandOf,
+  type Program,
+  type ProgramPlan
+} from './descriptor/program.js'
 export { peerIdText } from './descriptor/fields.js'
 export { flawOfHealth, healthPolicyOf, type Health, type HealthPolicy } from './descriptor/health.js'
 export {

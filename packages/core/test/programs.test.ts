@@ -97,3 +97,31 @@ it.each([
     expect(parseDescriptor(bytes)).toMatchObject({ verdict: 'reject', detail: expect.stringContaining(flaw) as string })
   }
 )
+
+describe('a replicated program', () => {
+  const member = (fields: Partial<ClassUpgrade>): ClassUpgrade => {
+    const { future: _future, past: _past, ...plain } = program(2)
+    return {
+      ...plain,
+      compatible: true,
+      transform: 'none',
+      program: { ...plain.program!, replicated: true },
+      ...fields
+    }
+  }
+
+  it('keeps its current files for a rollback, without a rehearsal on a copy', () => {
+    const { state } = peerWith(() => onArm, program(1), member({ back: 'exact', stableMs: 3_600_000 }))
+    expect(state.host.plan).toMatchObject({ object: { version: 2 }, wayBack: { by: 'exact' } })
+    expect(state.versions.get(2)?.rehearsal.passed).toBeUndefined()
+  })
+
+  it.each([
+    [{ back: 'copy' }, 'never return to older files'],
+    [{ back: 'transform', loses: 'nothing' }, 'never return to older files'],
+    [{ back: 'none', transform: 'whole' }, 'remove the transform']
+  ] as const)('is rejected in a descriptor with %j', (fields, words) => {
+    const [, second] = versions(2, version => ({ classes: [version === 1 ? program(1) : member(fields)] }))
+    expect(JSON.stringify(parseDescriptor(encodeDescriptor(second!.descriptor)))).toContain(words)
+  })
+})

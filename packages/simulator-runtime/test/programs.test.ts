@@ -101,6 +101,7 @@ describe('a program', () => {
   it('is refused with advice if its options contradict each other, or if a tool cannot run it', async () => {
     expect(() => defineProgram(v1, { ...options, run: ['./serve', '{KEY}'] })).toThrow("add 'KEY' to its `config`")
     expect(() => defineProgram(v1, { ...options, port: 80, rehearse: true })).toThrow('cannot run twice')
+    expect(() => defineProgram(v1, { ...options, replicated: true, rehearse: true })).toThrow('join the real cluster')
     await expect(open({ versions: [first] })).rejects.toThrow('pass `programPort`')
     await expect(checkUpgrade({ versions: [first, second] })).rejects.toThrow('the check starts no programs')
   })

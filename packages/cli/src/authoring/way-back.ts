@@ -1,4 +1,11 @@
-import { InstarError, isOnSameState, upgradeWords, type ClassUpgrade, type Descriptor } from '@instar/core'
+import {
+  flawOfReplicated,
+  InstarError,
+  isOnSameState,
+  upgradeWords,
+  type ClassUpgrade,
+  type Descriptor
+} from '@instar/core'
 import type { Io } from '../io.js'
 import { Refused } from '../refused.js'
 import type { ClassChange } from './class-change.js'
@@ -8,7 +15,7 @@ export const waysBack = ['exact', 'transform', 'copy', 'none'] as const satisfie
 
 /**
  * Chooses the rollback mode of a class upgrade. The default is:
- * - `copy` for a program without a reverse transform, because many programs convert their files when they start
+ * - `copy` for a program that is not replicated and has no reverse transform, because many programs convert their files when they start
  * - `exact` for a twin, or a compatible upgrade without a transform
  * - `transform` for an upgrade with a reverse transform
  * - `none` otherwise
@@ -21,7 +28,7 @@ export function wayBackOf(
   chosen: ClassUpgrade['back'] | undefined
 ): Pick<ClassUpgrade, 'back' | 'loses' | 'program'> {
   const back = chosen ?? (reverse === undefined ? defaultWayBack(fields) : 'transform')
-  const flaw = flawOf(back, fields, reverse !== undefined)
+  const flaw = flawOfReplicated({ ...fields, back }) ?? flawOf(back, fields, reverse !== undefined)
   if (flaw !== undefined)
     throw new InstarError('BadInput', `The upgrade to ${fields.newClass} does not support --back ${back}: ${flaw}.`)
   if (back === 'transform') return { back, ...reverse }
@@ -32,7 +39,7 @@ export function wayBackOf(
 }
 
 function defaultWayBack(fields: ClassChange['fields']): ClassUpgrade['back'] {
-  if (fields.program !== undefined && fields.oldClass !== undefined) return 'copy'
+  if (fields.program !== undefined && fields.program.replicated !== true && fields.oldClass !== undefined) return 'copy'
   return isExact(fields) ? 'exact' : 'none'
 }
 
@@ -53,6 +60,7 @@ function flawOf(back: ClassUpgrade['back'], fields: ClassChange['fields'], hasRe
 /** Returns a warning for the author if the upgrade cannot be rolled back and `--back` was not given. */
 export function wayBackHint({ fields, reverse }: Pick<ClassChange, 'fields' | 'reverse'>): string | undefined {
   if (defaultWayBack(fields) !== 'none' || reverse !== undefined || fields.oldClass === undefined) return undefined
+  if (fields.program?.replicated === true) return undefined
   const price =
     fields.transform === 'none'
       ? 'callers wait while the state is copied'

@@ -6,7 +6,7 @@ import { accept, reject, type Verdict } from '../verdict.js'
 import { className, hexDigest, isoTime, versionNumber } from './fields.js'
 import { healthSchema } from './health.js'
 import { needsSchema } from './needs.js'
-import { programSchema } from './program.js'
+import { flawOfReplicated, programSchema } from './program.js'
 import { runtimePattern } from './runtime.js'
 import { functionsOf, scheduleSchema, soakMsOf } from './schedule.js'
 import { flawOfStarts } from './starts.js'
@@ -159,7 +159,12 @@ function flawOf(descriptor: Descriptor): string | undefined {
   const classFlaw = classes
     .map(
       each =>
-        flawOfTwin(each) ?? flawOfExact(each) ?? flawOfBack(each) ?? flawOfSoak(each) ?? flawOfProgramUpgrade(each)
+        flawOfTwin(each) ??
+        flawOfExact(each) ??
+        flawOfBack(each) ??
+        flawOfSoak(each) ??
+        flawOfProgramUpgrade(each) ??
+        flawOfReplicated(each)
     )
     .find(flaw => flaw !== undefined)
   return flawOfStarts(descriptor) ?? classFlaw

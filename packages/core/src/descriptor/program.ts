@@ -35,6 +35,8 @@ export const programSchema = z.strictObject({
   port: z.int().min(1).max(65535).optional(),
   /** Whether a rehearsal starts the program, or the command with which it does. Default: only without `config` and `port`. */
   rehearse: z.union([z.boolean(), command]).optional(),
+  /** Whether the program is a member of a cluster. Such a program never runs on a copy of its directory (decision 110). */
+  replicated: z.boolean().optional(),
   /** How long the program may take to stop before it is killed. */
   stopMs: timeLimitMs.optional(),
   /** How long the program may take to become ready. */
@@ -70,8 +72,23 @@ export function rehearsalCommandOf({
   rehearse,
   run,
   config,
-  port
+  port,
+  replicated
 }: Omit<Program, 'files'>): readonly string[] | undefined {
+  if (replicated === true) return undefined
   if (typeof rehearse === 'object') return rehearse
   return port === undefined && (rehearse ?? config.length === 0) ? run : undefined
+}
+
+/** Says why an upgrade would run a replicated program on a copy of its directory. Returns undefined if it would not. */
+export function flawOfReplicated(upgrade: {
+  readonly program?: Program | undefined
+  readonly transform: string
+  readonly back: string
+}): string | undefined {
+  if (upgrade.program?.replicated !== true) return undefined
+  if (upgrade.transform !== 'none') return 'a replicated program must convert its own files, so remove the transform'
+  return upgrade.back === 'exact' || upgrade.back === 'none'
+    ? undefined
+    : 'a replicated program must never return to older files, so choose the way back exact or none'
 }

@@ -39,8 +39,10 @@ export function upgradeWords(
   names: { readonly old: string; readonly new: string }
 ): UpgradeWords {
   const { compatible, future, past, transform, back, loses } = upgrade
-  const isCopied = upgrade.program !== undefined && transform === 'none' && back !== 'exact'
-  const condition = back === 'exact' && upgrade.state === 'directory' ? roundTripWords : ''
+  const isReplicated = upgrade.program?.replicated === true
+  const isCopied = upgrade.program !== undefined && !isReplicated && transform === 'none' && back !== 'exact'
+  const condition =
+    back === 'exact' && upgrade.state === 'directory' ? (isReplicated ? replicatedWords : roundTripWords) : ''
   const same = `the contract is the same: one object answers the calls of ${names.old} and of ${names.new}`
   const simulated = (model: SimulationModel | undefined, served: string, missing: string): string =>
     model === undefined ? `${served} is not served: ${missing}` : `${served} is served ${modelWords[model]}`
@@ -84,6 +86,9 @@ const transformWords: Readonly<Record<ClassUpgrade['transform'], string>> = {
 
 const roundTripWords =
   '; each peer first tests this on a copy of its files, and uses the way back `copy` if the test fails'
+
+const replicatedWords =
+  '; the old program must accept the current files, and peers do NOT test this for a replicated program'
 
 const backWords: Readonly<Record<ClassUpgrade['back'], string>> = {
   exact: 'exact: every acknowledged call and answer of both versions is kept',

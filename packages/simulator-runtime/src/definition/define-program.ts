@@ -25,6 +25,11 @@ export interface ProgramOptions {
    * another way than `run`. Default: false if `config` or `port` is set, because the copy could disturb real systems. Otherwise true.
    */
   readonly rehearse?: boolean | readonly string[]
+  /**
+   * Set this for a member of a cluster, such as etcd. All versions then use one directory, and no rehearsal starts the program. So the
+   * member never forgets what it has acknowledged to other members. See docs/replicated-programs.md.
+   */
+  readonly replicated?: boolean
   /** How long the program may take to end after SIGTERM, before the peer kills it. Default: 10 seconds. */
   readonly stopMs?: number
   /** How long the program may take to become ready. Default: 60 seconds. */
@@ -94,10 +99,15 @@ export function migrate(command: readonly string[]): Migration {
   return Object.assign(refuse, { command })
 }
 
-function assertConsistent(name: string, { run, config = [], port, rehearse }: ProgramOptions): void {
+function assertConsistent(
+  name: string,
+  { run, config = [], port, rehearse = false, replicated }: ProgramOptions
+): void {
   for (const [placeholder, value = ''] of run.join(' ').matchAll(/(?<![$%{])\{([A-Z][A-Z0-9_]+)\}/g))
     if (!config.includes(value))
       throw new TypeError(`The command of the program ${name} uses ${placeholder}: add '${value}' to its \`config\`.`)
+  if (replicated === true && rehearse !== false)
+    throw new TypeError(`A copy of the replicated program ${name} could join the real cluster: remove \`rehearse\`.`)
   if (port !== undefined && rehearse === true)
     throw new TypeError(
       `The program ${name} cannot run twice on port ${port}: set \`rehearse\` to a command that listens on {port}.`

@@ -158,6 +158,7 @@ function statesAtOnce({ walk, log, lineage }: PeerState, version: number): numbe
  */
 function buildsState({ transform, back, program }: ClassUpgrade, step: PreflightStep): boolean {
   if (transform === 'mapping') return step === 'introduce'
+  if (program?.replicated === true) return false
   return step === 'upgrade' && (transform !== 'none' || back === 'copy' || (program !== undefined && back !== 'exact'))
 }
 

@@ -7,8 +7,9 @@ import { classAt } from '../../version-log/version-log.js'
 import type { PeerState } from '../state.js'
 import { beforeIn } from '../versions/history.js'
 
-export function needsRoundTrip({ back, state }: Pick<ClassUpgrade, 'back' | 'state'>): boolean {
-  return back === 'exact' && state === 'directory'
+export function needsRoundTrip({ back, state, program }: Pick<ClassUpgrade, 'back' | 'state' | 'program'>): boolean {
+  // A member of a cluster must not fall back to `copy`, because it would forget its votes and the entries that it has acknowledged.
+  return back === 'exact' && state === 'directory' && program?.replicated !== true
 }
 
 /** Returns how this peer rolls the upgrade to `version` back. The result can be weaker than the descriptor's `back`. */

@@ -161,14 +161,14 @@ async function workOf(
 
 /**
  * Whether the peer builds the directory for a step. A new program gets a copy even without a migration, because it may change the files
- * and then fail. Only a program that goes back exactly works on the old directory.
+ * and then fail. Only a program that is replicated or goes back exactly works on the old directory.
  */
 function isMigration(
   { plan, programs }: BringInit,
   { program, transform }: UpgradeStep,
   old: string | undefined
 ): boolean {
-  if (program === undefined || old === undefined) return false
+  if (program === undefined || program.replicated === true || old === undefined) return false
   return transform === 'none' ? plan.wayBack?.by !== 'exact' : program.migrate !== undefined || programs === undefined
 }
 
