@@ -1,0 +1,27 @@
+import { defineContract, get, json, post } from '@instar/simulator-runtime'
+
+/** The key and the value are in base64. */
+export interface Entry {
+  key: string
+  value: string
+}
+
+/** A part of etcd's JSON API, which is the same in 3.4 and 3.5. The peer's HTTP listener passes on all other routes too. */
+export const api = defineContract('Etcd', {
+  health: get('/health', json<{ health: string }>()),
+  put: post('/v3/kv/put', json<Entry>(), json<object>()),
+  range: post('/v3/kv/range', json<{ key: string; range_end?: string }>(), json<{ kvs?: Entry[] }>())
+})
+
+export const member = {
+  replicated: true,
+  run: [
+    './etcd',
+    '--data-dir={data}/etcd',
+    '--listen-client-urls=http://127.0.0.1:{port}',
+    '--advertise-client-urls=http://127.0.0.1:{port}'
+  ],
+  // This path succeeds only once the member has rejoined its cluster.
+  ready: '/health',
+  config: ['ETCD_NAME', 'ETCD_INITIAL_CLUSTER', 'ETCD_LISTEN_PEER_URLS', 'ETCD_INITIAL_ADVERTISE_PEER_URLS']
+}
