@@ -83,8 +83,8 @@ describe('an upgrade to a program', () => {
 })
 
 describe('building the files of a program', () => {
-  const build = (folders: Record<string, string>) =>
-    buildProgram({ folders, run: ['./serve'], ready: '/', config: [] }, join(folder, 'v1.ts'))
+  const build = (folders: Record<string, string>, run = ['./serve']) =>
+    buildProgram({ folders, run, ready: '/', config: [] }, join(folder, 'v1.ts'))
 
   async function buildChanged(change: (copy: string) => Promise<unknown>) {
     const copy = await mkdtemp(join(folder, 'files-'))
@@ -113,6 +113,16 @@ describe('building the files of a program', () => {
     ['a private file', copy => writeFile(join(copy, 'secret'), '', { mode: 0o600 }), 'a bundle is public']
   ])('refuses %s', async (_what, change, text) => {
     await expect(buildChanged(change)).rejects.toThrow(text)
+  })
+
+  it('warns if the command does not name the data directory', async () => {
+    const { out } = await instar('network create --dry-run --data other --keys keys --class v1.ts')
+    expect(out).toContain('does not contain {data}')
+    expect((await build({ any: 'x64' }, ['./serve', '--db={data}/db'])).hints).toEqual([])
+  })
+
+  it('refuses a whole command line in one string', async () => {
+    await expect(build({ any: 'x64' }, ['python3 app.py {data}'])).rejects.toThrow('without a shell')
   })
 
   it('refuses a folder outside the project, and a platform that no peer reports', async () => {

@@ -30,7 +30,7 @@ export async function buildClass(entry: string): Promise<BuiltClass> {
     const { attempts = [] } = facts
     const hints = attempts.length === 0 ? [] : [`When ${entry} was loaded, ${describeAttempts(attempts)}.`]
     const builtProgram = facts.program && (await buildProgram(facts.program, resolve(entry)))
-    return { built, facts, builtProgram, source: entry, hints }
+    return { built, facts, builtProgram, source: entry, hints: [...hints, ...(builtProgram?.hints ?? [])] }
   } catch (cause) {
     if (!(cause instanceof InstarError)) throw cause
     // Name the author's source file in the error message, instead of the temporary bundle.

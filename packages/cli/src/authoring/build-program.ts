@@ -6,6 +6,7 @@ import { InstarError, type Program } from '@instar/core'
 export interface BuiltProgram {
   readonly program: Program
   readonly bundles: readonly ProgramFiles[]
+  readonly hints: readonly string[]
 }
 
 /**
@@ -26,7 +27,15 @@ export async function buildProgram({ folders, ...commands }: ProgramFacts, modul
     files[platform] = read.bundle
     bundles.set(read.bundle, read)
   }
-  return { program: { ...commands, files }, bundles: [...bundles.values()] }
+  return { program: { ...commands, files }, bundles: [...bundles.values()], hints: dataHints(commands.run, module) }
+}
+
+/** A program learns its directory only from `{data}`. Leaving it out is no error, because a program may store nothing. */
+function dataHints(run: readonly string[], module: string): string[] {
+  if (run.some(word => word.includes('{data}'))) return []
+  return [
+    `The command \`run\` in ${module} does not contain {data}. So the program sees no adopted data, and an upgrade can LOSE files that it writes to its working directory. If it stores data, pass {data} to it.`
+  ]
 }
 
 /** The platforms that Node reports. Go, Docker and `uname` have other names, such as `amd64` and `aarch64`, which no peer would match. */
@@ -46,6 +55,15 @@ function assertPlatform(platform: string, module: string): void {
  * provides.
  */
 function assertRunnable(executable: string | undefined, { manifest, folder }: ProgramFiles, module: string): void {
+  if (
+    executable !== undefined &&
+    /^(\{node\}|[\w.-]+) /.test(executable) &&
+    !manifest.files.some(each => each.path === executable)
+  )
+    throw new InstarError(
+      'BundleBuildFailed',
+      `${module} runs "${executable}", but commands run without a shell: write each argument as its own string.`
+    )
   if (executable === undefined || !/^[^/{]+\/[^{]+$/.test(executable)) return
   const path = posix.normalize(executable)
   if (manifest.links?.some(link => `${path}/`.startsWith(`${link.path}/`)) === true) return
