@@ -134,8 +134,9 @@ describe('adopting a folder', () => {
     await expect(adopt()).rejects.toThrow('has a state already')
   })
 
-  it('refuses a missing folder, a folder around the peer, and a link that leaves the folder', async () => {
+  it('refuses a missing folder, a file, a folder around the peer, and a link that leaves the folder', async () => {
     await expect(adopt(1, existing('missing'))).rejects.toThrow('does not exist')
+    await expect(adopt(1, existing('data'))).rejects.toThrow('it is a file')
     await expect(adopt(1, directory)).rejects.toThrow('contains the peer')
     await symlink('../elsewhere', existing('wal'))
     await expect(adopt()).rejects.toThrow('the link wal would point out of the copy')

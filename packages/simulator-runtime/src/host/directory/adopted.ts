@@ -1,7 +1,7 @@
 // Data that an operator adopts wait in the directory `files/adopted.<version>`. The first host uses that directory as the object's state.
 
 import { existsSync } from 'node:fs'
-import { lstat, readdir, readlink, realpath, rename } from 'node:fs/promises'
+import { lstat, readdir, readlink, realpath, rename, stat } from 'node:fs/promises'
 import { dirname, isAbsolute, join, relative, resolve, sep } from 'node:path'
 import { InstarError, messageOf, type HostPlan } from '@instar/core'
 import { readStateMeta } from '../open/read-state-meta.js'
@@ -24,6 +24,7 @@ export async function adoptDirectory(source: string, stateDirectory: string, ver
     if ((await readStateMeta(stateDirectory)) !== undefined)
       throw new Error('this peer has a state already, so leave out --adopt or name a new folder with --data')
     if (!existsSync(source)) throw new Error('it does not exist')
+    if (!(await stat(source)).isDirectory()) throw new Error('it is a file, so name the folder that contains it')
     if (isInside(source, stateDirectory)) throw new Error('it contains the peer, so name another folder with --data')
     const before = await listFiles(await realpath(source))
     for (const earlier of await adoptedSpaces(stateDirectory))
