@@ -66,6 +66,8 @@ test('a program answers both versions during its upgrade, and goes back when two
       cookies: ['a=1', 'b=2'],
       body: { version: 'one', url: `/old/a%20b?status=${status}`, headers: credentials }
     })
+  expect(await ask('GET /new/drop')).toMatchObject({ status: 502, body: { executed: 'unknown' } })
+  expect((await ask('GET /new/1')).body).toMatchObject({ dropped: 2 })
   const largest = JSON.stringify('x'.repeat(4 * 2 ** 20 - 2))
   expect(await ask('POST /posts', at(2), largest)).toMatchObject({ body: { bytes: largest.length } })
   expect(await ask('POST /posts', at(2), `${largest} `)).toMatchObject({ status: 413 })

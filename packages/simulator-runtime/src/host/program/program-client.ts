@@ -54,7 +54,10 @@ export class ProgramClient {
       text = await readText(response)
     } catch (error) {
       const what = `the program did not answer ${verb} ${route.path}: ${messageOf(error)}`
-      throw upgrading(what, verb === 'GET' ? 'no' : 'unknown')
+      // Some servers close the connection when a handler throws. The HTTP listener would repeat a GET that "has not run" for many seconds.
+      const isDropped =
+        http !== undefined && !signal.aborted && (error as NodeJS.ErrnoException).code !== 'ECONNREFUSED'
+      throw upgrading(what, verb === 'GET' && !isDropped ? 'no' : 'unknown')
     }
     if (text === undefined) throw new Error(`the program answered ${verb} ${route.path} with more than 4 MiB`)
     const { statusCode: status = 500 } = response
