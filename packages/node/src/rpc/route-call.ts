@@ -47,7 +47,7 @@ function byState(route: Route, routes: Routes, retryAfterMs: number): Routing {
         news: false
       }
     case 'notYet': {
-      const message = `version ${version} of ${className} is not introduced here yet`
+      const message = `version ${version} of ${className} is not introduced here yet, or was rolled back`
       return { refusal: notYet(message, routes, retryAfterMs), news: false }
     }
     case 'halted': {
