@@ -1,6 +1,7 @@
 import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
-import { defineConfig } from 'vitest/config'
+import { defaultExclude, defineConfig } from 'vitest/config'
+import { skippedIn } from './test/parts.ts'
 
 // INSTAR_LONG=1 lengthens property tests (see test/property-budget.ts), so that their time limits grow with them.
 const long = process.env['INSTAR_LONG'] === '1'
@@ -23,7 +24,7 @@ const realProcesses = {
 // The demo depends on the timing of six peers, so no other test runs beside it.
 const alone = ['test/demo.test.ts']
 
-export default defineConfig({
+export default defineConfig(({ mode }) => ({
   test: {
     globalSetup: 'test/bundle-programs.ts',
     projects: [
@@ -31,6 +32,7 @@ export default defineConfig({
         test: {
           name: 'unit',
           include: ['packages/*/test/**/*.test.ts', 'packages/*/src/**/*.test.ts'],
+          exclude: [...defaultExclude, ...skippedIn(mode)],
           setupFiles: ['test/property-budget.ts'],
           env,
           testTimeout: 15_000 * patience,
@@ -48,14 +50,21 @@ export default defineConfig({
           ...realProcesses,
           name: 'e2e',
           include: ['test/**/*.test.ts'],
-          exclude: alone,
+          exclude: [...alone, ...skippedIn(mode)],
           maxWorkers: long ? 1 : Math.min(2, availableParallelism()),
           sequence: { groupOrder: 2 }
         }
       },
       {
-        test: { ...realProcesses, name: 'alone', include: alone, fileParallelism: false, sequence: { groupOrder: 3 } }
+        test: {
+          ...realProcesses,
+          name: 'alone',
+          include: alone,
+          exclude: skippedIn(mode),
+          fileParallelism: false,
+          sequence: { groupOrder: 3 }
+        }
       }
     ]
   }
-})
+}))
