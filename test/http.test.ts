@@ -133,3 +133,18 @@ test.runIf(runsEverything)('a class with declared routes validates, answers and 
     components: { schemas: { 'plant.body': { properties: { children } } } }
   })
 })
+
+test.runIf(runsEverything)(
+  'a program on trial is rolled back if it drops the connections of translated requests',
+  async () => {
+    await start('http/v1')
+    await network.upgrade(peer, { modules: [fixtureModule('http/v2')], stable: '1h' })
+    await runs(2)
+    const other = { 'instar-token': (await peer.control.createToken({ name: 'other' })).secret }
+    const versionAfterDrops = async () => {
+      await Promise.all([ask('GET /old/drop'), ask('GET /old/drop', other)])
+      return (await peer.status()).running?.version
+    }
+    await expect.poll(versionAfterDrops, { interval: 1, timeout: 40_000 }).toBe(1)
+  }
+)

@@ -75,7 +75,7 @@ export interface CallErrorDetail {
   /** The later version that replaces the one in the call. */
   readonly by?: number
   readonly reason?: string
-  /** The HTTP answer with which a route has refused the call. Only `Failed` can have one. */
+  /** The HTTP answer with which a route has refused the call. The status is 502 if a program closed the connection instead. */
   readonly http?: HttpAnswer
 }
 

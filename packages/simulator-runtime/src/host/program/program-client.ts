@@ -1,5 +1,5 @@
 import type { Agent, IncomingMessage } from 'node:http'
-import { messageOf, type ObjectPlan, type StateMeta } from '@instar/core'
+import { CallError, messageOf, type ObjectPlan, type StateMeta } from '@instar/core'
 import { toHttpRequest, type HttpRoute } from '../../contract/route-url.js'
 import { HttpFailed } from '../../definition/call-refusal.js'
 import { upgrading } from '../call/failures.js'
@@ -57,7 +57,9 @@ export class ProgramClient {
       // Some servers close the connection when a handler throws. The HTTP listener would repeat a GET that "has not run" for many seconds.
       const isDropped =
         http !== undefined && !signal.aborted && (error as NodeJS.ErrnoException).code !== 'ECONNREFUSED'
-      throw upgrading(what, verb === 'GET' && !isDropped ? 'no' : 'unknown')
+      if (!isDropped) throw upgrading(what, verb === 'GET' ? 'no' : 'unknown')
+      // The status 502 makes this failure count against a trial, as it does for a piped request.
+      throw new CallError('Upgrading', { ...upgrading(what, 'unknown').detail, http: { status: 502, headers: [] } })
     }
     if (text === undefined) throw new Error(`the program answered ${verb} ${route.path} with more than 4 MiB`)
     const { statusCode: status = 500 } = response
