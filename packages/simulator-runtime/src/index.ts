@@ -47,13 +47,8 @@ export {
   type InitializeDirectory,
   type ReadEntry
 } from './definition/define-class.js'
-export {
-  defineProgram,
-  migrate,
-  type Migration,
-  type ProgramDefinition,
-  type ProgramOptions
-} from './definition/define-program.js'
+export { defineProgram, migrate, type Migration } from './definition/define-program.js'
+export type { ProgramDefinition, ProgramOptions } from './definition/program-options.js'
 export { translate, type SharedRoutes, type Translators } from './definition/translate.js'
 export {
   defineUpgrade,

@@ -7,7 +7,6 @@
 import { InstarError, programsOfPlan, type HostPlan, type ProgramPlan } from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type { ProgramRequest } from '@instar/simulator-runtime/host'
-import type { HostProcess } from '../host/host-process.js'
 import { howItEnded } from '../host/process-exit.js'
 import { configOf } from './command-line.js'
 import {
@@ -30,7 +29,10 @@ export interface Requester {
   readonly signal: AbortSignal
 }
 
-type ServingHost = Pick<HostProcess, 'plan' | 'endWithProgram'>
+interface ServingHost {
+  readonly plan: HostPlan
+  endWithProgram(cause: string): void
+}
 
 interface Current extends ReadyProgram {
   /** Identifies the version, the state and the configuration. */

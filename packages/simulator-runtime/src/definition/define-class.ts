@@ -3,7 +3,7 @@ import type { Contract, ObjectOf } from '../contract/contract.js'
 import type { StateView } from '../state/state-view.js'
 import type { ConfigOptions } from './config.js'
 import type { DirectoryContext, ObjectContext } from './context.js'
-import type { ProgramDefinition } from './define-program.js'
+import type { ProgramDefinition } from './program-options.js'
 import type { MappedEntry } from './twin.js'
 
 /** Writes the initial state of a new object or simulation object. Without this function, the state is empty at first. */

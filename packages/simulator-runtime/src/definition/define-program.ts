@@ -3,44 +3,7 @@ import type { Contract } from '../contract/contract.js'
 import type { HttpRoute } from '../contract/route-url.js'
 import type { ConfigValues } from './config.js'
 import type { ClassDefinition } from './define-class.js'
-
-/**
- * Describes a program that serves HTTP and keeps its state in a directory. Commands run without a shell, in the folder with the program's
- * files. In a command, the peer replaces `{data}` by the directory, `{port}` by the port, `{node}` by its own Node.js, and `{NAME}` by a
- * value that `config` lists.
- */
-export interface ProgramOptions {
-  /** The folder with the program's files, relative to the module that is built. Or one folder for each platform, such as `linux-x64`. */
-  readonly files: string | Readonly<Record<string, string>>
-  /** The command that starts the program. The program must stay in the foreground, and listen on `127.0.0.1:{port}`. */
-  readonly run: readonly string[]
-  /** The path that answers GET with a 2xx status once the program can serve requests. */
-  readonly ready: string
-  /** The names of the values that the operator must set with `instar config set`. The program also gets them as environment variables. */
-  readonly config?: readonly string[]
-  /** The port of a program that always listens on the same port. Default: the peer chooses a free port at each start. */
-  readonly port?: number
-  /**
-   * Whether a rehearsal starts the program on a copy of the data, while the real program keeps running. Give a command to start the copy in
-   * another way than `run`. Default: false if `config` or `port` is set, because the copy could disturb real systems. Otherwise true.
-   */
-  readonly rehearse?: boolean | readonly string[]
-  /**
-   * Set this for a member of a cluster, such as etcd. All versions then use one directory, and no rehearsal starts the program. So the
-   * member never forgets what it has acknowledged to other members. See docs/replicated-programs.md.
-   */
-  readonly replicated?: boolean
-  /** How long the program may take to end after SIGTERM, before the peer kills it. Default: 10 seconds. */
-  readonly stopMs?: number
-  /** How long the program may take to become ready. Default: 60 seconds. */
-  readonly readyMs?: number
-}
-
-/** A program, as the build reads it from a module. The key `any` of `files` covers all platforms. */
-export interface ProgramDefinition extends ProgramOptions {
-  readonly files: Readonly<Record<string, string>>
-  readonly config: readonly string[]
-}
+import type { ProgramOptions } from './program-options.js'
 
 /** The part of a request's context through which a method reaches the running program. */
 export interface ProgramContext {

@@ -7,6 +7,7 @@ import { classAt } from '../../version-log/version-log.js'
 import type { PeerState } from '../state.js'
 import { beforeIn } from '../versions/history.js'
 
+/** Whether a rehearsal must show that the old version can still read its files after the new version has opened them. */
 export function needsRoundTrip({ back, state, program }: Pick<ClassUpgrade, 'back' | 'state' | 'program'>): boolean {
   // A member of a cluster must not fall back to `copy`, because it would forget its votes and the entries that it has acknowledged.
   return back === 'exact' && state === 'directory' && program?.replicated !== true

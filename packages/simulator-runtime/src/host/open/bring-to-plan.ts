@@ -12,7 +12,8 @@ import { keep, keepObject, keepOutgrown } from './kept-states.js'
 import { markDirectory, readMeta, type StoredMeta } from './meta.js'
 import { deleteOtherSpaces, prefixOf, spaceNamer, spacesOf } from './spaces.js'
 import { takeBack } from './take-back.js'
-import { takeStep, write, type BringInit } from './take-step.js'
+import { takeStep, write } from './take-step.js'
+import type { BringInit } from './bring-init.js'
 import { underWay, walkedSoFar, withoutWalked } from './walk.js'
 
 /**

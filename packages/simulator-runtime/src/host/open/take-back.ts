@@ -8,7 +8,8 @@ import { initialState } from './initial-state.js'
 import type { ReverseCode } from './load-code.js'
 import type { StoredMeta } from './meta.js'
 import { notesPrefixOf, prefixOf, spaceNamer } from './spaces.js'
-import { transform, write, type BringInit } from './take-step.js'
+import { transform, write } from './take-step.js'
+import type { BringInit } from './bring-init.js'
 import { assertKind, entryByEntry, type TransformWork } from './transform.js'
 
 /**

@@ -1,45 +1,20 @@
-import { InstarError, type HostPlan, type StateMeta, type StateSpaces, type UpgradeStep } from '@instar/core'
+import { InstarError, type StateMeta, type StateSpaces, type UpgradeStep } from '@instar/core'
 import type { EntriesTransform } from '../../definition/entries.js'
 import { entriesMapping, twinMapping, type StateMapping } from '../build/state-mapping.js'
 import { findDirectory, makeDirectory } from '../directory/directories.js'
-import type { StateProgress } from '../host-runtime.js'
-import type { ProgramControl } from '../program/program-request.js'
 import { migration, startProgram } from '../program/program-steps.js'
 import { Layer } from '../state/layer.js'
 import type { Database } from '../state/merged-entries.js'
 import { toOperations } from '../state/store.js'
 import { upgraded } from '../twin/relabel.js'
+import type { BringInit } from './bring-init.js'
 import { initialState } from './initial-state.js'
-import type { LoadedCode, StepCode } from './load-code.js'
+import type { StepCode } from './load-code.js'
 import { putMeta, type StoredMeta } from './meta.js'
 import { withFailedStep } from './failed-step.js'
 import { setApart } from './set-apart.js'
 import { notesPrefixOf, prefixOf, spaceNamer } from './spaces.js'
 import { entryByEntry, runTransform, whole, type TransformWork } from './transform.js'
-
-export interface BringInit {
-  readonly db: Database
-  readonly directory: string
-  readonly network: string
-  readonly plan: HostPlan
-  readonly code: LoadedCode
-  readonly programs?: ProgramControl | undefined
-  readonly random: () => number
-  readonly signal: AbortSignal
-  readonly nowMs: number
-  readonly onProgress: (progress: StateProgress) => void
-  /** Present only in a rehearsal, which runs the upgrade on a copy of the state. */
-  readonly rehearsal?: RehearsalHooks
-}
-
-/** Functions that a rehearsal adds to the steps of an upgrade. */
-interface RehearsalHooks {
-  /** Returns whether the rehearsal still needs a stored state that would otherwise be deleted as unused. */
-  readonly keeps: (space: string) => boolean
-  readonly onAccess: () => void
-  /** Called after each step. The next step waits for it. */
-  readonly onStep: (step: UpgradeStep, from: StateMeta, to: StateMeta) => Promise<void>
-}
 
 /**
  * Runs one upgrade step, and stores its changes and a `meta` record in one batch. Returns the record that describes the new state.

@@ -1,6 +1,6 @@
 import type { StateMeta, UpgradeStep } from '@instar/core'
 import type { StoredMeta } from './meta.js'
-import type { BringInit } from './take-step.js'
+import type { BringInit } from './bring-init.js'
 
 /**
  * Returns the record to store between the steps of a multi-version upgrade (§14). The record notes the last finished step but keeps the old

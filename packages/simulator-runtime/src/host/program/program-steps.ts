@@ -1,6 +1,6 @@
 import type { StateMeta } from '@instar/core'
 import { directoryOf, makeDirectory, removeDirectory } from '../directory/directories.js'
-import type { BringInit } from '../open/take-step.js'
+import type { BringInit } from '../open/bring-init.js'
 import type { TransformWork } from '../open/transform.js'
 import type { ProgramRequest } from './program-request.js'
 

@@ -1,0 +1,30 @@
+import type { HostPlan, StateMeta, UpgradeStep } from '@instar/core'
+import type { StateProgress } from '../host-runtime.js'
+import type { ProgramControl } from '../program/program-request.js'
+import type { Database } from '../state/merged-entries.js'
+import type { LoadedCode } from './load-code.js'
+
+/** The inputs of `bringToPlan`, which all of its steps share. */
+export interface BringInit {
+  readonly db: Database
+  readonly directory: string
+  readonly network: string
+  readonly plan: HostPlan
+  readonly code: LoadedCode
+  readonly programs?: ProgramControl | undefined
+  readonly random: () => number
+  readonly signal: AbortSignal
+  readonly nowMs: number
+  readonly onProgress: (progress: StateProgress) => void
+  /** Present only in a rehearsal, which runs the upgrade on a copy of the state. */
+  readonly rehearsal?: RehearsalHooks
+}
+
+/** Functions that a rehearsal adds to the steps of an upgrade. */
+interface RehearsalHooks {
+  /** Returns whether the rehearsal still needs a stored state that would otherwise be deleted as unused. */
+  readonly keeps: (space: string) => boolean
+  readonly onAccess: () => void
+  /** Called after each step. The next step waits for it. */
+  readonly onStep: (step: UpgradeStep, from: StateMeta, to: StateMeta) => Promise<void>
+}
