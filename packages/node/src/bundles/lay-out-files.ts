@@ -67,7 +67,7 @@ async function createFile(
   return hasContent
 }
 
-/** Makes a copy and not a hard link, because a program that changes its own file must not damage the version to go back to. */
+/** Makes a copy and not a hard link, because a program that changes its own file must not damage the version to roll back to. */
 async function maybeCopy(from: string, to: string): Promise<boolean> {
   try {
     await copyFile(from, to, constants.COPYFILE_FICLONE)

@@ -12,11 +12,11 @@ export interface KeyRecord {
   readonly slot: number
   /** The session in which the host ran the request. The host may know the outcome even if the peer does not. */
   readonly session?: string | undefined
-  /** `version` is the version that ran at the time, and `backs` is how often the peer had gone back before. */
+  /** `version` is the version that ran at the time, and `backs` is how often the peer had rolled back before. */
   readonly outcome?: { readonly answer: Answer; readonly version: number; readonly backs: number }
 }
 
-/** The version that runs, and each version that the peer has ever gone back to, in order. */
+/** The version that runs, and each version that the peer has ever rolled back to, in order. */
 interface History {
   readonly running: number
   readonly backs: readonly number[]
@@ -94,7 +94,7 @@ export class KeyStore {
     if (this.#historyNow() !== this.#savedHistory && !this.#hasFailed) await this.#write([], true)
   }
 
-  /** Whether the peer has since gone back to a version before the one that answered. The request's effects may then be lost. */
+  /** Whether the peer has since rolled back to a version before the one that answered. The request's effects may then be lost. */
   hasGoneBack({ version, backs }: NonNullable<KeyRecord['outcome']>): boolean {
     return this.#historyNow()
       .backs.slice(backs)

@@ -23,7 +23,7 @@ import { ProgramGate } from './program-gate.js'
 /** The host that sends a request. `signal` aborts when the host has ended. */
 export interface Requester {
   readonly plan: HostPlan
-  /** The plan with which a rehearsal goes back. */
+  /** The plan with which a rehearsal rolls back. */
   readonly back: HostPlan | undefined
   readonly config: ConfigValues
   readonly signal: AbortSignal
@@ -97,7 +97,7 @@ export class ProgramRunner {
 
   /**
    * Lets requests through to the program, now that its state is the current one. If the program ends by itself, the runner ends `host`
-   * too. So the rules for crashed hosts apply: restarts with growing pauses, the restart limit, and going back during a trial.
+   * too. So the rules for crashed hosts apply: restarts with growing pauses, the restart limit, and rolling back during a trial.
    */
   serve(host: ServingHost): void {
     const current = this.#current

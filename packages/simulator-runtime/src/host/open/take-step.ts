@@ -136,7 +136,7 @@ async function workOf(
 
 /**
  * Whether the peer builds the directory for a step. A new program gets a copy even without a migration, because it may change the files
- * and then fail. Only a program that is replicated or goes back exactly works on the old directory.
+ * and then fail. Only a program that is replicated or rolls back exactly works on the old directory.
  */
 function isMigration(
   { plan, programs }: BringInit,
