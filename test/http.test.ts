@@ -143,7 +143,7 @@ test.runIf(runsEverything)(
     const other = { 'instar-token': (await peer.control.createToken({ name: 'other' })).secret }
     const versionAfterDrops = async () => {
       await Promise.all([ask('GET /old/drop'), ask('GET /old/drop', other)])
-      return (await peer.status()).running?.version
+      return (await peer.status()).running.version
     }
     await expect.poll(versionAfterDrops, { interval: 1, timeout: 40_000 }).toBe(1)
   }
