@@ -3,7 +3,7 @@ import { InstarError } from '@instar/core'
 import type { NewToken, ShownToken, TokenRequest } from '../control/schema/tokens.js'
 import type { DataDirectory } from '../store/data-directory.js'
 
-/** Every secret begins with this text. It tells the peer's tokens from the service's own in `Authorization`. */
+/** The prefix of every secret. In `Authorization`, it distinguishes the peer's tokens from the service's own credentials. */
 export const tokenPrefix = 'instar_'
 
 const storeKey = 'http-tokens'

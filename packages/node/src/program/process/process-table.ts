@@ -6,7 +6,7 @@ export interface ProcessEntry {
   readonly pid: number
   readonly parent: number
   readonly session: number
-  /** The time from the boot of the machine to the start of the process, in clock ticks. It tells two processes with the same id apart. */
+  /** When the process started, in clock ticks since boot. This distinguishes two processes that got the same id. */
   readonly startTicks: number
 }
 

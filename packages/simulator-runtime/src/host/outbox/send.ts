@@ -9,7 +9,7 @@ export interface Send {
   readonly version: number
   readonly method: string
   readonly args: Uint8Array
-  /** Tells the receiver that an object makes the call for another caller. `trail` names the command. */
+  /** Marks the call as made by an object on behalf of another caller. `trail` names the command. */
   readonly hops: number
   readonly trail: string
 }
