@@ -17,7 +17,8 @@ function wait(simulation: Simulation): void {
 /** Attacks two of three peers and restarts them. Then lets the third peer upgrade, and returns it. */
 function afterAttack(attack: Attack, upgrade: (version: number) => ClassUpgrade, compact = false): SimulatedPeer {
   const config = () => ({ programs: { platform: 'linux-x64' } })
-  const simulation = new Simulation({ peers: 3, seed: 1, compact, config })
+  const faults = { roundTrip: () => ['an answer differs'] }
+  const simulation = new Simulation({ peers: 3, seed: 1, compact, config, faults })
   const [other, ...victims] = simulation.peers as [SimulatedPeer, ...SimulatedPeer[]]
   for (const peer of simulation.peers) peer.boot()
   other.input({ fact: 'operator', word: 'hold' })
@@ -119,9 +120,42 @@ describe('after callers have made two peers go back, a third peer', () => {
     expect(phaseOf(afterAttack(vouched, twinUpgrade), 2)).toBe('waiting')
   })
 
-  it('does not try the version if going back would lose writes', () => {
-    const byCopy = (version: number) => classUpgrade(version, { back: version === 1 ? 'none' : 'copy' })
-    expect(phaseOf(afterAttack(strangers, byCopy), 2)).toBe('waiting')
+  const byCopy = (version: number) => classUpgrade(version, { back: version === 1 ? 'none' : 'copy' })
+
+  it('asks its operator first if a rollback would lose writes, and does not blame the two peers', () => {
+    const other = afterAttack(strangers, byCopy)
+    expect(phaseOf(other, 2)).toBe('waiting')
+    expect(other.state.versions.get(2)?.reason).toMatch(/unknown callers.*`instar upgrade resume 2`/)
+    other.input({ fact: 'operator', word: 'resume', version: 2 })
+    wait(other.simulation)
+    expect(phaseOf(other, 2)).toBe('committed')
+  })
+
+  it('asks its operator first if a failed round trip has shown that a rollback would lose writes', () => {
+    const first = classUpgrade(1, { state: 'directory' })
+    const patch: ClassUpgrade = {
+      ...first,
+      oldClass: first.newClass,
+      bundle: classUpgrade(2).bundle,
+      compatible: true,
+      back: 'exact'
+    }
+    const other = afterAttack(strangers, version => (version === 1 ? first : patch))
+    expect(phaseOf(other, 2)).toBe('waiting')
+    expect(other.state.versions.get(2)?.reason).toContain('would lose its writes')
+  })
+
+  it('keeps the writes of a trial that works for its own callers', () => {
+    const simulation = new Simulation({ peers: 3, seed: 1 })
+    const [other, ...victims] = simulation.peers as [SimulatedPeer, ...SimulatedPeer[]]
+    for (const peer of simulation.peers) peer.boot()
+    for (const { descriptor } of versions(2, version => ({ classes: [{ ...byCopy(version), stableMs: 60_000 }] })))
+      simulation.publish(descriptor)
+    simulation.run(() => simulation.peers.every(peer => phaseOf(peer, 2) === 'trial'))
+    victims.forEach(strangers)
+    reportCalls(other, [])
+    wait(simulation)
+    expect(simulation.peers.map(peer => phaseOf(peer, 2))).toEqual(['committed', 'wentBack', 'wentBack'])
   })
 })
 

@@ -1,10 +1,12 @@
 import { isTrouble, type Phase } from '../lifecycle/phase.js'
 import type { Now } from '../lifecycle/input.js'
-import type { PeerState } from '../lifecycle/state.js'
+import type { PeerState, VersionProgress } from '../lifecycle/state.js'
+import { effectiveBack } from '../lifecycle/upgrade/round-trip.js'
 import { phaseAt, type RosterEntry } from '../roster/entry.js'
 import { countPeers, stoppingClasses } from '../roster/count.js'
 import { byId, type Question } from '../roster/tally.js'
 import { trialPolicy } from '../lifecycle/trial/trial-policy.js'
+import { upgradeAt } from '../version-log/version-log.js'
 import { closed, namePeers, open, type GateState } from './gate.js'
 
 /** How many other peers must fail before the health gate closes. A single failure must never stop the whole network. */
@@ -27,8 +29,10 @@ const untried: ReadonlySet<Phase> = new Set<Phase>([
  * - at least `abortPercent` of the peers that tried the version, and
  * - a large enough share of their class (see `stoppingClasses`).
  *
- * A failure that its peer announces as local does not keep this peer from trying the version (decision 103). But trials that failed in this
- * way do count against the commit, until this peer's own callers have used the version. Otherwise an idle peer would commit a bad version.
+ * Peers mark a failure as *local* if unknown callers may have caused it (decision 103). Local failures close the gate in only two cases:
+ *
+ * - Before the upgrade, if a rollback would lose writes at this peer. The operator then decides whether to take that risk.
+ * - Before the commit, until this peer's own callers have used the version. Otherwise an idle peer would commit a bad version.
  *
  * Failures before a `resume` are ignored. Each version has its own gate, so a failed version does not block the version that fixes it.
  */
@@ -44,38 +48,63 @@ export function healthGate(state: PeerState, version: number, now: Now): GateSta
       { kind: 'failures' }
     )
   }
-  const resumedMonoMs = state.resumedHere.get(version)?.monoMs ?? -Infinity
-  const { minCalls, abortPercent } = trialPolicy(state, version)
-  const isUntested = own?.trial !== undefined && !own.trial.approved && own.trial.answered < minCalls
-  const counted = { version, resumedMonoMs, isUntested }
+  const blamed = tooManyFailures(state, version, now, false)
+  if (blamed !== undefined) {
+    const reason = `${blamed.reason}: it waits for a version that repairs it, or until \`instar revoke\` excludes peers that are wrong`
+    return closed('health', '§1', reason, blamed.peers, { kind: 'failures' })
+  }
+  const remedy = own === undefined ? undefined : remedyForLocalFailures(state, own)
+  const suspected = remedy === undefined ? undefined : tooManyFailures(state, version, now, true)
+  if (suspected === undefined) return open
+  const reason = `${suspected.reason}, possibly because of unknown callers: ${remedy}`
+  return closed('health', '§1', reason, suspected.peers, { kind: 'condition' })
+}
+
+/** Returns the failed peers of a class in which they are enough to close the gate. */
+function tooManyFailures(state: PeerState, version: number, now: Now, withLocal: boolean) {
+  const counted = { version, withLocal, resumedMonoMs: state.resumedHere.get(version)?.monoMs ?? -Infinity }
+  const { abortPercent } = trialPolicy(state, version)
   for (const [key, peers] of stoppingClasses(state, now, whoFailed(counted))) {
     if (peers.length < abortCountMin) continue
     const tried = countPeers(state, now, whoTried(counted)).get(key)?.length ?? 0
     if (peers.length < (abortPercent / 100) * tried) continue
-    const failures = `version ${version} failed at ${peers.length} of ${tried} peers that tried it (${namePeers(peers)})`
-    const orCalls = isUntested
-      ? `; if unknown callers caused the failures, ${minCalls} successful calls here or \`instar upgrade approve ${version}\` are enough`
-      : ''
-    const words = `${failures}: it waits for a version that repairs it, or until \`instar revoke\` excludes peers that are wrong${orCalls}`
-    return closed('health', '§1', words, peers, { kind: 'failures' })
+    const reason = `version ${version} failed at ${peers.length} of ${tried} peers that tried it (${namePeers(peers)})`
+    return { peers, reason }
   }
-  return open
+  return undefined
+}
+
+/** Says how this peer can continue although other peers report local failures. Undefined if such failures do not delay this peer. */
+function remedyForLocalFailures(state: PeerState, own: VersionProgress): string | undefined {
+  const { version, trial } = own
+  if (version > state.running && rollbackLosesWrites(state, own))
+    return `a failed trial here would lose its writes, so decide whether to try it with \`instar upgrade resume ${version}\``
+  const { minCalls } = trialPolicy(state, version)
+  if (trial === undefined || trial.approved || trial.answered >= minCalls) return undefined
+  return `the commit needs ${minCalls} successful calls here, or \`instar upgrade approve ${version}\``
+}
+
+function rollbackLosesWrites(state: PeerState, { version, rehearsal }: VersionProgress): boolean {
+  const upgrade = state.lineage === undefined ? undefined : upgradeAt(state.log, state.lineage, version)
+  if (upgrade === undefined) return false
+  // Only the rehearsal shows whether `exact` works on this peer's files, and the rehearsal needs an open gate.
+  return (rehearsal.passed === undefined ? upgrade.back : effectiveBack(state, version, upgrade)) === 'copy'
 }
 
 /** Selects the failures that count. */
 interface Counted {
   readonly version: number
   readonly resumedMonoMs: number
-  /** Whether this peer has the version on trial, and has too few calls to judge it. */
-  readonly isUntested: boolean
+  /** Whether to include failed trials that unknown callers may have caused. */
+  readonly withLocal: boolean
 }
 
 function whoFailed(counted: Counted): Question<string> {
-  const { version, resumedMonoMs, isUntested } = counted
+  const { version, resumedMonoMs, withLocal } = counted
   return {
-    name: 'failed',
+    name: withLocal ? 'failed, also locally' : 'failed',
     version,
-    parameter: `${resumedMonoMs} ${isUntested}`,
+    parameter: String(resumedMonoMs),
     keyOf: ({ entry, objectsIn }) => (hasFailed(entry, counted) ? objectsIn : undefined),
     listing: byId
   }
@@ -86,11 +115,11 @@ function whoFailed(counted: Counted): Question<string> {
  * successes could dilute the failure rate.
  */
 function whoTried(counted: Counted): Question<string> {
-  const { version, resumedMonoMs, isUntested } = counted
+  const { version, resumedMonoMs, withLocal } = counted
   return {
-    name: 'tried',
+    name: withLocal ? 'tried, also locally' : 'tried',
     version,
-    parameter: `${resumedMonoMs} ${isUntested}`,
+    parameter: String(resumedMonoMs),
     keyOf: ({ entry, isVouched, objectsIn }) =>
       (isVouched && hasTried(entry, version)) || hasFailed(entry, counted) ? objectsIn : undefined,
     listing: byId
@@ -104,9 +133,9 @@ function hasTried({ announcement }: RosterEntry, version: number): boolean {
 
 function hasFailed(
   { announcement, troubleMonoMs }: RosterEntry,
-  { version, resumedMonoMs, isUntested }: Counted
+  { version, resumedMonoMs, withLocal }: Counted
 ): boolean {
   const { phase, isLocal } = announcement.versions.find(each => each.version === version) ?? {}
-  if (isLocal === true && !(isUntested && phase === 'wentBack')) return false
+  if (isLocal === true && !(withLocal && phase === 'wentBack')) return false
   return phase !== undefined && isTrouble(phase) && (troubleMonoMs.get(version) ?? Infinity) > resumedMonoMs
 }

@@ -35,8 +35,10 @@ function stoppedByPeers(state: Readonly<PeerState>, { version, phase }: VersionP
   const isPending = version > state.running ? !isTrouble(phase) && !isStopped(phase) : phase === 'trial'
   const gate = isPending ? healthGate(state, version, now) : undefined
   if (gate === undefined || gate.open) return []
-  const command = revokeCommand(version, [...gate.waitsFor])
-  return [`Version ${version} does not go on here: ${gate.reason}. ${command} excludes all of them.`]
+  const problem = `Version ${version} does not go on here: ${gate.reason}.`
+  // Peers that report local failures may be an attacker's victims, so do not suggest revoking them.
+  if (gate.cause.kind !== 'failures') return [problem]
+  return [`${problem} ${revokeCommand(version, [...gate.waitsFor])} excludes all of them.`]
 }
 
 /**

@@ -126,11 +126,7 @@ export function goBack(turn: Turn, version: number, cause: string, mayBeByStrang
     progress.reason = `the upgrade has no way back, so it stays until another version takes its place: ${cause}`
     return
   }
-  setPhase(turn, version, 'goingBack', {
-    cause,
-    reason: cause,
-    isLocal: mayBeByStrangers && !losesWrites(state, version)
-  })
+  setPhase(turn, version, 'goingBack', { cause, reason: cause, isLocal: mayBeByStrangers })
 }
 
 /**
@@ -153,11 +149,6 @@ export function isStuckGoingBack({ versions, running }: PeerState): boolean {
 
 function isSwitchingToLater({ versions, running }: PeerState): boolean {
   return [...versions.values()].some(({ version, phase }) => version > running && isSwitching(phase))
-}
-
-/** Whether a rollback loses the writes of the trial. Other peers must then not try a version that may be bad. */
-function losesWrites({ lineage, log }: PeerState, version: number): boolean {
-  return lineage !== undefined && upgradeAt(log, lineage, version)?.back === 'copy'
 }
 
 function canGoBack({ lineage, log }: PeerState, version: number): boolean {
