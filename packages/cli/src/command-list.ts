@@ -30,9 +30,12 @@ export const commandList: Readonly<Record<string, Entry>> = {
     ]
   },
   halt: { summary: 'stop an upgrade at every peer', command: async () => (await import('./commands/halt.js')).addHalt },
-  resume: { summary: 'take back a halt', command: async () => (await import('./commands/halt.js')).addResume },
+  resume: {
+    summary: 'allow a halted version again',
+    command: async () => (await import('./commands/halt.js')).addResume
+  },
   admit: {
-    summary: 'admit peers, so that their announcements count',
+    summary: 'admit peers, so that they take part in upgrade decisions',
     command: async () => (await import('./commands/admit.js')).addAdmit
   },
   revoke: {

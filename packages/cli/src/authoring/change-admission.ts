@@ -24,5 +24,5 @@ export async function changeAdmission(
 /** Adds the options of a command that changes the admission document. @param out default file name of the proposal */
 export function addAdmissionOptions(command: Command, out: string): Command {
   command.option('--keys <dir>', 'a keystore with an admission key (default: write a proposal without signing it)')
-  return addOfferOptions(addWaitOption(addYesOption(command), 'until other peers have it'), out)
+  return addOfferOptions(addWaitOption(addYesOption(command), 'until other peers have received the change'), out)
 }

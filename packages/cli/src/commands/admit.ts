@@ -36,7 +36,7 @@ export function addAdmit(program: Command, io: Io): void {
     .command('admit')
     .argument('[peers...]', 'peer ids, or their last characters as instar status shows them')
     .description(
-      'Signs a certificate for each peer with an admission key. The local peer delivers each certificate as soon as it is connected to the admitted peer. Use this command for peers that joined without an invitation, and before certificates expire. A certificate is valid for at most 90 days. With --all, the command renews all certificates that expire soon or came from an invitation, except those of peers that have been silent for 30 days. If several keys must sign, it writes the certificates to files for the next signer (see instar certificate sign). A rotation of the admission keys invalidates all certificates. Sign new certificates beforehand with --all --after <rotation>.'
+      'Admits peers, so that they take part in upgrade decisions. The command signs a certificate for each peer, using an admission key. The local peer delivers each certificate as soon as it is connected to the admitted peer. Use this command for peers that joined without an invitation, and before certificates expire. A certificate is valid for at most 90 days. With --all, the command renews all certificates that expire soon or came from an invitation. It skips peers that have been silent for 30 days. If several keys must sign, it writes the certificates to files for the next signer (see instar certificate sign). A rotation of the admission keys invalidates all certificates. Sign new certificates beforehand with --all --after <rotation>.'
     )
     .addOption(
       new Option('--all', 'renew the certificate of every admitted peer that needs it').conflicts(['class', 'group'])

@@ -15,7 +15,7 @@ export function addGone(program: Command, io: Io): void {
     .command('gone')
     .argument('<peers...>', 'peer ids, or their last characters as instar status and instar why show them')
     .description(
-      'Use this when a machine is lost or switched off for good. The other peers then no longer wait for its turn in an upgrade, and may retire the version that it ran last. The command signs and publishes the next admission document. If a peer that was declared gone restarts, the declaration stops applying automatically.'
+      'Use this when a machine is lost or switched off for good. The other peers then no longer wait for this peer to upgrade, and may stop serving the version that it ran last. The command signs and publishes the next admission document. If a peer that was declared gone restarts, the declaration stops applying automatically.'
     )
     .addHelpText('after', '\nExample:\n  $ instar gone …vnc6iDEp --keys ./keys')
     .action(async (names: readonly string[], options: SignAndPublishOptions) => {

@@ -13,13 +13,13 @@ export function addHalt(program: Command, io: Io): void {
   const halt = addOne(program, io, {
     order: 'halt',
     description:
-      'Stops a bad version in the whole network. Peers no longer introduce it or upgrade to it, and peers on trial go back. Peers that have committed it continue to run it. The order takes effect within seconds, even if the trust documents are stale. If your keystore has enough halt keys, the command publishes the order at once. Otherwise it writes a proposal for the other signers.',
+      'Stops a bad version in the whole network. Peers no longer load it or upgrade to it, and peers that have it on trial roll back. Peers that have committed it continue to run it. The halt takes effect within seconds, even if the trust documents have expired. If your keystore has enough halt keys, the command publishes the halt at once. Otherwise it writes a proposal for the other signers.',
     example: `
 Examples:
   $ instar halt 3 --reason "loses colours under load" --keys ./keys
   $ instar halt 3 --reason "leaks memory" --unload --yes --keys ./keys`
   })
-  halt.option('--unload', 'also stop serving the version where it is only introduced; calls of it are then refused')
+  halt.option('--unload', 'peers that have not upgraded also unload the code of the version, and refuse calls to it')
 }
 
 export function addResume(program: Command, io: Io): void {
@@ -64,5 +64,8 @@ function addOne(program: Command, io: Io, { order, description, example }: Words
         io
       )
     })
-  return addOfferOptions(addWaitOption(addYesOption(command), 'until other peers have it'), `${order}.json`)
+  return addOfferOptions(
+    addWaitOption(addYesOption(command), 'until other peers have received the change'),
+    `${order}.json`
+  )
 }

@@ -35,7 +35,7 @@ export function addJoin(program: Command, io: Io): void {
       'the class that the peer runs (default: that of the invitation, or the only class of the network)'
     )
     .option('--adopt <dir>', adoptHelp)
-    .option('--adopt-version <number>', 'the version that has written the adopted data (default: 1)', parseCount)
+    .option('--adopt-version <number>', 'the version whose format the data of --adopt has (default: 1)', parseCount)
     .option('--group <name>', 'a replica group that the peer joins; may be repeated', collect)
     .option(
       '--label <name=value>',
@@ -54,7 +54,7 @@ export function addJoin(program: Command, io: Io): void {
     )
     .option(
       '--allow-programs',
-      'run signed versions that are programs; a program has all rights of the user that runs the peer'
+      'allow versions that run as external programs; a program has all rights of the user that runs the peer'
     )
     .addHelpText('after', '\nExample:\n  $ instar ticket --data ./one --keys ./keys | instar join - --data ./two')
     .action(async (argument: string, options: Options) => {

@@ -42,7 +42,10 @@ export function addNetworkCreate(network: Command, io: Io): void {
     .option('--name <text>', 'the title of version 1', 'Genesis')
     .option('--durability <kind>', 'what an answered call survives: os (a killed process) or disk (power loss)', 'os')
     .addOption(
-      new Option('--policy <policy>', `which peers count: certificate (admitted ones) or open (all). ${openWords}`)
+      new Option(
+        '--policy <policy>',
+        `which peers take part in upgrade decisions: certificate (admitted ones) or open (all). ${openWords}`
+      )
         .choices(['certificate', 'open'])
         .default('certificate')
     )

@@ -18,7 +18,7 @@ export function addNetworkRefresh(network: Command, io: Io): void {
     .command('refresh')
     .summary('renew the timestamp of the trust documents')
     .description(
-      'Signs a new timestamp, and a new snapshot if it is due, with the online keys of your keystore, and publishes them. Run it at least once a week if no peer holds online keys (instar peer start --online-keys). Otherwise the timestamp expires: the peers continue to run, but start no upgrade. Publishing a proposal with --keys renews the timestamp as well.'
+      'Signs and publishes a new timestamp, which confirms that the trust documents are current. It also renews the snapshot if that is due. Run it at least once a week if no peer holds online keys (instar peer start --online-keys). Otherwise the timestamp expires: the peers continue to run, but start no upgrade. Publishing a proposal with --keys renews the timestamp as well.'
     )
     .requiredOption('--keys <dir>', 'the keystore with the online keys (snapshot, timestamp)')
     .addHelpText('after', '\nExample:\n  $ instar network refresh --keys ./keys --data ./one')

@@ -19,7 +19,7 @@ export function addNetworkRenew(network: Command, io: Io): void {
     .command('renew')
     .summary('propose to renew a trust document')
     .description(
-      'Writes a proposal for a new document with the same content and a later expiry date. Use it before a document expires, or after a key rotation has made one invalid. To avoid a gap, have the new document signed before you publish the rotation: name the rotation with --after. For the snapshot and the timestamp, use instar network refresh.'
+      'Writes a proposal for a new document with the same content and a later expiry date. Use it before a document expires, or after a key rotation has made one invalid. To avoid a gap, have the new document signed before you publish the rotation: pass the proposal of the rotation to --after. For the snapshot and the timestamp, use instar network refresh.'
     )
     .requiredOption('--role <role>', `the document to renew: ${roles.join(', ')}`, parseRenewedRole)
     .option(

@@ -59,12 +59,12 @@ export function addPeerStart(peer: Command, io: Io): void {
     .option('--no-label', 'remove all labels of the peer')
     .option(
       '--confine-hosts',
-      'restrict the service code: it may only access files of its own code and state, and start no process or thread (default: as before, or off)'
+      'restrict the service code: it can access only its own code and state, and cannot start processes or threads (default: as before, or off)'
     )
     .option('--no-confine-hosts', 'run the service code without restrictions')
     .option(
       '--allow-programs',
-      'run signed versions that are programs; a program has all rights of the user that runs the peer (default: as before, or off)'
+      'allow versions that run as external programs; a program has all rights of the user that runs the peer (default: as before, or off)'
     )
     .option('--no-allow-programs', 'run no programs')
     .option(
@@ -74,9 +74,9 @@ export function addPeerStart(peer: Command, io: Io): void {
     .option('--no-metrics', 'serve no metrics')
     .option(
       '--online-keys <dir>',
-      'keystore with a snapshot and a timestamp key: the peer renews the trust documents with them, and completes proposals that others publish without online keys'
+      'keystore with a snapshot and a timestamp key: the peer renews the trust documents with them, also when authors publish without these keys'
     )
-    .option('--signer <i/S>', 'if S peers have online keys: this peer is number i of them, from 1', parseSigner)
+    .option('--signer <i/S>', 'numbers the peers that have online keys: 1/2 is the first of two', parseSigner)
     .addHelpText(
       'after',
       `

@@ -30,7 +30,7 @@ export function addPolicySet(policy: Command, io: Io): void {
     .argument('<value...>', 'the value, see below')
     .summary('set a rule of the local policy')
     .description(
-      'Sets one rule of the local policy of a running peer, for example a maintenance window. The value overrides config.json and survives restarts, until you run instar policy unset. An upgrade that has already started continues. No rule prevents a peer from going back.'
+      'Sets one rule of the local policy of a running peer, for example a maintenance window. The value overrides config.json and survives restarts, until you run instar policy unset. An upgrade that has already started continues. No rule prevents a rollback.'
     )
     .addHelpText(
       'after',
@@ -55,7 +55,7 @@ export function addPolicyUnset(policy: Command, io: Io): void {
   const command = policy
     .command('unset')
     .argument('<rule...>', `one or more of ${Object.keys(policyRules).join(', ')}`)
-    .summary('remove rules that policy set has set')
+    .summary('undo policy set for some rules')
     .description(
       'Removes values that were set with instar policy set. Each rule reverts to its value in config.json, or to its default.'
     )

@@ -43,8 +43,8 @@ export function addProposalSign(proposal: Command, io: Io): void {
       'Shows what a proposal changes, asks for confirmation, and adds the signatures of your keys. For an upgrade it also says whether the code was checked. Before it signs, the command rebuilds the document from the trust documents of your own peer, and checks that the proposal matches. The keystore remembers what you signed: it refuses to sign another document with the same number.'
     )
     .requiredOption('--keys <dir>', 'the keystore with your key')
-    .option('--irreversible', 'sign an upgrade without a way back, without asking for confirmation')
-    .option('--rebase', 'first apply the change to the newest document, which removes all earlier signatures')
+    .option('--irreversible', 'do not ask before signing an upgrade that cannot be rolled back')
+    .option('--rebase', 'update an outdated proposal to the newest trust documents; all signers must sign again')
     .addHelpText(
       'after',
       `
@@ -60,9 +60,9 @@ export function addProposalDiscard(proposal: Command, io: Io): void {
   const command = proposal
     .command('discard')
     .argument('<proposal>', 'a proposal for the version: the signed one, or the one that replaces it')
-    .summary('give up a signed upgrade that is not published')
+    .summary('discard a signed upgrade that is not published')
     .description(
-      'Use this if you find a fault after you have signed an upgrade. Your keystore then lets you sign another upgrade with the same version number. The command says whose signatures are already on the old proposal. Signatures cannot be taken back: if the old proposal has enough signatures, anyone who has the file can still publish it. If both upgrades are published, the version is forked, and no peer upgrades to it until the root keys decide.'
+      'Use this if you find a fault after you have signed an upgrade. Your keystore then lets you sign another upgrade with the same version number. The command says whose signatures are already on the old proposal. Signatures cannot be taken back: if the old proposal has enough signatures, anyone who has the file can still publish it. If both upgrades are published, the version is forked, and no peer upgrades to it until the holders of the root keys choose one.'
     )
     .requiredOption('--keys <dir>', 'the keystore with your key')
     .option('-y, --yes', 'do not ask for confirmation')
@@ -74,13 +74,13 @@ export function addProposalDiscard(proposal: Command, io: Io): void {
 export function addProposalPublish(proposal: Command, io: Io): void {
   const command = proposal
     .command('publish')
-    .argument('<proposals...>', 'files with enough signatures, in the order in which they follow each other')
-    .summary('hand signed proposals to the network')
+    .argument('<proposals...>', 'proposal files with enough signatures, in the order in which they must be applied')
+    .summary('publish signed proposals')
     .description(
       'Publishes proposals that have enough signatures. You can publish through any peer, without a key. For an upgrade it uploads the code and then shows how the peers learn of the new version. Several proposals can be published together: a rotation of keys, and the documents that were signed again with the new keys. The command then signs a new snapshot and timestamp with the online keys in --keys, or waits for a peer with online keys to sign them. It is safe to run the command again.'
     )
     .option('--keys <dir>', 'a keystore with online keys (snapshot, timestamp), if you have them')
-    .option('--irreversible', 'publish an upgrade without a way back, without asking for confirmation')
+    .option('--irreversible', 'do not ask before publishing an upgrade that cannot be rolled back')
     .option('--bundles <dir>', 'for an upgrade: the folder with its code (default: bundles/ beside the proposal)')
     .addHelpText(
       'after',
@@ -95,5 +95,10 @@ Examples:
       const ready = await Promise.all(paths.map(async path => ({ path, proposal: await readProposal(path) })))
       await publishProposals(ready, options, io)
     })
-  addPeerOptions(addDryRunOption(addKeystoreOptions(addWaitOption(command, 'for other peers and for the join'))), '1m')
+  addPeerOptions(
+    addDryRunOption(
+      addKeystoreOptions(addWaitOption(command, 'for other peers, and for a new snapshot and timestamp'))
+    ),
+    '1m'
+  )
 }

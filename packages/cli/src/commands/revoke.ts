@@ -20,7 +20,10 @@ interface Options extends SignAndPublishOptions {
 export function addRevoke(program: Command, io: Io): void {
   const command = program
     .command('revoke')
-    .argument('[peers...]', 'peer ids, or their last characters as instar status and instar why show them; or serials')
+    .argument(
+      '[peers...]',
+      'peer ids, or their last characters as instar status and instar why show them; or serial numbers of certificates or invitations'
+    )
     .description(
       'Use this if a peer misbehaves or its key was stolen. All peers then ignore its announcements, even if it has a valid certificate. The revoked peer can still connect and make calls. You can also revoke a certificate or an invitation by its serial number. Revoking an invitation revokes all certificates that came from it. Revoking a peer also revokes its invitation, unless other peers used that invitation; the command then lists those peers. The command signs and publishes the next admission document.'
     )
@@ -29,7 +32,7 @@ export function addRevoke(program: Command, io: Io): void {
       'also revoke all other admitted peers that report a failure of this version',
       parseVersion
     )
-    .option('--undo', 'take back a revocation, or an instar gone, so that the peers count again')
+    .option('--undo', 'undo instar revoke or instar gone for these peers')
     .addHelpText(
       'after',
       `

@@ -13,7 +13,7 @@ export function addTimerList(timer: Command, io: Io): void {
     .command('list')
     .summary('list the next timers of the object')
     .description(
-      'Lists the commands that the object has scheduled with ctx.setTimer, earliest first. Several attempts mean that the command of a timer keeps failing: instar log shows why.'
+      'Lists the commands that the object has scheduled with ctx.setTimer, earliest first. If a timer shows several attempts, its command keeps failing: instar log shows why.'
     )
     .option('--limit <count>', 'list at most this many timers', parseCount, 100)
     .addHelpText('after', '\nExample:\n  $ instar timer list --data ./one')

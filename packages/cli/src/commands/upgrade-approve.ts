@@ -11,7 +11,7 @@ export function addUpgradeApprove(upgrade: Command, io: Io): void {
     .argument('<version>', 'the version to upgrade to', parseVersion)
     .summary('approve an upgrade on this peer')
     .description(
-      'Approves the upgrade on this peer, as the manual schedule requires. With --now the peer does not wait for any schedule, for a maintenance window, or for other peers to serve the version. The other gates and the local policy stay in force.'
+      'Approves the upgrade on this peer, as the manual schedule requires. With --now the peer does not wait for any schedule, for a maintenance window, or for other peers to serve the version. All safety checks, holds and the highest allowed version still apply. During a trial, approving turns off the health checks.'
     )
     .option('--now', 'do not wait for the schedule')
     .addHelpText(

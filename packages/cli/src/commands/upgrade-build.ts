@@ -20,10 +20,10 @@ export function addUpgradeBuild(upgrade: Command, io: Io): void {
     .argument('<modules...>', 'the upgrade modules, one for each class that changes')
     .summary('build an upgrade and a proposal for it')
     .description(
-      'Builds the next version of the network from your modules. It writes the code as reproducible bundles, a descriptor, and a proposal. Sign the proposal with instar proposal sign, then publish it. While the modules are loaded, they have no access to the network, the environment, or other files.'
+      'Builds the next version of the network from your modules. It writes the code (reproducible bundles), a description of the upgrade (the descriptor), and a proposal for the authors to sign. Sign the proposal with instar proposal sign, then publish it. While the modules are loaded, they have no access to the network, the environment, or other files.'
     )
     .requiredOption('--title <text>', 'the title that operators see')
-    .option('--compatible', 'the contract is unchanged, so that the new object serves both versions')
+    .option('--compatible', 'declare that the contract is unchanged; the new code then answers calls of both versions')
   addRepairOptions(command)
   addUpgradeOptions(command, io)
     .addHelpText(

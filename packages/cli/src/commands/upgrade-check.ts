@@ -46,7 +46,7 @@ export function addUpgradeCheck(upgrade: Command, io: Io): void {
     )
     .addOption(count('--histories <number>', 'maximum number of histories').default(400))
     .addOption(count('--workers <number>', 'number of processes (default: one per core)'))
-    .option('-o, --out <dir>', 'the folder of the proposal, for the record', 'upgrade')
+    .option('-o, --out <dir>', 'the folder of the proposal, where the command records a passed check', 'upgrade')
     .addHelpText(
       'after',
       `

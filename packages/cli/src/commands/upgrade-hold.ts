@@ -19,7 +19,7 @@ export function addUpgradeHold(upgrade: Command, io: Io): void {
     name: 'resume',
     summary: 'allow upgrades at this peer again',
     description:
-      'Takes back instar upgrade hold, and allows a version again that failed or went back at the local peer. Run it without a version if a host reached its restart limit and stays down. Also run it without a version if the data directory was copied and both copies run: this copy then takes commands, and the other one takes none.',
+      'Undoes instar upgrade hold, and retries a version that failed or was rolled back at the local peer. Run it without a version to restart a service that stays down after too many crashes. Also run it without a version if the data directory was copied and both copies run: only this copy then accepts calls that change the state.',
     done: what => `${what} is allowed`
   })
 }

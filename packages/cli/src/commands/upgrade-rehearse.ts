@@ -17,7 +17,7 @@ export function addUpgradeRehearse(upgrade: Command, io: Io): void {
     .argument('[version]', 'the version to try (default: the next one)', parseVersion)
     .summary('try an upgrade on a copy of the state')
     .description(
-      'Shows how long calls will wait during an upgrade, how much disk space it needs, and whether it works with the real data. The peer continues to serve calls. The command copies its state and upgrades the copy three times: once without interruption, and twice with a killed process in between. All results must be equal. It also tests the reverse transform, if the upgrade has one. A peer does the same automatically before an upgrade with a transform. --timeout has no effect here; Ctrl-C ends the test.'
+      'Shows how long calls will wait during an upgrade, how much disk space it needs, and whether it works with the real data. The peer continues to serve calls. The command copies its state and upgrades the copy three times: once without interruption, and twice while killing and restarting the process halfway. All results must be equal. It also tests the reverse transform, if the upgrade has one. A peer does the same automatically before an upgrade with a transform. --timeout has no effect here; Ctrl-C ends the test.'
     )
     .addHelpText(
       'after',

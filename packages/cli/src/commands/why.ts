@@ -11,7 +11,7 @@ export function addWhy(program: Command, io: Io): void {
     .command('why')
     .argument('[peer]', 'a peer id or its last characters (default: the local peer)')
     .description(
-      'Explains for each version what the peer is waiting for. An upgrade needs four open gates: trust, health, limit and schedule. For each closed gate, the command shows the rule and the peers that keep it closed. It also lists methods that have failed since the peer started.'
+      'Explains for each version what the peer is waiting for. An upgrade must pass four checks, called gates: trust, health, limit and schedule. For each failing (closed) gate, the command shows the rule and the peers that are the cause. It also lists methods that have failed since the peer started.'
     )
     .addHelpText('after', '\nExamples:\n  $ instar why\n  $ instar why kWq3xYzA --data ./one')
     .action(async (peer: string | undefined, options: PeerOptions) => {

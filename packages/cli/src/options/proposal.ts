@@ -30,7 +30,7 @@ export function addOfferOptions(command: Command, out: string): Command {
 export function addNumberOption(command: Command): Command {
   return command.option(
     '--number <n>',
-    'document number, if you have already signed another document with the next number; not possible for root',
+    'use this document number, if you have already signed another document with the next one; not possible for root',
     parseCount
   )
 }

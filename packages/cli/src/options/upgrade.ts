@@ -57,7 +57,7 @@ export function addUpgradeOptions(command: Command, io: Io): Command {
     .addOption(
       duration(
         '--introduce-over <duration>',
-        'peers introduce the version one after the other within this time; 0s for all at once',
+        'peers load the new code one after the other within this time; 0s for all at once',
         '10m'
       )
     )
@@ -68,7 +68,11 @@ export function addUpgradeOptions(command: Command, io: Io): Command {
       ).argParser(parseHealth)
     )
     .addOption(
-      duration('--probation <duration>', 'how long a peer tests the introduced version before it may upgrade', '1m')
+      duration(
+        '--probation <duration>',
+        'how long a peer watches the newly loaded code for crashes before it serves the version',
+        '1m'
+      )
     )
     .addOption(
       new Option(
@@ -91,7 +95,7 @@ export function addUpgradeOptions(command: Command, io: Io): Command {
     .addOption(
       new Option(
         '--back <how>',
-        'how a trial goes back: exact (loses nothing; for patches and twins), transform (by the reverse transform), copy (to the old state, loses all calls of the trial) or none (default: exact or transform if the module supports it, else none)'
+        'how a failed trial rolls back: exact (loses nothing; for patches and twins), transform (runs the reverse transform), copy (restores the old state, and loses all writes of the trial) or none (default: exact or transform if the module supports it, else none; for a program that is not replicated: transform, else copy)'
       ).choices(waysBack)
     )
     .option('-o, --out <dir>', 'the folder for proposal.json, descriptor.json and bundles/', 'upgrade')
