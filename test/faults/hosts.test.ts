@@ -246,10 +246,10 @@ describe.runIf(runsEverything)('version 2, on trial,', () => {
   )
 
   it.each([
-    cell('throws in reverse for real', /^goingBack$/, /way back failed: .*it stumbles/),
-    cell('hangs in reverse for real', /^goingBack$/, /way back failed: .*3000 ms/),
-    cell('exits in reverse for real', /^goingBack$/, /way back failed: .*code 9/),
-    cell('loops in reverse for real', /^goingBack$/, /way back failed: .*3000 ms/)
+    cell('throws in reverse for real', /^goingBack$/, /rollback failed: .*it stumbles/),
+    cell('hangs in reverse for real', /^goingBack$/, /rollback failed: .*3000 ms/),
+    cell('exits in reverse for real', /^goingBack$/, /rollback failed: .*code 9/),
+    cell('loops in reverse for real', /^goingBack$/, /rollback failed: .*3000 ms/)
   ])('keeps serving if the way back $planted, reports it, and goes back when it can', async each => {
     const callers = await suite.begin(each)
     await suite.peer.control.goBack(2)
@@ -282,7 +282,7 @@ describe.runIf(runsEverything)('a way back that always fails', () => {
     const callers = await stage.reset({ env: { NODE_ENV: 'planted: throws in reverse for real' } })
     load = keepAdding(peer, callers)
     await peer.control.goBack(2)
-    await peer.until('fails to go back', status => reasonOf(status).includes('way back failed'), patienceMs)
+    await peer.until('fails to go back', status => reasonOf(status).includes('rollback failed'), patienceMs)
     const repair = await network.buildUpgrade(peer, {
       modules: [fixtureModule('ledger/v3')],
       supersedes: 2,

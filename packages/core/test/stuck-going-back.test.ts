@@ -32,7 +32,7 @@ describe('a way back that fails', () => {
     expect([phaseOf(peer, 2), peer.state.host.status, peer.served()]).toEqual(['goingBack', 'up', [1, 2]])
     expect(peer.announced?.versions[0]).toMatchObject({
       phase: 'goingBack',
-      reason: `an operator of this peer sent it back; going back failed: ${cause}; it is retried`
+      reason: `an operator of this peer sent it back; the rollback failed: ${cause}; it is retried`
     })
     simulation.run(() => phaseOf(peer, 2) === 'wentBack')
     expect([peer.state.running, peer.served()]).toEqual([1, [1, 1]])

@@ -138,7 +138,7 @@ export function wayBackFailed(turn: Turn, cause: string, isMachines: boolean): v
   const progress = state.versions.get(state.running)
   if (progress?.phase !== 'goingBack') return
   if (!isMachines) progress.attempt++
-  progress.reason = `${progress.cause ?? 'it goes back'}; going back failed: ${cause}; it is retried`
+  progress.reason = `${progress.cause ?? 'it goes back'}; the rollback failed: ${cause}; it is retried`
 }
 
 /** Whether the peer has tried to roll back and failed. In that case, a later version with a fix may replace the running version. */
