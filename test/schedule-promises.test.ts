@@ -7,7 +7,7 @@ import { certificate, claim, hear } from '../packages/core/test/claims.js'
 import { classUpgrade, versions } from '../packages/core/test/descriptors.js'
 import { phaseOf } from '../packages/core/test/one-peer.js'
 import { Simulation, type SimulatedPeer } from '../packages/core/test/simulation.js'
-import { heldBackProblems } from '../packages/node/src/peer/held-back.js'
+import { heldBackProblems } from '../packages/node/src/status/held-back.js'
 import { runsEverything } from './fixtures/selection.js'
 
 const minute = 60_000

@@ -11,10 +11,10 @@ import type {
   Submission,
   TrustDocuments
 } from '../control/peer-control.js'
-import { hearAll } from '../peer/carried-announcements.js'
-import { wallMs } from '../peer/clock.js'
+import { hearAll } from '../control/carried-announcements.js'
+import { wallMs } from '../clock.js'
 import { settleConfig } from '../peer/options.js'
-import { submitAll, trustDocumentsOf } from '../peer/trust-documents.js'
+import { submitAll, trustDocumentsOf } from '../control/trust-documents.js'
 import { readGenesisSeed } from '../seed/genesis-seed.js'
 import { openDataDirectory } from '../store/data-directory.js'
 import { createTrustService } from '../trust/trust-service.js'

@@ -1,6 +1,6 @@
 import { parseManifest, type Manifest } from '@instar/core'
 import { chunksOf, sha256, type ChunkRef } from '../bundles/bundle-folder.js'
-import { carriedAnnouncementsMax } from '../peer/carried-announcements.js'
+import { carriedAnnouncementsMax } from '../control/carried-announcements.js'
 import { offlineFileInvalid, type OfflineIndex } from './offline-record.js'
 import { readOfflineFile } from './offline-reader.js'
 

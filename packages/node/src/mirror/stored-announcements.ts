@@ -2,7 +2,7 @@ import { ignore, isNewer, type Admission, type Announcement, type Verdict } from
 import { countsAt, type Announcer } from '../admission/peer-judge.js'
 import type { CarriedAnnouncement } from '../control/peer-control.js'
 import { openAnnouncement, readStoredAnnouncement } from '../overlay/announcement-envelope.js'
-import { announcementsToCarry } from '../peer/carried-announcements.js'
+import { announcementsToCarry } from '../control/carried-announcements.js'
 import type { Store, StoredAnnouncement } from '../store/store.js'
 
 export interface StoredAnnouncementsInit {

@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path'
 import { defined, type MachineFacts } from '@instar/core'
 import type { Logger } from 'pino'
 import { errorCodeOf } from '../store/disk-errors.js'
-import type { StateSize } from './state-size.js'
+import type { StateSize } from '../store/state-size.js'
 
 /** The operating system and processor of this machine, for example `linux-x64`. */
 export const thisPlatform = `${process.platform}-${process.arch}`

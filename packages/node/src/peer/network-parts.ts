@@ -8,10 +8,10 @@ import { NeighbourClocks } from '../sync/neighbour-clocks.js'
 import { createSync } from '../sync/sync.js'
 import { createRenewal } from '../trust/renewal.js'
 import { createTrustService } from '../trust/trust-service.js'
-import { monoMs, wallMs } from './clock.js'
+import { monoMs, wallMs } from '../clock.js'
 import type { Foundation } from './foundation.js'
 import { toCoreFact } from './facts.js'
-import { createHistoryWatch } from './history-watch.js'
+import { createHistoryWatch } from '../sync/history-watch.js'
 
 export type NetworkParts = Awaited<ReturnType<typeof createNetworkParts>>
 

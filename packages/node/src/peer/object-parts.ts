@@ -21,14 +21,14 @@ import { CallerRecord } from '../rpc/caller-record.js'
 import { createRpc } from '../rpc/rpc.js'
 import { ScratchFolder } from '../store/scratch-folder.js'
 import { createTimerRunner } from '../timers/timer-runner.js'
-import { monoMs, wallMs } from './clock.js'
+import { monoMs, wallMs } from '../clock.js'
 import type { Foundation } from './foundation.js'
 import { helloOf } from './hello.js'
 import { measureMachine } from './machine.js'
 import type { NetworkParts } from './network-parts.js'
 import { createPerformer } from './perform.js'
 import { createStateRehearsals, isStopped } from './state-rehearsals.js'
-import { StateSize } from './state-size.js'
+import { StateSize } from '../store/state-size.js'
 
 export type ObjectParts = ReturnType<typeof createObjectParts>
 

@@ -11,7 +11,7 @@ import {
 import type { RehearsalReport } from '../control/peer-control.js'
 import type { Engine } from '../engine/engine.js'
 import type { StateRehearsalProgress, StateRehearsalResult } from '../host/rehearse-state.js'
-import { monoMs, wallMs } from './clock.js'
+import { monoMs, wallMs } from '../clock.js'
 
 /** Tries upgrades on a copy of the state, one at a time. Several callers can wait for the same rehearsal. */
 export interface StateRehearsals {

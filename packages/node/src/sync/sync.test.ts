@@ -9,7 +9,7 @@ import { contentAt, startPeer, stopPeers, until, type TestPeer } from '../../tes
 import { decodeContainer, encodeContainer, type Container } from '../overlay/container.js'
 import { createNode, type Node } from '../overlay/libp2p-node.js'
 import { headTopicName } from '../overlay/topics.js'
-import { catchUp } from '../peer/catch-up.js'
+import { catchUp } from '../control/catch-up.js'
 import { decodeMessage, encodeMessage, syncProtocol } from './messages.js'
 
 afterEach(stopPeers)

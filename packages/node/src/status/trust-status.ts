@@ -4,7 +4,7 @@ import type { TrustStatus } from '../control/schema/status.js'
 import type { OnlineSigner } from '../trust/online-signer.js'
 import type { RenewalStatus } from '../trust/renewal.js'
 import type { TrustService } from '../trust/trust-service.js'
-import { wallMs } from './clock.js'
+import { wallMs } from '../clock.js'
 import { stopsOf } from './stops-shown.js'
 
 /** The status of trust document renewal, at a peer that holds the online keys. */

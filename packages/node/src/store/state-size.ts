@@ -1,5 +1,5 @@
 import type { Logger } from 'pino'
-import { sizeWithin } from '../store/folder-size.js'
+import { sizeWithin } from './folder-size.js'
 
 export interface StateSizeInit {
   readonly directory: string
