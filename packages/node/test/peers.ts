@@ -128,17 +128,11 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
   const admissions = new Map<string, Admission>()
   const admission = createAdmissionService({
     peer: overlay.peerId,
-    epoch: () => announcements.ownEpoch(),
     network,
     trust,
     store,
     now: init.now ?? Date.now,
-    log,
-    onChange: () => announcements.rejudge(),
-    onOwnChange: () => announcements.certificateChanged(),
-    reach: async peer => {
-      await sync.pullFrom(peer)
-    }
+    log
   })
   const state = createPeerState({
     ...{ peer: overlay.peerId, className: undefined, groups: [], labels: {}, instar: '0.0.0', alone: true },
@@ -182,6 +176,14 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
     refusals,
     ...defined({ now: init.now }),
     log
+  })
+  admission.connect({
+    epoch: () => announcements.ownEpoch(),
+    onChange: () => announcements.rejudge(),
+    onOwnChange: () => announcements.certificateChanged(),
+    reach: async peer => {
+      await sync.pullFrom(peer)
+    }
   })
   const heads = createHeadTopic({
     overlay,

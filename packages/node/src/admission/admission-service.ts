@@ -1,4 +1,4 @@
-import { InstarError, type Admission, type Announcement, type Verdict } from '@instar/core'
+import { InstarError, invariant, type Admission, type Announcement, type Verdict } from '@instar/core'
 import {
   acceptInvitation,
   admissionOf,
@@ -19,13 +19,17 @@ import { PeerJudge, type Announcer } from './peer-judge.js'
 
 export interface AdmissionServiceInit {
   readonly peer: string
-  /** Returns the current epoch of this peer, a number that grows with each start. */
-  readonly epoch: () => number
   readonly network: string
   readonly trust: Pick<TrustService, 'state' | 'onChange'>
   readonly store: Pick<Store, 'readValue' | 'writeValue'>
   readonly now: () => number
   readonly log: Logger
+}
+
+/** What the service needs from the announcements and the sync. Both are created after the service, because they need it too. */
+interface AdmissionCallbacks {
+  /** Returns the current epoch of this peer, a number that grows with each start. */
+  readonly epoch: () => number
   /** Runs when the admission rules or keys have changed. The callback must recheck the admission of every known peer before it resolves. */
   readonly onChange: () => Promise<void>
   /** Runs when the certificate that this peer includes in its announcements changes. */
@@ -50,6 +54,8 @@ interface SubmittedCertificate {
  * Decides which peers are admitted, so that their announcements influence decisions (R21). Also manages the certificate of this peer (§5).
  */
 export interface AdmissionService {
+  /** Call it once, before `start`. */
+  connect(callbacks: AdmissionCallbacks): void
   /** Starts the service. Call it after the trust service has started and before any announcement is read. */
   start(): Promise<void>
   stop(): Promise<void>
@@ -95,6 +101,7 @@ class PeerAdmission implements AdmissionService {
   readonly #peers: PeerJudge
   readonly #certificates: OwnCertificates
   readonly #mailbox: Mailbox
+  #callbacks: AdmissionCallbacks | undefined
   #trusted: TrustState
   #shown: string | undefined
   #judging: Promise<void> = Promise.resolve()
@@ -109,6 +116,10 @@ class PeerAdmission implements AdmissionService {
     this.#peers = new PeerJudge(trusted)
     this.#certificates = createOwnCertificates({ ...init, trusted })
     this.#mailbox = new Mailbox({ ...init, trusted })
+  }
+
+  connect(callbacks: AdmissionCallbacks): void {
+    this.#callbacks = callbacks
   }
 
   async start(): Promise<void> {
@@ -139,8 +150,7 @@ class PeerAdmission implements AdmissionService {
   }
 
   ownAdmission(): Admission {
-    const { peer, epoch } = this.#init
-    return this.#peers.judge({ peer, epoch: epoch(), certificate: this.own()?.text })
+    return this.#peers.judge({ peer: this.#init.peer, epoch: this.#connected.epoch(), certificate: this.own()?.text })
   }
 
   async accept(invitation: BearerInvitation): Promise<void> {
@@ -165,7 +175,7 @@ class PeerAdmission implements AdmissionService {
   }
 
   async submit(bytes: Uint8Array): Promise<SubmittedCertificate> {
-    const { peer, network, now, reach, log } = this.#init
+    const { peer, network, now, log } = this.#init
     const certificate = parseCertificate(bytes, network)
     if (now() >= certificate.expiresMs)
       throw new InstarError('BadInput', `The certificate expired at ${time(certificate.expiresMs)}: sign a new one.`)
@@ -184,7 +194,7 @@ class PeerAdmission implements AdmissionService {
     }
     await this.#mailbox.put(certificate, bytes)
     try {
-      await reach(certificate.peer)
+      await this.#connected.reach(certificate.peer)
       return { certificate, outcome: 'handedOver' }
     } catch (thrown) {
       log.info({ err: thrown, peer: certificate.peer }, 'a certificate is stored until its peer can be reached')
@@ -197,6 +207,11 @@ class PeerAdmission implements AdmissionService {
     const verified = verifyCertificate(this.#init.trust.state(), new Uint8Array(Buffer.from(certificate, 'base64')))
     if (verified.verdict === 'accept' && verified.value.peer === peer)
       this.#mailbox.seen(peer, verified.value.expiresMs)
+  }
+
+  get #connected(): AdmissionCallbacks {
+    invariant(this.#callbacks !== undefined, 'the admission service is connected before it starts')
+    return this.#callbacks
   }
 
   #receivedOwn({ serial, expiresMs }: Certificate): void {
@@ -217,7 +232,7 @@ class PeerAdmission implements AdmissionService {
     const judge = async (): Promise<void> => {
       await this.#certificates.retry()
       this.#checkOwn()
-      await this.#init.onChange()
+      await this.#connected.onChange()
     }
     this.#judging = this.#judging.then(judge).catch((thrown: unknown) => {
       this.#init.log.error({ err: thrown }, 'not every peer could be judged by the new admission document')
@@ -229,7 +244,7 @@ class PeerAdmission implements AdmissionService {
     const waiting = this.#mailbox.peers()
     const peer = waiting[this.#dialled++ % Math.max(1, waiting.length)]
     if (peer === undefined) return
-    this.#init
+    this.#connected
       .reach(peer)
       .catch((thrown: unknown) =>
         this.#init.log.debug({ err: thrown, peer }, 'a peer with a stored certificate still cannot be reached')
@@ -240,7 +255,7 @@ class PeerAdmission implements AdmissionService {
     const text = this.own()?.text
     if (text === this.#shown) return
     this.#shown = text
-    this.#init.onOwnChange()
+    this.#connected.onOwnChange()
   }
 }
 

@@ -11,7 +11,7 @@ import {
   type Staying
 } from '@instar/core'
 import type { BundleStore } from '../bundles/bundle-store.js'
-import type { Garbage, GarbageReport } from '../control/peer-control.js'
+import type { Garbage, GarbageReport } from '../control/control-types.js'
 import type { HostManager } from '../host/host-manager.js'
 import type { DataPaths } from '../store/data-paths.js'
 import type { ScratchFolder } from '../store/scratch-folder.js'

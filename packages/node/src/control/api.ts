@@ -13,12 +13,12 @@ export type {
   GarbageReport,
   HoldTarget,
   NeighbourHeads,
-  PeerControl,
   PeerQuery,
   RehearsalReport,
   Submission,
   TrustDocuments
-} from './peer-control.js'
+} from './control-types.js'
+export type { PeerControl } from './peer-control.js'
 export type { PolicyRule, ShownRule } from '../policy/shown-policy.js'
 export type { PolicyChange } from './schema/policy.js'
 export {

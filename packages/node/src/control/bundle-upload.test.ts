@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { bundleId, chunkBytes, encodeManifest, sha256Hex, type Manifest } from '@instar/core'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { createBundleStore, type BundleStore } from '../bundles/bundle-store.js'
-import { createBundleUpload } from './bundle-upload.js'
+import { BundleUpload } from './bundle-upload.js'
 
 const large = new Uint8Array(chunkBytes + 10).map((_, i) => i % 251)
 const small = new Uint8Array([1, 2, 3])
@@ -18,7 +18,6 @@ const fileOf = (path: string, bytes: Uint8Array) => ({
 })
 const manifest: Manifest = { format: 1, files: [fileOf('large.bin', large), fileOf('small.bin', small)] }
 const id = bundleId(manifest)
-const signal = new AbortController().signal
 
 async function emptyStore(): Promise<BundleStore> {
   const directory = await mkdtemp(join(tmpdir(), 'instar-upload-'))
@@ -35,11 +34,11 @@ async function* inParts(bytes: Uint8Array, partBytes: number): AsyncGenerator<Ui
 describe('uploading a bundle', () => {
   it('writes whole chunks even if files arrive in other parts, and completes the bundle', async () => {
     const store = await emptyStore()
-    const upload = createBundleUpload(store)
+    const upload = new BundleUpload(store)
     expect(await upload.bundle(id)).toEqual({ id, complete: false, missing: [] })
     expect((await upload.putManifest(id, encodeManifest(manifest))).missing).toEqual(['large.bin', 'small.bin'])
-    expect((await upload.putFile(id, 'large.bin', inParts(large, 100_001), signal)).missing).toEqual(['small.bin'])
-    expect(await upload.putFile(id, 'small.bin', inParts(small, 1), signal)).toEqual({
+    expect((await upload.putFile(id, 'large.bin', inParts(large, 100_001))).missing).toEqual(['small.bin'])
+    expect(await upload.putFile(id, 'small.bin', inParts(small, 1))).toEqual({
       id,
       complete: true,
       missing: []
@@ -54,9 +53,9 @@ describe('uploading a bundle', () => {
     ['shorter', new Uint8Array(0), 'shorter']
   ])('refuses a file that is %s', async (_name, bytes, flaw) => {
     const store = await emptyStore()
-    const upload = createBundleUpload(store)
+    const upload = new BundleUpload(store)
     await upload.putManifest(id, encodeManifest(manifest))
-    const refused = upload.putFile(id, 'small.bin', inParts(bytes, 100), signal)
+    const refused = upload.putFile(id, 'small.bin', inParts(bytes, 100))
     await expect(refused).rejects.toMatchObject({
       code: 'BundleInvalid',
       message: expect.stringContaining(flaw) as string
@@ -72,17 +71,16 @@ describe('uploading a bundle', () => {
     ],
     [
       'a file before its manifest',
-      async (upload: ReturnType<typeof createBundleUpload>) =>
-        upload.putFile(id, 'small.bin', inParts(small, 3), signal)
+      async (upload: ReturnType<typeof createBundleUpload>) => upload.putFile(id, 'small.bin', inParts(small, 3))
     ],
     [
       'a file that the manifest does not name',
       async (upload: ReturnType<typeof createBundleUpload>) => {
         await upload.putManifest(id, encodeManifest(manifest))
-        return upload.putFile(id, '../small.bin', inParts(small, 3), signal)
+        return upload.putFile(id, '../small.bin', inParts(small, 3))
       }
     ]
   ])('refuses %s', async (_name, attempt) => {
-    await expect(attempt(createBundleUpload(await emptyStore()))).rejects.toMatchObject({ code: 'BundleInvalid' })
+    await expect(attempt(new BundleUpload(await emptyStore()))).rejects.toMatchObject({ code: 'BundleInvalid' })
   })
 })

@@ -1,54 +1,60 @@
 import { chunkBytes, InstarError, parseManifest, type ManifestFile } from '@instar/core'
 import type { BundleStore } from '../bundles/bundle-store.js'
 import type { PartialBundle } from '../bundles/partial-bundle.js'
-import type { BundleState, PeerControl } from './peer-control.js'
+import type { BundleState } from './control-types.js'
 
 const uploadsMax = 16
 /** The answer to each uploaded file names at most this many missing files, because a program can have tens of thousands. */
 const namedPerFileMax = 10
 
 /** The operations of {@link PeerControl} for uploading bundles. Each part of a file is verified before it is stored. */
-export type BundleUpload = Pick<PeerControl, 'bundle' | 'putManifest' | 'putFile'>
+export class BundleUpload {
+  readonly #store: BundleStore
+  readonly #uploads = new Map<string, PartialBundle>()
 
-export function createBundleUpload(store: BundleStore): BundleUpload {
-  const uploads = new Map<string, PartialBundle>()
+  constructor(store: BundleStore) {
+    this.#store = store
+  }
 
-  const stateOf = (id: string, namedMax = Infinity): BundleState => {
+  async bundle(id: string): Promise<BundleState> {
+    return this.#stateOf(id)
+  }
+
+  async putManifest(id: string, manifest: Uint8Array): Promise<BundleState> {
+    const read = parseManifest(manifest, id)
+    if (read.verdict !== 'accept')
+      throw new InstarError('BundleInvalid', `This is not the manifest of the bundle: ${read.detail}.`)
+    if (this.#store.has(id) || this.#uploads.has(id)) return this.#stateOf(id)
+    if (this.#uploads.size >= uploadsMax)
+      throw new InstarError('BundleInvalid', `${uploadsMax} bundles are being uploaded; finish one of them first.`)
+    const upload = await this.#store.openPartial(manifest)
+    this.#uploads.set(id, upload)
+    await this.#finishWhenWhole(id, upload)
+    return this.#stateOf(id)
+  }
+
+  async putFile(id: string, path: string, bytes: AsyncIterable<Uint8Array>): Promise<BundleState> {
+    if (this.#store.has(id)) return this.#stateOf(id)
+    const upload = this.#uploads.get(id)
+    if (upload === undefined)
+      throw new InstarError('BundleInvalid', `Upload the manifest of bundle ${id} before its files.`)
+    const file = upload.file(path)
+    if (file === undefined) throw new InstarError('BundleInvalid', `The manifest names no file ${path}.`)
+    await writeChunks(upload, file, bytes)
+    await this.#finishWhenWhole(id, upload)
+    return this.#stateOf(id, namedPerFileMax)
+  }
+
+  #stateOf(id: string, namedMax = Infinity): BundleState {
     const missing: string[] = []
-    for (const path of uploads.get(id)?.missingByFile.keys() ?? []) if (missing.push(path) >= namedMax) break
-    return { id, complete: store.has(id), missing }
-  }
-  const finishWhenWhole = async (id: string, upload: PartialBundle) => {
-    if (upload.missingBytes() > 0 || uploads.get(id) !== upload) return
-    uploads.delete(id)
-    await upload.finish()
+    for (const path of this.#uploads.get(id)?.missingByFile.keys() ?? []) if (missing.push(path) >= namedMax) break
+    return { id, complete: this.#store.has(id), missing }
   }
 
-  return {
-    bundle: async id => stateOf(id),
-    async putManifest(id, manifest) {
-      const read = parseManifest(manifest, id)
-      if (read.verdict !== 'accept')
-        throw new InstarError('BundleInvalid', `This is not the manifest of the bundle: ${read.detail}.`)
-      if (store.has(id) || uploads.has(id)) return stateOf(id)
-      if (uploads.size >= uploadsMax)
-        throw new InstarError('BundleInvalid', `${uploadsMax} bundles are being uploaded; finish one of them first.`)
-      const upload = await store.openPartial(manifest)
-      uploads.set(id, upload)
-      await finishWhenWhole(id, upload)
-      return stateOf(id)
-    },
-    async putFile(id, path, bytes) {
-      if (store.has(id)) return stateOf(id)
-      const upload = uploads.get(id)
-      if (upload === undefined)
-        throw new InstarError('BundleInvalid', `Upload the manifest of bundle ${id} before its files.`)
-      const file = upload.file(path)
-      if (file === undefined) throw new InstarError('BundleInvalid', `The manifest names no file ${path}.`)
-      await writeChunks(upload, file, bytes)
-      await finishWhenWhole(id, upload)
-      return stateOf(id, namedPerFileMax)
-    }
+  async #finishWhenWhole(id: string, upload: PartialBundle): Promise<void> {
+    if (upload.missingBytes() > 0 || this.#uploads.get(id) !== upload) return
+    this.#uploads.delete(id)
+    await upload.finish()
   }
 }
 

@@ -1,5 +1,5 @@
 import type { Announcement, Verdict } from '@instar/core'
-import type { CarriedAnnouncement, DocumentVerdict } from './peer-control.js'
+import type { CarriedAnnouncement, DocumentVerdict } from './control-types.js'
 import type { Announcements } from '../overlay/announcements.js'
 
 /**

@@ -1,6 +1,6 @@
 import { messageOf } from '@instar/core'
 import type { Heads } from '@instar/signer'
-import type { NeighbourHeads } from './peer-control.js'
+import type { NeighbourHeads } from './control-types.js'
 import type { Overlay } from '../overlay/overlay.js'
 import type { Sync } from '../sync/sync.js'
 

@@ -1,6 +1,6 @@
 import { CallError, InstarError, isAdmitted, type Json } from '@instar/core'
 import { callWithValues, contractMethod, parseServedContract } from '@instar/simulator-runtime/codec'
-import type { CallAnswer, CallRequest, ContractRequest, DescribedContract } from './peer-control.js'
+import type { CallAnswer, CallRequest, ContractRequest, DescribedContract } from './control-types.js'
 import type { Engine } from '../engine/engine.js'
 import type { Overlay } from '../overlay/overlay.js'
 import type { Rpc } from '../rpc/rpc.js'

@@ -1,14 +1,78 @@
-import type { Json } from '@instar/core'
-import type { ServedContract } from '@instar/simulator-runtime/codec'
-import type { ShownRule } from '../policy/shown-policy.js'
-import type { StateRehearsalReport } from '../host/state-rehearsal-report.js'
+import { encodeTicket } from '@instar/core'
+import type { AdmissionService } from '../admission/admission-service.js'
+import { certificateStatus } from '../admission/admission-status.js'
+import { toAdmission } from '../admission/peer-judge.js'
+import type { BundleStore } from '../bundles/bundle-store.js'
+import type { GarbageCollection } from '../cleaning/collect-garbage.js'
+import { monoMs, wallMs } from '../clock.js'
+import type { FaultRecord } from '../host/fault-record.js'
+import type { Tokens } from '../http/tokens.js'
+import type { PeerMetrics } from '../metrics/peer-metrics.js'
+import type { Announcements } from '../overlay/announcements.js'
+import type { Overlay } from '../overlay/overlay.js'
+import { tailOf } from '../peer/log.js'
+import type { PeerConfiguration } from '../peer/options.js'
+import { rehearseForOperator, type StateRehearsals } from '../peer/state-rehearsals.js'
+import { toOverrides } from '../policy/policy-schema.js'
+import { assertMayGoNow, shownPolicy, type ShownRule } from '../policy/shown-policy.js'
+import type { Rpc } from '../rpc/rpc.js'
+import { ConfigControl, type ConfigControlInit } from '../service-config/config-control.js'
+import { pageOfPeers } from '../status/known-peers.js'
+import type { StatusReporter } from '../status/status-reporter.js'
+import { whyOf } from '../status/why.js'
+import type { Sync } from '../sync/sync.js'
+import { toShownTimer } from '../timers/timer-status.js'
+import type { TrustService } from '../trust/trust-service.js'
+import { BundleUpload } from './bundle-upload.js'
+import { announcementsToCarry, hearAll } from './carried-announcements.js'
+import { catchUp } from './catch-up.js'
+import type {
+  BundleState,
+  CallAnswer,
+  CallRequest,
+  CarriedAnnouncement,
+  CertificateAnswer,
+  ContractRequest,
+  DescribedContract,
+  DocumentVerdict,
+  GarbageReport,
+  HoldTarget,
+  NeighbourHeads,
+  PeerQuery,
+  RehearsalReport,
+  Submission,
+  TrustDocuments
+} from './control-types.js'
+import { callForOperator, describeForOperator } from './operator-call.js'
+import { assertCanGoBack, operate } from './operator-commands.js'
 import type { ControlEvent } from './schema/events.js'
 import type { PolicyChange } from './schema/policy.js'
-import type { CertificateStatus, PeerPage, PeerStatus } from './schema/status.js'
-import type { Why } from './schema/why.js'
 import type { ConfigChange, ConfigReport } from './schema/service-config.js'
+import type { PeerPage, PeerStatus } from './schema/status.js'
 import type { ShownTimer, TimerTarget } from './schema/timers.js'
-import type { NewToken, ShownToken, TokenRequest } from './schema/tokens.js'
+import type { Why } from './schema/why.js'
+import { submitAll, trustDocumentsOf } from './trust-documents.js'
+
+export interface PeerControllerInit extends ConfigControlInit {
+  readonly config: PeerConfiguration
+  readonly logPath: string
+  readonly reporter: StatusReporter
+  readonly tokens: Tokens
+  readonly trust: TrustService
+  readonly admission: AdmissionService
+  readonly overlay: Overlay
+  readonly announcements: Announcements
+  readonly sync: Sync
+  readonly rpc: Rpc
+  readonly bundles: BundleStore
+  readonly stateRehearsals: StateRehearsals
+  readonly garbage: GarbageCollection
+  readonly faultRecord: FaultRecord
+  readonly metrics: PeerMetrics
+}
+
+/** The public members of {@link PeerController}. The control server takes this type, so that tests can give it a fake. */
+export type PeerControl = Pick<PeerController, keyof PeerController>
 
 /**
  * The operations of a peer that other processes can use through its control API. The peer implements them, and {@link ControlServer}
@@ -17,14 +81,36 @@ import type { NewToken, ShownToken, TokenRequest } from './schema/tokens.js'
  * Operations throw `InstarError`. Only `call` and `contract` can also throw `CallError`. The caller receives the same error. Each `signal`
  * aborts when the caller disconnects.
  */
-export interface PeerControl {
-  /** Returns the peer's status. To stay small in a large network, the status lists only the most important other peers. */
-  status(): PeerStatus
+export class PeerController {
+  /** The bearer tokens of the HTTP listener. `create` and `revoke` throw InstarError `BadInput` for a name that is taken or unknown. */
+  readonly tokens: Pick<Tokens, 'list' | 'create' | 'revoke'>
+  readonly #init: PeerControllerInit
+  readonly #serviceConfig: ConfigControl
+  readonly #upload: BundleUpload
 
-  peers(query: PeerQuery): PeerPage
+  constructor(init: PeerControllerInit) {
+    this.tokens = init.tokens
+    this.#init = init
+    this.#serviceConfig = new ConfigControl(init)
+    this.#upload = new BundleUpload(init.bundles)
+  }
+
+  /** Returns the peer's status. To stay small in a large network, the status lists only the most important other peers. */
+  status(): PeerStatus {
+    return this.#init.reporter.status()
+  }
+
+  peers(query: PeerQuery): PeerPage {
+    const { engine, overlay } = this.#init
+    return pageOfPeers(engine.state, overlay.contacts(), { wallMs: wallMs(), monoMs: monoMs() }, query)
+  }
 
   /** Explains what this peer or another one is waiting for. @throws InstarError `BadInput` for an unknown peer */
-  why(peer?: string): Why
+  why(peer?: string): Why {
+    const { engine, faultRecord, admission } = this.#init
+    const now = { wallMs: wallMs(), monoMs: monoMs() }
+    return whyOf(engine.state, now, faultRecord.list(), admission.ownAdmission(), peer)
+  }
 
   /**
    * Approves this peer's upgrade to a version, as the schedule `manual` requires. With `now`, the peer skips its schedule. All other
@@ -32,43 +118,69 @@ export interface PeerControl {
    *
    * @throws InstarError `BadInput` if `now` is set and the version is on hold or above the highest allowed version
    */
-  approve(version: number, options?: { readonly now?: boolean }): Promise<void>
+  async approve(version: number, { now = false }: { readonly now?: boolean } = {}): Promise<void> {
+    if (now) assertMayGoNow(this.#init.engine.state, version)
+    await operate(this.#init.engine, now ? 'goNow' : 'approve', version)
+  }
 
   /** Blocks this peer's upgrade to one version or to all versions, even after the deadline. Resolves when the hold is stored. */
-  hold(target: HoldTarget): Promise<void>
-  /** Ends a hold, and retries versions that failed at this peer. Also restarts a host that stays down after too many crashes. */
-  resume(target: HoldTarget): Promise<void>
+  hold(target: HoldTarget): Promise<void> {
+    return operate(this.#init.engine, 'hold', target === 'all' ? undefined : target)
+  }
 
-  policy(): readonly ShownRule[]
+  /** Ends a hold, and retries versions that failed at this peer. Also restarts a host that stays down after too many crashes. */
+  async resume(target: HoldTarget): Promise<void> {
+    const { engine, announcements } = this.#init
+    if (target === 'all') await announcements.chooseThisCopy()
+    const { host, running } = engine.state
+    if (host.keptDown !== undefined && (target === 'all' || target === running)) engine.input({ fact: 'restartHost' })
+    await operate(engine, 'resume', target === 'all' ? undefined : target)
+  }
+
+  policy(): readonly ShownRule[] {
+    return shownPolicy(this.#init.engine.state, this.#init.config.policy)
+  }
 
   /** Changes rules of the operator's policy. Resolves when the change is stored. */
-  changePolicy(change: PolicyChange): Promise<readonly ShownRule[]>
+  async changePolicy({ set = {}, unset = [] }: PolicyChange): Promise<readonly ShownRule[]> {
+    this.#init.engine.input({ fact: 'policy', set: toOverrides(set), unset })
+    await this.#init.engine.kept()
+    return this.policy()
+  }
 
   /** Lists the names of the service's configuration values. */
-  config(): ConfigReport
+  config(): ConfigReport {
+    return this.#serviceConfig.report()
+  }
 
   /**
    * Changes the service's configuration, and waits up to 20 seconds for a host to run with the new values.
    *
    * @throws InstarError `BadInput` if the running code refuses the values. The configuration stays unchanged.
    */
-  changeConfig(change: ConfigChange): Promise<ConfigReport>
-
-  /** The bearer tokens of the HTTP listener. `create` and `revoke` throw InstarError `BadInput` for a name that is taken or unknown. */
-  readonly tokens: {
-    list(): ShownToken[]
-    create(request: TokenRequest): Promise<NewToken>
-    revoke(name: string): Promise<void>
+  changeConfig(change: ConfigChange): Promise<ConfigReport> {
+    return this.#serviceConfig.change(change)
   }
 
   /** Lists the next timers of the object. @throws InstarError `Stopped` if no host is running */
-  timers(countMax: number): Promise<ShownTimer[]>
+  async timers(countMax: number): Promise<ShownTimer[]> {
+    return (await this.#init.host.timers().list(countMax)).map(toShownTimer)
+  }
 
   /** Removes timers, and returns their number. @throws InstarError `Stopped` if no host is running */
-  clearTimers(target: TimerTarget): Promise<number>
+  async clearTimers(target: TimerTarget): Promise<number> {
+    const { host, log, reporter } = this.#init
+    const cleared = await host.timers().clear('name' in target ? target : { revision: target.version })
+    log.info({ target, cleared }, 'the operator has cleared timers')
+    reporter.refreshHostStats()
+    return cleared
+  }
 
   /** Rolls back a version that is on trial. @throws InstarError `BadInput` if it is not on trial at this peer or cannot be rolled back */
-  goBack(version: number): Promise<void>
+  async goBack(version: number): Promise<void> {
+    assertCanGoBack(this.#init.engine, version)
+    await operate(this.#init.engine, 'goBack', version)
+  }
 
   /**
    * Rehearses the upgrade to a version (default: the next) on a copy of the state (R13). The peer treats the result like that of an
@@ -76,26 +188,34 @@ export interface PeerControl {
    *
    * @throws InstarError `BadInput` if no upgrade can be tried now; `Stopped`, `DiskFull`, or the error of the upgrade
    */
-  rehearse(version: number | undefined, signal: AbortSignal): Promise<RehearsalReport>
+  rehearse(version: number | undefined, signal: AbortSignal): Promise<RehearsalReport> {
+    return rehearseForOperator(this.#init, version, signal)
+  }
 
   /**
    * Removes unused bundles, states and files immediately. With `dryRun`, only lists them.
    *
    * @throws InstarError `BadInput` if a cleanup is not possible now, for example while the peer is replacing its host process
    */
-  collectGarbage(options: { readonly dryRun: boolean }, signal: AbortSignal): Promise<GarbageReport>
+  collectGarbage(options: { readonly dryRun: boolean }, signal: AbortSignal): Promise<GarbageReport> {
+    return this.#init.garbage.collect(options, signal)
+  }
 
   /**
    * Verifies trust documents as if a neighbour had sent them. Valid documents are stored and relayed (R19). Invalid documents are reported
    * in the result instead of causing an exception.
    */
-  submit(submission: Submission): Promise<readonly DocumentVerdict[]>
+  submit(submission: Submission): Promise<readonly DocumentVerdict[]> {
+    return submitAll(this.#init.trust, submission)
+  }
 
   /**
    * Fetches missing trust documents from all connected peers now. Call it before you create or publish a proposal. Otherwise the proposal
    * may conflict with documents that this peer does not know yet. Returns one entry for each peer.
    */
-  catchUp(signal: AbortSignal): Promise<readonly NeighbourHeads[]>
+  catchUp(signal: AbortSignal): Promise<readonly NeighbourHeads[]> {
+    return catchUp(this.#init, signal)
+  }
 
   /**
    * Accepts an admission certificate (§5). This peer stores and uses a certificate issued to itself. A certificate for another peer is
@@ -103,27 +223,41 @@ export interface PeerControl {
    *
    * @throws InstarError `BadInput`, or `NotTrusted` for an invalid certificate
    */
-  submitCertificate(bytes: Uint8Array): Promise<CertificateAnswer>
+  async submitCertificate(bytes: Uint8Array): Promise<CertificateAnswer> {
+    const { certificate, outcome } = await this.#init.admission.submit(bytes)
+    return { peer: certificate.peer, certificate: certificateStatus(toAdmission(certificate)), outcome }
+  }
 
   /** Returns the trust documents of this peer. Tools create proposals from them. */
-  trustDocuments(): Promise<TrustDocuments>
+  async trustDocuments(): Promise<TrustDocuments> {
+    return trustDocumentsOf(this.#init.trust.state())
+  }
 
   /**
    * Returns the announcements of this peer and of other admitted peers, newest first. They can be copied to a peer that has no network
    * connection.
    */
-  announcements(): Promise<readonly CarriedAnnouncement[]>
+  async announcements(): Promise<readonly CarriedAnnouncement[]> {
+    const { announcements } = this.#init
+    return announcementsToCarry({ own: announcements.own(), passedOn: announcements.passedOn() }, wallMs())
+  }
 
   /**
    * Handles announcements as if a neighbour had sent them (§13). Invalid announcements are reported in the result instead of causing an
    * exception.
    */
-  hear(announcements: readonly CarriedAnnouncement[]): Promise<readonly DocumentVerdict[]>
+  hear(announcements: readonly CarriedAnnouncement[]): Promise<readonly DocumentVerdict[]> {
+    return hearAll((envelope, ageMs) => this.#init.announcements.submit(envelope, 'operator', ageMs), announcements)
+  }
 
-  bundle(id: string): Promise<BundleState>
+  bundle(id: string): Promise<BundleState> {
+    return this.#upload.bundle(id)
+  }
 
   /** Starts or continues the upload of a bundle. @throws InstarError `BundleInvalid` if the manifest does not match `id` */
-  putManifest(id: string, manifest: Uint8Array): Promise<BundleState>
+  putManifest(id: string, manifest: Uint8Array): Promise<BundleState> {
+    return this.#upload.putManifest(id, manifest)
+  }
 
   /**
    * Uploads one file of a bundle. The manifest must be uploaded first. Each part of the file is verified when it arrives (R19). If the
@@ -131,137 +265,41 @@ export interface PeerControl {
    *
    * @throws InstarError `BundleInvalid` if the file does not match the manifest
    */
-  putFile(id: string, path: string, bytes: AsyncIterable<Uint8Array>, signal: AbortSignal): Promise<BundleState>
+  putFile(id: string, path: string, bytes: AsyncIterable<Uint8Array>): Promise<BundleState> {
+    return this.#upload.putFile(id, path, bytes)
+  }
 
   /** Creates a ticket, with which another peer can join. It contains the network id, the hash of the trust root, and addresses. */
-  ticket(): string
+  ticket(): string {
+    return encodeTicket({ network: this.#init.config.network, addresses: this.#init.overlay.addresses().slice(0, 16) })
+  }
 
   /** Calls a service method at any peer on the operator's behalf. Follows the same retry rules as the client library (§12). */
-  call(request: CallRequest, signal: AbortSignal): Promise<CallAnswer>
+  call(request: CallRequest, signal: AbortSignal): Promise<CallAnswer> {
+    return callForOperator(this.#init, request, signal)
+  }
 
   /** Returns the methods of a version at a peer, and which of them that peer refuses (R8). @throws CallError */
-  contract(request: ContractRequest, signal: AbortSignal): Promise<DescribedContract>
+  contract(request: ContractRequest, signal: AbortSignal): Promise<DescribedContract> {
+    return describeForOperator(this.#init, request, signal)
+  }
 
-  metrics(): Promise<string>
+  metrics(): Promise<string> {
+    return this.#init.metrics.text()
+  }
 
   /** Returns the last lines of the peer's log, oldest first. */
-  log(linesMax: number): Promise<readonly string[]>
+  log(linesMax: number): Promise<readonly string[]> {
+    return tailOf(this.#init.logPath, linesMax)
+  }
 
   /** Begins the peer's shutdown. Must return before connections are closed, so that the caller gets an answer. */
-  stop(): void
+  stop(): void {
+    this.#init.events.emit('stopRequested')
+  }
 
   /** Subscribes to events, including rate-limited status updates. Returns a function that unsubscribes. The listener must not throw. */
-  subscribe(listener: (event: ControlEvent) => void): () => void
-}
-
-export interface PeerQuery {
-  /** Returns only peers whose id comes after this text in alphabetical order. */
-  readonly after?: string | undefined
-  readonly limit: number
-}
-
-/** The result of a rehearsal. */
-export type RehearsalReport = StateRehearsalReport & { readonly version: number }
-
-/** The result of a cleanup. `later` lists data that will be removed automatically once it is old enough. */
-export interface GarbageReport {
-  readonly dryRun: boolean
-  readonly removed: readonly Garbage[]
-  readonly later: ReadonlyArray<Garbage & { readonly from: string }>
-  readonly kept: readonly Garbage[]
-  readonly failed: readonly Garbage[]
-}
-
-export interface Garbage {
-  readonly kind: 'bundle' | 'state' | 'file'
-  /** One of these: the id of a bundle, the version and date of an old state, a path within the data directory, or a number of files. */
-  readonly name: string
-  readonly bytes: number
-  /** The human-readable reason, without a final full stop. */
-  readonly because: string
-}
-
-export type HoldTarget = number | 'all'
-
-export interface Submission {
-  readonly documents: readonly Uint8Array[]
-  readonly descriptor?: Uint8Array
-}
-
-/** A signed announcement, with its age (`ageMs`) as reported by the peer that passed it on (§13). */
-export interface CarriedAnnouncement {
-  readonly envelope: Uint8Array
-  readonly ageMs: number
-}
-
-/** Whether a submitted document or announcement was accepted. Results are in submission order, except that a descriptor's result comes last. */
-export interface DocumentVerdict {
-  /**
-   * A display name, such as `targets 3` or `descriptor of version 2`. An unreadable document is named by its position, such as `document
-   * 1`.
-   */
-  readonly document: string
-  readonly verdict: 'accept' | 'ignore' | 'reject'
-  readonly code?: string | undefined
-  readonly detail?: string | undefined
-}
-
-/** The versions and hashes of a connected peer's newest trust documents. */
-export interface NeighbourHeads {
-  readonly peer: string
-  /** The newest document of each role, with the hash of its canonical body. Absent if the peer did not answer. */
-  readonly heads?: Readonly<Record<string, { readonly version: number; readonly hash: string }>>
-  readonly failure?: string
-}
-
-export interface TrustDocuments {
-  /** All documents except descriptors, in verification order, starting with the root documents. */
-  readonly documents: readonly Uint8Array[]
-  /** The trusted descriptors of all versions, from version 1 on. */
-  readonly descriptors: readonly Uint8Array[]
-}
-
-export interface CertificateAnswer {
-  readonly peer: string
-  readonly certificate: CertificateStatus
-  /**
-   * What happened to the certificate:
-   *
-   * - `kept`: it is for this peer, which now uses it.
-   * - `handedOver`: it was sent to the peer that it admits.
-   * - `waits`: it will be sent when that peer connects.
-   */
-  readonly outcome: 'kept' | 'handedOver' | 'waits'
-}
-
-export interface BundleState {
-  readonly id: string
-  readonly complete: boolean
-  /** The paths of missing files. If this is empty and `complete` is false, the manifest is missing. */
-  readonly missing: readonly string[]
-}
-
-export interface CallRequest {
-  /** The peer to call. Default: any reachable peer of `class`, or this peer if `class` is absent too. */
-  readonly peer?: string | undefined
-  /** The class to call. Defaults to the class that the called peer runs. */
-  readonly class?: string | undefined
-  /** The version to call. Defaults to the version that this peer runs. */
-  readonly version?: number | undefined
-  readonly method: string
-  readonly args: readonly Json[]
-  readonly timeoutMs: number
-}
-
-export type ContractRequest = Omit<CallRequest, 'method' | 'args'>
-
-export interface DescribedContract extends ServedContract {
-  readonly peer: string
-}
-
-export interface CallAnswer {
-  readonly result: Json
-  readonly peer: string
-  readonly version: number
-  readonly durationMs: number
+  subscribe(listener: (event: ControlEvent) => void): () => void {
+    return this.#init.reporter.subscribe(listener)
+  }
 }

@@ -1,5 +1,5 @@
 import { documentsOf, type TrustState } from '@instar/signer'
-import type { DocumentVerdict, Submission, TrustDocuments } from './peer-control.js'
+import type { DocumentVerdict, Submission, TrustDocuments } from './control-types.js'
 import type { TrustService } from '../trust/trust-service.js'
 
 /** Returns all trusted documents. Tools copy them to other peers, or create the next documents from them. */

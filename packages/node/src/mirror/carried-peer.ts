@@ -3,14 +3,14 @@ import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { pino } from 'pino'
 import { PeerJudge } from '../admission/peer-judge.js'
 import { createBundleStore } from '../bundles/bundle-store.js'
-import { createBundleUpload } from '../control/bundle-upload.js'
+import { BundleUpload } from '../control/bundle-upload.js'
 import type {
   BundleState,
   CarriedAnnouncement,
   DocumentVerdict,
   Submission,
   TrustDocuments
-} from '../control/peer-control.js'
+} from '../control/control-types.js'
 import { hearAll } from '../control/carried-announcements.js'
 import { wallMs } from '../clock.js'
 import { settleConfig } from '../peer/options.js'
@@ -59,7 +59,7 @@ export async function openStoppedPeer(
     await trust.start()
     const bundles = createBundleStore({ directory: directory.paths.bundles })
     await bundles.start()
-    const { bundle, putManifest, putFile } = createBundleUpload(bundles)
+    const upload = new BundleUpload(bundles)
     const judge = new PeerJudge(() => trust.state())
     const announced = createStoredAnnouncements({
       self: peerIdFromPrivateKey(directory.identity).toString(),
@@ -68,16 +68,15 @@ export async function openStoppedPeer(
       judge: announcer => judge.judge(announcer),
       now: wallMs
     })
-    const never = new AbortController().signal
     return {
       network,
       trustDocuments: async () => trustDocumentsOf(trust.state()),
       submit: submission => submitAll(trust, submission),
       announcements: () => announced.carried(),
       hear: announcements => hearAll((envelope, ageMs) => announced.submit(envelope, ageMs), announcements),
-      bundle,
-      putManifest,
-      putFile: (id, path, bytes) => putFile(id, path, bytes, never),
+      bundle: id => upload.bundle(id),
+      putManifest: (id, manifest) => upload.putManifest(id, manifest),
+      putFile: (id, path, bytes) => upload.putFile(id, path, bytes),
       close: () => directory.close()
     }
   } catch (thrown) {

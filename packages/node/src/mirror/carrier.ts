@@ -1,6 +1,6 @@
 import { InstarError } from '@instar/core'
 import { trust, type TrustState } from '@instar/signer'
-import type { CarriedAnnouncement, DocumentVerdict } from '../control/peer-control.js'
+import type { CarriedAnnouncement, DocumentVerdict } from '../control/control-types.js'
 import type { CarriedPeer } from './carried-peer.js'
 
 /** The numbers of documents and bundles that an import sent to a peer. */

@@ -1,6 +1,6 @@
 import { ignore, isNewer, type Admission, type Announcement, type Verdict } from '@instar/core'
 import { countsAt, type Announcer } from '../admission/peer-judge.js'
-import type { CarriedAnnouncement } from '../control/peer-control.js'
+import type { CarriedAnnouncement } from '../control/control-types.js'
 import { openAnnouncement, readStoredAnnouncement } from '../overlay/announcement-envelope.js'
 import { announcementsToCarry } from '../control/carried-announcements.js'
 import type { Store, StoredAnnouncement } from '../store/store.js'

@@ -20,7 +20,7 @@ export interface RunRecordInit {
   readonly id: string
   readonly log: Logger
   /** Runs when information about duplicates of this peer changes, so that the status can be updated. */
-  readonly onChange?: () => void
+  readonly onChange?: (problem: string | undefined) => void
 }
 
 /**
@@ -95,7 +95,7 @@ class StoredRunRecord implements RunRecord {
       this.#keep().catch((thrown: unknown) =>
         this.#init.log.warn({ cause: messageOf(thrown) }, 'could not store which copy of this peer takes commands')
       )
-      this.#init.onChange?.()
+      this.#init.onChange?.(this.problem())
     }
     if (standing === 'dismissed') return false
     // Once each copy of the peer has acknowledged the other, the second copy stops replying. Otherwise the replies would never end.
@@ -107,7 +107,7 @@ class StoredRunRecord implements RunRecord {
     this.#own = chooseRun(this.#own)
     await this.#keep()
     this.#init.log.info({ chosen: this.#own.chosen }, 'the operator has chosen this copy of the peer')
-    this.#init.onChange?.()
+    this.#init.onChange?.(this.problem())
     return true
   }
 

@@ -14,7 +14,7 @@ import type { OnlineSigner } from '../trust/online-signer.js'
 import { monoMs, wallMs } from '../clock.js'
 import { coreConfig } from './facts.js'
 import type { PeerConfiguration, PeerOptions } from './options.js'
-import { createPeerEvents, type PeerEvents } from './peer-events.js'
+import { PeerEvents } from './peer-events.js'
 
 export interface PartsInit {
   readonly options: PeerOptions
@@ -26,7 +26,6 @@ export interface PartsInit {
   readonly faults: FaultInjector | undefined
   readonly signer: OnlineSigner | undefined
   readonly signal: AbortSignal
-  readonly stop: () => void
 }
 
 /** The parts of a peer that all other parts need. */
@@ -43,7 +42,7 @@ export async function createFoundation(init: PartsInit): Promise<Foundation> {
   const { options, config, seed, directory, journal, log, faults } = init
   const { identity, store, audit } = directory
   const serviceConfig = await openConfigFile(directory.paths.serviceConfig)
-  const events = createPeerEvents()
+  const events = new PeerEvents()
   const refusals = new Refusals({
     log,
     onRefused(kind, reason, peer, detail) {

@@ -15,11 +15,11 @@ export interface RunningHttp {
   stop(): Promise<void>
 }
 
-type Parts = Omit<Foundation, 'faults'> & NetworkParts & ObjectParts & { readonly tokens: Tokens }
+type Parts = Foundation & NetworkParts & ObjectParts & { readonly tokens: Tokens }
 
 /** Connects the HTTP listener with the other parts of the peer, and starts it. @throws InstarError PortInUse, BadConfig */
 export async function startHttp(settings: HttpSettings, parts: Parts): Promise<RunningHttp> {
-  const { config, directory, engine, events, host, run, programGate, rpc, health, tokens, log } = parts
+  const { config, directory, engine, events, host, run, programs, rpc, health, tokens, log } = parts
   const { httpKeys } = directory.paths
   const running = (): number => host.lastServed()?.plan.object.version ?? 0
   const keys = await onDisk(httpKeys, () => KeyStore.open(httpKeys, limits.keysMax, running))
@@ -27,7 +27,8 @@ export async function startHttp(settings: HttpSettings, parts: Parts): Promise<R
     keys.saveHistory().catch((thrown: unknown) => log.warn(`${httpKeys} cannot be written: ${messageOf(thrown)}`))
   })
   const listener = new Listener({
-    ...{ settings, limits, programGate, rpc, health, tokens, keys, log },
+    ...{ settings, limits, rpc, health, tokens, keys, log },
+    programGate: programs.gate,
     holdMs: config.queue.ageMaxMs,
     served: () => ({
       routes: engine.routes(),

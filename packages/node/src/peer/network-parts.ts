@@ -55,28 +55,19 @@ export async function createNetworkParts(foundation: Foundation) {
     ...{ store, log },
     startedMs: () => wallMs() - monoMs() - (clocks.difference()?.aheadMs ?? 0),
     id: randomBytes(8).toString('hex'),
-    onChange: () => {
+    onChange: problem => {
       events.emit('statusChanged')
-      const problem = run.problem()
       if (problem !== undefined) events.emit('problem', problem)
     }
   })
 
-  // The next two components depend on each other. The admission service filters announcements, and announcements carry the certificates
-  // that the service checks.
   const admission = createAdmissionService({
     peer: overlay.peerId,
-    epoch: () => announcements.ownEpoch(),
     network,
     trust,
     store,
     now: wallMs,
-    log,
-    onChange: () => announcements.rejudge(),
-    onOwnChange: () => announcements.certificateChanged(),
-    reach: async peer => {
-      await sync.pullFrom(peer)
-    }
+    log
   })
   const announcements = createAnnouncements({
     overlay,
@@ -99,8 +90,7 @@ export async function createNetworkParts(foundation: Foundation) {
     monoMs,
     onAnnouncement: statement => {
       admission.heard(statement)
-      const { peer, running, versions } = statement
-      if (overlay.connected().has(peer)) histories.told(peer, [running, ...versions])
+      events.emit('announcement', statement)
     }
   })
 
@@ -115,6 +105,16 @@ export async function createNetworkParts(foundation: Foundation) {
     refusals,
     log
   })
+  // This is a true cycle. The admission service filters announcements, and announcements and syncs carry the certificates that the service
+  // checks.
+  admission.connect({
+    epoch: () => announcements.ownEpoch(),
+    onChange: () => announcements.rejudge(),
+    onOwnChange: () => announcements.certificateChanged(),
+    reach: async peer => {
+      await sync.pullFrom(peer)
+    }
+  })
   events.on('copyAnswered', () => sync.hurry())
 
   const pullFrom = async (peer: string): Promise<void> => {
@@ -125,6 +125,9 @@ export async function createNetworkParts(foundation: Foundation) {
       log.debug({ err: thrown, peer }, 'nothing could be pulled from a peer')
     )
   const histories = createHistoryWatch({ log: () => engine.state.log, pullFrom: pullInBackground, now: monoMs })
+  events.on('announcement', ({ peer, running, versions }) => {
+    if (overlay.connected().has(peer)) histories.told(peer, [running, ...versions])
+  })
   const headTopic = createHeadTopic({ overlay, network, trust, pullFrom, log })
 
   return { trust, clocks, renewal, run, admission, announcements, sync, pullInBackground, histories, headTopic }

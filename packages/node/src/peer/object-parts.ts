@@ -26,6 +26,7 @@ import type { Foundation } from './foundation.js'
 import { helloOf } from './hello.js'
 import { measureMachine } from './machine.js'
 import type { NetworkParts } from './network-parts.js'
+import { OutgoingCalls } from './outgoing-calls.js'
 import { createPerformer } from './perform.js'
 import { createStateRehearsals, isStopped } from './state-rehearsals.js'
 import { StateSize } from '../store/state-size.js'
@@ -33,9 +34,17 @@ import { StateSize } from '../store/state-size.js'
 export type ObjectParts = ReturnType<typeof createObjectParts>
 
 /** Creates the parts that run the service: its code, its state, the host process and the calls to it. */
-export function createObjectParts(foundation: Foundation, parts: NetworkParts) {
-  const { config, serviceConfig, directory, log, faults, signal, events, refusals, overlay, engine, input } = foundation
-  const { announcements, histories, pullInBackground, run } = parts
+export function createObjectParts(foundation: Foundation, network: NetworkParts) {
+  const hostParts = createHostParts(foundation, network)
+  const callParts = createCallParts(foundation, network, hostParts)
+  const effectParts = createEffectParts(foundation, network, hostParts)
+  return { ...hostParts, ...callParts, ...effectParts }
+}
+
+type HostParts = ReturnType<typeof createHostParts>
+
+function createHostParts(foundation: Foundation, { run }: NetworkParts) {
+  const { config, serviceConfig, directory, log, faults, events, refusals, overlay, engine, input } = foundation
   const { paths } = directory
   const { network } = config
 
@@ -57,11 +66,12 @@ export function createObjectParts(foundation: Foundation, parts: NetworkParts) {
   const health = createHealthWatch({ state: () => engine.state, input, now: monoMs })
   events.on('stateChanged', () => health.changed())
   const faultRecord = new FaultRecord(wallMs)
-  const tally = new CallTally()
+  events.on('fault', fault => faultRecord.add(fault))
   const hostRecord = createHostRecord(paths.hosts, log)
   const launcher = new Launcher({ directory: paths.commands, log, limits: config.programLimits })
   const folderOf = (bundle: string): Promise<string> => bundles.programFolder(bundle)
   const programs = new ProgramRunner({ launcher, folderOf, stateDirectory: paths.state, isRehearsal: false })
+  const outgoing = new OutgoingCalls()
   const host = createHostManager({
     look: (signal, restFactor) => stateTables.look(signal, restFactor),
     stateDirectory: paths.state,
@@ -69,8 +79,7 @@ export function createObjectParts(foundation: Foundation, parts: NetworkParts) {
     programs,
     network,
     config: () => serviceConfig.values,
-    // `rpc` is created below and needs `host`. The host needs `rpc` too, for the calls that the service makes to other peers.
-    outgoing: call => rpc.call(call),
+    outgoing: call => outgoing.send(call),
     log,
     now: monoMs,
     onExit: ({ plan, ending: { cause, kind, blame, by } }) =>
@@ -82,10 +91,7 @@ export function createObjectParts(foundation: Foundation, parts: NetworkParts) {
       }),
     refuseCommands: () => run.refusal(),
     isVouched: caller => isVouchedCaller(engine.state, caller, { wallMs: wallMs(), monoMs: monoMs() }),
-    onFault: fault => {
-      faultRecord.add(fault)
-      metrics.fault(fault)
-    },
+    onFault: fault => events.emit('fault', fault),
     watch: config.timing,
     queue: config.queue,
     record: hostRecord,
@@ -98,14 +104,17 @@ export function createObjectParts(foundation: Foundation, parts: NetworkParts) {
     onSimulationFailed: ({ plan }, { revision, cause, machine, by }) => {
       const why = defined({ transient: machine === undefined ? undefined : true, by })
       input({ fact: 'simulationFailed', plan, revision, cause, ...why })
-      // Building a future version's state has left this host unable to write to the database. Replace the host immediately, because the
-      // running version needs the database too.
-      if (machine === 'StateDamaged' && host.broken() !== undefined) input({ fact: 'hostSpent', plan })
+      if (machine === 'StateDamaged') events.emit('stateDamaged', plan)
     },
     onUnreadable: ({ plan }, cause) => input({ fact: 'unreadable', plan, cause }),
-    onTimers: revisions => timers.changed(revisions),
+    onTimers: revisions => events.emit('timers', revisions),
     onBuilt: (plan, revision) => input({ fact: 'simulationBuilt', plan: plan.plan, revision }),
     dieAfterCommand: faults?.hostDiesAfterCommand
+  })
+  events.on('stateDamaged', plan => {
+    // Building a future version's state has left this host unable to write to the database. Replace the host immediately, because the
+    // running version needs the database too.
+    if (host.broken() !== undefined) input({ fact: 'hostSpent', plan })
   })
   const spentHost = new SpentHost({
     directory: paths.root,
@@ -118,8 +127,21 @@ export function createObjectParts(foundation: Foundation, parts: NetworkParts) {
   })
   events.on('hostBroken', () => spentHost.broke())
 
-  // Call handling
+  return {
+    ...{ bundles, exchange, modulePath, stateTables, stateSize, scratch },
+    ...{ health, faultRecord, hostRecord, launcher, programs, outgoing, host, spentHost }
+  }
+}
+
+// Call handling
+function createCallParts(foundation: Foundation, parts: NetworkParts, { host, outgoing }: HostParts) {
+  const { config, log, signal, events, refusals, overlay, engine, input } = foundation
+  const { histories, pullInBackground, run } = parts
+  const { network } = config
+
   const timers = createTimerRunner({ engine, host, refuseCommands: () => run.refusal(), wallMs, log, signal })
+  events.on('timers', revisions => timers.changed(revisions))
+  const tally = new CallTally()
   const callers = new CallerRecord(wallMs)
   const rpc = createRpc({
     overlay,
@@ -143,6 +165,7 @@ export function createObjectParts(foundation: Foundation, parts: NetworkParts) {
     now: monoMs,
     log
   })
+  outgoing.connect(rpc)
   events.on('stateChanged', () => rpc.helloChanged())
   const load = new LoadWatch({
     calls: () => Object.values(rpc.received.perVersion()).reduce((sum, { calls }) => sum + calls, 0),
@@ -157,8 +180,18 @@ export function createObjectParts(foundation: Foundation, parts: NetworkParts) {
     refusals: () => refusals.all(),
     outgoing: () => rpc.counters
   })
+  events.on('fault', fault => metrics.fault(fault))
 
-  // Actions that the core has decided on
+  return { callers, rpc, load, metrics }
+}
+
+// Actions that the core has decided on
+function createEffectParts(foundation: Foundation, { announcements }: NetworkParts, hostParts: HostParts) {
+  const { config, serviceConfig, directory, log, signal, events, overlay, engine, input } = foundation
+  const { bundles, exchange, modulePath, stateSize, scratch, hostRecord, programs, host } = hostParts
+  const { paths } = directory
+  const { network } = config
+
   const cleaner = createCleaner({
     ...{ bundles, host, paths, scratch, wallMs, log },
     onStates: states => input({ fact: 'oldStates', states })
@@ -204,10 +237,5 @@ export function createObjectParts(foundation: Foundation, parts: NetworkParts) {
   })
   events.on('effect', effect => performer.perform(effect))
 
-  return {
-    ...{ bundles, exchange, stateTables, stateSize },
-    ...{ health, load, host, programs, programGate: programs.gate, launcher, spentHost, faults: faultRecord },
-    ...{ rpc, callers, metrics },
-    ...{ garbage, stateRehearsals, performer }
-  }
+  return { garbage, stateRehearsals, performer }
 }

@@ -3,15 +3,18 @@ import { createNetworkParts } from './network-parts.js'
 import { createObjectParts } from './object-parts.js'
 import { createOperatorParts } from './operator-parts.js'
 
+export type Parts = Awaited<ReturnType<typeof createParts>>
+
 /**
  * Creates and wires up a peer's components without starting them. The core makes all decisions. The network and service components send
  * events to the core and carry out its decisions. The operator components expose its state.
  */
 export async function createParts(init: PartsInit) {
+  // Each part uses only the parts above it. It reaches a later part through an event (peer-events.ts), or through `connect` if it needs an
+  // answer.
   const foundation = await createFoundation(init)
   const network = await createNetworkParts(foundation)
   const object = createObjectParts(foundation, network)
   const operator = createOperatorParts(foundation, network, object)
-  const { overlay, engine } = foundation
-  return { overlay, engine, ...network, ...object, ...operator }
+  return { ...foundation, ...network, ...object, ...operator }
 }

@@ -1,5 +1,6 @@
 import { EventEmitter } from 'node:events'
-import type { Effect } from '@instar/core'
+import type { Announcement, Effect } from '@instar/core'
+import type { Fault } from '../host/fault-record.js'
 import type { StageDetail } from '../host/switch-result.js'
 import type { StateRehearsalProgress } from '../host/rehearse-state.js'
 
@@ -16,15 +17,19 @@ interface Events {
   readonly problem: [sentence: string]
   /** A second copy of this peer is running. The two copies must agree on which of them accepts commands. */
   readonly copyAnswered: []
+  /** Another peer's announcement has arrived, or was restored at startup. */
+  readonly announcement: [statement: Announcement]
   readonly hostBroken: []
+  /** A simulation object has failed because the database is damaged. */
+  readonly stateDamaged: [plan: number]
+  readonly fault: [fault: Omit<Fault, 'count' | 'lastWallMs'>]
+  /** The host reports which contract revisions have timers. */
+  readonly timers: [revisions: readonly number[]]
   readonly stage: [version: number | undefined, detail: StageDetail]
   /** Reports how long calls were paused during a host switch. */
   readonly pause: [version: number | undefined, pauseMs: number]
   readonly rehearsing: [version: number, progress: StateRehearsalProgress]
+  readonly stopRequested: []
 }
 
-export type PeerEvents = EventEmitter<{ [Name in keyof Events]: [...Events[Name]] }>
-
-export function createPeerEvents(): PeerEvents {
-  return new EventEmitter()
-}
+export class PeerEvents extends EventEmitter<{ [Name in keyof Events]: [...Events[Name]] }> {}

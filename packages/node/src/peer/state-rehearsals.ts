@@ -8,7 +8,7 @@ import {
   type RehearsedPlans,
   type RehearsalOutcome
 } from '@instar/core'
-import type { RehearsalReport } from '../control/peer-control.js'
+import type { RehearsalReport } from '../control/control-types.js'
 import type { Engine } from '../engine/engine.js'
 import type { StateRehearsalProgress, StateRehearsalResult } from '../host/rehearse-state.js'
 import { monoMs, wallMs } from '../clock.js'

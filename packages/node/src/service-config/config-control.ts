@@ -2,7 +2,6 @@ import { once } from 'node:events'
 import { isDeepStrictEqual } from 'node:util'
 import { defined, InstarError, type PeerState } from '@instar/core'
 import type { Logger } from 'pino'
-import type { PeerControl } from '../control/peer-control.js'
 import type { ConfigChange, ConfigReport } from '../control/schema/service-config.js'
 import type { Engine } from '../engine/engine.js'
 import type { HostManager } from '../host/host-manager.js'
@@ -22,18 +21,34 @@ export interface ConfigControlInit {
 /** How long a configuration change waits for the new host. Shorter than the default timeout of the `instar` command. */
 const switchMsMax = 20_000
 
-/** Creates the operations behind `instar config` for a running peer. */
-export function createConfigControl(init: ConfigControlInit): Pick<PeerControl, 'config' | 'changeConfig'> {
-  const { serviceConfig, engine, host, events, log } = init
-  let lastChange: Promise<unknown> = Promise.resolve()
+/** The operations behind `instar config` for a running peer. */
+export class ConfigControl {
+  readonly #init: ConfigControlInit
+  #lastChange: Promise<unknown> = Promise.resolve()
 
-  const config = (): ConfigReport => ({
-    names: serviceConfig.names(),
-    ...defined({ pending: whyPending(engine.state) })
-  })
+  constructor(init: ConfigControlInit) {
+    this.#init = init
+  }
+
+  report(): ConfigReport {
+    return {
+      names: this.#init.serviceConfig.names(),
+      ...defined({ pending: whyPending(this.#init.engine.state) })
+    }
+  }
+
+  async change(change: ConfigChange): Promise<ConfigReport> {
+    const stored = this.#lastChange.then(() => this.#store(change))
+    // Keep the queue of changes going after a failure. The error still reaches this change's caller below.
+    this.#lastChange = stored.catch(() => undefined)
+    const unread = await stored
+    await this.#waitForSwitch()
+    return { ...this.report(), ...defined({ unread: unread.length === 0 ? undefined : unread }) }
+  }
 
   /** Validates and stores a configuration change. Returns the names of any newly set values that the running code does not read. */
-  async function store(change: ConfigChange): Promise<string[]> {
+  async #store(change: ConfigChange): Promise<string[]> {
+    const { serviceConfig, host, log, engine } = this.#init
     const values = serviceConfig.after(change)
     const flaw = await host.checkConfig(values)
     if (flaw !== undefined)
@@ -50,25 +65,14 @@ export function createConfigControl(init: ConfigControlInit): Pick<PeerControl, 
     return unread
   }
 
-  async function switched(): Promise<void> {
+  async #waitForSwitch(): Promise<void> {
+    const { engine, events } = this.#init
     const late = AbortSignal.timeout(switchMsMax)
-    const signal = AbortSignal.any([init.signal, late])
+    const signal = AbortSignal.any([this.#init.signal, late])
     while (engine.state.host.switching !== undefined && whyPending(engine.state) !== undefined) {
       // Ignore an abort: the change is already stored, and the response reports it as pending.
       await once(events, 'stateChanged', { signal }).catch(() => undefined)
-      if (late.aborted || init.signal.aborted) return
-    }
-  }
-
-  return {
-    config,
-    async changeConfig(change) {
-      const stored = lastChange.then(() => store(change))
-      // Keep the queue of changes going after a failure. The error still reaches this change's caller below.
-      lastChange = stored.catch(() => undefined)
-      const unread = await stored
-      await switched()
-      return { ...config(), ...defined({ unread: unread.length === 0 ? undefined : unread }) }
+      if (late.aborted || this.#init.signal.aborted) return
     }
   }
 }

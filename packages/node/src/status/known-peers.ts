@@ -14,7 +14,7 @@ import {
 } from '@instar/core'
 import { certificateStatus } from '../admission/admission-status.js'
 import type { Contacts } from '../overlay/contacts.js'
-import type { PeerQuery } from '../control/peer-control.js'
+import type { PeerQuery } from '../control/control-types.js'
 import { silentSinceMs } from './silent-peers.js'
 import type { NeighbourStatus, PeerCounts, PeerPage, VersionStatus } from '../control/schema/status.js'
 

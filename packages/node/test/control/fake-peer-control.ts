@@ -1,5 +1,6 @@
 import { setImmediate } from 'node:timers/promises'
-import type { BundleState, PeerControl, RehearsalReport } from '../../src/control/peer-control.js'
+import type { BundleState, RehearsalReport } from '../../src/control/control-types.js'
+import type { PeerControl } from '../../src/control/peer-control.js'
 import type { ControlEvent } from '../../src/control/schema/events.js'
 import type { PeerStatus } from '../../src/control/schema/status.js'
 

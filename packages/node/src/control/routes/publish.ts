@@ -1,7 +1,7 @@
 import type { Readable } from 'node:stream'
 import { bundlePathLengthMax, InstarError, manifestBytesMax } from '@instar/core'
 import * as z from 'zod'
-import type { BundleState } from '../peer-control.js'
+import type { BundleState } from '../control-types.js'
 import { defineRoute, type Route } from '../route.js'
 
 const bundleParams = z.object({ id: z.string().regex(/^[0-9a-f]{64}$/, 'a bundle id is 64 hexadecimal digits') })
@@ -94,8 +94,7 @@ export const publishRoutes: readonly Route[] = [
     query: z.object({ path: z.string().min(1).max(bundlePathLengthMax) }),
     body: 'bytes',
     answer: 'BundleState',
-    handle: async (control, { params, query, body, signal }) =>
-      toAnswer(await control.putFile(params.id, query.path, body, signal))
+    handle: async (control, { params, query, body }) => toAnswer(await control.putFile(params.id, query.path, body))
   })
 ]
 

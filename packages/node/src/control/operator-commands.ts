@@ -1,0 +1,30 @@
+import { defined, InstarError, upgradeAt, type OperatorWord } from '@instar/core'
+import type { Engine } from '../engine/engine.js'
+
+/** @throws InstarError BadInput if the version is not on trial or cannot be rolled back */
+export function assertCanGoBack({ state }: Engine, version: number): void {
+  const { lineage, log, running, versions } = state
+  const phase = versions.get(version)?.phase
+  if (lineage === undefined || version !== running || phase !== 'trial')
+    throw new InstarError(
+      'BadInput',
+      `Version ${version} is not on trial here (${phase ?? 'it has no phase'}): only a trial goes back.`
+    )
+  if (upgradeAt(log, lineage, version)?.back === 'none')
+    throw new InstarError(
+      'BadInput',
+      `The upgrade to version ${version} has no way back: publish a version that supersedes it.`
+    )
+}
+
+/** Passes an operator's command to the core, and waits until it is stored. @throws InstarError UnknownVersion */
+export async function operate(engine: Engine, word: OperatorWord, version: number | undefined): Promise<void> {
+  if (version !== undefined && version > engine.state.log.length) {
+    throw new InstarError(
+      'UnknownVersion',
+      `Version ${version} is not known here; the newest is ${engine.state.log.length}.`
+    )
+  }
+  engine.input({ fact: 'operator', word, ...defined({ version }) })
+  await engine.kept()
+}

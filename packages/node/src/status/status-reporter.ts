@@ -1,0 +1,164 @@
+import { defined } from '@instar/core'
+import type { Logger } from 'pino'
+import type { AdmissionService } from '../admission/admission-service.js'
+import { admissionProblems, admissionStatus } from '../admission/admission-status.js'
+import type { AuditLog } from '../audit/audit-log.js'
+import { monoMs, wallMs } from '../clock.js'
+import type { ControlEvent } from '../control/schema/events.js'
+import type { PeerStatus } from '../control/schema/status.js'
+import type { Engine } from '../engine/engine.js'
+import type { HostManager } from '../host/host-manager.js'
+import type { StateRehearsalProgress } from '../host/rehearse-state.js'
+import type { StageDetail } from '../host/switch-result.js'
+import type { Overlay } from '../overlay/overlay.js'
+import type { RunRecord } from '../overlay/own-run.js'
+import type { PeerConfiguration } from '../peer/options.js'
+import type { Performer } from '../peer/perform.js'
+import type { StateRehearsals } from '../peer/state-rehearsals.js'
+import type { Launcher } from '../program/process/launcher.js'
+import type { CallerRecord } from '../rpc/caller-record.js'
+import type { Rpc } from '../rpc/rpc.js'
+import { configProblems } from '../service-config/config-control.js'
+import type { StateSize } from '../store/state-size.js'
+import { clockProblem, type NeighbourClocks } from '../sync/neighbour-clocks.js'
+import { timerProblems } from '../timers/timer-status.js'
+import type { TrustService } from '../trust/trust-service.js'
+import { EventFeed } from './event-feed.js'
+import { HostStatsCache } from './host-stats-cache.js'
+import { statusOf } from './status.js'
+import { trustStatus, type RenewalSource } from './trust-status.js'
+
+export interface StatusReporterInit {
+  readonly config: PeerConfiguration
+  readonly engine: Engine
+  readonly trust: TrustService
+  readonly admission: AdmissionService
+  /** The status of trust document renewal. Undefined if this peer has no renewal keys. */
+  readonly renewal: RenewalSource | undefined
+  readonly audit: Pick<AuditLog, 'head' | 'problem'>
+  readonly overlay: Overlay
+  readonly run: Pick<RunRecord, 'problem'>
+  readonly clocks: NeighbourClocks
+  readonly host: HostManager
+  readonly launcher: Launcher
+  readonly rpc: Rpc
+  readonly performer: Performer
+  readonly stateRehearsals: StateRehearsals
+  readonly callers: CallerRecord
+  readonly stateSize: StateSize
+  readonly log: Logger
+}
+
+/** Collects the status from all parts of the peer, and sends their events to the clients of the control API. */
+export class StatusReporter {
+  readonly #init: StatusReporterInit
+  readonly #feed: EventFeed
+  readonly #hostStats: HostStatsCache
+  readonly #pausesMs = new Map<number, number>()
+  #transform: StageDetail['transform']
+
+  constructor(init: StatusReporterInit) {
+    const { engine, host, log } = init
+    this.#init = init
+    this.#feed = new EventFeed({ state: () => engine.state, status: () => this.status(), wallMs, monoMs })
+    this.#hostStats = new HostStatsCache({ host, onUpdate: () => this.#feed.statusChanged(), now: monoMs, log })
+  }
+
+  status(): PeerStatus {
+    const init = this.#init
+    const { engine, trust, overlay, host, rpc, config } = init
+    const { host: hostState } = engine.state
+    const hostStats = this.#hostStats.stats
+    const problem = engine.problem()
+    const admission = admissionStatus(init.admission, trust.state(), engine.state, wallMs())
+    const stateBytes = init.stateSize.bytes()
+    const clock = init.clocks.difference()
+    return statusOf(engine.state, {
+      network: config.network,
+      addresses: overlay.addresses(),
+      contacts: overlay.contacts(),
+      clock: { now: timeNow(), ...defined({ aheadMs: clock?.aheadMs }) },
+      trust: trustStatus(trust, init.renewal),
+      admission,
+      audit: init.audit.head(),
+      host: {
+        // Omit the cached statistics if they came from an earlier host process.
+        ...(hostStats?.pid === undefined || hostState.status === 'down' || hostStats.plan !== hostState.plan?.plan
+          ? {}
+          : {
+              pid: hostStats.pid,
+              ...defined({ outbox: hostStats.outbox, timers: hostStats.timers })
+            }),
+        uptimeMs: hostStats?.uptimeMs ?? 0,
+        heldCalls: hostStats?.held.calls ?? 0,
+        ...defined({ stateBytes, lastError: hostState.lastError })
+      },
+      programLimits: config.allowPrograms ? init.launcher.status() : undefined,
+      callsPerVersion: rpc.received.perVersion(),
+      problems: [
+        init.audit.problem,
+        host.broken()?.message,
+        problem,
+        init.renewal?.status().problem,
+        clock === undefined ? undefined : clockProblem(clock),
+        init.run.problem(),
+        ...timerProblems(engine),
+        ...configProblems(engine.state),
+        ...admissionProblems(admission, engine.state, { wallMs: wallMs(), monoMs: monoMs() })
+      ].filter(each => each !== undefined),
+      banned: overlay.banned(),
+      fetches: init.performer.fetches,
+      callers: init.callers,
+      pausesMs: this.#pausesMs,
+      building: hostStats?.building ?? [],
+      transform: this.#transform,
+      rehearsal: init.stateRehearsals.underWay
+    })
+  }
+
+  subscribe(listener: (event: ControlEvent) => void): () => void {
+    return this.#feed.subscribe(listener)
+  }
+
+  refreshHostStats(): void {
+    this.#hostStats.wake()
+  }
+
+  changed(): void {
+    this.#hostStats.wake()
+    this.#feed.changed()
+  }
+
+  stage(version: number | undefined, { transform }: StageDetail): void {
+    this.#transform = transform
+    if (transform === undefined || version === undefined) return
+    const { done, total } = transform
+    this.#feed.send({ type: 'stage', at: timeNow(), version, stage: 'transforming', ...defined({ done, total }) })
+  }
+
+  rehearsing(version: number, { stage, done, total }: StateRehearsalProgress): void {
+    this.#feed.send({ type: 'stage', at: timeNow(), version, stage, ...defined({ done, total }) })
+  }
+
+  pause(version: number | undefined, pauseMs: number): void {
+    if (version !== undefined) this.#pausesMs.set(version, pauseMs)
+  }
+
+  /** Reports a new problem to clients immediately. The problem also appears in the next status. */
+  problem(sentence: string): void {
+    this.#feed.send({ type: 'problem', at: timeNow(), problem: sentence })
+  }
+
+  stopping(): void {
+    this.#feed.send({ type: 'stopping', at: timeNow() })
+  }
+
+  close(): void {
+    this.#hostStats.close()
+    this.#feed.close()
+  }
+}
+
+function timeNow(): string {
+  return new Date(wallMs()).toISOString()
+}
