@@ -1,7 +1,7 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { bundleId, encodeManifest } from '@instar/core'
-import { createBundleStore } from '../src/bundles/bundle-store.js'
+import { BundleStore } from '../src/bundles/bundle-store.js'
 import { dataPaths } from '../src/store/data-paths.js'
 import { openStoppedPeer, type CarriedPeer } from '../src/mirror/carried-peer.js'
 import { bundleFiles, manifest } from './authors.js'
@@ -19,7 +19,7 @@ export async function stoppedPeer(
   await mkdir(directory, { mode: 0o700 })
   await writeFile(join(directory, 'config.json'), JSON.stringify({ format: 1, network }))
   if (withBundle) {
-    const store = createBundleStore({ directory: dataPaths(directory).bundles })
+    const store = new BundleStore({ directory: dataPaths(directory).bundles })
     await store.start()
     await store.put(encodeManifest(manifest), bundleFiles)
   }

@@ -4,9 +4,9 @@
 //   sh -c 'ulimit -f 20; exec node full-disk.mjs <file>'
 
 import { copyFile } from 'node:fs/promises'
-import { openJournal } from '../dist/store/journal.js'
+import { Journal } from '../dist/store/journal.js'
 
-const journal = await openJournal(process.argv[2])
+const journal = await Journal.open(process.argv[2])
 let appended = 0
 try {
   for (;;) {
@@ -15,7 +15,7 @@ try {
   }
 } catch (thrown) {
   await copyFile(process.argv[2], `${process.argv[2]}.copy`)
-  const copy = await openJournal(`${process.argv[2]}.copy`)
+  const copy = await Journal.open(`${process.argv[2]}.copy`)
   const kept = copy.torn ? -1 : copy.records.length
   await copy.close()
   await journal.compact([{ type: 'n', body: { n: 'compacted' } }])

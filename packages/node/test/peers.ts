@@ -18,19 +18,19 @@ import {
   type Roster
 } from '@instar/core'
 import { pino } from 'pino'
-import { createAdmissionService, type AdmissionService } from '../src/admission/admission-service.js'
-import { createAnnouncements, type Announcements } from '../src/overlay/announcements.js'
+import { AdmissionService } from '../src/admission/admission-service.js'
+import { Announcements } from '../src/overlay/announcements.js'
 import type { AnnouncementRates } from '../src/overlay/announcement-pace.js'
-import { createHeadTopic, type HeadTopic } from '../src/overlay/head-topic.js'
+import { HeadTopic } from '../src/overlay/head-topic.js'
 import type { connectionLimits, syncLimits } from '../src/overlay/limits.js'
-import { createOverlay, type Overlay } from '../src/overlay/overlay.js'
-import { loadRunRecord, type RunRecord } from '../src/overlay/own-run.js'
+import { Overlay } from '../src/overlay/overlay.js'
+import { RunRecord } from '../src/overlay/own-run.js'
 import { Refusals } from '../src/overlay/refusals.js'
 import { openDataDirectory, type DataDirectory } from '../src/store/data-directory.js'
 import { syncProtocol } from '../src/sync/messages.js'
-import { createSync, type Sync } from '../src/sync/sync.js'
+import { Sync } from '../src/sync/sync.js'
 import type { TrustFact } from '../src/trust/trust-news.js'
-import { createTrustService, type TrustService } from '../src/trust/trust-service.js'
+import { TrustService } from '../src/trust/trust-service.js'
 
 export interface TestPeer {
   readonly directory: DataDirectory
@@ -95,7 +95,7 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
   const directory = await openDataDirectory(root)
   const { identity, bootEpoch, store, audit } = directory
   const startedMs = (init.now ?? Date.now)()
-  const run = await loadRunRecord({
+  const run = await RunRecord.open({
     ...{ store, log },
     id: randomBytes(8).toString('hex'),
     startedMs: () => startedMs
@@ -103,7 +103,7 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
   const facts: TrustFact[] = []
   const statements = new Map<string, Announcement>()
   const refusals = new Refusals({ log })
-  const overlay = await createOverlay({
+  const overlay = await Overlay.open({
     ...defined({ sameHost: init.sameHost, connections: init.connections }),
     refusals,
     identity,
@@ -116,7 +116,7 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
     store,
     log
   })
-  const trust = createTrustService({
+  const trust = new TrustService({
     network,
     ...defined({ documents: init.documents }),
     store,
@@ -126,7 +126,7 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
     onFact: fact => facts.push(fact)
   })
   const admissions = new Map<string, Admission>()
-  const admission = createAdmissionService({
+  const admission = new AdmissionService({
     peer: overlay.peerId,
     network,
     trust,
@@ -138,7 +138,7 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
     ...{ peer: overlay.peerId, className: undefined, groups: [], labels: {}, instar: '0.0.0', alone: true },
     ...{ namedPeers: new Set(), timing: defaultTiming, policy: defaultPolicy, archive: false }
   })
-  const announcements = createAnnouncements({
+  const announcements = new Announcements({
     overlay,
     identity,
     network,
@@ -166,7 +166,7 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
       admission.heard(statement)
     }
   })
-  const sync = createSync({
+  const sync = new Sync({
     overlay,
     network,
     trust,
@@ -185,7 +185,7 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
       await sync.pullFrom(peer)
     }
   })
-  const heads = createHeadTopic({
+  const heads = new HeadTopic({
     overlay,
     network,
     trust,

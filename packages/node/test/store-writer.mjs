@@ -5,11 +5,11 @@
 import { createHash } from 'node:crypto'
 import { join } from 'node:path'
 import { openDataDirectory } from '../dist/store/data-directory.js'
-import { openJournal } from '../dist/store/journal.js'
+import { Journal } from '../dist/store/journal.js'
 
 const root = process.argv[2]
 const directory = await openDataDirectory(root)
-const journal = await openJournal(join(root, 'journal'))
+const journal = await Journal.open(join(root, 'journal'))
 process.stdout.write(`epoch ${directory.bootEpoch}\n`)
 
 for (let round = journal.records.at(-1)?.body.round ?? 0; ;) {

@@ -5,13 +5,13 @@
 import { readFile } from 'node:fs/promises'
 import { pino } from 'pino'
 import { openDataDirectory } from '../dist/store/data-directory.js'
-import { createTrustService } from '../dist/trust/trust-service.js'
+import { TrustService } from '../dist/trust/trust-service.js'
 
 const [, , root, file] = process.argv
 const { network, documents } = JSON.parse(await readFile(file, 'utf8'))
 const { store, audit } = await openDataDirectory(root)
 const log = pino({ level: 'silent' })
-const trust = createTrustService({ network, store, audit, log, onFact: () => undefined })
+const trust = new TrustService({ network, store, audit, log, onFact: () => undefined })
 await trust.start()
 process.stdout.write('open\n')
 for (const [i, document] of documents.entries()) {

@@ -14,7 +14,7 @@ import type { Logger } from 'pino'
 import type { Store } from '../store/store.js'
 import type { TrustService } from '../trust/trust-service.js'
 import { Mailbox } from './mailbox.js'
-import { createOwnCertificates, type OwnCertificate, type OwnCertificates } from './own-certificates.js'
+import { OwnCertificates, type OwnCertificate } from './own-certificates.js'
 import { PeerJudge, type Announcer } from './peer-judge.js'
 
 export interface AdmissionServiceInit {
@@ -50,53 +50,13 @@ interface SubmittedCertificate {
   readonly outcome: 'kept' | 'handedOver' | 'waits'
 }
 
-/**
- * Decides which peers are admitted, so that their announcements influence decisions (R21). Also manages the certificate of this peer (§5).
- */
-export interface AdmissionService {
-  /** Call it once, before `start`. */
-  connect(callbacks: AdmissionCallbacks): void
-  /** Starts the service. Call it after the trust service has started and before any announcement is read. */
-  start(): Promise<void>
-  stop(): Promise<void>
-  judge(announcer: Announcer): Admission
-  /** Resolves once all peers have been checked against the current admission rules. A new peer makes no decisions until then. */
-  settled(): Promise<void>
-  own(): OwnCertificate | undefined
-  /** Returns whether other peers admit this one, and why. */
-  ownAdmission(): Admission
-  /**
-   * Creates a certificate for this peer from the invitation in its ticket. Does nothing if the peer already has a certificate that expires
-   * later.
-   *
-   * @throws InstarError BadTicket
-   */
-  accept(invitation: BearerInvitation): Promise<void>
-  /** Returns the stored certificates that should be sent to the given peer. */
-  waitingFor(peer: string): readonly Uint8Array[]
-  /** Verifies a certificate that a neighbour sent. Accepts it only if it is for this peer. */
-  offer(bytes: Uint8Array): Promise<Verdict<Certificate>>
-  /**
-   * Accepts a certificate from an operator. If it is for another peer, it is stored and sent to that peer.
-   *
-   * @throws InstarError BadInput, NotTrusted, WrongNetwork
-   */
-  submit(bytes: Uint8Array): Promise<SubmittedCertificate>
-  /**
-   * Handles another peer's announcement. If that peer already has a certificate that lasts as long as the certificate queued for it, the
-   * queued certificate is dropped.
-   */
-  heard(statement: Announcement): void
-}
-
 /** How often the service rechecks this peer's certificates and tries to deliver a certificate that is queued for another peer. */
 const checkEveryMs = 60_000
 
-export function createAdmissionService(init: AdmissionServiceInit): AdmissionService {
-  return new PeerAdmission(init)
-}
-
-class PeerAdmission implements AdmissionService {
+/**
+ * Decides which peers are admitted, so that their announcements influence decisions (R21). Also manages the certificate of this peer (§5).
+ */
+export class AdmissionService {
   readonly #init: AdmissionServiceInit
   readonly #peers: PeerJudge
   readonly #certificates: OwnCertificates
@@ -114,14 +74,16 @@ class PeerAdmission implements AdmissionService {
     const trusted = (): TrustState => init.trust.state()
     this.#trusted = trusted()
     this.#peers = new PeerJudge(trusted)
-    this.#certificates = createOwnCertificates({ ...init, trusted })
+    this.#certificates = new OwnCertificates({ ...init, trusted })
     this.#mailbox = new Mailbox({ ...init, trusted })
   }
 
+  /** Call it once, before `start`. */
   connect(callbacks: AdmissionCallbacks): void {
     this.#callbacks = callbacks
   }
 
+  /** Starts the service. Call it after the trust service has started and before any announcement is read. */
   async start(): Promise<void> {
     await this.#certificates.start()
     await this.#mailbox.start()
@@ -141,6 +103,7 @@ class PeerAdmission implements AdmissionService {
     return this.#peers.judge(announcer)
   }
 
+  /** Resolves once all peers have been checked against the current admission rules. A new peer makes no decisions until then. */
   settled(): Promise<void> {
     return this.#judging
   }
@@ -149,10 +112,17 @@ class PeerAdmission implements AdmissionService {
     return this.#certificates.current()
   }
 
+  /** Returns whether other peers admit this one, and why. */
   ownAdmission(): Admission {
     return this.#peers.judge({ peer: this.#init.peer, epoch: this.#connected.epoch(), certificate: this.own()?.text })
   }
 
+  /**
+   * Creates a certificate for this peer from the invitation in its ticket. Does nothing if the peer already has a certificate that expires
+   * later.
+   *
+   * @throws InstarError BadTicket
+   */
   async accept(invitation: BearerInvitation): Promise<void> {
     const { network, peer, now, log } = this.#init
     const has = this.own()
@@ -163,17 +133,24 @@ class PeerAdmission implements AdmissionService {
     this.#checkOwn()
   }
 
+  /** Returns the stored certificates that should be sent to the given peer. */
   waitingFor(peer: string): readonly Uint8Array[] {
     const bytes = this.#mailbox.of(peer)
     return bytes === undefined ? [] : [bytes]
   }
 
+  /** Verifies a certificate that a neighbour sent. Accepts it only if it is for this peer. */
   async offer(bytes: Uint8Array): Promise<Verdict<Certificate>> {
     const verdict = await this.#certificates.offer(bytes)
     if (verdict.verdict === 'accept') this.#receivedOwn(verdict.value)
     return verdict
   }
 
+  /**
+   * Accepts a certificate from an operator. If it is for another peer, it is stored and sent to that peer.
+   *
+   * @throws InstarError BadInput, NotTrusted, WrongNetwork
+   */
   async submit(bytes: Uint8Array): Promise<SubmittedCertificate> {
     const { peer, network, now, log } = this.#init
     const certificate = parseCertificate(bytes, network)
@@ -202,6 +179,10 @@ class PeerAdmission implements AdmissionService {
     }
   }
 
+  /**
+   * Handles another peer's announcement. If that peer already has a certificate that lasts as long as the certificate queued for it, the
+   * queued certificate is dropped.
+   */
   heard({ peer, certificate }: Announcement): void {
     if (certificate === undefined || this.#mailbox.of(peer) === undefined) return
     const verified = verifyCertificate(this.#init.trust.state(), new Uint8Array(Buffer.from(certificate, 'base64')))

@@ -22,37 +22,12 @@ export interface OwnCertificatesInit {
   readonly log: Logger
 }
 
-/** Stores this peer's certificates, and selects which certificate to announce. */
-export interface OwnCertificates {
-  start(): Promise<void>
-  /**
-   * Verifies and stores a certificate. The result `accept` means that the certificate is on disk. A certificate whose signing keys are not
-   * known yet stays in memory for {@link retry}.
-   */
-  offer(bytes: Uint8Array): Promise<Verdict<Certificate>>
-  /**
-   * Stores a certificate that this peer created from an invitation. It is not verified, because a new peer does not know the admission keys
-   * yet.
-   */
-  adopt(bytes: Uint8Array): Promise<void>
-  /**
-   * Retries the certificates that could not be verified earlier. Call it after the trust documents have changed.
-   * @returns whether any certificate was accepted
-   */
-  retry(): Promise<boolean>
-  /** Returns the certificate to announce. Prefers a valid certificate, and breaks ties by the latest expiry. */
-  current(): OwnCertificate | undefined
-}
-
 const storeKey = 'own-certificates'
 /** The maximum number of certificates kept: the current one, its successor, and two that cannot be verified yet. */
 const keptMax = 4
 
-export function createOwnCertificates(init: OwnCertificatesInit): OwnCertificates {
-  return new StoredCertificates(init)
-}
-
-class StoredCertificates implements OwnCertificates {
+/** Stores this peer's certificates, and selects which certificate to announce. */
+export class OwnCertificates {
   readonly #init: OwnCertificatesInit
   #kept: readonly Uint8Array[] = []
   /**
@@ -82,6 +57,10 @@ class StoredCertificates implements OwnCertificates {
     }
   }
 
+  /**
+   * Verifies and stores a certificate. The result `accept` means that the certificate is on disk. A certificate whose signing keys are not
+   * known yet stays in memory for {@link retry}.
+   */
   async offer(bytes: Uint8Array): Promise<Verdict<Certificate>> {
     const { trusted, peer, now } = this.#init
     const verified = verifyCertificate(trusted(), bytes)
@@ -95,10 +74,18 @@ class StoredCertificates implements OwnCertificates {
     return verified
   }
 
+  /**
+   * Stores a certificate that this peer created from an invitation. It is not verified, because a new peer does not know the admission keys
+   * yet.
+   */
   async adopt(bytes: Uint8Array): Promise<void> {
     if (!this.#kept.some(each => Buffer.from(each).equals(bytes))) await this.#keep(bytes)
   }
 
+  /**
+   * Retries the certificates that could not be verified earlier. Call it after the trust documents have changed.
+   * @returns whether any certificate was accepted
+   */
   async retry(): Promise<boolean> {
     const waiting = this.#waiting
     this.#waiting = []
@@ -107,6 +94,7 @@ class StoredCertificates implements OwnCertificates {
     return verdicts.some(each => each.verdict === 'accept')
   }
 
+  /** Returns the certificate to announce. Prefers a valid certificate, and breaks ties by the latest expiry. */
   current(): OwnCertificate | undefined {
     return this.#ranked(this.#kept)[0]
   }

@@ -2,7 +2,7 @@ import { appendFile, mkdtemp, readdir, readFile, rename, rm, truncate, writeFile
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { openAuditLog, type AuditLog } from './audit-log.js'
+import { AuditLog } from './audit-log.js'
 import { auditEvents, type AuditEntry, type AuditHead } from './audit-line.js'
 import { openDataDirectory } from '../store/data-directory.js'
 import { checkAudit } from './check-audit.js'
@@ -22,7 +22,7 @@ const store = {
 }
 
 async function openLog(more: { fileBytesMax?: number; now?: () => number } = {}): Promise<AuditLog> {
-  return openAuditLog({ directory, store, now: () => 0, ...more })
+  return AuditLog.open({ directory, store, now: () => 0, ...more })
 }
 
 const entry = (set: number): AuditEntry => ({ event: 'trusted', role: 'targets', number: set, set, from: 'ä peer' })

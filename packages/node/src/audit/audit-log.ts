@@ -20,20 +20,6 @@ export interface AuditLogInit {
   readonly fileBytesMax?: number
 }
 
-/** The permanent record of the documents that this peer trusted, refused and signed, and of halts and forks (R19, R20). */
-export interface AuditLog {
-  /** Appends entries, and resolves when they are on disk. Concurrent calls are written in call order. @throws InstarError DiskFull */
-  append(...entries: readonly AuditEntry[]): Promise<void>
-  /** Records the refusal of a document that can never become valid. Refusals above the rate limit are only counted. Never throws. */
-  refused(from: string, code: string, detail: string): void
-  head(): AuditHead
-  /** The highest sequence number of trust documents (`set`) in the log at startup. A store with a lower number has lost data. */
-  readonly setAtStart: number
-  /** A sentence for the operator about damage found when the log was opened. A damaged log continues in a new file. */
-  readonly problem: string | undefined
-  close(): Promise<void>
-}
-
 /** The condition of the newest log file at startup, and the position at which writing continues. */
 interface Found {
   readonly file: AuditFile | undefined
@@ -44,22 +30,6 @@ interface Found {
   /** The first entry to write, which records the condition of the log when it was opened. */
   readonly mark: AuditEntry | undefined
   readonly problem: string | undefined
-}
-
-/**
- * Opens or creates the log. If a crash left an incomplete last line, removes that line and logs the removal.
- *
- * Any other damage is reported in {@link AuditLog.problem} and stays in the file for `verifyAudit` to show.
- */
-export async function openAuditLog(init: AuditLogInit): Promise<AuditLog> {
-  const { directory, store } = init
-  const found = await onDisk(directory, async () => {
-    await mkdir(directory, { recursive: true, mode: 0o700 })
-    return inspectNewestFile(directory, await store.readAuditHead())
-  })
-  const log = new AuditFiles(init, found)
-  await log.begin(found)
-  return log
 }
 
 async function inspectNewestFile(directory: string, known: AuditHead | undefined): Promise<Found> {
@@ -111,16 +81,19 @@ function temporaryPath(path: string): string {
 const fileBytesDefault = 4 * 1024 * 1024
 const detailMax = 300
 
-class AuditFiles implements AuditLog {
+/** The permanent record of the documents that this peer trusted, refused and signed, and of halts and forks (R19, R20). */
+export class AuditLog {
   readonly #init: AuditLogInit
+  /** The highest sequence number of trust documents (`set`) in the log at startup. A store with a lower number has lost data. */
   readonly setAtStart: number
+  /** A sentence for the operator about damage found when the log was opened. A damaged log continues in a new file. */
   readonly problem: string | undefined
   #newest: AuditHead
   readonly #file = new AppendOnlyFile('The audit log')
   #set: number
   readonly #refusals: Refusals
 
-  constructor(init: AuditLogInit, found: Found) {
+  private constructor(init: AuditLogInit, found: Found) {
     this.#init = init
     this.#refusals = new Refusals(init.now)
     this.#newest = found.head
@@ -129,7 +102,23 @@ class AuditFiles implements AuditLog {
     this.problem = found.problem
   }
 
-  async begin({ file, bytes, mark }: Found): Promise<void> {
+  /**
+   * Opens or creates the log. If a crash left an incomplete last line, removes that line and logs the removal.
+   *
+   * Any other damage is reported in {@link AuditLog.problem} and stays in the file for `verifyAudit` to show.
+   */
+  static async open(init: AuditLogInit): Promise<AuditLog> {
+    const { directory, store } = init
+    const found = await onDisk(directory, async () => {
+      await mkdir(directory, { recursive: true, mode: 0o700 })
+      return inspectNewestFile(directory, await store.readAuditHead())
+    })
+    const log = new AuditLog(init, found)
+    await log.#begin(found)
+    return log
+  }
+
+  async #begin({ file, bytes, mark }: Found): Promise<void> {
     if (file === undefined) {
       await this.#file.inOrder(() => this.#nextFile(mark ?? { event: 'continued' }))
       return
@@ -149,6 +138,7 @@ class AuditFiles implements AuditLog {
     return this.#newest
   }
 
+  /** Appends entries, and resolves when they are on disk. Concurrent calls are written in call order. @throws InstarError DiskFull */
   append(...entries: readonly AuditEntry[]): Promise<void> {
     return this.#file.inOrder(async () => {
       if (this.#file.bytes >= (this.#init.fileBytesMax ?? fileBytesDefault))
@@ -161,6 +151,7 @@ class AuditFiles implements AuditLog {
     })
   }
 
+  /** Records the refusal of a document that can never become valid. Refusals above the rate limit are only counted. Never throws. */
   refused(from: string, code: string, detail: string): void {
     const entries = this.#refusals.note(from, code, detail.slice(0, detailMax))
     // Ignore errors. If the disk is full, the log lacks this refusal, but the document stays refused.

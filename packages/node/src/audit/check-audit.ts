@@ -38,8 +38,8 @@ export async function auditTail(dataDirectory: string, linesMax: number): Promis
 async function storedHead(path: string): Promise<AuditHead | undefined> {
   if (!(await isThere(path))) return undefined
   // Import the database lazily. Commands for a running peer do not need it, and start faster without it.
-  const { openStore } = await import('../store/store.js')
-  const store = await openStore(path).catch((thrown: unknown) => {
+  const { Store } = await import('../store/store.js')
+  const store = await Store.open(path).catch((thrown: unknown) => {
     if (!isLocked(thrown)) throw toDiskError(path, thrown)
     const message = `${path} is in use by a peer that is starting, stopping or not answering: try again when it runs or has ended.`
     throw new InstarError('DataDirectoryInUse', message, { detail: { path }, cause: thrown })

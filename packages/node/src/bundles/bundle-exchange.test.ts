@@ -9,22 +9,16 @@ import { createLibp2p, type Libp2p } from 'libp2p'
 import { afterEach, describe, expect, it } from 'vitest'
 import { pino } from 'pino'
 import { Refusals } from '../overlay/refusals.js'
-import {
-  createBundleExchange,
-  type BundleExchange,
-  type BundleExchangeInit,
-  type FetchLimits,
-  type FetchProgress
-} from './bundle-exchange.js'
+import { BundleExchange, type BundleExchangeInit, type FetchLimits, type FetchProgress } from './bundle-exchange.js'
 import { bundleProtocol } from './bundle-server.js'
-import { createBundleStore, manifestPartBytes, type BundleStore } from './bundle-store.js'
+import { BundleStore, manifestPartBytes } from './bundle-store.js'
 
 const cleanUp: (() => Promise<void>)[] = []
 afterEach(async () => {
   for (const clean of cleanUp.splice(0).reverse()) await clean()
 })
 
-type Streams = Parameters<typeof createBundleExchange>[0]['overlay']
+type Streams = ConstructorParameters<typeof BundleExchange>[0]['overlay']
 
 interface Peer {
   readonly id: string
@@ -76,9 +70,9 @@ async function member(
   more: Partial<BundleExchangeInit> = {}
 ): Promise<{ store: BundleStore; exchange: BundleExchange }> {
   const folder = directory ?? (await temporary())
-  const store = createBundleStore({ directory: folder })
+  const store = new BundleStore({ directory: folder })
   await store.start()
-  const exchange = createBundleExchange({ store, overlay: peer.streams, limits: quick, ...more })
+  const exchange = new BundleExchange({ store, overlay: peer.streams, limits: quick, ...more })
   await exchange.start()
   cleanUp.push(() => exchange.stop())
   return { store, exchange }
@@ -223,9 +217,9 @@ describe('fetching a bundle', () => {
     const { store: theirs } = await member(honest!)
     await theirs.put(manifestBytes, files)
     // This store is new, and knows only the files on disk, as after a restart.
-    const store = createBundleStore({ directory })
+    const store = new BundleStore({ directory })
     await store.start()
-    const exchange = createBundleExchange({ store, overlay: me!.streams, limits: quick })
+    const exchange = new BundleExchange({ store, overlay: me!.streams, limits: quick })
     const progress: number[] = []
     await exchange.fetch(bundle, {
       providers: () => [honest!.id],

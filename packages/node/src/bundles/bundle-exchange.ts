@@ -4,31 +4,12 @@ import { bundleLimits } from '../overlay/limits.js'
 import type { Overlay } from '../overlay/overlay.js'
 import type { Refusals } from '../overlay/refusals.js'
 import { sha256 } from './bundle-folder.js'
-import { createBundleServer, bundleProtocol } from './bundle-server.js'
+import { BundleServer, bundleProtocol } from './bundle-server.js'
 import type { BundleStore } from './bundle-store.js'
 import { ChunkBoard } from './chunk-board.js'
 import type { PartialBundle } from './partial-bundle.js'
-import { connectProvider, type Provider } from './provider.js'
+import { Provider } from './provider.js'
 import { ProviderRecord } from './provider-record.js'
-
-/**
- * Fetches bundles, which contain the code of upgrades, from other peers. Also sends the stored bundles to others. Uses the protocol
- * `/instar/bundle/1`.
- */
-export interface BundleExchange {
-  /** Registers the protocol. Call it before the overlay starts. */
-  start(): Promise<void>
-  stop(): Promise<void>
-  /**
-   * Fetches a bundle, and resolves when it is verified and stored.
-   *
-   * Downloads the manifest first, then the files in chunks from several peers in parallel. If no peer can provide the bundle, retries with
-   * backoff. Gives up only if `signal` aborts or a local error occurs.
-   *
-   * @throws InstarError DiskFull, BundleInvalid (the manifest is inconsistent), Stopped
-   */
-  fetch(bundle: string, options: FetchOptions): Promise<void>
-}
 
 interface FetchOptions {
   /** Returns the ids of peers that may have the bundle. Called before each round of download attempts. */
@@ -77,28 +58,60 @@ const defaultFetchLimits: FetchLimits = Object.freeze({
   backoffMs: Object.freeze([200, 5_000] as const)
 })
 
-export function createBundleExchange(init: BundleExchangeInit): BundleExchange {
-  const { store, overlay } = init
-  const limits = Object.freeze({ ...defaultFetchLimits, ...init.limits })
-  const server = createBundleServer(store, init.refusals)
-  const record = new ProviderRecord(init.now ?? Date.now, init.random ?? Math.random)
-  const fetching = new Set<string>()
-  const stopping = new AbortController()
+/**
+ * Fetches bundles, which contain the code of upgrades, from other peers. Also sends the stored bundles to others. Uses the protocol
+ * `/instar/bundle/1`.
+ */
+export class BundleExchange {
+  readonly #init: BundleExchangeInit
+  readonly #limits: FetchLimits
+  readonly #server: BundleServer
+  readonly #record: ProviderRecord
+  readonly #fetching = new Set<string>()
+  readonly #stopping = new AbortController()
 
-  async function fetch(bundle: string, options: FetchOptions): Promise<void> {
-    invariant(!fetching.has(bundle), 'no two fetches of the same bundle run at once')
-    const signal = AbortSignal.any([options.signal, stopping.signal])
-    fetching.add(bundle)
+  constructor(init: BundleExchangeInit) {
+    this.#init = init
+    this.#limits = Object.freeze({ ...defaultFetchLimits, ...init.limits })
+    this.#server = new BundleServer(init.store, init.refusals)
+    this.#record = new ProviderRecord(init.now ?? Date.now, init.random ?? Math.random)
+  }
+
+  /** Registers the protocol. Call it before the overlay starts. */
+  start(): Promise<void> {
+    return this.#init.overlay.handle(bundleProtocol, (stream, peer) => this.#server.serve(stream, peer), {
+      maxInboundStreams: 2 * bundleLimits.streamsPerPeerMax
+    })
+  }
+
+  async stop(): Promise<void> {
+    this.#stopping.abort()
+    await this.#server.close()
+  }
+
+  /**
+   * Fetches a bundle, and resolves when it is verified and stored.
+   *
+   * Downloads the manifest first, then the files in chunks from several peers in parallel. If no peer can provide the bundle, retries with
+   * backoff. Gives up only if `signal` aborts or a local error occurs.
+   *
+   * @throws InstarError DiskFull, BundleInvalid (the manifest is inconsistent), Stopped
+   */
+  async fetch(bundle: string, options: FetchOptions): Promise<void> {
+    const { store, overlay } = this.#init
+    invariant(!this.#fetching.has(bundle), 'no two fetches of the same bundle run at once')
+    const signal = AbortSignal.any([options.signal, this.#stopping.signal])
+    this.#fetching.add(bundle)
     try {
       await fetchRounds({
         bundle,
         store,
         overlay,
-        limits,
+        limits: this.#limits,
         signal,
         options,
-        record,
-        refusals: init.refusals,
+        record: this.#record,
+        refusals: this.#init.refusals,
         liars: new Set()
       })
     } catch (thrown) {
@@ -106,19 +119,7 @@ export function createBundleExchange(init: BundleExchangeInit): BundleExchange {
         throw new InstarError('Stopped', `The fetch of the bundle ${bundle} was stopped.`, { cause: thrown })
       throw thrown
     } finally {
-      fetching.delete(bundle)
-    }
-  }
-
-  return {
-    fetch,
-    start: () =>
-      overlay.handle(bundleProtocol, (stream, peer) => server.serve(stream, peer), {
-        maxInboundStreams: 2 * bundleLimits.streamsPerPeerMax
-      }),
-    async stop() {
-      stopping.abort()
-      await server.close()
+      this.#fetching.delete(bundle)
     }
   }
 }
@@ -158,7 +159,7 @@ async function fetchRounds(fetch: Fetch): Promise<void> {
     const known = options.providers().filter(peer => !liars.has(peer))
     const providers = record
       .choose(known, limits.providersMax)
-      .map(peer => connectProvider({ overlay, peer, limits, signal }))
+      .map(peer => new Provider({ overlay, peer, limits, signal }))
     try {
       partial ??= await firstManifest(fetch, providers)
       if (partial !== undefined) {
@@ -172,7 +173,7 @@ async function fetchRounds(fetch: Fetch): Promise<void> {
       }
     } finally {
       for (const provider of providers) provider.close()
-      for (const provider of providers) if (!provider.gave()) record.gaveNothing(provider.peer)
+      for (const provider of providers) if (!provider.hasDelivered()) record.gaveNothing(provider.peer)
     }
     const reached = await Promise.all(providers.map(provider => provider.reached()))
     report(0, whyIncomplete(known.length, reached.filter(Boolean).length, liars.size))
@@ -240,7 +241,7 @@ async function fetchChunks(
       const bytes = await provider.chunk(bundle, ref)
       // Verify each chunk before writing it (R19). An invalid chunk is requested again from another peer.
       if (bytes !== undefined && (await partial.write(ref, bytes))) {
-        provider.noteGift()
+        provider.noteDelivery()
         fetch.record.gave(provider.peer)
         board.done(ref)
         report(working)

@@ -1,6 +1,6 @@
 import { bundlePathLengthMax, chunkBytes } from '@instar/core'
 import type { Stream } from '@libp2p/interface'
-import { CallerQuotas, createChannel, fromLibp2pStream, type CallHandler, type Channel } from '@instar/rpc'
+import { CallerQuotas, createChannel, fromLibp2pStream, type Channel } from '@instar/rpc'
 import { fromString, toString } from 'uint8arrays'
 import { bundleLimits } from '../overlay/limits.js'
 import type { Refusals } from '../overlay/refusals.js'
@@ -34,69 +34,66 @@ const chunkRequest = /^([0-9a-f]{64}) (\d{1,6}) (.+)$/s
 /** A request has a bundle id, a number and a path. Each character of the path takes up to three bytes. */
 const requestBytesMax = 100 + 3 * bundlePathLengthMax
 
-export interface BundleServer {
-  serve(stream: Stream, peer: string): void
-  close(): Promise<void>
-}
-
+const { streamsPerPeerMax, servingPerPeerMax, servingMax, waitingBytesPerPeerMax, waitingBytesMax } = bundleLimits
+const notFound = new Uint8Array()
 const servingBytesMax = 64 * 1024
 const queuedBytesMax = 4 * 1024 * 1024
 
 /** Serves stored bundles to other peers. If a peer opens more streams than its limit allows, its oldest stream is closed. */
-export function createBundleServer(
-  store: Pick<BundleStore, 'manifestBytes' | 'readChunk'>,
-  refusals?: Refusals
-): BundleServer {
-  const { streamsPerPeerMax, servingPerPeerMax, servingMax, waitingBytesPerPeerMax, waitingBytesMax } = bundleLimits
-  const quotas = new CallerQuotas({
-    limits: {
-      servingMax: servingPerPeerMax,
-      servingAllMax: servingMax,
-      bytesMax: waitingBytesPerPeerMax,
-      bytesAllMax: waitingBytesMax
-    },
-    onRefused: (peer, reason) => refusals?.count('bundle', reason, peer)
-  })
-  const channels = new Map<string, Set<Channel>>()
-  const notFound = new Uint8Array()
+export class BundleServer {
+  readonly #store: Pick<BundleStore, 'manifestBytes' | 'readChunk'>
+  readonly #quotas: CallerQuotas
+  readonly #channels = new Map<string, Set<Channel>>()
 
-  const onCall: CallHandler = async ({ method }, body) => {
+  constructor(store: Pick<BundleStore, 'manifestBytes' | 'readChunk'>, refusals?: Refusals) {
+    this.#store = store
+    this.#quotas = new CallerQuotas({
+      limits: {
+        servingMax: servingPerPeerMax,
+        servingAllMax: servingMax,
+        bytesMax: waitingBytesPerPeerMax,
+        bytesAllMax: waitingBytesMax
+      },
+      onRefused: (peer, reason) => refusals?.count('bundle', reason, peer)
+    })
+  }
+
+  serve(stream: Stream, peer: string): void {
+    const ofPeer = this.#channels.get(peer) ?? new Set()
+    const [oldest] = ofPeer
+    if (ofPeer.size >= streamsPerPeerMax) oldest?.abort('replaced by a newer stream of the same peer')
+    const channel = createChannel({
+      transport: fromLibp2pStream(stream),
+      name: peer,
+      quotas: this.#quotas,
+      onCall: ({ method }, body) => this.#answer(method, body),
+      limits: {
+        servingMax: servingPerPeerMax,
+        frameBytesMax: bundleFrameBytesMax,
+        servingBytesMax,
+        queuedBytesMax,
+        silenceMs: 60_000
+      }
+    })
+    this.#channels.set(peer, ofPeer.add(channel))
+    void channel.closed.then(() => {
+      ofPeer.delete(channel)
+      if (ofPeer.size === 0 && this.#channels.get(peer) === ofPeer) this.#channels.delete(peer)
+    })
+  }
+
+  async close(): Promise<void> {
+    await Promise.all([...this.#channels.values()].flatMap(ofPeer => [...ofPeer].map(channel => channel.close())))
+  }
+
+  async #answer(method: string, body: Uint8Array): Promise<Uint8Array> {
     const text = toString(body.subarray(0, requestBytesMax), 'utf8')
     if (method === 'manifest') {
       const [, bundle, part = 0] = manifestRequest.exec(text) ?? []
-      return (bundle && (await store.manifestBytes(bundle, Number(part)))) || notFound
+      return (bundle && (await this.#store.manifestBytes(bundle, Number(part)))) || notFound
     }
     const [, bundle, chunk, path] = chunkRequest.exec(text) ?? []
     if (method !== 'chunk' || bundle === undefined || path === undefined) return notFound
-    return (await store.readChunk(bundle, path, Number(chunk))) ?? notFound
-  }
-
-  return {
-    serve(stream, peer) {
-      const ofPeer = channels.get(peer) ?? new Set()
-      const [oldest] = ofPeer
-      if (ofPeer.size >= streamsPerPeerMax) oldest?.abort('replaced by a newer stream of the same peer')
-      const channel = createChannel({
-        transport: fromLibp2pStream(stream),
-        name: peer,
-        quotas,
-        onCall,
-        limits: {
-          servingMax: servingPerPeerMax,
-          frameBytesMax: bundleFrameBytesMax,
-          servingBytesMax,
-          queuedBytesMax,
-          silenceMs: 60_000
-        }
-      })
-      channels.set(peer, ofPeer.add(channel))
-      void channel.closed.then(() => {
-        ofPeer.delete(channel)
-        if (ofPeer.size === 0 && channels.get(peer) === ofPeer) channels.delete(peer)
-      })
-    },
-    async close() {
-      await Promise.all([...channels.values()].flatMap(ofPeer => [...ofPeer].map(channel => channel.close())))
-    }
+    return (await this.#store.readChunk(bundle, path, Number(chunk))) ?? notFound
   }
 }

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { chunkBytes, encodeManifest, type Manifest } from '@instar/core'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { createBundleStore, type BundleStore } from './bundle-store.js'
+import { BundleStore } from './bundle-store.js'
 
 let directory: string
 let store: BundleStore
@@ -19,7 +19,7 @@ beforeEach(async () => {
 afterEach(() => rm(directory, { recursive: true, force: true }))
 
 const open = (): BundleStore =>
-  createBundleStore({ directory, onDamaged: (bundle, detail) => damaged.push(`${bundle}: ${detail}`) })
+  new BundleStore({ directory, onDamaged: (bundle, detail) => damaged.push(`${bundle}: ${detail}`) })
 
 const digest = (bytes: Uint8Array): string => createHash('sha256').update(bytes).digest('hex')
 

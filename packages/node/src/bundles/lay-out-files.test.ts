@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { encodeManifest, sha256Hex } from '@instar/core'
 import { beforeEach, describe, expect, it } from 'vitest'
-import { createBundleStore, type BundleStore } from './bundle-store.js'
+import { BundleStore } from './bundle-store.js'
 
 function programOf(texts: Readonly<Record<string, string>>): [Uint8Array, Map<string, Uint8Array>] {
   const entries = Object.entries(texts)
@@ -23,7 +23,7 @@ let id: string
 let folder: string
 beforeEach(async () => {
   const directory = await mkdtemp(join(tmpdir(), 'instar-program-files-'))
-  store = createBundleStore({ directory })
+  store = new BundleStore({ directory })
   await store.start()
   id = await store.put(...first)
   folder = await store.programFolder(id)

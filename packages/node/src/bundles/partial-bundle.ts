@@ -13,29 +13,6 @@ import {
 } from './bundle-folder.js'
 import { assertRoom, layOutFiles, type LocalCopies } from './lay-out-files.js'
 
-/** An unfinished download of a bundle. It can continue after the process was killed, because the next start verifies the files on disk. */
-export interface PartialBundle {
-  readonly bundle: string
-  readonly bytesTotal: number
-  file(path: string): ManifestFile | undefined
-  missing(): readonly ChunkRef[]
-  missingBytes(): number
-  /** The missing chunks of each incomplete file, by path and chunk number. */
-  readonly missingByFile: ReadonlyMap<string, ReadonlyMap<number, ChunkRef>>
-  /**
-   * Verifies the bytes of a chunk, and then writes them (R19). If they are wrong, returns false and writes nothing.
-   *
-   * @throws InstarError DiskFull
-   */
-  write(ref: ChunkRef, bytes: Uint8Array): Promise<boolean>
-  /**
-   * Waits until the bundle is on disk, and then moves it to its final folder.
-   *
-   * @throws InstarError BundleInvalid if the manifest contradicts itself
-   */
-  finish(): Promise<void>
-}
-
 export interface PartialBundleInit {
   readonly manifest: Manifest
   readonly manifestBytes: Uint8Array
@@ -46,43 +23,100 @@ export interface PartialBundleInit {
   readonly onFinished: (bundle: string, verified?: VerifiedFiles) => void
 }
 
-export async function openPartialBundle(init: PartialBundleInit): Promise<PartialBundle> {
-  const { manifest, manifestBytes, partials, directory } = init
-  const bundle = sha256(manifestBytes)
-  const folder = join(partials, bundle)
-  const files = new Map(manifest.files.map(file => [file.path, file]))
-  const missingByFile = await onDisk(folder, async () => {
-    await assertRoom(folder, manifest)
-    await mkdir(folder, { recursive: true, mode: 0o700 })
-    await replaceFile(join(folder, 'manifest.json'), manifestBytes, 0o600)
-    return layOutFiles(folder, manifest, init.copies)
-  })
-  const missing = (): ChunkRef[] => [...missingByFile.values()].flatMap(chunks => [...chunks.values()])
-  let missingBytes = missing().reduce((sum, ref) => sum + ref.bytes, 0)
+/** An unfinished download of a bundle. It can continue after the process was killed, because the next start verifies the files on disk. */
+export class PartialBundle {
+  readonly bundle: string
+  readonly bytesTotal: number
+  readonly #init: PartialBundleInit
+  readonly #folder: string
+  readonly #files: ReadonlyMap<string, ManifestFile>
+  readonly #missingByFile: Map<string, Map<number, ChunkRef>>
+  #missingBytes: number
+  #finishing: Promise<void> | undefined
 
-  async function write(ref: ChunkRef, bytes: Uint8Array): Promise<boolean> {
+  private constructor(init: PartialBundleInit, bundle: string, missingByFile: Map<string, Map<number, ChunkRef>>) {
+    this.bundle = bundle
+    this.bytesTotal = bundleBytes(init.manifest)
+    this.#init = init
+    this.#folder = join(init.partials, bundle)
+    this.#files = new Map(init.manifest.files.map(file => [file.path, file]))
+    this.#missingByFile = missingByFile
+    this.#missingBytes = this.missing().reduce((sum, ref) => sum + ref.bytes, 0)
+  }
+
+  static async open(init: PartialBundleInit): Promise<PartialBundle> {
+    const { manifest, manifestBytes, partials } = init
+    const bundle = sha256(manifestBytes)
+    const folder = join(partials, bundle)
+    const missingByFile = await onDisk(folder, async () => {
+      await assertRoom(folder, manifest)
+      await mkdir(folder, { recursive: true, mode: 0o700 })
+      await replaceFile(join(folder, 'manifest.json'), manifestBytes, 0o600)
+      return layOutFiles(folder, manifest, init.copies)
+    })
+    return new PartialBundle(init, bundle, missingByFile)
+  }
+
+  file(path: string): ManifestFile | undefined {
+    return this.#files.get(path)
+  }
+
+  missing(): readonly ChunkRef[] {
+    return [...this.#missingByFile.values()].flatMap(chunks => [...chunks.values()])
+  }
+
+  missingBytes(): number {
+    return this.#missingBytes
+  }
+
+  /** The missing chunks of each incomplete file, by path and chunk number. */
+  get missingByFile(): ReadonlyMap<string, ReadonlyMap<number, ChunkRef>> {
+    return this.#missingByFile
+  }
+
+  /**
+   * Verifies the bytes of a chunk, and then writes them (R19). If they are wrong, returns false and writes nothing.
+   *
+   * @throws InstarError DiskFull
+   */
+  async write(ref: ChunkRef, bytes: Uint8Array): Promise<boolean> {
     if (bytes.byteLength !== ref.bytes || sha256(bytes) !== ref.sha256) return false
-    await onDisk(folder, async () => {
-      await withFile(pathInside(folder, ref.path), 'r+', async file => {
+    await onDisk(this.#folder, async () => {
+      await withFile(pathInside(this.#folder, ref.path), 'r+', async file => {
         for (let at = 0; at < bytes.byteLength;) {
           at += (await file.write(bytes, at, bytes.byteLength - at, ref.offset + at)).bytesWritten
         }
       })
     })
-    const chunks = missingByFile.get(ref.path)
-    if (chunks?.delete(ref.chunk) === true) missingBytes -= ref.bytes
-    if (chunks?.size === 0) missingByFile.delete(ref.path)
+    const chunks = this.#missingByFile.get(ref.path)
+    if (chunks?.delete(ref.chunk) === true) this.#missingBytes -= ref.bytes
+    if (chunks?.size === 0) this.#missingByFile.delete(ref.path)
     return true
   }
 
-  let finishing: Promise<void> | undefined
+  /**
+   * Waits until the bundle is on disk, and then moves it to its final folder.
+   *
+   * @throws InstarError BundleInvalid if the manifest contradicts itself
+   */
+  finish(): Promise<void> {
+    this.#finishing ??= this.#moveIntoPlace().catch((thrown: unknown) => {
+      this.#finishing = undefined
+      throw thrown
+    })
+    return this.#finishing
+  }
 
-  async function moveIntoPlace(): Promise<void> {
+  /** Completes the download. After an error it can be called again, for example when the disk has space again. */
+  async #moveIntoPlace(): Promise<void> {
+    const { manifest, partials, directory, onFinished } = this.#init
+    const { bundle } = this
+    const folder = this.#folder
     const verified: VerifiedFiles = new Map()
     const flaw = await onDisk(folder, () => firstFlawOfProgram(folder, manifest, verified))
     if (flaw !== undefined) {
       await rm(folder, { recursive: true, force: true })
-      init.onFinished(bundle)
+      onFinished(bundle)
       throw new InstarError('BundleInvalid', `The bundle ${bundle} cannot be used: ${flaw}.`, { detail: { bundle } })
     }
     await onDisk(folder, async () => {
@@ -93,21 +127,8 @@ export async function openPartialBundle(init: PartialBundleInit): Promise<Partia
       await syncDirectory(partials)
       await syncDirectory(directory)
     })
-    init.onFinished(bundle, verified)
+    onFinished(bundle, verified)
   }
-
-  /** Completes the download. After an error it can be called again, for example when the disk has space again. */
-  function finish(): Promise<void> {
-    finishing ??= moveIntoPlace().catch((thrown: unknown) => {
-      finishing = undefined
-      throw thrown
-    })
-    return finishing
-  }
-
-  const bytesTotal = bundleBytes(manifest)
-  const file = (path: string): ManifestFile | undefined => files.get(path)
-  return { bundle, bytesTotal, file, write, finish, missing, missingByFile, missingBytes: () => missingBytes }
 }
 
 async function withFile(path: string, flags: string, use: (file: FileHandle) => Promise<void>): Promise<void> {

@@ -1,5 +1,5 @@
 import { CallError, manifestBytesMax } from '@instar/core'
-import { createChannel, fromLibp2pStream } from '@instar/rpc'
+import { createChannel, fromLibp2pStream, type Channel } from '@instar/rpc'
 import type { Overlay } from '../overlay/overlay.js'
 import { sha256, type ChunkRef } from './bundle-folder.js'
 import {
@@ -11,19 +11,6 @@ import {
 } from './bundle-server.js'
 import { manifestPartBytes } from './bundle-store.js'
 
-/** A peer that may have a bundle, and the connection to it. */
-export interface Provider {
-  readonly peer: string
-  reached(): Promise<boolean>
-  readonly open: boolean
-  /** Requests the manifest. Returns undefined if the peer does not have the manifest or the request times out. */
-  manifest(bundle: string): Promise<Uint8Array | undefined>
-  chunk(bundle: string, ref: ChunkRef): Promise<Uint8Array | undefined>
-  noteGift(): void
-  gave(): boolean
-  close(): void
-}
-
 export interface ProviderInit {
   readonly overlay: Pick<Overlay, 'openStream'>
   readonly peer: string
@@ -31,23 +18,63 @@ export interface ProviderInit {
   readonly signal: AbortSignal
 }
 
-/** Starts connecting to a peer, and returns without waiting for the connection. */
-export function connectProvider({ overlay, peer, limits, signal }: ProviderInit): Provider {
-  const opening = AbortSignal.any([signal, AbortSignal.timeout(limits.stallMs)])
-  let usable = true
-  let given = false
-  const connecting = overlay.openStream(peer, bundleProtocol, { signal: opening }).then(
-    stream =>
-      createChannel({
-        transport: fromLibp2pStream(stream),
-        name: `bundles of ${peer}`,
-        limits: { frameBytesMax: bundleFrameBytesMax, stallMs: limits.stallMs }
-      }),
-    () => undefined
-  )
+/** A peer that may have a bundle, and the connection to it. */
+export class Provider {
+  readonly peer: string
+  readonly #init: ProviderInit
+  #isOpen = true
+  #hasDelivered = false
+  readonly #connecting: Promise<Channel | undefined>
 
-  async function ask(method: string, body: Uint8Array): Promise<Uint8Array | undefined> {
-    const channel = await connecting
+  /** Starts connecting to a peer, and returns without waiting for the connection. */
+  constructor(init: ProviderInit) {
+    this.#init = init
+    this.peer = init.peer
+    const opening = AbortSignal.any([init.signal, AbortSignal.timeout(init.limits.stallMs)])
+    this.#connecting = init.overlay.openStream(init.peer, bundleProtocol, { signal: opening }).then(
+      stream =>
+        createChannel({
+          transport: fromLibp2pStream(stream),
+          name: `bundles of ${init.peer}`,
+          limits: { frameBytesMax: bundleFrameBytesMax, stallMs: init.limits.stallMs }
+        }),
+      () => undefined
+    )
+  }
+
+  async reached(): Promise<boolean> {
+    return (await this.#connecting) !== undefined
+  }
+
+  get open(): boolean {
+    return this.#isOpen
+  }
+
+  /** Requests the manifest. Returns undefined if the peer does not have the manifest or the request times out. */
+  manifest(bundle: string): Promise<Uint8Array | undefined> {
+    return joinManifest(bundle, part => this.#request('manifest', encodeManifestRequest(bundle, part)))
+  }
+
+  chunk(bundle: string, { path, chunk }: ChunkRef): Promise<Uint8Array | undefined> {
+    return this.#request('chunk', encodeChunkRequest({ bundle, path, chunk }))
+  }
+
+  noteDelivery(): void {
+    this.#hasDelivered = true
+  }
+
+  hasDelivered(): boolean {
+    return this.#hasDelivered
+  }
+
+  close(): void {
+    this.#isOpen = false
+    void this.#connecting.then(channel => channel?.close())
+  }
+
+  async #request(method: string, body: Uint8Array): Promise<Uint8Array | undefined> {
+    const { limits, signal } = this.#init
+    const channel = await this.#connecting
     const header = { version: 1, className: bundleClass, method, seq: 0, doneBelow: 0, remainingMs: limits.stallMs }
     try {
       const answer = await channel?.request(header, body, { signal })
@@ -57,24 +84,6 @@ export function connectProvider({ overlay, peer, limits, signal }: ProviderInit)
       // The peer was too slow or busy, or has disconnected. Other peers will send the chunk.
     }
     return undefined
-  }
-
-  return {
-    peer,
-    reached: async () => (await connecting) !== undefined,
-    get open() {
-      return usable
-    },
-    manifest: bundle => joinManifest(bundle, part => ask('manifest', encodeManifestRequest(bundle, part))),
-    chunk: (bundle, { path, chunk }) => ask('chunk', encodeChunkRequest({ bundle, path, chunk })),
-    noteGift() {
-      given = true
-    },
-    gave: () => given,
-    close() {
-      usable = false
-      void connecting.then(channel => channel?.close())
-    }
   }
 }
 

@@ -3,9 +3,9 @@ import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { encodeManifest, sha256Hex, type OldState } from '@instar/core'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { createBundleStore, type BundleStore } from '../bundles/bundle-store.js'
+import { BundleStore } from '../bundles/bundle-store.js'
 import { ScratchFolder } from '../store/scratch-folder.js'
-import { createCleaner, type Cleaner } from './cleaner.js'
+import { Cleaner } from './cleaner.js'
 
 const dayMs = 86_400_000
 let root: string
@@ -18,7 +18,7 @@ let holdsOn: boolean
 
 beforeEach(async () => {
   root = await mkdtemp(join(tmpdir(), 'instar-cleaner-'))
-  bundles = createBundleStore({ directory: join(root, 'bundles') })
+  bundles = new BundleStore({ directory: join(root, 'bundles') })
   await bundles.start()
   nowMs = Date.now()
   states = []
@@ -31,7 +31,7 @@ beforeEach(async () => {
 afterEach(() => rm(root, { recursive: true }))
 
 function cleaner(): Cleaner {
-  return createCleaner({
+  return new Cleaner({
     bundles,
     host: {
       keepStates: stay => {
@@ -66,7 +66,7 @@ test('removes a bundle that was unneeded for a day, counted across restarts, and
   nowMs += dayMs
   expect((await cleaner().clean(keep)).removed).toEqual([])
   nowMs += dayMs
-  expect((await cleaner().look(keep)).removed).toMatchObject([{ name: old }])
+  expect((await cleaner().preview(keep)).removed).toMatchObject([{ name: old }])
   expect(bundles.has(old)).toBe(true)
   expect((await cleaner().clean(keep)).removed).toMatchObject([{ name: old }])
   expect(bundles.list()).toEqual([current])
@@ -92,7 +92,7 @@ test('lets the host remove old states that the policy does not keep, and reports
   const state = (generation: number): OldState => ({ generation, version: 1, chainId: '', sinceMs: 0, bytes: 7 })
   states = [state(3), state(5)]
   const keep = { bundles: 'all', states: [5], isAsked: false } as const
-  expect((await cleaner().look(keep)).removed).toMatchObject([{ kind: 'state', bytes: 7 }])
+  expect((await cleaner().preview(keep)).removed).toMatchObject([{ kind: 'state', bytes: 7 }])
   expect(states).toHaveLength(2)
   expect((await cleaner().clean(keep)).removed).toMatchObject([{ kind: 'state', bytes: 7 }])
   expect(reported).toEqual([[state(5)]])

@@ -1,4 +1,4 @@
-import { lstat, readdir, readFile, rm } from 'node:fs/promises'
+import { lstat, readdir, rm } from 'node:fs/promises'
 import { basename, join, relative } from 'node:path'
 import { messageOf, type OldState } from '@instar/core'
 import type { Logger } from 'pino'
@@ -7,8 +7,8 @@ import type { HostManager } from '../host/host-manager.js'
 import { sizeWithin } from '../store/folder-size.js'
 import type { DataPaths } from '../store/data-paths.js'
 import { errorCodeOf } from '../store/disk-errors.js'
-import { replaceFile } from '../store/durable-file.js'
 import type { ScratchFolder } from '../store/scratch-folder.js'
+import { UnneededRecord } from './unneeded-record.js'
 
 /** A bundle, an old state or a file on the disk of this peer. */
 export interface Found {
@@ -42,20 +42,6 @@ export interface Keep {
   readonly isAsked: boolean
 }
 
-export interface Cleaner {
-  /**
-   * Removes everything that is old enough and not in `keep`, except bundles passed to {@link wanted} during the cleanup. Never rejects: the
-   * next cleanup retries any failed removal.
-   */
-  clean(keep: Keep): Promise<Cleaning>
-  /** Returns what {@link clean} would remove now, and removes nothing. */
-  look(keep: Keep): Promise<Cleaning>
-  /** Resolves with the result of the next cleanup that an operator requests. */
-  nextAsked(): Promise<Cleaning>
-  /** Marks a bundle as needed again, so that a cleanup in progress does not remove it. */
-  wanted(bundle: string): void
-}
-
 export interface CleanerInit {
   readonly bundles: BundleStore
   readonly host: Pick<HostManager, 'keepStates'>
@@ -82,38 +68,90 @@ const youngMs = 3_600_000
  * Removes unused bundles and old states, and temporary files left by killed processes. The core decides which bundles and states to keep.
  * The host process removes the states, because no other process opens their database.
  */
-export function createCleaner(init: CleanerInit): Cleaner {
-  const { bundles, host, paths, scratch, wallMs, log } = init
-  const retentionMs = init.retentionMs ?? retentionMsDefault
-  const unneededSince = createUnneededRecord(join(paths.bundles, '.unneeded'))
-  let neededAgain = new Set<string>()
-  let waiting: Array<(cleaning: Cleaning) => void> = []
+export class Cleaner {
+  readonly #init: CleanerInit
+  readonly #retentionMs: number
+  readonly #unneededSince: UnneededRecord
+  #neededAgain = new Set<string>()
+  #waiting: Array<(cleaning: Cleaning) => void> = []
 
-  const fromTime = (fromMs: number): Pick<LeftOver, 'fromMs'> => (fromMs <= wallMs() ? {} : { fromMs })
+  constructor(init: CleanerInit) {
+    this.#init = init
+    this.#retentionMs = init.retentionMs ?? retentionMsDefault
+    this.#unneededSince = new UnneededRecord(join(init.paths.bundles, '.unneeded'))
+  }
 
-  async function unneededBundles({ bundles: toKeep, isAsked }: Keep): Promise<LeftOver[]> {
+  /**
+   * Removes everything that is old enough and not in `keep`, except bundles passed to {@link wanted} during the cleanup. Never rejects: the
+   * next cleanup retries any failed removal.
+   */
+  async clean(keep: Keep): Promise<Cleaning> {
+    const waiters = keep.isAsked ? this.#waiting : []
+    if (keep.isAsked) this.#waiting = []
+    const cleaning = await this.#cleanNow(keep).catch((thrown: unknown): Cleaning => {
+      this.#init.log.warn({ err: thrown }, 'the data directory could not be cleaned')
+      const everything = { kind: 'file', name: '.', bytes: 0, cause: messageOf(thrown) } as const
+      return { removed: [], later: [], failed: [everything] }
+    })
+    for (const resolve of waiters) resolve(cleaning)
+    return cleaning
+  }
+
+  /** Returns what {@link clean} would remove now, and removes nothing. */
+  async preview(keep: Keep): Promise<Cleaning> {
+    const all = [
+      ...(await this.#unneededBundles(keep)),
+      ...(await this.#leftoverFiles(keep)),
+      ...(await this.#unneededStates(keep))
+    ]
+    return {
+      removed: all.filter(each => each.fromMs === undefined),
+      later: all.filter(each => each.fromMs !== undefined),
+      failed: []
+    }
+  }
+
+  /** Resolves with the result of the next cleanup that an operator requests. */
+  nextAsked(): Promise<Cleaning> {
+    return new Promise(resolve => this.#waiting.push(resolve))
+  }
+
+  /** Marks a bundle as needed again, so that a cleanup in progress does not remove it. */
+  wanted(bundle: string): void {
+    this.#neededAgain.add(bundle)
+  }
+
+  #fromTime(fromMs: number): Pick<LeftOver, 'fromMs'> {
+    return fromMs <= this.#init.wallMs() ? {} : { fromMs }
+  }
+
+  async #unneededBundles({ bundles: toKeep, isAsked }: Keep): Promise<LeftOver[]> {
+    const { bundles, wallMs } = this.#init
     if (toKeep === 'all') return []
     const needed = new Set(toKeep)
-    const known = await unneededSince.read()
+    const known = await this.#unneededSince.read()
     const found: LeftOver[] = []
     for (const bundle of await bundles.onDisk()) {
       if (needed.has(bundle)) continue
       const folder = bundles.folderOf(bundle)
       // Setting the clock back can delay the removal of a bundle, but never causes an early removal.
-      const fromMs = isAsked ? (await lastWrittenMs(folder)) + youngMs : (known.get(bundle) ?? wallMs()) + retentionMs
-      found.push({ kind: 'bundle', name: bundle, bytes: await bytesAt(folder), ...fromTime(fromMs) })
+      const fromMs = isAsked
+        ? (await lastWrittenMs(folder)) + youngMs
+        : (known.get(bundle) ?? wallMs()) + this.#retentionMs
+      found.push({ kind: 'bundle', name: bundle, bytes: await bytesAt(folder), ...this.#fromTime(fromMs) })
     }
     return found
   }
 
-  async function leftoverFiles({ isAsked }: Keep): Promise<LeftOver[]> {
+  async #leftoverFiles({ isAsked }: Keep): Promise<LeftOver[]> {
+    const { paths, scratch } = this.#init
     const found: LeftOver[] = []
     const add = async (path: string, fromMs: number): Promise<void> =>
       void found.push({
         kind: 'file',
         name: relative(paths.root, path),
         bytes: await bytesAt(path),
-        ...fromTime(fromMs)
+        ...this.#fromTime(fromMs)
       })
     const isAside = (name: string): boolean => name.endsWith('.new') || name === `${basename(paths.state)}.warm-up`
     for (const path of await pathsIn(paths.root, isAside))
@@ -123,28 +161,20 @@ export function createCleaner(init: CleanerInit): Cleaner {
     return found
   }
 
-  async function unneededStates({ states: toKeep }: Keep): Promise<LeftOver[]> {
+  async #unneededStates({ states: toKeep }: Keep): Promise<LeftOver[]> {
     if (toKeep === 'all') return []
-    const states = (await host.keepStates('all')) ?? []
+    const states = (await this.#init.host.keepStates('all')) ?? []
     return states
       .filter(each => !toKeep.includes(each.generation))
       .map(each => ({ ...toFound(each), generation: each.generation }))
   }
 
-  async function look(keep: Keep): Promise<Cleaning> {
-    const all = [...(await unneededBundles(keep)), ...(await leftoverFiles(keep)), ...(await unneededStates(keep))]
-    return {
-      removed: all.filter(each => each.fromMs === undefined),
-      later: all.filter(each => each.fromMs !== undefined),
-      failed: []
-    }
-  }
-
   /** @returns the reason why the item could not be removed, or undefined on success */
-  async function remove({ kind, name }: LeftOver): Promise<string | undefined> {
+  async #remove({ kind, name }: LeftOver): Promise<string | undefined> {
+    const { bundles, paths, log } = this.#init
     try {
       if (kind === 'bundle') {
-        if (neededAgain.has(name)) return 'it was requested meanwhile'
+        if (this.#neededAgain.has(name)) return 'it was requested meanwhile'
         await bundles.remove(name)
       }
       if (kind === 'file') await rm(join(paths.root, name), { recursive: true, force: true })
@@ -159,87 +189,39 @@ export function createCleaner(init: CleanerInit): Cleaner {
    * Asks the host process to remove old states. @returns a function that gives the reason why a state was not removed, or undefined on
    * success
    */
-  async function removeStates({ states: toKeep }: Keep): Promise<(each: LeftOver) => string | undefined> {
-    const states = await host.keepStates(toKeep)
-    if (states !== undefined) init.onStates(states)
+  async #removeStates({ states: toKeep }: Keep): Promise<(each: LeftOver) => string | undefined> {
+    const states = await this.#init.host.keepStates(toKeep)
+    if (states !== undefined) this.#init.onStates(states)
     const left = new Set<number | undefined>(states?.map(each => each.generation))
     return ({ generation }) => (states === undefined || left.has(generation) ? 'its host did not remove it' : undefined)
   }
 
-  async function cleanNow(keep: Keep): Promise<Cleaning> {
-    neededAgain = new Set()
-    const found = await look(keep)
-    await unneededSince.remember(found.later, wallMs())
+  async #cleanNow(keep: Keep): Promise<Cleaning> {
+    this.#neededAgain = new Set()
+    const found = await this.preview(keep)
+    await this.#unneededSince.remember(found.later, this.#init.wallMs())
     const removed: LeftOver[] = []
     const failed: Array<Cleaning['failed'][number]> = []
-    const ofState = await removeStates(keep)
+    const ofState = await this.#removeStates(keep)
     for (const each of found.removed) {
-      const cause = each.kind === 'state' ? ofState(each) : await remove(each)
+      const cause = each.kind === 'state' ? ofState(each) : await this.#remove(each)
       if (cause === undefined) removed.push(each)
       else failed.push({ ...each, cause })
     }
     if (removed.length > 0) {
       const bytes = removed.reduce((sum, each) => sum + each.bytes, 0)
-      log.info(
+      this.#init.log.info(
         { bytes, removed: removed.map(each => `${each.kind} ${each.name}`) },
         'removed what is not needed any more'
       )
     }
     return { removed, later: found.later, failed }
   }
-
-  return {
-    look,
-    wanted: bundle => void neededAgain.add(bundle),
-    nextAsked: () => new Promise(resolve => waiting.push(resolve)),
-    async clean(keep) {
-      const waiters = keep.isAsked ? waiting : []
-      if (keep.isAsked) waiting = []
-      const cleaning = await cleanNow(keep).catch((thrown: unknown): Cleaning => {
-        log.warn({ err: thrown }, 'the data directory could not be cleaned')
-        const everything = { kind: 'file', name: '.', bytes: 0, cause: messageOf(thrown) } as const
-        return { removed: [], later: [], failed: [everything] }
-      })
-      for (const resolve of waiters) resolve(cleaning)
-      return cleaning
-    }
-  }
 }
 
 /** Returns a human-readable description of an old state. */
 export function toFound({ version, sinceMs, bytes }: OldState): Found {
   return { kind: 'state', name: `version ${version}, left at ${new Date(sinceMs).toISOString()}`, bytes }
-}
-
-/**
- * Records in a file when each bundle became unused, so that a restart does not reset the retention period. Losing the file only delays the
- * removal of bundles.
- */
-function createUnneededRecord(path: string) {
-  return {
-    async read(): Promise<ReadonlyMap<string, number>> {
-      const text = await readFile(path, 'utf8').catch(() => '[]')
-      try {
-        const parsed: unknown = JSON.parse(text)
-        const entries = Array.isArray(parsed) ? (parsed as unknown[]) : []
-        return new Map(entries.filter(isEntry))
-      } catch {
-        return new Map()
-      }
-    },
-    /** Adds newly unused bundles to the record, and drops bundles that are needed again. */
-    async remember(found: readonly LeftOver[], nowMs: number): Promise<void> {
-      const known = await this.read()
-      const entries = found.flatMap(({ kind, name }) =>
-        kind === 'bundle' ? [[name, known.get(name) ?? nowMs] as const] : []
-      )
-      await replaceFile(path, new TextEncoder().encode(JSON.stringify(entries)), 0o600)
-    }
-  }
-}
-
-function isEntry(value: unknown): value is [string, number] {
-  return Array.isArray(value) && typeof value[0] === 'string' && typeof value[1] === 'number'
 }
 
 export async function bytesAt(path: string): Promise<number> {

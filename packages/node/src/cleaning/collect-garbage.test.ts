@@ -5,7 +5,7 @@ import { createPeerState, defaultPolicy, defaultTiming, type Fact, type PeerStat
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { ScratchFolder } from '../store/scratch-folder.js'
 import type { Cleaning, Keep } from './cleaner.js'
-import { createGarbageCollection } from './collect-garbage.js'
+import { GarbageCollection } from './collect-garbage.js'
 
 let root: string
 let state: PeerState
@@ -40,17 +40,15 @@ const oldState = { generation: 3, version: 1, chainId: '', sinceMs: 0, bytes: 7 
 
 function collection() {
   const cleaned = new Promise<Cleaning>(resolve => (end = resolve))
-  return createGarbageCollection({
+  return new GarbageCollection({
     state: () => state,
     input: fact => facts.push(fact),
     cleaner: {
-      look: async keep => {
+      preview: async keep => {
         kept = keep
         return { removed: [{ kind: 'bundle', name: 'b'.repeat(64), bytes: 5 }], later: [], failed: [] }
       },
-      clean: () => cleaned,
-      nextAsked: () => cleaned,
-      wanted: () => undefined
+      nextAsked: () => cleaned
     },
     bundles: { onDisk: async () => [bundle], folderOf: id => join(root, id) },
     host: { keepStates: async () => [oldState] },

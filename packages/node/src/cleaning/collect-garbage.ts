@@ -15,18 +15,12 @@ import type { Garbage, GarbageReport } from '../control/control-types.js'
 import type { HostManager } from '../host/host-manager.js'
 import type { DataPaths } from '../store/data-paths.js'
 import type { ScratchFolder } from '../store/scratch-folder.js'
-import { bytesAt, pathsIn, toFound, type Cleaner, type Found, type LeftOver } from './cleaner.js'
-
-/** Cleans the data directory for an operator, and reports the result. */
-export interface GarbageCollection {
-  /** @throws InstarError BadInput if a cleanup is not possible now; Stopped if `signal` aborts (the cleanup itself continues) */
-  collect(options: { readonly dryRun: boolean }, signal: AbortSignal): Promise<GarbageReport>
-}
+import { bytesAt, pathsIn, toFound, type Cleaner, type Cleaning, type Found, type LeftOver } from './cleaner.js'
 
 export interface GarbageCollectionInit {
   readonly state: () => Readonly<PeerState>
   readonly input: (fact: Fact) => void
-  readonly cleaner: Cleaner
+  readonly cleaner: Pick<Cleaner, 'preview' | 'nextAsked'>
   readonly bundles: Pick<BundleStore, 'onDisk' | 'folderOf'>
   readonly host: Pick<HostManager, 'keepStates'>
   readonly paths: Pick<DataPaths, 'root' | 'aside'>
@@ -35,22 +29,27 @@ export interface GarbageCollectionInit {
   readonly monoMs: () => number
 }
 
-export function createGarbageCollection(init: GarbageCollectionInit): GarbageCollection {
-  const { state, input, cleaner, wallMs, monoMs } = init
+/** Cleans the data directory for an operator, and reports the result. */
+export class GarbageCollection {
+  readonly #init: GarbageCollectionInit
 
-  return {
-    async collect({ dryRun }, signal) {
-      const obstacle = whyNotCleaned(state())
-      if (obstacle !== undefined)
-        throw new InstarError('BadInput', `Nothing can be cleaned now: ${obstacle}. Try again when that has ended.`)
-      const stays = whatStays(state(), { wallMs: wallMs(), monoMs: monoMs() })
-      const { bundles } = stays.bundles
-      const keep = { bundles: bundles === 'all' ? bundles : [...bundles], states: stays.states, isAsked: true }
-      if (dryRun) return report(init, stays, true, await cleaner.look(keep))
-      const cleaned = cleaner.nextAsked()
-      input({ fact: 'clean' })
-      return report(init, stays, false, await unlessAborted(cleaned, signal))
-    }
+  constructor(init: GarbageCollectionInit) {
+    this.#init = init
+  }
+
+  /** @throws InstarError BadInput if a cleanup is not possible now; Stopped if `signal` aborts (the cleanup itself continues) */
+  async collect({ dryRun }: { readonly dryRun: boolean }, signal: AbortSignal): Promise<GarbageReport> {
+    const { state, wallMs, monoMs, cleaner, input } = this.#init
+    const obstacle = whyNotCleaned(state())
+    if (obstacle !== undefined)
+      throw new InstarError('BadInput', `Nothing can be cleaned now: ${obstacle}. Try again when that has ended.`)
+    const stays = whatStays(state(), { wallMs: wallMs(), monoMs: monoMs() })
+    const { bundles } = stays.bundles
+    const keep = { bundles: bundles === 'all' ? bundles : [...bundles], states: stays.states, isAsked: true }
+    if (dryRun) return report(this.#init, stays, true, await cleaner.preview(keep))
+    const cleaned = cleaner.nextAsked()
+    input({ fact: 'clean' })
+    return report(this.#init, stays, false, await unlessAborted(cleaned, signal))
   }
 }
 
@@ -67,13 +66,11 @@ async function unlessAborted<T>(result: Promise<T>, signal: AbortSignal): Promis
   }
 }
 
-type Cleaned = Awaited<ReturnType<Cleaner['look']>>
-
 async function report(
   init: GarbageCollectionInit,
   stays: Staying,
   dryRun: boolean,
-  { removed, later, failed }: Cleaned
+  { removed, later, failed }: Cleaning
 ): Promise<GarbageReport> {
   const state = init.state()
   const why = (each: Found): Garbage => ({

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { bundleId, chunkBytes, encodeManifest, sha256Hex, type Manifest } from '@instar/core'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { createBundleStore, type BundleStore } from '../bundles/bundle-store.js'
+import { BundleStore } from '../bundles/bundle-store.js'
 import { BundleUpload } from './bundle-upload.js'
 
 const large = new Uint8Array(chunkBytes + 10).map((_, i) => i % 251)
@@ -22,7 +22,7 @@ const id = bundleId(manifest)
 async function emptyStore(): Promise<BundleStore> {
   const directory = await mkdtemp(join(tmpdir(), 'instar-upload-'))
   onTestFinished(() => rm(directory, { recursive: true }))
-  const store = createBundleStore({ directory })
+  const store = new BundleStore({ directory })
   await store.start()
   return store
 }
@@ -64,18 +64,11 @@ describe('uploading a bundle', () => {
   })
 
   it.each([
-    [
-      'another manifest',
-      async (upload: ReturnType<typeof createBundleUpload>) =>
-        upload.putManifest('0'.repeat(64), encodeManifest(manifest))
-    ],
-    [
-      'a file before its manifest',
-      async (upload: ReturnType<typeof createBundleUpload>) => upload.putFile(id, 'small.bin', inParts(small, 3))
-    ],
+    ['another manifest', async (upload: BundleUpload) => upload.putManifest('0'.repeat(64), encodeManifest(manifest))],
+    ['a file before its manifest', async (upload: BundleUpload) => upload.putFile(id, 'small.bin', inParts(small, 3))],
     [
       'a file that the manifest does not name',
-      async (upload: ReturnType<typeof createBundleUpload>) => {
+      async (upload: BundleUpload) => {
         await upload.putManifest(id, encodeManifest(manifest))
         return upload.putFile(id, '../small.bin', inParts(small, 3))
       }

@@ -15,12 +15,12 @@ import {
   type Routes
 } from '@instar/core'
 import type { Logger } from 'pino'
-import type { OpenJournal } from '../store/journal.js'
+import type { Journal } from '../store/journal.js'
 import type { FaultInjector } from './faults.js'
 
 export interface EngineInit {
   readonly config: PeerConfig
-  readonly journal: Pick<OpenJournal, 'append' | 'compact' | 'bytes'>
+  readonly journal: Pick<Journal, 'append' | 'compact' | 'bytes'>
   /**
    * Starts an effect (an action that the core requested) and returns immediately. The result reaches the core later through `input`. The
    * engine handles the effects `persist` and `wake` itself.

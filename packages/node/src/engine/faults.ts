@@ -18,15 +18,57 @@ import { InstarError, type Effect, type Fact, type Phase } from '@instar/core'
  *
  * Each fault that happens is reported on stderr.
  */
-export interface FaultInjector {
-  before(effect: Effect): void
-  after(effect: Effect): void
-  /** Returns the input events to handle now, normally just `fact`. An injected delay buffers events and returns them all when it ends. */
-  filter(fact: Fact): readonly Fact[]
-  /** Call it after each step of the core. It starts a delay if a version has reached the chosen phase. */
-  stepped(phaseOf: (version: number) => Phase | undefined): void
+export class FaultInjector {
   /** The number of the command (counted from 1) after which the host process is killed. */
   readonly hostDiesAfterCommand: number | undefined
+  readonly #acts: Acts
+  #holds: readonly Hold[]
+  #faults: readonly Fault[]
+  #held: Fact[] | undefined
+
+  constructor(words: readonly string[], acts: Acts) {
+    this.#acts = acts
+    this.#holds = words.flatMap(parseHold)
+    this.#faults = words.filter(word => !hostFault.test(word) && !holdFault.test(word)).map(parseFault)
+    const [command] = words.flatMap(word => hostFault.exec(word)?.[1] ?? [])
+    this.hostDiesAfterCommand = command === undefined ? undefined : Number(command)
+  }
+
+  before(effect: Effect): void {
+    this.#strike(this.#faults.find(each => each.when === 'before' && concerns(each, effect)))
+  }
+
+  after(effect: Effect): void {
+    this.#strike(this.#faults.find(each => each.when === 'after' && concerns(each, effect)))
+  }
+
+  /** Returns the input events to handle now, normally just `fact`. An injected delay buffers events and returns them all when it ends. */
+  filter(fact: Fact): readonly Fact[] {
+    if (fact.fact === 'switchStage') this.#strike(this.#faults.find(each => each.what === `stage-${fact.stage}`))
+    if (this.#held === undefined) return [fact]
+    if (!endsHold(fact)) {
+      this.#held.push(fact)
+      return []
+    }
+    const released = [fact, ...this.#held]
+    this.#held = undefined
+    return released
+  }
+
+  /** Call it after each step of the core. It starts a delay if a version has reached the chosen phase. */
+  stepped(phaseOf: (version: number) => Phase | undefined): void {
+    const hold = this.#holds.find(each => phaseOf(each.version) === each.phase)
+    if (hold === undefined) return
+    this.#holds = this.#holds.filter(each => each !== hold)
+    this.#held ??= []
+    this.#acts.print(`${hold.word} takes effect`)
+  }
+
+  #strike(fault: Fault | undefined): void {
+    // Trigger each fault only once. A peer survives the killing of its hosts, and may reach the same trigger point again.
+    if (fault !== undefined && this.#acts.kill(fault.victim, fault.word) && fault.victim === 'hosts')
+      this.#faults = this.#faults.filter(each => each !== fault)
+  }
 }
 
 type Victim = 'peer' | 'all' | 'hosts'
@@ -59,44 +101,9 @@ const killFault = /^kill(-all|-hosts)?:(?:(before|after):([A-Za-z]+)(?:@([0-9]+)
 /** Parses the value of `INSTAR_FAULTS`. @throws InstarError BadInput for an unknown fault */
 export function parseFaults(
   text: string | undefined,
-  { kill, print }: Acts = { kill: killNow, print: printNow }
+  acts: Acts = { kill: killNow, print: printNow }
 ): FaultInjector | undefined {
-  if (text === undefined || text === '') return undefined
-  const words = text.split(',')
-  let holds = words.flatMap(parseHold)
-  let faults = words.filter(word => !hostFault.test(word) && !holdFault.test(word)).map(parseFault)
-  const [command] = words.flatMap(word => hostFault.exec(word)?.[1] ?? [])
-  let held: Fact[] | undefined
-  const strike = (fault: Fault | undefined): void => {
-    // Trigger each fault only once. A peer survives the killing of its hosts, and may reach the same trigger point again.
-    if (fault !== undefined && kill(fault.victim, fault.word) && fault.victim === 'hosts')
-      faults = faults.filter(each => each !== fault)
-  }
-  const strikeAt = (when: Fault['when'], effect: Effect): void =>
-    strike(faults.find(each => each.when === when && concerns(each, effect)))
-  return {
-    before: effect => strikeAt('before', effect),
-    after: effect => strikeAt('after', effect),
-    filter(fact) {
-      if (fact.fact === 'switchStage') strike(faults.find(each => each.what === `stage-${fact.stage}`))
-      if (held === undefined) return [fact]
-      if (!endsHold(fact)) {
-        held.push(fact)
-        return []
-      }
-      const released = [fact, ...held]
-      held = undefined
-      return released
-    },
-    stepped(phaseOf) {
-      const hold = holds.find(each => phaseOf(each.version) === each.phase)
-      if (hold === undefined) return
-      holds = holds.filter(each => each !== hold)
-      held ??= []
-      print(`${hold.word} takes effect`)
-    },
-    hostDiesAfterCommand: command === undefined ? undefined : Number(command)
-  }
+  return text === undefined || text === '' ? undefined : new FaultInjector(text.split(','), acts)
 }
 
 function parseHold(word: string): Hold[] {

@@ -12,7 +12,7 @@ import {
 } from '@instar/core'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import type { HostCallHeader } from '../host/host-port.js'
-import { createHealthWatch, type HealthWatch } from './health-watch.js'
+import { HealthWatch } from './health-watch.js'
 
 const network = 'ab'.repeat(32)
 
@@ -75,7 +75,7 @@ beforeEach(() => {
   vi.useFakeTimers()
   state = stateOfNetwork()
   reports = []
-  watch = createHealthWatch({
+  watch = new HealthWatch({
     state: () => state,
     input: fact => void reports.push(fact as Health),
     now: () => Date.now()
@@ -168,7 +168,7 @@ describe('watching the health of a trial', () => {
     vi.advanceTimersByTime(1000)
     expect(reports.at(-1)).toMatchObject({ round: 1, figures: { calls: 0 }, before: { calls: 1 } })
     watch.stop()
-    watch = createHealthWatch({
+    watch = new HealthWatch({
       state: () => state,
       input: fact => void reports.push(fact as Health),
       now: () => Date.now()

@@ -12,27 +12,17 @@ import {
 import type { HostCallHeader } from '../host/host-port.js'
 import { CallWindow, type CallerAccount } from './call-window.js'
 
-/**
- * Counts successful and failed calls to the service. During the trial of a new version, reports the numbers to the core, which decides
- * whether the version is healthy (§15).
- */
-export interface HealthWatch {
-  /**
-   * Returns the caller's counters, or undefined if the call is not counted. Get the counters when the host receives the call, so that the
-   * answer is attributed to the version that handled it.
-   */
-  accountOf(header: Pick<HostCallHeader, 'revision' | 'caller' | 'isProbe'>): CallerAccount | undefined
-  /** Counts the answer to a call. `code` is the code of its error, if it failed. */
-  answered(account: CallerAccount, code?: CallErrorCode): void
-  changed(): void
-  stop(): void
-}
-
 export interface HealthWatchInit {
   readonly state: () => Readonly<PeerState>
   readonly input: (fact: Fact) => void
   /** Returns monotonic milliseconds. */
   readonly now: () => number
+}
+
+interface Measured {
+  readonly version: number
+  readonly round: number
+  readonly isTrial: boolean
 }
 
 const reportEveryMs = 1000
@@ -47,78 +37,98 @@ export function healthCodeOf({ code, detail }: CallError): CallErrorCode {
   return (detail.http?.status ?? 0) >= 500 ? 'OutOfContract' : code
 }
 
-export function createHealthWatch({ state, input, now }: HealthWatchInit): HealthWatch {
-  const window = new CallWindow(now)
+/**
+ * Counts successful and failed calls to the service. During the trial of a new version, reports the numbers to the core, which decides
+ * whether the version is healthy (§15).
+ */
+export class HealthWatch {
+  readonly #init: HealthWatchInit
+  readonly #window: CallWindow
   /** The version that is being measured. Undefined before the first call of `changed`. */
-  let measured: { version: number; round: number; isTrial: boolean } | undefined
-  let before: CallFigures | undefined
-  let revision = 0
-  let countFromMs = 0
-  let hasChanged = false
-  let soon: NodeJS.Timeout | undefined
+  #measured: Measured | undefined
+  #before: CallFigures | undefined
+  #revision = 0
+  #countFromMs = 0
+  #hasChanged = false
+  #soon: NodeJS.Timeout | undefined
+  readonly #timer: NodeJS.Timeout
 
-  const timer = setInterval(() => {
-    window.rotate()
-    if (hasChanged) report()
-  }, reportEveryMs).unref()
-
-  function report(): void {
-    clearTimeout(soon)
-    soon = undefined
-    hasChanged = false
-    if (measured?.isTrial !== true) return
-    const { version, round } = measured
-    const figures = window.figures()
-    const answered = window.answered()
-    input({ fact: 'health', version, round, figures, answered, ...defined({ before }) })
+  constructor(init: HealthWatchInit) {
+    this.#init = init
+    this.#window = new CallWindow(init.now)
+    this.#timer = setInterval(() => {
+      this.#window.rotate()
+      if (this.#hasChanged) this.#report()
+    }, reportEveryMs).unref()
   }
 
-  function reportSoon(ms: number): void {
-    soon ??= setTimeout(report, ms).unref()
+  /**
+   * Returns the caller's counters, or undefined if the call is not counted. Get the counters when the host receives the call, so that the
+   * answer is attributed to the version that handled it.
+   */
+  accountOf(header: Pick<HostCallHeader, 'revision' | 'caller' | 'isProbe'>): CallerAccount | undefined {
+    // Calls to newer versions are answered by simulation objects, so they say nothing about the health of the running version.
+    if (
+      header.revision > this.#revision ||
+      header.isProbe === true ||
+      (this.#countFromMs > 0 && this.#init.now() < this.#countFromMs)
+    )
+      return undefined
+    return this.#window.accountOf(originalCaller(header.caller))
+  }
+
+  /** Counts the answer to a call. `code` is the code of its error, if it failed. */
+  answered(account: CallerAccount, code?: CallErrorCode): void {
+    if (code !== undefined && code !== 'Failed') {
+      if (!faults.has(code)) return
+      account.errors++
+      if (this.#measured?.isTrial === true) this.#reportSoon(errorDelayMs)
+    }
+    account.calls++
+    this.#hasChanged = true
+  }
+
+  changed(): void {
+    const { lineage, log, running, versions } = this.#init.state()
+    if (lineage === undefined) return
+    const trial = versions.get(running)?.trial
+    const next = { version: running, round: trial?.round ?? 0, isTrial: trial !== undefined }
+    const measured = this.#measured
+    if (measured?.version === next.version && measured.round === next.round && measured.isTrial === next.isTrial) return
+    this.#revision = classAt(log, lineage, running).revision
+    if (measured?.version === next.version && !next.isTrial) this.#measured = next
+    else this.#measure(next)
+  }
+
+  stop(): void {
+    clearInterval(this.#timer)
+    clearTimeout(this.#soon)
+  }
+
+  #report(): void {
+    clearTimeout(this.#soon)
+    this.#soon = undefined
+    this.#hasChanged = false
+    if (this.#measured?.isTrial !== true) return
+    const { version, round } = this.#measured
+    const figures = this.#window.figures()
+    const answered = this.#window.answered()
+    this.#init.input({ fact: 'health', version, round, figures, answered, ...defined({ before: this.#before }) })
+  }
+
+  #reportSoon(ms: number): void {
+    this.#soon ??= setTimeout(() => this.#report(), ms).unref()
   }
 
   /** Starts counting calls for another version or trial attempt. After an upgrade, the old version's counts are kept as the baseline. */
-  function measure(next: NonNullable<typeof measured>): void {
-    const isSuccessor = measured !== undefined && next.version > measured.version
-    if (next.isTrial && isSuccessor) before = window.figures()
-    else if (measured?.version !== next.version) before = undefined
-    measured = next
-    window.clear()
-    const { waitMs } = trialPolicy(state(), next.version)
-    countFromMs = next.isTrial && waitMs > 0 ? now() + waitMs : 0
-    if (next.isTrial) reportSoon(0)
-  }
-
-  return {
-    accountOf(header) {
-      // Calls to newer versions are answered by simulation objects, so they say nothing about the health of the running version.
-      if (header.revision > revision || header.isProbe === true || (countFromMs > 0 && now() < countFromMs))
-        return undefined
-      return window.accountOf(originalCaller(header.caller))
-    },
-    answered(account, code) {
-      if (code !== undefined && code !== 'Failed') {
-        if (!faults.has(code)) return
-        account.errors++
-        if (measured?.isTrial === true) reportSoon(errorDelayMs)
-      }
-      account.calls++
-      hasChanged = true
-    },
-    changed() {
-      const { lineage, log, running, versions } = state()
-      if (lineage === undefined) return
-      const trial = versions.get(running)?.trial
-      const next = { version: running, round: trial?.round ?? 0, isTrial: trial !== undefined }
-      if (measured?.version === next.version && measured.round === next.round && measured.isTrial === next.isTrial)
-        return
-      revision = classAt(log, lineage, running).revision
-      if (measured?.version === next.version && !next.isTrial) measured = next
-      else measure(next)
-    },
-    stop() {
-      clearInterval(timer)
-      clearTimeout(soon)
-    }
+  #measure(next: Measured): void {
+    const isSuccessor = this.#measured !== undefined && next.version > this.#measured.version
+    if (next.isTrial && isSuccessor) this.#before = this.#window.figures()
+    else if (this.#measured?.version !== next.version) this.#before = undefined
+    this.#measured = next
+    this.#window.clear()
+    const { waitMs } = trialPolicy(this.#init.state(), next.version)
+    this.#countFromMs = next.isTrial && waitMs > 0 ? this.#init.now() + waitMs : 0
+    if (next.isTrial) this.#reportSoon(0)
   }
 }

@@ -18,7 +18,7 @@ import type { ProgramRunner } from '../program/program-runner.js'
 import { makeRoundTrip, refusalOfPrograms, type WithHost } from '../round-trip/round-trip.js'
 import { createRedaction } from '../service-config/redaction.js'
 import { sizeOfFolder } from '../store/folder-size.js'
-import { spareBytes, watchFreeSpace, type FreeSpace } from '../store/free-space.js'
+import { spareBytes, FreeSpaceWatch, type FreeSpace } from '../store/free-space.js'
 import type { ScratchFolder } from '../store/scratch-folder.js'
 import { confinement } from './confinement.js'
 import type { CopyOptions, HostProcess } from './host-process.js'
@@ -103,7 +103,7 @@ async function rehearseIn(init: StateRehearsalInit, scratch: string): Promise<St
   const begun = now()
   const isShort = new AbortController()
   const signal = AbortSignal.any([init.signal, isShort.signal])
-  const space = watchFreeSpace({
+  const space = new FreeSpaceWatch({
     folder: scratch,
     leaveFreeBytes: init.leaveFreeBytes ?? (await spareBytes(scratch)),
     ...defined({ freeSpace }),

@@ -3,7 +3,7 @@ import { createRetryCounters, type CallHeader } from '@instar/rpc'
 import { describe, expect, it } from 'vitest'
 import type { HostStats } from '../host/host-manager.js'
 import { CallTally } from './call-tally.js'
-import { createPeerMetrics } from './peer-metrics.js'
+import { PeerMetrics } from './peer-metrics.js'
 
 const routes: Routes = {
   entries: [{ version: 1, chainId: 'c'.repeat(16), className: 'Set', state: 'served', revision: 1 }],
@@ -51,7 +51,7 @@ function setUp() {
     policy: defaultPolicy,
     archive: false
   })
-  const metrics = createPeerMetrics({
+  const metrics = new PeerMetrics({
     state: () => state,
     routes: () => routes,
     hostStats: async () => stats,

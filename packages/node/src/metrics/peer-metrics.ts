@@ -17,12 +17,6 @@ export interface MetricsInit {
   readonly outgoing: () => Readonly<RetryCounters>
 }
 
-/** The metrics of the peer in the text format of Prometheus. Counters continue when the host process is replaced. */
-export interface PeerMetrics {
-  fault(fault: Pick<Fault, 'className' | 'revision' | 'method' | 'kind'>): void
-  text(): Promise<string>
-}
-
 /** The methods that every service has in addition to its contract, and the `kind` that the metrics show for them. */
 const ownKinds: ReadonlyMap<string, string> = new Map([
   [contractMethod, 'describe'],
@@ -37,21 +31,27 @@ interface FaultCount {
   readonly count: number
 }
 
-export function createPeerMetrics(init: MetricsInit): PeerMetrics {
-  const faults = new Map<string, FaultCount>()
-  let reader: Promise<() => Promise<string>> | undefined
-  return {
-    fault({ className, revision, method, kind }) {
-      const labels = { class: className, version: revision, method, kind }
-      if (faults.size >= faultsMax && !faults.has(JSON.stringify(labels))) labels.method = 'others'
-      const key = JSON.stringify(labels)
-      faults.set(key, { labels, count: (faults.get(key)?.count ?? 0) + 1 })
-    },
-    async text() {
-      // Many peers are never asked for metrics, so the library is loaded at the first request.
-      reader ??= import('prom-client').then(library => createReader(library.default, init, faults))
-      return (await reader)()
-    }
+/** The metrics of the peer in the text format of Prometheus. Counters continue when the host process is replaced. */
+export class PeerMetrics {
+  readonly #init: MetricsInit
+  readonly #faults = new Map<string, FaultCount>()
+  #reader: Promise<() => Promise<string>> | undefined
+
+  constructor(init: MetricsInit) {
+    this.#init = init
+  }
+
+  fault({ className, revision, method, kind }: Pick<Fault, 'className' | 'revision' | 'method' | 'kind'>): void {
+    const labels = { class: className, version: revision, method, kind }
+    if (this.#faults.size >= faultsMax && !this.#faults.has(JSON.stringify(labels))) labels.method = 'others'
+    const key = JSON.stringify(labels)
+    this.#faults.set(key, { labels, count: (this.#faults.get(key)?.count ?? 0) + 1 })
+  }
+
+  async text(): Promise<string> {
+    // Many peers are never asked for metrics, so the library is loaded at the first request.
+    this.#reader ??= import('prom-client').then(library => createReader(library.default, this.#init, this.#faults))
+    return (await this.#reader)()
   }
 }
 

@@ -2,7 +2,7 @@ import { defined } from '@instar/core'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { pino } from 'pino'
 import { PeerJudge } from '../admission/peer-judge.js'
-import { createBundleStore } from '../bundles/bundle-store.js'
+import { BundleStore } from '../bundles/bundle-store.js'
 import { BundleUpload } from '../control/bundle-upload.js'
 import type {
   BundleState,
@@ -17,8 +17,8 @@ import { settleConfig } from '../peer/options.js'
 import { submitAll, trustDocumentsOf } from '../control/trust-documents.js'
 import { readGenesisSeed } from '../seed/genesis-seed.js'
 import { openDataDirectory } from '../store/data-directory.js'
-import { createTrustService } from '../trust/trust-service.js'
-import { createStoredAnnouncements } from './stored-announcements.js'
+import { TrustService } from '../trust/trust-service.js'
+import { StoredAnnouncements } from './stored-announcements.js'
 
 /**
  * The peer to export from or import into: either a running peer, reached through its control API, or a stopped peer
@@ -47,7 +47,7 @@ export async function openStoppedPeer(
   const { network } = await settleConfig({ dataDirectory }, seed?.network)
   const directory = await openDataDirectory(dataDirectory)
   try {
-    const trust = createTrustService({
+    const trust = new TrustService({
       network,
       store: directory.store,
       audit: directory.audit,
@@ -57,11 +57,11 @@ export async function openStoppedPeer(
       onFact: () => undefined
     })
     await trust.start()
-    const bundles = createBundleStore({ directory: directory.paths.bundles })
+    const bundles = new BundleStore({ directory: directory.paths.bundles })
     await bundles.start()
     const upload = new BundleUpload(bundles)
     const judge = new PeerJudge(() => trust.state())
-    const announced = createStoredAnnouncements({
+    const announced = new StoredAnnouncements({
       self: peerIdFromPrivateKey(directory.identity).toString(),
       network,
       store: directory.store,

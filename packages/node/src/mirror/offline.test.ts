@@ -11,7 +11,7 @@ import { propertyRuns } from '../../../../test/property-budget.js'
 import { descriptorOf, makeNetwork, manifest, type TestNetwork } from '../../test/authors.js'
 import { knows, stoppedPeer, theBundle, within } from '../../test/carried.js'
 import { contentAt, temporaryDirectory } from '../../test/peers.js'
-import { createBundleStore } from '../bundles/bundle-store.js'
+import { BundleStore } from '../bundles/bundle-store.js'
 import { readStoredAnnouncement, sealAnnouncement } from '../overlay/announcement-envelope.js'
 import { dataPaths } from '../store/data-paths.js'
 import type { CarriedPeer } from './carried-peer.js'
@@ -151,7 +151,7 @@ describe('a network carried in one file', () => {
     const [base] = descriptorOf('', 1, '').classes
     const of = await makeNetwork({ classes: [{ ...base!, bundle: bundleId(large), entry: 'big.bin' }] })
     const from = await stoppedPeer(of.network, of.documents)
-    const store = createBundleStore({ directory: dataPaths(from).bundles })
+    const store = new BundleStore({ directory: dataPaths(from).bundles })
     await store.start()
     await store.put(encodeManifest(large), files)
     const path = join(await temporaryDirectory(), 'large.instar')

@@ -15,38 +15,44 @@ export interface StoredAnnouncementsInit {
 }
 
 /** Reads and adds announcements in a stopped peer's store, with the same checks as a running peer. The peer loads them at its next start. */
-export function createStoredAnnouncements({ self, network, store, judge, now }: StoredAnnouncementsInit) {
-  return {
-    async carried(): Promise<readonly CarriedAnnouncement[]> {
-      const nowMs = now()
-      const stored = await store.readAnnouncements()
-      const passedOn = stored.flatMap(({ envelope, receivedAtMs }) => {
-        const statement = readStoredAnnouncement(envelope)
-        if (statement === undefined) return []
-        const admission = judge(statement)
-        return countsAt(admission, nowMs) ? [{ statement, envelope, receivedAtMs, admission }] : []
-      })
-      return announcementsToCarry(
-        { own: undefined, passedOn: passedOn.sort((a, b) => b.receivedAtMs - a.receivedAtMs) },
-        nowMs
-      )
-    },
+export class StoredAnnouncements {
+  readonly #init: StoredAnnouncementsInit
 
-    async submit(envelope: Uint8Array, ageMs: number): Promise<Verdict<Announcement>> {
-      const opened = await openAnnouncement(envelope, network)
-      if (opened.verdict !== 'accept') return opened
-      const statement = opened.value
-      const { peer, running } = statement
-      if (peer === self) return ignore('Own', 'it is about this peer itself')
-      const before = await lastOf(store, peer)
-      if (before !== undefined && !isNewer(statement, before))
-        return ignore('Known', 'the same or a newer announcement of this peer is stored already')
-      const nowMs = now()
+  constructor(init: StoredAnnouncementsInit) {
+    this.#init = init
+  }
+
+  async carried(): Promise<readonly CarriedAnnouncement[]> {
+    const { now, store, judge } = this.#init
+    const nowMs = now()
+    const stored = await store.readAnnouncements()
+    const passedOn = stored.flatMap(({ envelope, receivedAtMs }) => {
+      const statement = readStoredAnnouncement(envelope)
+      if (statement === undefined) return []
       const admission = judge(statement)
-      if (admission.by === 'nothing') return ignore(admission.code, admission.reason)
-      await store.writeAnnouncement({ peer, envelope, ...running, receivedAtMs: nowMs - Math.max(0, ageMs) })
-      return countsAt(admission, nowMs) ? opened : ignore('NotAdmitted', 'its certificate does not count now')
-    }
+      return countsAt(admission, nowMs) ? [{ statement, envelope, receivedAtMs, admission }] : []
+    })
+    return announcementsToCarry(
+      { own: undefined, passedOn: passedOn.sort((a, b) => b.receivedAtMs - a.receivedAtMs) },
+      nowMs
+    )
+  }
+
+  async submit(envelope: Uint8Array, ageMs: number): Promise<Verdict<Announcement>> {
+    const { network, self, store, now, judge } = this.#init
+    const opened = await openAnnouncement(envelope, network)
+    if (opened.verdict !== 'accept') return opened
+    const statement = opened.value
+    const { peer, running } = statement
+    if (peer === self) return ignore('Own', 'it is about this peer itself')
+    const before = await lastOf(store, peer)
+    if (before !== undefined && !isNewer(statement, before))
+      return ignore('Known', 'the same or a newer announcement of this peer is stored already')
+    const nowMs = now()
+    const admission = judge(statement)
+    if (admission.by === 'nothing') return ignore(admission.code, admission.reason)
+    await store.writeAnnouncement({ peer, envelope, ...running, receivedAtMs: nowMs - Math.max(0, ageMs) })
+    return countsAt(admission, nowMs) ? opened : ignore('NotAdmitted', 'its certificate does not count now')
   }
 }
 

@@ -32,6 +32,8 @@ interface HeardAnnouncement {
   readonly admission: Admission
 }
 
+type HeardListener = (statement: Announcement, from: string, admission: Admission) => void
+
 export interface AnnouncementsInit {
   readonly overlay: Overlay
   /** Gives access to the core, which decides which announcements to keep and which may influence decisions. */
@@ -66,61 +68,6 @@ export interface AnnouncementsInit {
   onAnnouncement(statement: Announcement): void
 }
 
-/**
- * Publishes this peer's announcements, and keeps the signed originals of other peers' announcements. An announcement is a signed message
- * with which a peer describes its own state (§13).
- */
-export interface Announcements {
-  /** Restores the stored announcements. Call it before the overlay starts. */
-  start(): Promise<void>
-  stop(): Promise<void>
-  /**
-   * Announces this peer's state. Changes that affect other peers' decisions are sent immediately: the running version, the oldest rollback
-   * version, the served versions and their phases. Other changes are batched.
-   */
-  announce(content: AnnouncementContent): void
-  certificateChanged(): void
-  /** Checks again for each known peer whether it is admitted. Call it when certificates or revocations have changed. */
-  rejudge(): Promise<void>
-  /** Returns the newest signed announcement of this peer, which is sent on a new connection. */
-  own(): Uint8Array | undefined
-  /**
-   * Returns the epoch of this peer's announcements, a number that grows with each start. It also grows if another process with the same key
-   * was found.
-   */
-  ownEpoch(): number
-  /** Records that the operator has chosen this copy of a duplicated peer to accept commands. @returns false if no other copy is known */
-  chooseThisCopy(): Promise<boolean>
-  heard(): readonly HeardAnnouncement[]
-  /** Returns the announcements that this peer sends to others. They come from admitted peers that have not been silent for too long. */
-  passedOn(): readonly HeardAnnouncement[]
-  heardOf(peer: string): HeardAnnouncement | undefined
-  /** Deletes the stored announcements of peers that the core has forgotten. Never rejects. */
-  forget(peers: readonly string[]): Promise<void>
-  followers(): readonly string[]
-  /**
-   * Verifies, stores and reports one signed announcement from gossip or sync. Accepts it if its peer is admitted and it is that peer's
-   * newest announcement.
-   *
-   * Announcements from peers that are not admitted appear in the status but are not relayed. They are ignored rather than rejected, because
-   * newer trust documents may admit the peer (§13).
-   *
-   * @param ageMs - how long ago the sender received the announcement. Without the age, a relayed announcement would make a silent peer look
-   * active.
-   */
-  submit(envelope: Uint8Array, from: string, ageMs?: number): Promise<Verdict<Announcement>>
-  /**
-   * Like `submit`, for an announcement received during a sync. A neighbour could lie about `ageMs` to make other peers look offline, so
-   * relaying is restricted:
-   *
-   * - A neighbour that is not admitted may not relay other peers' announcements.
-   * - Announcements of `namedPeers` may be relayed only by such a peer, or by a neighbour with a certificate.
-   */
-  hearFrom(neighbour: string, envelope: Uint8Array, ageMs: number): Promise<Verdict<Announcement>>
-  /** Adds a listener for newer announcements. It also gets the id of the neighbour that sent the announcement. */
-  onHeard(listener: (statement: Announcement, from: string, admission: Admission) => void): () => void
-}
-
 /** `rejudge` yields to the event loop after checking this many announcements. */
 const judgedAtOnce = 64
 /**
@@ -128,21 +75,21 @@ const judgedAtOnce = 64
  */
 const acceptedRates: AnnouncementRates = { ...defaultRates, urgentPerMinute: 30 }
 
-export function createAnnouncements(init: AnnouncementsInit): Announcements {
-  return new GossipedAnnouncements(init)
-}
-
 /** The data about an announcement that the core does not need. */
 interface Signed extends Pick<HeardAnnouncement, 'envelope' | 'receivedAtMs'> {
   readonly certificate: string | undefined
   readonly pace: AnnouncementPace
 }
 
-class GossipedAnnouncements implements Announcements {
+/**
+ * Publishes this peer's announcements, and keeps the signed originals of other peers' announcements. An announcement is a signed message
+ * with which a peer describes its own state (§13).
+ */
+export class Announcements {
   readonly #init: AnnouncementsInit
   /** The signed data of each announcement in the core's roster. Weak keys free the data when the core drops the announcement. */
   readonly #signed = new WeakMap<Announcement, Signed>()
-  readonly #listeners = new Set<Parameters<Announcements['onHeard']>[0]>()
+  readonly #listeners = new Set<HeardListener>()
   readonly #topic: Topic
   readonly #publisher: AnnouncementPublisher
   readonly #now: () => number
@@ -165,6 +112,7 @@ class GossipedAnnouncements implements Announcements {
     })
   }
 
+  /** Restores the stored announcements. Call it before the overlay starts. */
   async start(): Promise<void> {
     for (const { peer, envelope, receivedAtMs } of await this.#init.store.readAnnouncements()) {
       const statement = readStoredAnnouncement(envelope)
@@ -178,6 +126,10 @@ class GossipedAnnouncements implements Announcements {
     return this.#publisher.stop()
   }
 
+  /**
+   * Announces this peer's state. Changes that affect other peers' decisions are sent immediately: the running version, the oldest rollback
+   * version, the served versions and their phases. Other changes are batched.
+   */
   announce(content: AnnouncementContent): void {
     this.#publisher.announce(content)
   }
@@ -186,6 +138,7 @@ class GossipedAnnouncements implements Announcements {
     this.#publisher.certificateChanged()
   }
 
+  /** Checks again for each known peer whether it is admitted. Call it when certificates or revocations have changed. */
   async rejudge(): Promise<void> {
     const peers = Array.from(this.#roster.values(), ({ announcement }) => announcement.peer)
     for (let from = 0; from < peers.length; from += judgedAtOnce) {
@@ -200,14 +153,20 @@ class GossipedAnnouncements implements Announcements {
     }
   }
 
+  /** Returns the newest signed announcement of this peer, which is sent on a new connection. */
   own(): Uint8Array | undefined {
     return this.#publisher.envelope
   }
 
+  /**
+   * Returns the epoch of this peer's announcements, a number that grows with each start. It also grows if another process with the same key
+   * was found.
+   */
   ownEpoch(): number {
     return this.#publisher.currentEpoch
   }
 
+  /** Records that the operator has chosen this copy of a duplicated peer to accept commands. @returns false if no other copy is known */
   async chooseThisCopy(): Promise<boolean> {
     if (!(await this.#init.run.choose())) return false
     this.#publisher.announceAnew()
@@ -219,6 +178,7 @@ class GossipedAnnouncements implements Announcements {
     return this.#roster.newestFirst().flatMap(entry => this.#withEnvelope(entry) ?? [])
   }
 
+  /** Returns the announcements that this peer sends to others. They come from admitted peers that have not been silent for too long. */
   passedOn(): readonly HeardAnnouncement[] {
     return this.#roster
       .newestFirst()
@@ -235,6 +195,7 @@ class GossipedAnnouncements implements Announcements {
     return this.#topic.subscribers()
   }
 
+  /** Deletes the stored announcements of peers that the core has forgotten. Never rejects. */
   async forget(peers: readonly string[]): Promise<void> {
     try {
       // Skip peers that have reappeared since the core removed them from its roster.
@@ -245,11 +206,22 @@ class GossipedAnnouncements implements Announcements {
     }
   }
 
-  onHeard(listener: Parameters<Announcements['onHeard']>[0]): () => void {
+  /** Adds a listener for newer announcements. It also gets the id of the neighbour that sent the announcement. */
+  onHeard(listener: HeardListener): () => void {
     this.#listeners.add(listener)
     return () => this.#listeners.delete(listener)
   }
 
+  /**
+   * Verifies, stores and reports one signed announcement from gossip or sync. Accepts it if its peer is admitted and it is that peer's
+   * newest announcement.
+   *
+   * Announcements from peers that are not admitted appear in the status but are not relayed. They are ignored rather than rejected, because
+   * newer trust documents may admit the peer (§13).
+   *
+   * @param ageMs - how long ago the sender received the announcement. Without the age, a relayed announcement would make a silent peer look
+   * active.
+   */
   async submit(envelope: Uint8Array, from: string, ageMs = 0): Promise<Verdict<Announcement>> {
     const opened = await openAnnouncement(envelope, this.#init.network)
     if (opened.verdict !== 'accept') return opened
@@ -272,6 +244,13 @@ class GossipedAnnouncements implements Announcements {
     return entry !== undefined && this.#counts(entry) ? opened : ignore('NotAdmitted', 'its peer does not count now')
   }
 
+  /**
+   * Like `submit`, for an announcement received during a sync. A neighbour could lie about `ageMs` to make other peers look offline, so
+   * relaying is restricted:
+   *
+   * - A neighbour that is not admitted may not relay other peers' announcements.
+   * - Announcements of `namedPeers` may be relayed only by such a peer, or by a neighbour with a certificate.
+   */
   async hearFrom(neighbour: string, envelope: Uint8Array, ageMs: number): Promise<Verdict<Announcement>> {
     const { namedPeers, overlay } = this.#init
     // Recheck the neighbour's admission. The cached result may be outdated, or missing if the neighbour has not announced anything yet.

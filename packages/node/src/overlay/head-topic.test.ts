@@ -7,7 +7,7 @@ import { haltOf, twinOf } from '../../test/orders.js'
 import { startPeer, stopPeers, until, type TestPeer } from '../../test/peers.js'
 import { decodeContainer, encodeContainer } from './container.js'
 import { composeHeadMessage } from './head-message.js'
-import { createHeadTopic } from './head-topic.js'
+import { HeadTopic } from './head-topic.js'
 
 afterEach(stopPeers)
 
@@ -103,7 +103,7 @@ test('limits the messages of one neighbour that wait for documents, so that thos
   const { trust } = await startPeer({ network: network.network })
   let validate: ((data: Uint8Array, from: string) => Promise<Verdict<unknown>>) | undefined
   const pulled = Promise.withResolvers<undefined>()
-  const heads = createHeadTopic({
+  const heads = new HeadTopic({
     overlay: {
       topic(init) {
         validate = (data, from) => init.validate(data, from)

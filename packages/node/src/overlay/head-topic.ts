@@ -16,13 +16,6 @@ export interface HeadTopicInit {
   readonly log: Logger
 }
 
-export interface HeadTopic {
-  /** Publishes the version numbers and hashes of the newest trusted documents. This also happens automatically after each change. */
-  publish(): Promise<number>
-  followers(): readonly string[]
-  stop(): void
-}
-
 const { heldMax, heldPerPeerMax, heldBytesMax, heldMs } = gossipLimits
 /** A message is published once no new document has arrived for `batchMs`, or after `batchMaxMs` at the latest. */
 const batchMs = 25
@@ -31,11 +24,7 @@ const batchMaxMs = 250
 const nudgeMs = 5000
 
 /** Joins the gossip topic on which peers tell each other about new trust documents. Call it before the overlay starts. */
-export function createHeadTopic(init: HeadTopicInit): HeadTopic {
-  return new GossipedHeads(init)
-}
-
-class GossipedHeads implements HeadTopic {
+export class HeadTopic {
   readonly #init: HeadTopicInit
   readonly #topic: Topic
   readonly #leave: () => void
@@ -54,6 +43,7 @@ class GossipedHeads implements HeadTopic {
     this.#leave = init.trust.onChange(() => this.#plan())
   }
 
+  /** Publishes the version numbers and hashes of the newest trusted documents. This also happens automatically after each change. */
   async publish(): Promise<number> {
     return this.#topic.publish(composeHeadMessage(this.#init.trust.state()))
   }

@@ -54,52 +54,6 @@ interface OverlayEvents {
   neighbour: string
 }
 
-/** The connections of this peer to others, with streams and gossip. Peer ids are strings. */
-export interface Overlay {
-  readonly peerId: string
-  /** Returns the multiaddrs at which others can reach this peer, each with `/p2p/<peer id>`. Empty before the start. */
-  addresses(): readonly string[]
-  connected(): ReadonlySet<string>
-  /** The score that gossipsub gives a neighbour. Rejected messages lower it. */
-  gossipScore(peer: string): number
-  neighbours(): ReadonlySet<string>
-  contacts(): Contacts
-  /** @throws InstarError PortInUse */
-  start(): Promise<void>
-  /** Disconnects from all peers. This takes at most a few seconds. */
-  stop(): Promise<void>
-  /** Connects to an address and returns the id of the peer there. @throws InstarError Unreachable */
-  connect(address: string, options?: { signal?: AbortSignal }): Promise<string>
-  /** Opens a stream to a peer. Connects to it first if needed. @throws InstarError Unreachable */
-  openStream(peer: string, protocol: string, options?: { signal?: AbortSignal }): Promise<Stream>
-  /**
-   * Opens a stream on every open connection to a peer id. If a peer was copied, two processes use the same id (§13). @throws InstarError
-   * Unreachable
-   */
-  openStreams(peer: string, protocol: string, options?: { signal?: AbortSignal }): Promise<readonly Stream[]>
-  /** Registers a protocol. Call it before the start. If the handler throws, the stream is reset. */
-  handle(
-    protocol: string,
-    handler: StreamHandler,
-    options?: { maxInboundStreams?: number; force?: true }
-  ): Promise<void>
-  /** Registers one of the topics in `topics.ts`. Call it before the start. */
-  topic(init: TopicInit): Topic
-  /** Stores addresses that other peers have sent. This peer can dial them when it has few neighbours. */
-  learn(peers: readonly KnownPeer[]): void
-  /** Connects to a few more peers, because the neighbours lack something that this peer needs. */
-  search(): void
-  /** Returns random peers whose addresses are confirmed, so that this peer can tell others about them. */
-  knownPeers(countMax: number): readonly KnownPeer[]
-  /**
-   * Closes the connections to a peer and refuses new ones, by default for ten minutes. Each further ban of the same peer lasts twice as
-   * long.
-   */
-  ban(peer: string, reason: string, forMs?: number): void
-  banned(): readonly BannedPeer[]
-  on(event: keyof OverlayEvents, listener: (peer: string) => void): () => void
-}
-
 const stopTimeoutMs = 5000
 const dialTimeoutMs = 10_000
 const saveEveryMs = 30_000
@@ -107,33 +61,8 @@ const saveEveryMs = 30_000
 /** The delay before a disconnected peer's data is deleted. libp2p still uses the data briefly after the disconnection. */
 const forgetAfterMs = 10_000
 
-export async function createOverlay(init: OverlayInit): Promise<Overlay> {
-  const now = init.now ?? Date.now
-  const neighbourIds = new Set<string>()
-  const sameHost = init.sameHost ?? init.listen.every(address => /^\/(ip4\/127\.|ip6\/::1\/)/.test(address))
-  const refusals = init.refusals ?? new Refusals({ log: init.log, now })
-  const limiter = new ConnectionLimiter({
-    sameHost,
-    ...defined({ limits: init.connections }),
-    isNeighbour: peer => neighbourIds.has(peer),
-    refusals,
-    now
-  })
-  const node = await createNode({
-    identity: init.identity,
-    listen: init.listen,
-    ...defined({ announce: init.announce }),
-    topics: [headTopicName(init.network), announcementTopicName(init.network)],
-    sameHost,
-    connectionMonitor: init.connectionMonitor ?? true,
-    connectionGater: limiter.gater,
-    connections: limiter.limits,
-    now
-  })
-  return new Libp2pOverlay(init, node, limiter, neighbourIds, refusals, now)
-}
-
-class Libp2pOverlay implements Overlay {
+/** The connections of this peer to others, with streams and gossip. Peer ids are strings. */
+export class Overlay {
   readonly #init: OverlayInit
   readonly #node: Node
   readonly #limiter: ConnectionLimiter
@@ -148,7 +77,7 @@ class Libp2pOverlay implements Overlay {
   /** The start of the current period without neighbours: either startup or the last neighbour's disconnection. */
   #aloneSinceMs: number
 
-  constructor(
+  private constructor(
     init: OverlayInit,
     node: Node,
     limiter: ConnectionLimiter,
@@ -188,6 +117,33 @@ class Libp2pOverlay implements Overlay {
     })
   }
 
+  static async open(init: OverlayInit): Promise<Overlay> {
+    const now = init.now ?? Date.now
+    const neighbourIds = new Set<string>()
+    const sameHost = init.sameHost ?? init.listen.every(address => /^\/(ip4\/127\.|ip6\/::1\/)/.test(address))
+    const refusals = init.refusals ?? new Refusals({ log: init.log, now })
+    const limiter = new ConnectionLimiter({
+      sameHost,
+      ...defined({ limits: init.connections }),
+      isNeighbour: peer => neighbourIds.has(peer),
+      refusals,
+      now
+    })
+    const node = await createNode({
+      identity: init.identity,
+      listen: init.listen,
+      ...defined({ announce: init.announce }),
+      topics: [headTopicName(init.network), announcementTopicName(init.network)],
+      sameHost,
+      connectionMonitor: init.connectionMonitor ?? true,
+      connectionGater: limiter.gater,
+      connections: limiter.limits,
+      now
+    })
+    return new Overlay(init, node, limiter, neighbourIds, refusals, now)
+  }
+
+  /** Returns the multiaddrs at which others can reach this peer, each with `/p2p/<peer id>`. Empty before the start. */
   addresses(): readonly string[] {
     return this.#node.getMultiaddrs().map(String)
   }
@@ -196,8 +152,9 @@ class Libp2pOverlay implements Overlay {
     return new Set(this.#node.getPeers().map(String))
   }
 
-  /** The types of gossipsub omit `getScore`. */
+  /** The score that gossipsub gives a neighbour. Rejected messages lower it. */
   gossipScore(peer: string): number {
+    // The types of gossipsub omit `getScore`.
     return (this.#node.services.pubsub as unknown as { getScore(id: string): number }).getScore(peer)
   }
 
@@ -212,6 +169,7 @@ class Libp2pOverlay implements Overlay {
     return { connected: this.connected(), lost, ...defined({ aloneSinceMs }) }
   }
 
+  /** @throws InstarError PortInUse */
   async start(): Promise<void> {
     this.#book.hear((await this.#init.store?.readKnownPeers()) ?? [])
     this.#listen()
@@ -231,6 +189,7 @@ class Libp2pOverlay implements Overlay {
     this.#init.log.info({ peer: this.peerId, addresses: this.addresses() }, 'listening')
   }
 
+  /** Disconnects from all peers. This takes at most a few seconds. */
   async stop(): Promise<void> {
     this.#dialler.stop()
     clearInterval(this.#saveTimer)
@@ -246,6 +205,7 @@ class Libp2pOverlay implements Overlay {
       this.#init.log.warn({ stopTimeoutMs }, 'libp2p did not stop in time; the process ends without waiting for it')
   }
 
+  /** Connects to an address and returns the id of the peer there. @throws InstarError Unreachable */
   async connect(address: string, { signal }: { signal?: AbortSignal } = {}): Promise<string> {
     try {
       const connection = await this.#node.dial(multiaddr(address), { signal: boundedBy(signal) })
@@ -255,6 +215,7 @@ class Libp2pOverlay implements Overlay {
     }
   }
 
+  /** Opens a stream to a peer. Connects to it first if needed. @throws InstarError Unreachable */
   async openStream(peer: string, protocol: string, { signal }: { signal?: AbortSignal } = {}): Promise<Stream> {
     const bounded = boundedBy(signal)
     try {
@@ -268,6 +229,10 @@ class Libp2pOverlay implements Overlay {
     }
   }
 
+  /**
+   * Opens a stream on every open connection to a peer id. If a peer was copied, two processes use the same id (§13). @throws InstarError
+   * Unreachable
+   */
   async openStreams(
     peer: string,
     protocol: string,
@@ -281,6 +246,7 @@ class Libp2pOverlay implements Overlay {
     }
   }
 
+  /** Registers a protocol. Call it before the start. If the handler throws, the stream is reset. */
   async handle(
     protocol: string,
     handler: StreamHandler,
@@ -293,22 +259,30 @@ class Libp2pOverlay implements Overlay {
     )
   }
 
+  /** Registers one of the topics in `topics.ts`. Call it before the start. */
   topic(init: TopicInit): Topic {
     return this.#gossip.topic(init)
   }
 
+  /** Stores addresses that other peers have sent. This peer can dial them when it has few neighbours. */
   learn(peers: readonly KnownPeer[]): void {
     if (this.#book.hear(peers)) this.#dialler.maintain()
   }
 
+  /** Connects to a few more peers, because the neighbours lack something that this peer needs. */
   search(): void {
     this.#dialler.search()
   }
 
+  /** Returns random peers whose addresses are confirmed, so that this peer can tell others about them. */
   knownPeers(countMax: number): readonly KnownPeer[] {
     return this.#book.sample(countMax)
   }
 
+  /**
+   * Closes the connections to a peer and refuses new ones, by default for ten minutes. Each further ban of the same peer lasts twice as
+   * long.
+   */
   ban(peer: string, reason: string, forMs: number = banLimits.liarMs): void {
     this.#init.log.warn({ peer, reason }, 'banned a peer that broke a rule')
     this.#limiter.ban(peer, reason, forMs)

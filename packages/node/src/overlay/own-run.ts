@@ -23,47 +23,30 @@ export interface RunRecordInit {
   readonly onChange?: (problem: string | undefined) => void
 }
 
-/**
- * Handles several processes that share one identity because a data directory was copied. Only one copy accepts commands, and that choice
- * survives restarts.
- */
-export interface RunRecord {
-  readonly id: string
-  readonly standing: Standing
-  describe(): Run
-  /** Handles an announcement from a duplicate of this peer. @returns whether this process must reply with its own announcement */
-  meet(run: Run): boolean
-  /**
-   * Lets this copy accept commands, because the operator has chosen it. The choice is stored before the promise resolves. @returns false if
-   * no other copy is known
-   */
-  choose(): Promise<boolean>
-  /** Returns the error for commands if this process does not accept them. */
-  refusal(): CallError | undefined
-  /** Tells the operator what to do if another copy is running. */
-  problem(): string | undefined
-}
-
 const key = 'run'
 const retryAfterMs = 10_000
 
 type Kept = Pick<OwnRun, 'chosen' | 'standing'>
 
-export async function loadRunRecord(init: RunRecordInit): Promise<RunRecord> {
-  const stored = await init.store.readValue(key)
-  const kept = stored === undefined ? undefined : (JSON.parse(Buffer.from(stored).toString()) as Kept)
-  return new StoredRunRecord(init, { id: init.id, chosenHeard: 0, chosen: 0, standing: 'alone', ...kept })
-}
-
-class StoredRunRecord implements RunRecord {
+/**
+ * Handles several processes that share one identity because a data directory was copied. Only one copy accepts commands, and that choice
+ * survives restarts.
+ */
+export class RunRecord {
   readonly #init: RunRecordInit
   #own: OwnRun
   readonly #named = new Set<string>()
   #last: Promise<void> = Promise.resolve()
 
-  constructor(init: RunRecordInit, own: OwnRun) {
+  private constructor(init: RunRecordInit, own: OwnRun) {
     this.#init = init
     this.#own = own
+  }
+
+  static async open(init: RunRecordInit): Promise<RunRecord> {
+    const stored = await init.store.readValue(key)
+    const kept = stored === undefined ? undefined : (JSON.parse(Buffer.from(stored).toString()) as Kept)
+    return new RunRecord(init, { id: init.id, chosenHeard: 0, chosen: 0, standing: 'alone', ...kept })
   }
 
   get id(): string {
@@ -86,6 +69,7 @@ class StoredRunRecord implements RunRecord {
     }
   }
 
+  /** Handles an announcement from a duplicate of this peer. @returns whether this process must reply with its own announcement */
   meet(run: Run): boolean {
     const before = this.#own
     this.#own = meetRun(before, run, this.#startedMs())
@@ -102,6 +86,10 @@ class StoredRunRecord implements RunRecord {
     return !(standing === 'second' && run.other === this.#own.id && this.#named.has(run.id))
   }
 
+  /**
+   * Lets this copy accept commands, because the operator has chosen it. The choice is stored before the promise resolves. @returns false if
+   * no other copy is known
+   */
   async choose(): Promise<boolean> {
     if (this.#own.standing === 'alone') return false
     this.#own = chooseRun(this.#own)
@@ -111,6 +99,7 @@ class StoredRunRecord implements RunRecord {
     return true
   }
 
+  /** Returns the error for commands if this process does not accept them. */
   refusal(): CallError | undefined {
     if (!refusesCommands(this.#own)) return undefined
     const message =
@@ -118,6 +107,7 @@ class StoredRunRecord implements RunRecord {
     return new CallError('Copied', { message, retryAfterMs })
   }
 
+  /** Tells the operator what to do if another copy is running. */
   problem(): string | undefined {
     return problems[this.#own.standing]
   }

@@ -3,12 +3,12 @@ import type { Logger } from 'pino'
 import { auditOfJournal } from '../audit/journal-entries.js'
 import { Engine } from '../engine/engine.js'
 import type { FaultInjector } from '../engine/faults.js'
-import { createOverlay, type Overlay } from '../overlay/overlay.js'
+import { Overlay } from '../overlay/overlay.js'
 import { Refusals } from '../overlay/refusals.js'
 import type { GenesisSeed } from '../seed/genesis-seed.js'
-import { openConfigFile, type ConfigFile } from '../service-config/config-file.js'
+import { ConfigFile } from '../service-config/config-file.js'
 import type { DataDirectory } from '../store/data-directory.js'
-import type { OpenJournal } from '../store/journal.js'
+import type { Journal } from '../store/journal.js'
 import { syncProtocol } from '../sync/messages.js'
 import type { OnlineSigner } from '../trust/online-signer.js'
 import { monoMs, wallMs } from '../clock.js'
@@ -21,7 +21,7 @@ export interface PartsInit {
   readonly config: PeerConfiguration
   readonly seed: GenesisSeed | undefined
   readonly directory: DataDirectory
-  readonly journal: OpenJournal
+  readonly journal: Journal
   readonly log: Logger
   readonly faults: FaultInjector | undefined
   readonly signer: OnlineSigner | undefined
@@ -41,7 +41,7 @@ export interface Foundation extends PartsInit {
 export async function createFoundation(init: PartsInit): Promise<Foundation> {
   const { options, config, seed, directory, journal, log, faults } = init
   const { identity, store, audit } = directory
-  const serviceConfig = await openConfigFile(directory.paths.serviceConfig)
+  const serviceConfig = await ConfigFile.open(directory.paths.serviceConfig)
   const events = new PeerEvents()
   const refusals = new Refusals({
     log,
@@ -51,7 +51,7 @@ export async function createFoundation(init: PartsInit): Promise<Foundation> {
       if (isWrong) audit.refused(peer, reason, detail)
     }
   })
-  const overlay = await createOverlay({
+  const overlay = await Overlay.open({
     refusals,
     identity,
     network: config.network,

@@ -10,7 +10,7 @@ const bytesMaxDefault = 32 * 1024 * 1024
 /** Opens the log of a peer, which consists of JSON lines. A restart continues the same file. */
 export function openLog(path: string, bytesMax = bytesMaxDefault): Logger {
   const level = process.env['INSTAR_LOG'] ?? 'info'
-  return pino({ level, base: null, timestamp: pino.stdTimeFunctions.isoTime }, appendTo(path, bytesMax))
+  return pino({ level, base: null, timestamp: pino.stdTimeFunctions.isoTime }, new LogFile(path, bytesMax))
 }
 
 function beforeLog(path: string): string {
@@ -21,34 +21,41 @@ function beforeLog(path: string): string {
  * Writes each line synchronously, so that a crash loses no lines. Drops lines if the disk is full, whereas pino's own destination would
  * block the process.
  */
-function appendTo(path: string, bytesMax: number): { write(line: string): void } {
-  mkdirSync(dirname(path), { recursive: true })
-  let file = openSync(path, 'a')
-  let { size } = fstatSync(file)
-  let isTorn = false
+class LogFile {
+  readonly #path: string
+  readonly #bytesMax: number
+  #file: number
+  #size: number
+  #isTorn = false
 
-  function beginAnew(): void {
-    renameSync(path, beforeLog(path))
-    const next = openSync(path, 'a')
-    closeSync(file)
-    file = next
-    size = 0
+  constructor(path: string, bytesMax: number) {
+    this.#path = path
+    this.#bytesMax = bytesMax
+    mkdirSync(dirname(path), { recursive: true })
+    this.#file = openSync(path, 'a')
+    this.#size = fstatSync(this.#file).size
   }
 
-  return {
-    write(line) {
-      // Escape control characters. Lines can contain text from other peers, and people read the file in a terminal.
-      const bytes = Buffer.from(toPrintableJson(isTorn ? `\n${line}` : line))
-      try {
-        if (size + bytes.length > bytesMax && size > 0) beginAnew()
-        const written = writeSync(file, bytes)
-        size += written
-        isTorn = written < bytes.length
-      } catch {
-        // A failed log write cannot be logged. If the disk is full, the status reports the resulting problems.
-        isTorn = true
-      }
+  write(line: string): void {
+    // Escape control characters. Lines can contain text from other peers, and people read the file in a terminal.
+    const bytes = Buffer.from(toPrintableJson(this.#isTorn ? `\n${line}` : line))
+    try {
+      if (this.#size + bytes.length > this.#bytesMax && this.#size > 0) this.#rotate()
+      const written = writeSync(this.#file, bytes)
+      this.#size += written
+      this.#isTorn = written < bytes.length
+    } catch {
+      // A failed log write cannot be logged. If the disk is full, the status reports the resulting problems.
+      this.#isTorn = true
     }
+  }
+
+  #rotate(): void {
+    renameSync(this.#path, beforeLog(this.#path))
+    const next = openSync(this.#path, 'a')
+    closeSync(this.#file)
+    this.#file = next
+    this.#size = 0
   }
 }
 

@@ -1,17 +1,17 @@
 import { randomBytes } from 'node:crypto'
 import { defined } from '@instar/core'
-import { createAdmissionService } from '../admission/admission-service.js'
-import { createAnnouncements } from '../overlay/announcements.js'
-import { createHeadTopic } from '../overlay/head-topic.js'
-import { loadRunRecord } from '../overlay/own-run.js'
+import { AdmissionService } from '../admission/admission-service.js'
+import { Announcements } from '../overlay/announcements.js'
+import { HeadTopic } from '../overlay/head-topic.js'
+import { RunRecord } from '../overlay/own-run.js'
 import { NeighbourClocks } from '../sync/neighbour-clocks.js'
-import { createSync } from '../sync/sync.js'
-import { createRenewal } from '../trust/renewal.js'
-import { createTrustService } from '../trust/trust-service.js'
+import { Sync } from '../sync/sync.js'
+import { Renewal } from '../trust/renewal.js'
+import { TrustService } from '../trust/trust-service.js'
 import { monoMs, wallMs } from '../clock.js'
 import type { Foundation } from './foundation.js'
 import { toCoreFact } from './facts.js'
-import { createHistoryWatch } from '../sync/history-watch.js'
+import { HistoryWatch } from '../sync/history-watch.js'
 
 export type NetworkParts = Awaited<ReturnType<typeof createNetworkParts>>
 
@@ -21,7 +21,7 @@ export async function createNetworkParts(foundation: Foundation) {
   const { identity, store, audit } = directory
   const { network } = config
 
-  const trust = createTrustService({
+  const trust = new TrustService({
     network,
     ...defined({ documents: seed && [...seed.documents, seed.descriptor] }),
     store,
@@ -46,12 +46,12 @@ export async function createNetworkParts(foundation: Foundation) {
   const renewal =
     signer === undefined
       ? undefined
-      : createRenewal({
+      : new Renewal({
           ...{ trust, signer, audit, wallMs, monoMs, log },
           clockDifference: () => clocks.difference(),
           onChange: () => events.emit('statusChanged')
         })
-  const run = await loadRunRecord({
+  const run = await RunRecord.open({
     ...{ store, log },
     startedMs: () => wallMs() - monoMs() - (clocks.difference()?.aheadMs ?? 0),
     id: randomBytes(8).toString('hex'),
@@ -61,7 +61,7 @@ export async function createNetworkParts(foundation: Foundation) {
     }
   })
 
-  const admission = createAdmissionService({
+  const admission = new AdmissionService({
     peer: overlay.peerId,
     network,
     trust,
@@ -69,7 +69,7 @@ export async function createNetworkParts(foundation: Foundation) {
     now: wallMs,
     log
   })
-  const announcements = createAnnouncements({
+  const announcements = new Announcements({
     overlay,
     identity,
     network,
@@ -94,7 +94,7 @@ export async function createNetworkParts(foundation: Foundation) {
     }
   })
 
-  const sync = createSync({
+  const sync = new Sync({
     overlay,
     network,
     trust,
@@ -124,11 +124,11 @@ export async function createNetworkParts(foundation: Foundation) {
     void pullFrom(peer).catch((thrown: unknown) =>
       log.debug({ err: thrown, peer }, 'nothing could be pulled from a peer')
     )
-  const histories = createHistoryWatch({ log: () => engine.state.log, pullFrom: pullInBackground, now: monoMs })
+  const histories = new HistoryWatch({ log: () => engine.state.log, pullFrom: pullInBackground, now: monoMs })
   events.on('announcement', ({ peer, running, versions }) => {
-    if (overlay.connected().has(peer)) histories.told(peer, [running, ...versions])
+    if (overlay.connected().has(peer)) histories.check(peer, [running, ...versions])
   })
-  const headTopic = createHeadTopic({ overlay, network, trust, pullFrom, log })
+  const headTopic = new HeadTopic({ overlay, network, trust, pullFrom, log })
 
   return { trust, clocks, renewal, run, admission, announcements, sync, pullInBackground, histories, headTopic }
 }

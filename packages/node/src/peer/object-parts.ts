@@ -1,10 +1,10 @@
 import { defined, isVouchedCaller, type CodeRef } from '@instar/core'
-import { createBundleExchange } from '../bundles/bundle-exchange.js'
-import { createBundleStore } from '../bundles/bundle-store.js'
-import { createCleaner } from '../cleaning/cleaner.js'
-import { createGarbageCollection } from '../cleaning/collect-garbage.js'
+import { BundleExchange } from '../bundles/bundle-exchange.js'
+import { BundleStore } from '../bundles/bundle-store.js'
+import { Cleaner } from '../cleaning/cleaner.js'
+import { GarbageCollection } from '../cleaning/collect-garbage.js'
 import { askProbe } from '../health/ask-probe.js'
-import { createHealthWatch } from '../health/health-watch.js'
+import { HealthWatch } from '../health/health-watch.js'
 import { LoadWatch } from '../health/load-watch.js'
 import { createHostManager } from '../host/create-host-manager.js'
 import { FaultRecord } from '../host/fault-record.js'
@@ -14,21 +14,21 @@ import { rehearseState } from '../host/rehearse-state.js'
 import { SpentHost } from '../host/spent-host.js'
 import { createStateTables } from '../host/state-tables.js'
 import { CallTally } from '../metrics/call-tally.js'
-import { createPeerMetrics } from '../metrics/peer-metrics.js'
+import { PeerMetrics } from '../metrics/peer-metrics.js'
 import { Launcher } from '../program/process/launcher.js'
 import { ProgramRunner } from '../program/program-runner.js'
 import { CallerRecord } from '../rpc/caller-record.js'
 import { createRpc } from '../rpc/rpc.js'
 import { ScratchFolder } from '../store/scratch-folder.js'
-import { createTimerRunner } from '../timers/timer-runner.js'
+import { TimerRunner } from '../timers/timer-runner.js'
 import { monoMs, wallMs } from '../clock.js'
 import type { Foundation } from './foundation.js'
 import { helloOf } from './hello.js'
 import { measureMachine } from './machine.js'
 import type { NetworkParts } from './network-parts.js'
 import { OutgoingCalls } from './outgoing-calls.js'
-import { createPerformer } from './perform.js'
-import { createStateRehearsals, isStopped } from './state-rehearsals.js'
+import { Performer } from './perform.js'
+import { StateRehearsals, isStopped } from './state-rehearsals.js'
 import { StateSize } from '../store/state-size.js'
 
 export type ObjectParts = ReturnType<typeof createObjectParts>
@@ -49,21 +49,21 @@ function createHostParts(foundation: Foundation, { run }: NetworkParts) {
   const { network } = config
 
   // Code and state on disk
-  const bundles = createBundleStore({
+  const bundles = new BundleStore({
     directory: paths.bundles,
     onDamaged: (bundle, detail) => {
       log.error({ bundle, detail }, 'a bundle is damaged on disk and is fetched again')
       input({ fact: 'bundleLost', bundle })
     }
   })
-  const exchange = createBundleExchange({ store: bundles, overlay, refusals })
+  const exchange = new BundleExchange({ store: bundles, overlay, refusals })
   const modulePath = (ref: CodeRef): Promise<string> => bundles.modulePath(ref)
   const stateTables = createStateTables({ directory: paths.state, log, now: monoMs })
   const stateSize = new StateSize({ directory: paths.state, log, now: monoMs })
   const scratch = new ScratchFolder(paths.scratch)
 
   // The host process
-  const health = createHealthWatch({ state: () => engine.state, input, now: monoMs })
+  const health = new HealthWatch({ state: () => engine.state, input, now: monoMs })
   events.on('stateChanged', () => health.changed())
   const faultRecord = new FaultRecord(wallMs)
   events.on('fault', fault => faultRecord.add(fault))
@@ -139,7 +139,7 @@ function createCallParts(foundation: Foundation, parts: NetworkParts, { host, ou
   const { histories, pullInBackground, run } = parts
   const { network } = config
 
-  const timers = createTimerRunner({ engine, host, refuseCommands: () => run.refusal(), wallMs, log, signal })
+  const timers = new TimerRunner({ engine, host, refuseCommands: () => run.refusal(), wallMs, log, signal })
   events.on('timers', revisions => timers.changed(revisions))
   const tally = new CallTally()
   const callers = new CallerRecord(wallMs)
@@ -152,7 +152,7 @@ function createCallParts(foundation: Foundation, parts: NetworkParts, { host, ou
     onHigherVersion: pullInBackground,
     onHello: (peer, { role, versions }) => {
       if (role === 'peer')
-        histories.told(
+        histories.check(
           peer,
           versions.map(([version, chainId]) => ({ version, chainId }))
         )
@@ -172,7 +172,7 @@ function createCallParts(foundation: Foundation, parts: NetworkParts, { host, ou
     report: callsPerSecond => input({ fact: 'load', callsPerSecond }),
     now: monoMs
   })
-  const metrics = createPeerMetrics({
+  const metrics = new PeerMetrics({
     state: () => engine.state,
     routes: () => engine.routes(),
     hostStats: () => host.stats(),
@@ -192,14 +192,14 @@ function createEffectParts(foundation: Foundation, { announcements }: NetworkPar
   const { paths } = directory
   const { network } = config
 
-  const cleaner = createCleaner({
+  const cleaner = new Cleaner({
     ...{ bundles, host, paths, scratch, wallMs, log },
     onStates: states => input({ fact: 'oldStates', states })
   })
-  const garbage = createGarbageCollection({
+  const garbage = new GarbageCollection({
     ...{ state: () => engine.state, input, cleaner, bundles, host, paths, scratch, wallMs, monoMs }
   })
-  const stateRehearsals = createStateRehearsals({
+  const stateRehearsals = new StateRehearsals({
     rehearse: (plans, signal, onProgress) =>
       rehearseState({
         ...plans,
@@ -217,7 +217,7 @@ function createEffectParts(foundation: Foundation, { announcements }: NetworkPar
   })
   // If a version is halted, also end a rehearsal that an operator has started (P1).
   events.on('stateChanged', () => stateRehearsals.end(version => isStopped(engine.state, version)))
-  const performer = createPerformer({
+  const performer = new Performer({
     ...{ cleaner, bundles, exchange, host, stateRehearsals, announcements, input, log, wallMs, signal },
     compactJournal: () => engine.compact(),
     providers: () => [...overlay.neighbours()],

@@ -8,7 +8,7 @@ import { endOrphans } from '../host/host-record.js'
 import { readStateVersion } from '../host/state-version.js'
 import { readGenesisSeed, type GenesisSeed } from '../seed/genesis-seed.js'
 import { openDataDirectory } from '../store/data-directory.js'
-import { openJournal } from '../store/journal.js'
+import { Journal } from '../store/journal.js'
 import { instarVersion } from '../version.js'
 import { openOnlineSigner } from '../trust/online-signer.js'
 import { openLog } from './log.js'
@@ -32,7 +32,7 @@ export async function createPeer(options: PeerOptions): Promise<Peer> {
   const directory = await openDataDirectory(options.dataDirectory)
   try {
     await config.save()
-    const journal = await openJournal(directory.paths.journal)
+    const journal = await Journal.open(directory.paths.journal)
     const log = options.log ?? openLog(directory.paths.log)
     const stopping = new AbortController()
     const { signal } = stopping

@@ -48,199 +48,171 @@ export interface PerformInit {
   readonly onPause: (version: number | undefined, pauseMs: number) => void
 }
 
-export interface Performer {
-  /** Starts an action that the core has decided on. When it is finished, `input` gets its result. */
-  perform(effect: Effect): void
-  readonly fetches: ReadonlyMap<string, FetchProgress>
-}
-
 /**
  * Carries out the actions (effects) that the core has decided on (§11). Every action can safely be repeated. If the peer is stopping,
  * results are dropped.
  */
-export function createPerformer(init: PerformInit): Performer {
-  const { input, log, signal } = init
-  const fetches = new Map<string, FetchProgress>()
+export class Performer {
+  readonly #init: PerformInit
+  readonly #fetches = new Map<string, FetchProgress>()
   /** The running actions that the core can cancel, by id. */
-  const underWay = new Map<number, AbortController>()
+  readonly #underWay = new Map<number, AbortController>()
+  readonly #sandbox = new ScheduleSandbox()
 
-  const done = (id: number, outcome: Outcome): void => {
-    if (!signal.aborted) input({ fact: 'done', id, outcome })
+  constructor(init: PerformInit) {
+    this.#init = init
   }
 
-  async function cancellable<T>(id: number, work: (cancelled: AbortSignal) => Promise<T>): Promise<T> {
+  get fetches(): ReadonlyMap<string, FetchProgress> {
+    return this.#fetches
+  }
+
+  /** Starts an action that the core has decided on. When it is finished, `input` gets its result. */
+  perform(effect: Effect): void {
+    this.#start(effect)?.catch((thrown: unknown) => {
+      // Expected failures are reported as results, so this error is a bug. End the process. Otherwise the core would wait for the result
+      // for ever.
+      this.#init.log.fatal({ err: thrown, effect: effect.effect }, 'an effect failed because of a bug')
+      throw thrown
+    })
+  }
+
+  /** Returns undefined for an effect that has no result. */
+  #start(effect: Effect): Promise<void> | undefined {
+    const { probe, compactJournal, cleaner, announcements } = this.#init
+    switch (effect.effect) {
+      case 'fetchBundle':
+        return this.#fetchBundle(effect.id, effect.bundle)
+      case 'preflight':
+        return this.#preflight(effect.id, effect.code)
+      case 'rehearse':
+        return this.#cancellable(effect.id, cancelled => this.#rehearse(effect.id, effect.plans, cancelled))
+      case 'rehearseState':
+        return this.#cancellable(effect.id, cancelled => this.#rehearseState(effect, cancelled))
+      case 'switchHost':
+        return this.#cancellable(effect.id, cancelled => this.#switchHost(effect, cancelled))
+      case 'cancelSwitch':
+      case 'cancelRehearsal':
+        this.#underWay.get(effect.id)?.abort()
+        return undefined
+      case 'evaluateSchedule':
+        return evaluateSchedule(effect.schedule.strategy, effect.inputs, this.#decide).then(outcome =>
+          this.#done(effect.id, outcome)
+        )
+      case 'probe':
+        return probe(effect).then(outcome => this.#done(effect.id, outcome))
+      case 'clean':
+        compactJournal()
+        return cleaner.clean(effect).then(() => this.#done(effect.id, { of: 'clean', ok: true }))
+      case 'announce':
+        announcements.announce(effect.content)
+        return undefined
+      case 'forgetPeers':
+        void announcements.forget(effect.peers)
+        return undefined
+      case 'persist':
+      case 'wake':
+        // The engine performs these effects itself.
+        return undefined
+    }
+  }
+
+  #done(id: number, outcome: Outcome): void {
+    if (!this.#init.signal.aborted) this.#init.input({ fact: 'done', id, outcome })
+  }
+
+  async #cancellable<T>(id: number, work: (cancelled: AbortSignal) => Promise<T>): Promise<T> {
     const cancel = new AbortController()
-    underWay.set(id, cancel)
-    return work(cancel.signal).finally(() => underWay.delete(id))
+    this.#underWay.set(id, cancel)
+    return work(cancel.signal).finally(() => this.#underWay.delete(id))
   }
 
-  const fetchBundle = async (id: number, bundle: string): Promise<void> => {
-    init.cleaner.wanted(bundle)
-    if (init.bundles.has(bundle)) {
-      done(id, { of: 'fetchBundle', ok: true })
+  async #fetchBundle(id: number, bundle: string): Promise<void> {
+    const { cleaner, bundles, exchange, providers, searchProviders, signal, log } = this.#init
+    cleaner.wanted(bundle)
+    if (bundles.has(bundle)) {
+      this.#done(id, { of: 'fetchBundle', ok: true })
       return
     }
     try {
-      await init.exchange.fetch(bundle, {
-        providers: init.providers,
-        search: init.searchProviders,
+      await exchange.fetch(bundle, {
+        providers,
+        search: searchProviders,
         signal,
-        onProgress: progress => fetches.set(bundle, progress),
+        onProgress: progress => this.#fetches.set(bundle, progress),
         onLiar: (peer, detail) => log.warn({ peer, bundle, detail }, 'a peer sent bytes that are not the bundle')
       })
-      done(id, { of: 'fetchBundle', ok: true })
+      this.#done(id, { of: 'fetchBundle', ok: true })
     } catch (thrown) {
-      done(id, { of: 'fetchBundle', ok: false, cause: messageOf(thrown), transient: true })
+      this.#done(id, { of: 'fetchBundle', ok: false, cause: messageOf(thrown), transient: true })
     } finally {
-      fetches.delete(bundle)
+      this.#fetches.delete(bundle)
     }
   }
 
-  const preflight = async (id: number, code: readonly CodeRef[]): Promise<void> => {
+  async #preflight(id: number, code: readonly CodeRef[]): Promise<void> {
     for (const ref of code) {
       // If a bundle is damaged, the store moves it aside and reports it as lost. The core then fetches it again.
-      await init.bundles.modulePath(ref).catch((thrown: unknown) => log.warn({ err: thrown }, 'a bundle is damaged'))
+      await this.#init.bundles
+        .modulePath(ref)
+        .catch((thrown: unknown) => this.#init.log.warn({ err: thrown }, 'a bundle is damaged'))
     }
-    done(id, { of: 'preflight', ok: true, facts: await init.measure() })
+    this.#done(id, { of: 'preflight', ok: true, facts: await this.#init.measure() })
   }
 
-  const rehearse = async (id: number, plans: readonly HostPlan[], cancelled: AbortSignal): Promise<void> => {
-    const result = await init.rehearse(plans, AbortSignal.any([signal, cancelled]))
+  async #rehearse(id: number, plans: readonly HostPlan[], cancelled: AbortSignal): Promise<void> {
+    const result = await this.#init.rehearse(plans, AbortSignal.any([this.#init.signal, cancelled]))
     if (cancelled.aborted) return
     if (result.ok) {
-      done(id, { of: 'rehearse', ok: true })
+      this.#done(id, { of: 'rehearse', ok: true })
       return
     }
     const { error } = result
-    done(id, { of: 'rehearse', ok: false, ...failureOf(error) })
+    this.#done(id, { of: 'rehearse', ok: false, ...failureOf(error) })
   }
 
-  const rehearseState = async (
+  async #rehearseState(
     { id, version, plan, back, roundTrip }: Extract<Effect, { effect: 'rehearseState' }>,
     cancelled: AbortSignal
-  ): Promise<void> => {
-    const result = await init.stateRehearsals.run(
+  ): Promise<void> {
+    const result = await this.#init.stateRehearsals.run(
       version,
       { plan, ...defined({ back, roundTrip }) },
-      AbortSignal.any([signal, cancelled])
+      AbortSignal.any([this.#init.signal, cancelled])
     )
-    if (!cancelled.aborted) done(id, toOutcome(result, init.wallMs()))
+    if (!cancelled.aborted) this.#done(id, toOutcome(result, this.#init.wallMs()))
   }
 
-  const switchHost = async (
+  async #switchHost(
     { id, plan, version }: Extract<Effect, { effect: 'switchHost' }>,
     cancelled: AbortSignal
-  ): Promise<void> => {
-    const result = await init.host.switchHost(plan, {
+  ): Promise<void> {
+    const { host, onStage, onPause, signal, input, log } = this.#init
+    const result = await host.switchHost(plan, {
       // A stopping peer does not cancel the switch here, because `HostManager.stop` does so.
       signal: cancelled,
       onStage: (stage, detail) => {
-        init.onStage(version, detail)
+        onStage(version, detail)
         if (!signal.aborted) input({ fact: 'switchStage', id, stage })
       }
     })
-    init.onPause(version, result.timings.pauseMs)
+    onPause(version, result.timings.pauseMs)
     if (result.ok) {
       const building = [...result.building.keys()]
-      done(id, { of: 'switchHost', ok: true, stateVersion: result.meta.current, building })
+      this.#done(id, { of: 'switchHost', ok: true, stateVersion: result.meta.current, building })
       // Report the old states after the switch result, because measuring their sizes is slow.
-      const states = await init.host.keepStates('all')
+      const states = await host.keepStates('all')
       if (states !== undefined && !signal.aborted) input({ fact: 'oldStates', states })
       return
     }
     log.warn({ plan: plan.plan, stage: result.stage, err: result.error }, 'the host could not be switched')
     const { error, stage, restored } = result
     const stateVersion = result.stateVersion ?? result.meta?.current
-    done(id, { of: 'switchHost', ok: false, stage, restored, stateVersion, ...failureOf(error) })
+    this.#done(id, { of: 'switchHost', ok: false, stage, restored, stateVersion, ...failureOf(error) })
   }
 
-  const sandbox = new ScheduleSandbox()
-  const decide = async (code: CodeRef, inputs: ScheduleInputs): Promise<ScheduleDecision> =>
-    sandbox.decide(await readFile(await init.bundles.modulePath(code), 'utf8'), inputs)
-
-  const run = (effect: Effect, work: Promise<void>): void => {
-    work.catch((thrown: unknown) => {
-      // Expected failures are reported as results, so this error is a bug. End the process. Otherwise the core would wait for the result
-      // for ever.
-      log.fatal({ err: thrown, effect: effect.effect }, 'an effect failed because of a bug')
-      throw thrown
-    })
-  }
-
-  return {
-    fetches,
-    perform(effect) {
-      switch (effect.effect) {
-        case 'fetchBundle': {
-          run(effect, fetchBundle(effect.id, effect.bundle))
-          return
-        }
-        case 'preflight': {
-          run(effect, preflight(effect.id, effect.code))
-          return
-        }
-        case 'rehearse': {
-          run(
-            effect,
-            cancellable(effect.id, cancelled => rehearse(effect.id, effect.plans, cancelled))
-          )
-          return
-        }
-        case 'rehearseState': {
-          run(
-            effect,
-            cancellable(effect.id, cancelled => rehearseState(effect, cancelled))
-          )
-          return
-        }
-        case 'switchHost': {
-          run(
-            effect,
-            cancellable(effect.id, cancelled => switchHost(effect, cancelled))
-          )
-          return
-        }
-        case 'cancelSwitch':
-        case 'cancelRehearsal':
-          underWay.get(effect.id)?.abort()
-          return
-        case 'evaluateSchedule': {
-          run(
-            effect,
-            evaluateSchedule(effect.schedule.strategy, effect.inputs, decide).then(outcome => done(effect.id, outcome))
-          )
-          return
-        }
-        case 'probe': {
-          run(
-            effect,
-            init.probe(effect).then(outcome => done(effect.id, outcome))
-          )
-          return
-        }
-        case 'clean': {
-          init.compactJournal()
-          run(
-            effect,
-            init.cleaner.clean(effect).then(() => done(effect.id, { of: 'clean', ok: true }))
-          )
-          return
-        }
-        case 'announce': {
-          init.announcements.announce(effect.content)
-          return
-        }
-        case 'forgetPeers': {
-          void init.announcements.forget(effect.peers)
-          return
-        }
-        case 'persist':
-        case 'wake':
-          // The engine performs these effects itself.
-          return
-      }
-    }
-  }
+  readonly #decide = async (code: CodeRef, inputs: ScheduleInputs): Promise<ScheduleDecision> =>
+    this.#sandbox.decide(await readFile(await this.#init.bundles.modulePath(code), 'utf8'), inputs)
 }
 
 /** If the error names the version whose transform failed, returns that version. */

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { openDataDirectory } from '../store/data-directory.js'
-import { openJournal } from '../store/journal.js'
+import { Journal } from '../store/journal.js'
 import { resetPeer } from './reset-peer.js'
 
 const now = (): number => Date.parse('2026-02-01T10:20:30.000Z')
@@ -23,7 +23,7 @@ async function make(others: number): Promise<string> {
   await directory.store.writeKnownPeers(
     Array.from({ length: others }, (_, i) => ({ peer: `peer${i}`, addresses: [], lastSeenMs: 0 }))
   )
-  const journal = await openJournal(directory.paths.journal)
+  const journal = await Journal.open(directory.paths.journal)
   await journal.append([{ type: 'began', body: {} }])
   await journal.close()
   await mkdir(directory.paths.state)
@@ -44,7 +44,7 @@ it('moves state and journal to another folder, keeps the identity, and lets the 
   expect(await readFile(join(reset.aside, 'state', 'orders'), 'utf8')).toBe('all of them')
   expect(await readFile(join(dataDirectory, 'identity.key'))).toEqual(key)
   expect(await readdir(dataDirectory)).not.toContain('state')
-  const journal = await openJournal(join(dataDirectory, 'journal'))
+  const journal = await Journal.open(join(dataDirectory, 'journal'))
   expect(journal.records).toEqual([{ type: 'reset', body: { atMs: now() } }])
   await journal.close()
   // The first reset leaves only a new journal, so the second reset has nothing else to move.

@@ -7,7 +7,7 @@ import { openDataDirectory } from '../store/data-directory.js'
 import { dataPaths } from '../store/data-paths.js'
 import { errorCodeOf, onDisk } from '../store/disk-errors.js'
 import { syncDirectory } from '../store/durable-file.js'
-import { openJournal } from '../store/journal.js'
+import { Journal } from '../store/journal.js'
 import { isThere } from '../store/path-errors.js'
 
 export interface PeerReset {
@@ -55,7 +55,7 @@ export async function resetPeer({ dataDirectory, now = Date.now }: ResetInit): P
     })
     const joinsAsNewcomer = (await store.readKnownPeers()).length > 0
     if (joinsAsNewcomer) {
-      const journal = await openJournal(paths.journal)
+      const journal = await Journal.open(paths.journal)
       try {
         await journal.append([toRecord({ type: 'reset', atMs: at.getTime() })])
       } finally {

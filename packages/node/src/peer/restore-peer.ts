@@ -16,8 +16,8 @@ import { toEntries, toRecord } from '../engine/engine.js'
 import { readStateVersion } from '../host/state-version.js'
 import { readGenesisSeed } from '../seed/genesis-seed.js'
 import { openDataDirectory, type DataDirectory } from '../store/data-directory.js'
-import { openJournal, type OpenJournal } from '../store/journal.js'
-import { createTrustService } from '../trust/trust-service.js'
+import { Journal } from '../store/journal.js'
+import { TrustService } from '../trust/trust-service.js'
 import { coreConfig, toCoreFact } from './facts.js'
 import { openLog } from './log.js'
 import { settleConfig } from './options.js'
@@ -60,7 +60,7 @@ export async function restorePeer(
   const directory = await openDataDirectory(dataDirectory, { now })
   const tables = new WholeTables()
   try {
-    const journal = await openJournal(directory.paths.journal)
+    const journal = await Journal.open(directory.paths.journal)
     try {
       const peer = peerIdFromPrivateKey(directory.identity).toString()
       const { state, entries } = await settled({ peer, config, seed, directory, journal, tables, nowMs: now() })
@@ -99,7 +99,7 @@ interface SettledInit {
   readonly config: Awaited<ReturnType<typeof settleConfig>>
   readonly seed: Awaited<ReturnType<typeof readGenesisSeed>>
   readonly directory: DataDirectory
-  readonly journal: OpenJournal
+  readonly journal: Journal
   readonly tables: WholeTables
   readonly nowMs: number
 }
@@ -117,7 +117,7 @@ async function settled({ peer, config, seed, directory, journal, tables, nowMs }
     state = taken.state
     for (const effect of taken.effects) if (effect.effect === 'persist') entries.push(...effect.entries)
   }
-  const trust = createTrustService({
+  const trust = new TrustService({
     network: config.network,
     ...defined({ documents: seed && [...seed.documents, seed.descriptor] }),
     store,

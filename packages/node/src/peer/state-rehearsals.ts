@@ -13,20 +13,6 @@ import type { Engine } from '../engine/engine.js'
 import type { StateRehearsalProgress, StateRehearsalResult } from '../host/rehearse-state.js'
 import { monoMs, wallMs } from '../clock.js'
 
-/** Tries upgrades on a copy of the state, one at a time. Several callers can wait for the same rehearsal. */
-export interface StateRehearsals {
-  /**
-   * Starts a rehearsal, or joins a running rehearsal of the same upgrade. Never rejects.
-   *
-   * @param signal - aborts when this caller no longer needs the result. The rehearsal is cancelled once all callers have aborted.
-   */
-  run(version: number, plans: Plans, signal: AbortSignal): Promise<StateRehearsalResult>
-  readonly underWay: { readonly version: number; readonly progress: StateRehearsalProgress | undefined } | undefined
-  /** Cancels the running rehearsal if `isUnwanted` is true for its version. */
-  end(isUnwanted: (version: number) => boolean): void
-  stop(): Promise<void>
-}
-
 type Plans = Pick<RehearsedPlans, 'plan' | 'back' | 'roundTrip'>
 
 export interface StateRehearsalsInit {
@@ -48,17 +34,64 @@ interface UnderWay {
   progress: StateRehearsalProgress | undefined
 }
 
-export function createStateRehearsals({ rehearse, onProgress }: StateRehearsalsInit): StateRehearsals {
-  let underWay: UnderWay | undefined
+/** Tries upgrades on a copy of the state, one at a time. Several callers can wait for the same rehearsal. */
+export class StateRehearsals {
+  readonly #init: StateRehearsalsInit
+  #underWay: UnderWay | undefined
 
-  function begin(version: number, plans: Plans): UnderWay {
+  constructor(init: StateRehearsalsInit) {
+    this.#init = init
+  }
+
+  /**
+   * Starts a rehearsal, or joins a running rehearsal of the same upgrade. Never rejects.
+   *
+   * @param signal - aborts when this caller no longer needs the result. The rehearsal is cancelled once all callers have aborted.
+   */
+  async run(version: number, plans: Plans, signal: AbortSignal): Promise<StateRehearsalResult> {
+    const other = this.#underWay
+    if (other !== undefined && (other.chainId !== plans.plan.object.chainId || other.cancel.signal.aborted))
+      return notNow(`The upgrade to version ${other.version} is being rehearsed: try again when that has ended.`)
+    const mine = other ?? this.#begin(version, plans)
+    mine.waiting++
+    const gone = Promise.withResolvers<StateRehearsalResult>()
+    const leave = (): void => {
+      if (--mine.waiting === 0) mine.cancel.abort()
+      gone.resolve(notNow(`The rehearsal of version ${version} was cancelled.`))
+    }
+    if (signal.aborted) leave()
+    else signal.addEventListener('abort', leave, { once: true })
+    try {
+      return await Promise.race([mine.result, gone.promise])
+    } finally {
+      signal.removeEventListener('abort', leave)
+    }
+  }
+
+  get underWay(): { readonly version: number; readonly progress: StateRehearsalProgress | undefined } | undefined {
+    return this.#underWay
+  }
+
+  /** Cancels the running rehearsal if `isUnwanted` is true for its version. */
+  end(isUnwanted: (version: number) => boolean): void {
+    if (this.#underWay !== undefined && isUnwanted(this.#underWay.version)) this.#underWay.cancel.abort()
+  }
+
+  async stop(): Promise<void> {
+    this.#underWay?.cancel.abort()
+    await this.#underWay?.result
+  }
+
+  #begin(version: number, plans: Plans): UnderWay {
     const cancel = new AbortController()
-    const result = rehearse(plans, cancel.signal, progress => {
-      begun.progress = progress
-      onProgress(version, progress)
-    }).finally(() => {
-      if (underWay === begun) underWay = undefined
-    })
+    const result = this.#init
+      .rehearse(plans, cancel.signal, progress => {
+        begun.progress = progress
+        this.#init.onProgress(version, progress)
+      })
+      .finally(() => {
+        if (this.#underWay === begun) this.#underWay = undefined
+      })
     const begun: UnderWay = {
       version,
       chainId: plans.plan.object.chainId,
@@ -67,40 +100,8 @@ export function createStateRehearsals({ rehearse, onProgress }: StateRehearsalsI
       waiting: 0,
       progress: undefined
     }
-    underWay = begun
+    this.#underWay = begun
     return begun
-  }
-
-  return {
-    async run(version, plans, signal) {
-      const other = underWay
-      if (other !== undefined && (other.chainId !== plans.plan.object.chainId || other.cancel.signal.aborted))
-        return notNow(`The upgrade to version ${other.version} is being rehearsed: try again when that has ended.`)
-      const mine = other ?? begin(version, plans)
-      mine.waiting++
-      const gone = Promise.withResolvers<StateRehearsalResult>()
-      const leave = (): void => {
-        if (--mine.waiting === 0) mine.cancel.abort()
-        gone.resolve(notNow(`The rehearsal of version ${version} was cancelled.`))
-      }
-      if (signal.aborted) leave()
-      else signal.addEventListener('abort', leave, { once: true })
-      try {
-        return await Promise.race([mine.result, gone.promise])
-      } finally {
-        signal.removeEventListener('abort', leave)
-      }
-    },
-    get underWay() {
-      return underWay
-    },
-    end(isUnwanted) {
-      if (underWay !== undefined && isUnwanted(underWay.version)) underWay.cancel.abort()
-    },
-    async stop() {
-      underWay?.cancel.abort()
-      await underWay?.result
-    }
   }
 }
 

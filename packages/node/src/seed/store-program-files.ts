@@ -1,6 +1,6 @@
 import { join } from 'node:path'
 import type { Manifest } from '@instar/core'
-import { createBundleStore } from '../bundles/bundle-store.js'
+import { BundleStore } from '../bundles/bundle-store.js'
 import { bundlesFolderOf } from '../store/data-paths.js'
 
 /**
@@ -17,7 +17,7 @@ export async function storeProgramFiles(
     folder
   }: { readonly manifest: Manifest; readonly manifestBytes: Uint8Array; readonly folder: string }
 ): Promise<void> {
-  const store = createBundleStore({ directory: bundlesFolderOf(dataDirectory) })
+  const store = new BundleStore({ directory: bundlesFolderOf(dataDirectory) })
   await store.start()
   const copies = new Map(manifest.files.map(file => [file.sha256, join(folder, file.path)]))
   await (await store.openPartial(manifestBytes, copies)).finish()

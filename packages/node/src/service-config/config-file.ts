@@ -9,40 +9,49 @@ import { isThere } from '../store/path-errors.js'
 const valuesMax = 256
 
 /** The stored configuration values of the service. */
-export interface ConfigFile {
-  readonly values: ConfigValues
-  /** The names of the values, sorted. */
-  names(): string[]
-  /** Returns the values after a change, without storing them. @throws InstarError BadInput */
-  after(change: ConfigChange): ConfigValues
-  /** Replaces all values in one atomic step. The caller must hold the lock of the data directory. */
-  write(values: ConfigValues): Promise<void>
-}
+export class ConfigFile {
+  readonly #path: string
+  #values: ConfigValues
 
-/** Reads the file. A missing file contains no values. @throws InstarError BadConfig */
-export async function openConfigFile(path: string): Promise<ConfigFile> {
-  let values = (await isThere(path)) ? toValues(await onDisk(path, () => readFile(path, 'utf8')), path) : {}
-  return {
-    get values() {
-      return values
-    },
-    names: () => Object.keys(values).sort(),
-    after({ set = {}, unset = [] }) {
-      const unknown = unset.find(name => !Object.hasOwn(values, name))
-      if (unknown !== undefined)
-        throw new InstarError('BadInput', `${unknown} is not set at this peer: \`instar config list\` shows the names.`)
-      const entries = Object.entries({ ...values, ...set }).filter(([name]) => !unset.includes(name))
-      if (entries.length > valuesMax)
-        throw new InstarError(
-          'BadInput',
-          `A peer stores at most ${valuesMax} values: remove some with \`instar config unset\`.`
-        )
-      return Object.fromEntries(entries)
-    },
-    async write(next) {
-      await onDisk(path, () => replaceFile(path, Buffer.from(`${JSON.stringify(next, undefined, 2)}\n`), 0o600))
-      values = next
-    }
+  private constructor(path: string, values: ConfigValues) {
+    this.#path = path
+    this.#values = values
+  }
+
+  /** Reads the file. A missing file contains no values. @throws InstarError BadConfig */
+  static async open(path: string): Promise<ConfigFile> {
+    const values = (await isThere(path)) ? toValues(await onDisk(path, () => readFile(path, 'utf8')), path) : {}
+    return new ConfigFile(path, values)
+  }
+
+  get values(): ConfigValues {
+    return this.#values
+  }
+
+  /** The names of the values, sorted. */
+  names(): string[] {
+    return Object.keys(this.#values).sort()
+  }
+
+  /** Returns the values after a change, without storing them. @throws InstarError BadInput */
+  after({ set = {}, unset = [] }: ConfigChange): ConfigValues {
+    const unknown = unset.find(name => !Object.hasOwn(this.#values, name))
+    if (unknown !== undefined)
+      throw new InstarError('BadInput', `${unknown} is not set at this peer: \`instar config list\` shows the names.`)
+    const entries = Object.entries({ ...this.#values, ...set }).filter(([name]) => !unset.includes(name))
+    if (entries.length > valuesMax)
+      throw new InstarError(
+        'BadInput',
+        `A peer stores at most ${valuesMax} values: remove some with \`instar config unset\`.`
+      )
+    return Object.fromEntries(entries)
+  }
+
+  /** Replaces all values in one atomic step. The caller must hold the lock of the data directory. */
+  async write(values: ConfigValues): Promise<void> {
+    const bytes = Buffer.from(`${JSON.stringify(values, undefined, 2)}\n`)
+    await onDisk(this.#path, () => replaceFile(this.#path, bytes, 0o600))
+    this.#values = values
   }
 }
 

@@ -3,7 +3,7 @@ import type { ConfigChange, ConfigReport } from '../control/schema/service-confi
 import { openDataDirectory } from '../store/data-directory.js'
 import { dataPaths } from '../store/data-paths.js'
 import { isThere } from '../store/path-errors.js'
-import { openConfigFile } from './config-file.js'
+import { ConfigFile } from './config-file.js'
 
 /**
  * Lists the configuration values of a peer that is not running, after an optional change. The peer validates the values at its next start.
@@ -19,7 +19,7 @@ export async function stoppedPeerConfig(dataDirectory: string, change?: ConfigCh
     )
   const locked = change === undefined || change.dryRun === true ? undefined : await openDataDirectory(dataDirectory)
   try {
-    const file = await openConfigFile(paths.serviceConfig)
+    const file = await ConfigFile.open(paths.serviceConfig)
     const values = file.after(change ?? {})
     if (locked !== undefined) await file.write(values)
     return { names: file.names(), pending: 'The peer is not running. It checks the values when it starts.' }

@@ -57,7 +57,10 @@ export class EventFeed {
 
   statusChanged(): void {
     if (this.#listeners.size > 0)
-      this.#timer ??= setTimeout(() => this.#look(), Math.max(statusEveryMs, this.#dueMs - this.#init.monoMs())).unref()
+      this.#timer ??= setTimeout(
+        () => this.#sendChanges(),
+        Math.max(statusEveryMs, this.#dueMs - this.#init.monoMs())
+      ).unref()
   }
 
   close(): void {
@@ -92,7 +95,7 @@ export class EventFeed {
     this.#send({ type: 'peer', at: this.#now(), peer })
   }
 
-  #look(): void {
+  #sendChanges(): void {
     this.#timer = undefined
     this.#dueMs = this.#init.monoMs() + Math.max(statusEveryMs, msForEachPeer * this.#init.state().roster.size)
     this.#reportPhases(this.#init.monoMs() >= this.#reasonsDueMs)

@@ -6,7 +6,7 @@ import fc from 'fast-check'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { propertyRuns } from '../../../../test/property-budget.js'
 import { openDataDirectory } from './data-directory.js'
-import { openJournal } from './journal.js'
+import { Journal } from './journal.js'
 
 // Changes single bits in the files of a data directory, and then opens it. The state of the service has its own tests: level-table.test.ts
 // and level-log.test.ts in the simulator runtime.
@@ -21,7 +21,7 @@ let truth: unknown
 async function found(root: string): Promise<unknown> {
   const directory = await openDataDirectory(root)
   try {
-    const journal = await openJournal(directory.paths.journal)
+    const journal = await Journal.open(directory.paths.journal)
     await journal.close()
     const { identity, bootEpoch, store, audit } = directory
     return {
@@ -56,7 +56,7 @@ beforeAll(async () => {
   // Open the directory several times. Each time, LevelDB moves records from its log to a table file, so both kinds of files exist.
   for (let start = 1; start <= 3; start++) {
     const directory = await openDataDirectory(written, { now: () => start })
-    const journal = await openJournal(directory.paths.journal)
+    const journal = await Journal.open(directory.paths.journal)
     await journal.append([{ type: 'start', body: { start } }])
     await journal.close()
     const documents = ['root', `targets ${start}`].map(text => {

@@ -7,7 +7,7 @@ import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { openDataDirectory } from './data-directory.js'
-import { openJournal } from './journal.js'
+import { Journal } from './journal.js'
 
 const writer = fileURLToPath(new URL('../../test/store-writer.mjs', import.meta.url))
 let root: string
@@ -73,7 +73,7 @@ test('loses no acknowledged write when its process is killed, and can be opened 
       if (started === rounds) child.kill('SIGKILL')
     }
     const directory = await openDataDirectory(root)
-    const journal = await openJournal(directory.paths.journal)
+    const journal = await Journal.open(directory.paths.journal)
     const trust = await directory.store.readTrust()
     const round = (journal.records.at(-1)?.body as { round: number }).round
     expect(round).toBeGreaterThanOrEqual(done)

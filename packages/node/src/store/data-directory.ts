@@ -2,13 +2,13 @@ import { chmod, mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { defined, InstarError } from '@instar/core'
 import type { PrivateKey } from '@libp2p/interface'
-import { openAuditLog, type AuditLog } from '../audit/audit-log.js'
+import { AuditLog } from '../audit/audit-log.js'
 import { dataPaths, type DataPaths } from './data-paths.js'
 import { isLocked, onDisk, toDiskError } from './disk-errors.js'
 import { syncDirectory } from './durable-file.js'
 import { readOrMakeIdentity } from './identity.js'
 import { assertNotRootIn } from './path-errors.js'
-import { openStore, type Store } from './store.js'
+import { Store } from './store.js'
 
 /** An open data directory, locked by this process. */
 export interface DataDirectory {
@@ -48,7 +48,7 @@ export async function openDataDirectory(
     await onDisk(pidPath(paths), () => writeFile(pidPath(paths), `${process.pid}\n`, { mode: 0o600 }))
     const identity = await readOrMakeIdentity(paths.identityKey)
     const bootEpoch = await nextBootEpoch(store)
-    const audit = await openAuditLog({ directory: paths.audit, store, now: options.now ?? Date.now })
+    const audit = await AuditLog.open({ directory: paths.audit, store, now: options.now ?? Date.now })
     return {
       ...{ paths, identity, bootEpoch, store, audit },
       keepEpoch: epoch => writeBootEpoch(store, epoch),
@@ -68,7 +68,7 @@ async function makeDirectory(root: string): Promise<void> {
 
 async function lockedStore(paths: DataPaths): Promise<Store> {
   try {
-    return await openStore(paths.store)
+    return await Store.open(paths.store)
   } catch (thrown) {
     // If another process is writing to the database, files can disappear while this process reads them.
     const isInUse = isLocked(thrown) || (thrown instanceof InstarError && thrown.code === 'DataDirectoryInUse')

@@ -12,12 +12,6 @@ export interface FreeSpaceInit {
   readonly freeSpace?: FreeSpace
 }
 
-interface FreeSpaceWatch {
-  /** Checks that enough space stays free after a write of this size. @throws InstarError DiskFull */
-  assertRoomFor(bytes: number, what: string): Promise<void>
-  stop(): void
-}
-
 const checkEveryMs = 500
 const mebibyte = 1024 * 1024
 
@@ -25,35 +19,43 @@ const mebibyte = 1024 * 1024
  * Monitors free disk space during an optional task, such as a rehearsal, so that the task can be stopped before it fills the service's
  * disk.
  */
-export function watchFreeSpace({
-  folder,
-  leaveFreeBytes,
-  onShort,
-  freeSpace = freeBytes
-}: FreeSpaceInit): FreeSpaceWatch {
-  const check = async (): Promise<void> => {
+export class FreeSpaceWatch {
+  readonly #init: FreeSpaceInit
+  readonly #timer: NodeJS.Timeout
+
+  constructor(init: FreeSpaceInit) {
+    this.#init = init
+    // If the free space cannot be measured, the task continues. If the disk becomes full, the task's writes fail.
+    this.#timer = setInterval(() => void this.#check().catch(() => undefined), checkEveryMs)
+  }
+
+  /** Checks that enough space stays free after a write of this size. @throws InstarError DiskFull */
+  async assertRoomFor(bytes: number, what: string): Promise<void> {
+    const { freeSpace = freeBytes, folder, leaveFreeBytes } = this.#init
     const free = await freeSpace(folder)
-    if (free < leaveFreeBytes) stopWith(shortage(`only ${mebibytes(free)} are free`))
+    if (free < bytes + leaveFreeBytes)
+      throw this.#shortage(`${what} needs ${mebibytes(bytes)} and ${mebibytes(free)} are free`)
   }
-  // If the free space cannot be measured, the task continues. If the disk becomes full, the task's writes fail.
-  const timer = setInterval(() => void check().catch(() => undefined), checkEveryMs)
-  const stopWith = (error: InstarError): void => {
-    clearInterval(timer)
-    onShort(error)
+
+  stop(): void {
+    clearInterval(this.#timer)
   }
-  const shortage = (why: string): InstarError =>
-    new InstarError(
+
+  async #check(): Promise<void> {
+    const { freeSpace = freeBytes, folder, leaveFreeBytes } = this.#init
+    const free = await freeSpace(folder)
+    if (free >= leaveFreeBytes) return
+    this.stop()
+    this.#init.onShort(this.#shortage(`only ${mebibytes(free)} are free`))
+  }
+
+  #shortage(why: string): InstarError {
+    const { folder, leaveFreeBytes } = this.#init
+    return new InstarError(
       'DiskFull',
       `The disk that holds ${folder} is nearly full: ${why}, and ${mebibytes(leaveFreeBytes)} are reserved for the running service. Free some space.`,
       { detail: { path: folder } }
     )
-  return {
-    async assertRoomFor(bytes, what) {
-      const free = await freeSpace(folder)
-      if (free < bytes + leaveFreeBytes)
-        throw shortage(`${what} needs ${mebibytes(bytes)} and ${mebibytes(free)} are free`)
-    },
-    stop: () => clearInterval(timer)
   }
 }
 

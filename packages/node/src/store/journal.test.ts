@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { openJournal, type JournalEntry } from './journal.js'
+import { Journal, type JournalEntry } from './journal.js'
 
 const fullDisk = fileURLToPath(new URL('../../test/full-disk.mjs', import.meta.url))
 let folder: string
@@ -19,14 +19,14 @@ afterEach(() => rm(folder, { recursive: true, force: true }))
 const entry = (n: number): JournalEntry => ({ type: 'n', body: { n } })
 
 async function entriesIn(file: string): Promise<readonly JournalEntry[]> {
-  const journal = await openJournal(file)
+  const journal = await Journal.open(file)
   await journal.close()
   return journal.records
 }
 
 test('keeps all entries in order after being reopened many times', async () => {
   for (const n of [0, 2, 4]) {
-    const journal = await openJournal(path)
+    const journal = await Journal.open(path)
     await Promise.all([journal.append([entry(n)]), journal.append([entry(n + 1)])])
     expect(journal.bytes).toBe((await stat(path)).size)
     await journal.close()
@@ -35,7 +35,7 @@ test('keeps all entries in order after being reopened many times', async () => {
 })
 
 test('replaces its entries when compacted, and appends after them', async () => {
-  const journal = await openJournal(path)
+  const journal = await Journal.open(path)
   await journal.append([entry(0), entry(1), entry(2)])
   const before = journal.bytes
   await journal.compact([entry(9)])
@@ -46,7 +46,7 @@ test('replaces its entries when compacted, and appends after them', async () => 
 })
 
 test('keeps the old file if a compaction was killed before its rename', async () => {
-  const journal = await openJournal(path)
+  const journal = await Journal.open(path)
   await journal.append([entry(0)])
   await journal.close()
   await writeFile(`${path}.new`, 'half a file')
@@ -55,7 +55,7 @@ test('keeps the old file if a compaction was killed before its rename', async ()
 })
 
 test('cuts off an incomplete last record of any length and appends after the complete ones', async () => {
-  const journal = await openJournal(path)
+  const journal = await Journal.open(path)
   await journal.append([entry(0), entry(1)])
   const whole = journal.bytes
   await journal.append([entry(2)])
@@ -64,7 +64,7 @@ test('cuts off an incomplete last record of any length and appends after the com
   for (let length = whole + 1; length < file.length; length++) {
     await writeFile(path, file)
     await truncate(path, length)
-    const torn = await openJournal(path)
+    const torn = await Journal.open(path)
     expect(torn).toMatchObject({ torn: true, records: [entry(0), entry(1)], bytes: whole })
     await torn.append([entry(7)])
     await torn.close()
@@ -73,7 +73,7 @@ test('cuts off an incomplete last record of any length and appends after the com
 })
 
 test('refuses a damaged journal, names the record, and does not change the file', async () => {
-  const journal = await openJournal(path)
+  const journal = await Journal.open(path)
   await journal.append([entry(0), entry(1), entry(2)])
   await journal.close()
   const file = await readFile(path)
@@ -81,7 +81,7 @@ test('refuses a damaged journal, names the record, and does not change the file'
     const flipped = Buffer.from(file)
     flipped[i]! ^= 0x10
     await writeFile(path, flipped)
-    await expect(openJournal(path)).rejects.toMatchObject({
+    await expect(Journal.open(path)).rejects.toMatchObject({
       code: 'JournalDamaged',
       message: expect.stringMatching(/^Record [123] of the journal/) as string
     })
@@ -103,7 +103,7 @@ test('reports a full disk, keeps earlier entries, and continues when there is sp
 })
 
 test('refuses to append after it was closed', async () => {
-  const journal = await openJournal(path)
+  const journal = await Journal.open(path)
   await journal.close()
   await expect(journal.append([entry(0)])).rejects.toMatchObject({ code: 'Stopped' })
 })

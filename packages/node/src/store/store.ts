@@ -44,36 +44,6 @@ export interface KnownPeer {
   readonly lastSeenMs: number
 }
 
-/** The database of a peer. Every record has a format number and a checksum. If a record is damaged, the error names it. */
-export interface Store {
-  /** @throws InstarError DataDirectoryDamaged if a trust document is missing or damaged */
-  readTrust(): Promise<StoredTrust | undefined>
-  /**
-   * Replaces all trust documents in one atomic write. After a crash or power cut, the store contains either the old or the new documents,
-   * never a mixture.
-   *
-   * @returns the new value of `StoredTrust.set`
-   */
-  writeTrust(trust: Omit<StoredTrust, 'set'>): Promise<number>
-  /** Returns the stored announcements. Skips damaged records, because peers repeat their announcements anyway. */
-  readAnnouncements(): Promise<readonly StoredAnnouncement[]>
-  writeAnnouncement(announcement: StoredAnnouncement): Promise<void>
-  dropAnnouncement(peer: string): Promise<void>
-  readKnownPeers(): Promise<readonly KnownPeer[]>
-  writeKnownPeers(peers: readonly KnownPeer[]): Promise<void>
-  readValue(key: string): Promise<Uint8Array | undefined>
-  /** Returns the number and hash of the audit log's newest line, as last stored by {@link writeAuditHead}. */
-  readAuditHead(): Promise<AuditHead | undefined>
-  /**
-   * Stores the number and hash of the audit log's newest line, without flushing. After a power cut, the stored value may lag behind the
-   * log, but is never ahead.
-   */
-  writeAuditHead(head: AuditHead): Promise<void>
-  /** Resolves when the value is on disk. */
-  writeValue(key: string, value: Uint8Array): Promise<void>
-  close(): Promise<void>
-}
-
 interface TrustedSet {
   readonly documents: readonly string[]
   readonly version: number
@@ -85,19 +55,6 @@ const trustedSetKey = 'set'
 const knownPeersKey = 'all'
 const auditHeadKey = 'audit-head'
 
-/**
- * Opens the database, or creates it. First reads and checks all of its files, which is fast because they are small.
- *
- * @throws InstarError DataDirectoryDamaged, DataDirectoryInUse; errors of Level pass through, and the data directory converts them
- */
-export async function openStore(path: string): Promise<Store> {
-  const make = () => new Level<string, Uint8Array>(path, { valueEncoding: 'view' })
-  return new LevelStore(
-    path,
-    await openWhole({ directory: path, make, damaged: damagedFile, tables: new WholeTables() })
-  )
-}
-
 function damagedFile(path: string, what: string): InstarError {
   return new InstarError(
     'DataDirectoryDamaged',
@@ -108,12 +65,13 @@ function damagedFile(path: string, what: string): InstarError {
 
 type Table = 'trust' | 'announcements' | 'values' | 'peers'
 
-class LevelStore implements Store {
+/** The database of a peer. Every record has a format number and a checksum. If a record is damaged, the error names it. */
+export class Store {
   readonly #path: string
   readonly #db: Level<string, Uint8Array>
   readonly #tables
 
-  constructor(path: string, db: Level<string, Uint8Array>) {
+  private constructor(path: string, db: Level<string, Uint8Array>) {
     this.#path = path
     this.#db = db
     const table = (name: Table) => db.sublevel<string, Uint8Array>(name, { valueEncoding: 'view' })
@@ -125,6 +83,17 @@ class LevelStore implements Store {
     }
   }
 
+  /**
+   * Opens the database, or creates it. First reads and checks all of its files, which is fast because they are small.
+   *
+   * @throws InstarError DataDirectoryDamaged, DataDirectoryInUse; errors of Level pass through, and the data directory converts them
+   */
+  static async open(path: string): Promise<Store> {
+    const make = () => new Level<string, Uint8Array>(path, { valueEncoding: 'view' })
+    return new Store(path, await openWhole({ directory: path, make, damaged: damagedFile, tables: new WholeTables() }))
+  }
+
+  /** @throws InstarError DataDirectoryDamaged if a trust document is missing or damaged */
   async readTrust(): Promise<StoredTrust | undefined> {
     const set = await this.#get('trust', trustedSetKey)
     if (set === undefined) return undefined
@@ -142,6 +111,12 @@ class LevelStore implements Store {
     return { documents: await Promise.all(read), ...fields, set: fields.set ?? 0 }
   }
 
+  /**
+   * Replaces all trust documents in one atomic write. After a crash or power cut, the store contains either the old or the new documents,
+   * never a mixture.
+   *
+   * @returns the new value of `StoredTrust.set`
+   */
   async writeTrust({ documents, version, chainId }: Omit<StoredTrust, 'set'>): Promise<number> {
     const before = await this.#get('trust', trustedSetKey)
     const fieldsBefore = before?.fields as TrustedSet | undefined
@@ -159,6 +134,7 @@ class LevelStore implements Store {
     return set
   }
 
+  /** Returns the stored announcements. Skips damaged records, because peers repeat their announcements anyway. */
   async readAnnouncements(): Promise<readonly StoredAnnouncement[]> {
     const read: StoredAnnouncement[] = []
     for await (const [peer, bytes] of this.#tables.announcements.iterator()) {
@@ -193,14 +169,20 @@ class LevelStore implements Store {
     return (await this.#get('values', key))?.body
   }
 
+  /** Returns the number and hash of the audit log's newest line, as last stored by {@link writeAuditHead}. */
   async readAuditHead(): Promise<AuditHead | undefined> {
     return (await this.#get('values', auditHeadKey))?.fields as AuditHead | undefined
   }
 
+  /**
+   * Stores the number and hash of the audit log's newest line, without flushing. After a power cut, the stored value may lag behind the
+   * log, but is never ahead.
+   */
   async writeAuditHead({ seq, hash }: AuditHead): Promise<void> {
     await this.#put('values', auditHeadKey, encodeRecord(auditHeadKey, { seq, hash }, new Uint8Array()), false)
   }
 
+  /** Resolves when the value is on disk. */
   async writeValue(key: string, value: Uint8Array): Promise<void> {
     await this.#put('values', key, encodeRecord(key, {}, value), true)
   }

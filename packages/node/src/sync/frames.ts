@@ -1,6 +1,6 @@
 import { InstarError, messageOf } from '@instar/core'
 import type { Stream } from '@libp2p/interface'
-import { lpStream } from '@libp2p/utils'
+import { lpStream, type LengthPrefixedStream } from '@libp2p/utils'
 import { decodeMessage, encodeMessage, frameBytesMax, type SyncMessage } from './messages.js'
 
 /** The other peer sent data that a correct peer never sends. */
@@ -14,71 +14,81 @@ export class PeerStalled extends Error {
 }
 
 /** Sends and receives the messages of one sync exchange. Each message has a size limit and a timeout. */
-export interface Frames {
-  send(message: SyncMessage): Promise<void>
+export class Frames {
+  readonly #stream: Stream
+  readonly #messageTimeoutMs: number
+  readonly #signal: AbortSignal
+  readonly #onSent: (bytes: number) => void
+  #receivedBytes = 0
+  readonly #frames: LengthPrefixedStream
+
+  /**
+   * @param messageTimeoutMs - how long the other side is allowed to take for one message
+   * @param onSent - runs before each message is sent, with its size. If it throws, the message is not sent.
+   */
+  constructor(
+    stream: Stream,
+    messageTimeoutMs: number,
+    signal: AbortSignal,
+    onSent: (bytes: number) => void = () => undefined
+  ) {
+    this.#stream = stream
+    this.#messageTimeoutMs = messageTimeoutMs
+    this.#signal = signal
+    this.#onSent = onSent
+    this.#frames = lpStream(stream, { maxDataLength: frameBytesMax, maxBufferSize: 2 * frameBytesMax })
+  }
+
+  async send(message: SyncMessage): Promise<void> {
+    const bytes = encodeMessage(message)
+    this.#onSent(bytes.length)
+    await this.#bounded(limit => this.#frames.write(bytes, { signal: limit }))
+  }
+
   /**
    * Returns the next message. @returns undefined if the other side has ended the exchange @throws PeerLied, PeerStalled, InstarError
    * Unreachable
    */
-  receive(): Promise<SyncMessage | undefined>
-  /** The total size of all messages that were received in this exchange. */
-  readonly receivedBytes: number
-  close(): void
-  abort(cause: Error): void
-}
+  async receive(): Promise<SyncMessage | undefined> {
+    const bytes = await this.#bounded(async limit => {
+      try {
+        return (await this.#frames.read({ signal: limit })).subarray()
+      } catch (thrown) {
+        if ((thrown as Error).name === 'UnexpectedEOFError') return undefined
+        throw thrown
+      }
+    })
+    if (bytes === undefined) return undefined
+    this.#receivedBytes += bytes.length
+    const message = decodeMessage(bytes)
+    if (message.verdict !== 'accept') throw new PeerLied(`${message.code}: ${message.detail}`)
+    return message.value
+  }
 
-/**
- * @param messageTimeoutMs - how long the other side is allowed to take for one message
- * @param onSent - runs before each message is sent, with its size. If it throws, the message is not sent.
- */
-export function framesOver(
-  stream: Stream,
-  messageTimeoutMs: number,
-  signal: AbortSignal,
-  onSent: (bytes: number) => void = () => undefined
-): Frames {
-  let receivedBytes = 0
-  const frames = lpStream(stream, { maxDataLength: frameBytesMax, maxBufferSize: 2 * frameBytesMax })
-  const bounded = async <T>(operation: (signal: AbortSignal) => Promise<T>): Promise<T> => {
-    const timeout = AbortSignal.timeout(messageTimeoutMs)
+  /** The total size of all messages that were received in this exchange. */
+  get receivedBytes(): number {
+    return this.#receivedBytes
+  }
+
+  close(): void {
+    this.#stream.close().catch((thrown: unknown) => this.#stream.abort(thrown as Error))
+  }
+
+  abort(cause: Error): void {
+    this.#stream.abort(cause)
+  }
+
+  async #bounded<T>(operation: (signal: AbortSignal) => Promise<T>): Promise<T> {
+    const timeout = AbortSignal.timeout(this.#messageTimeoutMs)
     try {
-      return await operation(AbortSignal.any([signal, timeout]))
+      return await operation(AbortSignal.any([this.#signal, timeout]))
     } catch (thrown) {
-      if (timeout.aborted) throw new PeerStalled(`no message in ${messageTimeoutMs} ms`)
+      if (timeout.aborted) throw new PeerStalled(`no message in ${this.#messageTimeoutMs} ms`)
       const { name } = thrown as Error
       if (name.startsWith('InvalidDataLength')) throw new PeerLied('a message is larger than agreed')
       // Requests and answers alternate, so the buffer overflows only if the other peer sends unsolicited messages.
       if (name === 'StreamBufferError') throw new PeerLied('it sent more than was asked for')
       throw new InstarError('Unreachable', `The exchange broke off: ${messageOf(thrown)}.`, { cause: thrown })
     }
-  }
-  return {
-    send: async message => {
-      const bytes = encodeMessage(message)
-      onSent(bytes.length)
-      await bounded(limit => frames.write(bytes, { signal: limit }))
-    },
-    get receivedBytes() {
-      return receivedBytes
-    },
-    async receive() {
-      const bytes = await bounded(async limit => {
-        try {
-          return (await frames.read({ signal: limit })).subarray()
-        } catch (thrown) {
-          if ((thrown as Error).name === 'UnexpectedEOFError') return undefined
-          throw thrown
-        }
-      })
-      if (bytes === undefined) return undefined
-      receivedBytes += bytes.length
-      const message = decodeMessage(bytes)
-      if (message.verdict !== 'accept') throw new PeerLied(`${message.code}: ${message.detail}`)
-      return message.value
-    },
-    close() {
-      stream.close().catch((thrown: unknown) => stream.abort(thrown as Error))
-    },
-    abort: cause => stream.abort(cause)
   }
 }

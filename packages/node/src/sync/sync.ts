@@ -9,7 +9,7 @@ import type { Refusals } from '../overlay/refusals.js'
 import type { TrustService } from '../trust/trust-service.js'
 import { Doubts } from './doubts.js'
 import { pull, serve, type ExchangeInit, type Pulled } from './exchange.js'
-import { framesOver, PeerLied, PeerStalled } from './frames.js'
+import { Frames, PeerLied, PeerStalled } from './frames.js'
 import { syncProtocol } from './messages.js'
 import { Serving } from './serving.js'
 
@@ -31,29 +31,6 @@ export interface SyncInit {
   readonly log: Logger
 }
 
-/**
- * Compares trust documents with neighbours, and fetches missing ones. These exchanges also carry announcements, certificates and addresses
- * (§5).
- */
-export interface Sync {
-  /** Call it before the overlay starts. */
-  start(): Promise<void>
-  stop(): Promise<void>
-  /**
-   * Fetches missing documents from a peer, and resolves with the versions and hashes of that peer's newest documents. If an exchange with
-   * the peer is already running, queues a second exchange.
-   *
-   * If the exchange fails, rejects and tries another neighbour. A peer that sent invalid data or was too slow is banned.
-   */
-  pullFrom(peer: string): Promise<Heads>
-  /** Like `pullFrom`, for a peer that claims to have new documents. Rejects immediately if the peer has recently made false claims. */
-  pullOnClaim(peer: string): Promise<Heads>
-  /** Syncs every two seconds for two minutes, so that processes that share this peer's identity discover each other quickly (§13). */
-  hurry(): void
-  /** Adds a listener that runs after each completed sync. A new peer starts its service only after its first sync. */
-  onSynced(listener: (peer: string) => void): () => void
-}
-
 const everyDefaultMs = 60_000
 /** The retry interval until the first sync succeeds. It is short, because a new peer cannot start its service until it has synced. */
 const untilFirstMs = 2000
@@ -61,16 +38,16 @@ const askAgainMs = 10_000
 const hurriedMs = 2000
 const hurryForMs = 120_000
 
-export function createSync(init: SyncInit): Sync {
-  return new NeighbourSync(init)
-}
-
 interface Pulling {
   readonly done: Promise<Heads>
   again: Promise<Heads> | undefined
 }
 
-class NeighbourSync implements Sync {
+/**
+ * Compares trust documents with neighbours, and fetches missing ones. These exchanges also carry announcements, certificates and addresses
+ * (§5).
+ */
+export class Sync {
   readonly #init: SyncInit
   readonly #pulling = new Map<string, Pulling>()
   readonly #queue: (() => void)[] = []
@@ -99,6 +76,7 @@ class NeighbourSync implements Sync {
     this.#serving = new Serving({ limits: this.#limits, refusals: init.refusals, now })
   }
 
+  /** Call it before the overlay starts. */
   async start(): Promise<void> {
     const { overlay, announcements, trust } = this.#init
     await overlay.handle(syncProtocol, (stream, peer, connection) => this.#answer(stream, peer, connection), {
@@ -126,6 +104,12 @@ class NeighbourSync implements Sync {
     await Promise.allSettled([...this.#pulling.values()].map(each => each.again ?? each.done))
   }
 
+  /**
+   * Fetches missing documents from a peer, and resolves with the versions and hashes of that peer's newest documents. If an exchange with
+   * the peer is already running, queues a second exchange.
+   *
+   * If the exchange fails, rejects and tries another neighbour. A peer that sent invalid data or was too slow is banned.
+   */
   pullFrom(peer: string): Promise<Heads> {
     const now = this.#pulling.get(peer)
     if (now === undefined) return this.#begin(peer, new Set([peer]))
@@ -135,6 +119,7 @@ class NeighbourSync implements Sync {
     return now.again
   }
 
+  /** Like `pullFrom`, for a peer that claims to have new documents. Rejects immediately if the peer has recently made false claims. */
   pullOnClaim(peer: string): Promise<Heads> {
     if (!this.#doubts.has(peer)) return this.pullFrom(peer)
     this.#init.refusals?.count('sync', 'EmptyClaim', peer)
@@ -142,6 +127,7 @@ class NeighbourSync implements Sync {
     return Promise.reject(new InstarError('Unreachable', message))
   }
 
+  /** Syncs every two seconds for two minutes, so that processes that share this peer's identity discover each other quickly (§13). */
   hurry(): void {
     if (this.#stopped.signal.aborted) return
     this.#hurriesUntilMs = this.#nowMs() + hurryForMs
@@ -149,6 +135,7 @@ class NeighbourSync implements Sync {
     this.#plan()
   }
 
+  /** Adds a listener that runs after each completed sync. A new peer starts its service only after its first sync. */
   onSynced(listener: (peer: string) => void): () => void {
     this.#listeners.add(listener)
     return () => this.#listeners.delete(listener)
@@ -164,7 +151,7 @@ class NeighbourSync implements Sync {
   #exchangeWithCopies(peer: string): void {
     const limit = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(this.#limits.exchangeMs)])
     const exchange = async (stream: Stream): Promise<void> => {
-      const frames = framesOver(stream, this.#messageTimeoutMs, limit)
+      const frames = new Frames(stream, this.#messageTimeoutMs, limit)
       await pull(this.#exchange, frames, peer).catch((thrown: unknown) => {
         stream.abort(thrown as Error)
         throw thrown
@@ -216,7 +203,7 @@ class NeighbourSync implements Sync {
     try {
       limit.throwIfAborted()
       stream = await this.#init.overlay.openStream(peer, syncProtocol, { signal: limit })
-      const frames = framesOver(stream, this.#messageTimeoutMs, limit)
+      const frames = new Frames(stream, this.#messageTimeoutMs, limit)
       pulled = await pull(this.#exchange, frames, peer)
       frames.close()
     } catch (thrown) {
@@ -252,7 +239,7 @@ class NeighbourSync implements Sync {
     }
     const limit = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(this.#limits.exchangeMs)])
     try {
-      const frames = framesOver(stream, this.#messageTimeoutMs, limit, bytes => served.sent(bytes))
+      const frames = new Frames(stream, this.#messageTimeoutMs, limit, bytes => served.sent(bytes))
       await serve(this.#exchange, frames, peer)
       frames.close()
     } catch (thrown) {

@@ -16,13 +16,8 @@ export interface TimerRunnerInit {
   readonly signal: AbortSignal
 }
 
-export interface TimerRunner {
-  /** Handles the host's report of the revisions that have timers. */
-  changed(revisions: readonly number[]): void
-}
-
 /** The maximum interval between polls for due timers. Polling detects clock jumps, and timers whose version is being served again. */
-const lookEveryMs = 1000
+const pollEveryMs = 1000
 /** The timeout for a command that a timer triggers. It matches the default timeout of client calls. */
 const commandMsMax = 10_000
 
@@ -30,37 +25,54 @@ const commandMsMax = 10_000
  * Runs the commands of due timers, one at a time. They are treated like client calls: they wait during a host switch, count towards a
  * version's health, and are temporarily banned if they crash the host.
  */
-export function createTimerRunner(init: TimerRunnerInit): TimerRunner {
-  const { engine, host, log, signal } = init
-  let revisions: readonly number[] = []
-  let timeout: NodeJS.Timeout | undefined
-  let isRunning = false
-  let reports = 0
+export class TimerRunner {
+  readonly #init: TimerRunnerInit
+  #revisions: readonly number[] = []
+  #timeout: NodeJS.Timeout | undefined
+  #isRunning = false
+  #reports = 0
 
-  async function look(): Promise<void> {
-    clearTimeout(timeout)
-    if (isRunning || signal.aborted || revisions.length === 0) return
-    isRunning = true
-    const seen = reports
-    const nextMs = await runDue().catch((thrown: unknown) => {
+  constructor(init: TimerRunnerInit) {
+    this.#init = init
+  }
+
+  /** Handles the host's report of the revisions that have timers. */
+  changed(reported: readonly number[]): void {
+    if (this.#init.signal.aborted) return
+    if (reported.join() !== this.#revisions.join()) this.#init.engine.input({ fact: 'timers', revisions: reported })
+    this.#revisions = reported
+    this.#reports++
+    void this.#poll()
+  }
+
+  async #poll(): Promise<void> {
+    clearTimeout(this.#timeout)
+    if (this.#isRunning || this.#init.signal.aborted || this.#revisions.length === 0) return
+    this.#isRunning = true
+    const seen = this.#reports
+    const nextMs = await this.#runDue().catch((thrown: unknown) => {
       // The host has exited or is being replaced. Timers are persistent, so the next poll finds them.
-      log.debug({ err: thrown }, 'the host did not return its due timers')
+      this.#init.log.debug({ err: thrown }, 'the host did not return its due timers')
       return Infinity
     })
-    isRunning = false
-    const waitMs = reports === seen ? Math.min(nextMs - init.wallMs(), lookEveryMs) : 0
-    timeout = setTimeout(() => void look(), Math.max(0, waitMs)).unref()
+    this.#isRunning = false
+    const waitMs = this.#reports === seen ? Math.min(nextMs - this.#init.wallMs(), pollEveryMs) : 0
+    this.#timeout = setTimeout(() => void this.#poll(), Math.max(0, waitMs)).unref()
   }
 
   /** Runs the due timers, and returns the time at which the next timer is due. */
-  async function runDue(): Promise<number> {
-    if (!host.serving || host.broken() !== undefined || init.refuseCommands() !== undefined) return Infinity
-    const { due, nextMs } = await host.timers().takeDue(revisions.filter(each => routeOf(engine, each) !== undefined))
-    for (const timer of due) await run(timer)
+  async #runDue(): Promise<number> {
+    const { host, engine } = this.#init
+    if (!host.serving || host.broken() !== undefined || this.#init.refuseCommands() !== undefined) return Infinity
+    const { due, nextMs } = await host
+      .timers()
+      .takeDue(this.#revisions.filter(each => routeOf(engine, each) !== undefined))
+    for (const timer of due) await this.#run(timer)
     return nextMs
   }
 
-  async function run({ name, method, caller, attempts, revision: asked }: TimerInfo): Promise<void> {
+  async #run({ name, method, caller, attempts, revision: asked }: TimerInfo): Promise<void> {
+    const { engine, signal, host, log } = this.#init
     const route = routeOf(engine, asked)
     if (route?.revision === undefined || signal.aborted) return
     const { version, className, revision } = route
@@ -70,16 +82,6 @@ export function createTimerRunner(init: TimerRunnerInit): TimerRunner {
     } catch (thrown) {
       const level = thrown instanceof CallError && thrown.code === 'Failed' ? 'info' : 'warn'
       log[level]({ timer: name, method, version, attempts }, `the command of a timer failed: ${messageOf(thrown)}`)
-    }
-  }
-
-  return {
-    changed(reported) {
-      if (signal.aborted) return
-      if (reported.join() !== revisions.join()) engine.input({ fact: 'timers', revisions: reported })
-      revisions = reported
-      reports++
-      void look()
     }
   }
 }

@@ -12,7 +12,7 @@ import { runsEverything } from '../../../../test/fixtures/selection.js'
 import { makeNetwork } from '../../test/authors.js'
 import { stopPeers, temporaryDirectory } from '../../test/peers.js'
 import { openDataDirectory } from '../store/data-directory.js'
-import { createTrustService } from './trust-service.js'
+import { TrustService } from './trust-service.js'
 
 afterEach(stopPeers)
 
@@ -49,7 +49,7 @@ async function startOn(root: string, network: string): Promise<{ print: string }
     try {
       const { store, audit } = directory
       const log = pino({ level: 'silent' })
-      const trust = createTrustService({ network, store, audit, log, onFact: () => undefined })
+      const trust = new TrustService({ network, store, audit, log, onFact: () => undefined })
       await trust.start()
       return { print: printOf(trust.state()) }
     } finally {

@@ -7,8 +7,8 @@ import { stopPeers } from '../../test/peers.js'
 import { simulatedClock, type SimulatedClock } from '../../test/simulated-clock.js'
 import type { AuditEntry } from '../audit/audit-line.js'
 import { openOnlineSigner } from './online-signer.js'
-import { createRenewal, type Renewal, type RenewalInit } from './renewal.js'
-import { createTrustService, type TrustService } from './trust-service.js'
+import { Renewal, type RenewalInit } from './renewal.js'
+import { TrustService } from './trust-service.js'
 
 const day = 86_400_000
 const renewals: Renewal[] = []
@@ -48,7 +48,7 @@ async function startSigning(init: SigningInit): Promise<Signing> {
       void signed.push(...entries.filter(({ event }) => event === 'signed'))
   }
   let set = 0
-  const trust = createTrustService({
+  const trust = new TrustService({
     network: network.network,
     documents: network.documents,
     store: { readTrust: async () => undefined, writeTrust: async () => ++set },
@@ -58,7 +58,7 @@ async function startSigning(init: SigningInit): Promise<Signing> {
     onFact: () => undefined
   })
   await trust.start()
-  const renewal = createRenewal({
+  const renewal = new Renewal({
     trust,
     signer: await openOnlineSigner({ directory: init.keys ?? network.keys, index, signers }),
     audit,

@@ -25,22 +25,6 @@ export interface RenewalInit {
   onChange?(): void
 }
 
-/**
- * Signs new snapshot and timestamp documents before the old ones expire. Only peers that have the keys for these documents do this (§5).
- */
-export interface Renewal {
-  /**
-   * Starts the renewal. A peer that was offline first needs the newest documents from its neighbours. So it signs nothing until {@link
-   * caughtUp} is called, or until a minute has passed.
-   */
-  start(): void
-  /** Call it when this peer has got all newer documents from a neighbour, or if there is no neighbour. */
-  caughtUp(): void
-  status(): RenewalStatus
-  /** Stops the renewal, and waits for any signing in progress. */
-  stop(): Promise<void>
-}
-
 export interface RenewalStatus {
   /** The wall-clock time of this peer's next planned renewal. The renewal is skipped if another peer signs first. */
   readonly nextMs: number | undefined
@@ -73,11 +57,10 @@ const pauseMs = 1000
 const retryMinMs = 30_000
 const retryMaxMs = 3_600_000
 
-export function createRenewal(init: RenewalInit): Renewal {
-  return new TimedRenewal(init)
-}
-
-class TimedRenewal implements Renewal {
+/**
+ * Signs new snapshot and timestamp documents before the old ones expire. Only peers that have the keys for these documents do this (§5).
+ */
+export class Renewal {
   readonly #init: RenewalInit
   readonly #after
   readonly #random
@@ -103,12 +86,17 @@ class TimedRenewal implements Renewal {
     this.#offsetMs = init.wallMs() - init.monoMs()
   }
 
+  /**
+   * Starts the renewal. A peer that was offline first needs the newest documents from its neighbours. So it signs nothing until {@link
+   * caughtUp} is called, or until a minute has passed.
+   */
   start(): void {
     if (!this.#isCaughtUp) this.#waitUntilMonoMs = this.#init.monoMs() + catchUpMs
     this.#unsubscribe = this.#init.trust.onChange(() => this.#checkIn(this.#turnMs()))
     this.#checkIn(this.#turnMs())
   }
 
+  /** Call it when this peer has got all newer documents from a neighbour, or if there is no neighbour. */
   caughtUp(): void {
     if (this.#isCaughtUp) return
     this.#isCaughtUp = true
@@ -120,6 +108,7 @@ class TimedRenewal implements Renewal {
     return { nextMs: this.#nextMs, problem: this.#problem }
   }
 
+  /** Stops the renewal, and waits for any signing in progress. */
   async stop(): Promise<void> {
     this.#isStopped = true
     this.#unsubscribe?.()

@@ -35,43 +35,7 @@ export interface TrustServiceInit {
 }
 
 /** Verifies and stores all trust documents and descriptors, regardless of their source (§5). */
-export interface TrustService {
-  /** Reads the trust documents from disk and reports their content. @throws InstarError DataDirectoryDamaged, WrongNetwork */
-  start(): Promise<void>
-  /**
-   * Verifies a document. A valid new document is stored and its changes are reported before the promise resolves. Calls are serialized.
-   *
-   * If the result is `accept`, the caller should relay the document. A known document gives `ignore` with the code `Known`.
-   */
-  submit(document: Uint8Array, from: string): Promise<Verdict<DocumentInfo>>
-  /** Returns the trusted documents. Functions of the signer package such as `trustedUpgrades` and `propose` need them. */
-  state(): TrustState
-  /**
-   * Returns the newest version n for which this peer has the descriptors of all versions from 1 to n. Before version 1, returns 0 and the
-   * network id.
-   */
-  newest(): { readonly version: number; readonly chainId: string }
-  missingDescriptors(): readonly NamedUpgrade[]
-  /**
-   * Returns the stored descriptors that are not part of the network's history. A peer on the losing side of a fork may still run such a
-   * version (§6).
-   */
-  otherDescriptors(): readonly Descriptor[]
-  freshUntilMs(): number
-  heads(): Heads
-  /** Whether another peer may have a document that is missing here. `theirs` names the newest documents of that peer. */
-  isBehind(theirs: Heads): boolean
-  /** Returns the documents that another peer does not have yet, in the order in which it can verify them. */
-  documentsAhead(theirs: Heads): readonly Uint8Array[]
-  /** Calls the listener for each change, after `onFact` has been called. Returns a function that removes the listener. */
-  onChange(listener: (info: DocumentInfo, from: string) => void): () => void
-}
-
-export function createTrustService(init: TrustServiceInit): TrustService {
-  return new StoredTrustService(init)
-}
-
-class StoredTrustService implements TrustService {
+export class TrustService {
   readonly #init: TrustServiceInit
   #trusted: TrustState
   readonly #news: TrustNews
@@ -86,6 +50,7 @@ class StoredTrustService implements TrustService {
     this.#now = init.now ?? Date.now
   }
 
+  /** Reads the trust documents from disk and reports their content. @throws InstarError DataDirectoryDamaged, WrongNetwork */
   async start(): Promise<void> {
     const stored = await this.#init.store.readTrust()
     this.#assertNewest(stored?.set ?? 0)
@@ -96,6 +61,11 @@ class StoredTrustService implements TrustService {
     await this.#submitFirst(this.#init.documents ?? [])
   }
 
+  /**
+   * Verifies a document. A valid new document is stored and its changes are reported before the promise resolves. Calls are serialized.
+   *
+   * If the result is `accept`, the caller should relay the document. A known document gives `ignore` with the code `Known`.
+   */
   submit(document: Uint8Array, from: string): Promise<Verdict<DocumentInfo>> {
     const judge = () => this.#judge(document, from)
     const verdict = this.#last.then(judge, judge)
@@ -103,10 +73,15 @@ class StoredTrustService implements TrustService {
     return verdict
   }
 
+  /** Returns the trusted documents. Functions of the signer package such as `trustedUpgrades` and `propose` need them. */
   state(): TrustState {
     return this.#trusted
   }
 
+  /**
+   * Returns the newest version n for which this peer has the descriptors of all versions from 1 to n. Before version 1, returns 0 and the
+   * network id.
+   */
   newest(): { version: number; chainId: string } {
     return this.#news.newest()
   }
@@ -115,6 +90,10 @@ class StoredTrustService implements TrustService {
     return missingDescriptors(this.#trusted)
   }
 
+  /**
+   * Returns the stored descriptors that are not part of the network's history. A peer on the losing side of a fork may still run such a
+   * version (§6).
+   */
   otherDescriptors(): readonly Descriptor[] {
     const { named, descriptors } = this.#trusted
     const counts = new Set(named.run.map(each => each.hash))
@@ -132,14 +111,17 @@ class StoredTrustService implements TrustService {
     return headsOf(this.#trusted)
   }
 
+  /** Whether another peer may have a document that is missing here. `theirs` names the newest documents of that peer. */
   isBehind(theirs: Heads): boolean {
     return isBehind(this.#trusted, theirs, this.#now())
   }
 
+  /** Returns the documents that another peer does not have yet, in the order in which it can verify them. */
   documentsAhead(theirs: Heads): readonly Uint8Array[] {
     return documentsAhead(this.#trusted, theirs, this.#now())
   }
 
+  /** Calls the listener for each change, after `onFact` has been called. Returns a function that removes the listener. */
   onChange(listener: (info: DocumentInfo, from: string) => void): () => void {
     this.#listeners.add(listener)
     return () => this.#listeners.delete(listener)
