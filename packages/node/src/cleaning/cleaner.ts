@@ -51,14 +51,13 @@ export interface CleanerInit {
   readonly log: Pick<Logger, 'info' | 'warn'>
   /** Runs after every cleanup, and receives the old states that still exist. */
   readonly onStates: (states: readonly OldState[]) => void
-  readonly retentionMs?: number
 }
 
 /**
  * An unused bundle is kept for a day (§14). A version that this peer has not seen yet may need the bundle, or a peer that was offline may
  * still request it.
  */
-const retentionMsDefault = 86_400_000
+const retentionMs = 86_400_000
 /** A temporary file older than this is considered abandoned. Such files are normally renamed within seconds. */
 const asideMsMax = 86_400_000
 /** The minimum age of data removed at an operator's request. A newer bundle may belong to a version that is still being published. */
@@ -70,14 +69,12 @@ const youngMs = 3_600_000
  */
 export class Cleaner {
   readonly #init: CleanerInit
-  readonly #retentionMs: number
   readonly #unneededSince: UnneededRecord
   #neededAgain = new Set<string>()
   #waiting: Array<(cleaning: Cleaning) => void> = []
 
   constructor(init: CleanerInit) {
     this.#init = init
-    this.#retentionMs = init.retentionMs ?? retentionMsDefault
     this.#unneededSince = new UnneededRecord(join(init.paths.bundles, '.unneeded'))
   }
 
@@ -135,9 +132,7 @@ export class Cleaner {
       if (needed.has(bundle)) continue
       const folder = bundles.folderOf(bundle)
       // Setting the clock back can delay the removal of a bundle, but never causes an early removal.
-      const fromMs = isAsked
-        ? (await lastWrittenMs(folder)) + youngMs
-        : (known.get(bundle) ?? wallMs()) + this.#retentionMs
+      const fromMs = isAsked ? (await lastWrittenMs(folder)) + youngMs : (known.get(bundle) ?? wallMs()) + retentionMs
       found.push({ kind: 'bundle', name: bundle, bytes: await bytesAt(folder), ...this.#fromTime(fromMs) })
     }
     return found
