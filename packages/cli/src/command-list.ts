@@ -84,7 +84,7 @@ export const commandList: Readonly<Record<string, Entry>> = {
     ]
   },
   token: {
-    summary: 'manage the tokens with which HTTP callers reach a peer',
+    summary: 'manage the access tokens of HTTP callers',
     subcommands: [
       async () => (await import('./commands/token.js')).addTokenCreate,
       async () => (await import('./commands/token.js')).addTokenList,
@@ -92,7 +92,7 @@ export const commandList: Readonly<Record<string, Entry>> = {
     ]
   },
   timer: {
-    summary: 'show and remove the commands that the object will run later',
+    summary: 'list and remove the timers that the service has set',
     subcommands: [
       async () => (await import('./commands/timer.js')).addTimerList,
       async () => (await import('./commands/timer.js')).addTimerClear
@@ -103,7 +103,7 @@ export const commandList: Readonly<Record<string, Entry>> = {
     command: async () => (await import('./commands/join.js')).addJoin
   },
   ticket: {
-    summary: 'print a ticket with which another peer can join',
+    summary: 'print a ticket that lets another peer join',
     command: async () => (await import('./commands/ticket.js')).addTicket
   },
   status: {
@@ -119,7 +119,7 @@ export const commandList: Readonly<Record<string, Entry>> = {
     command: async () => (await import('./commands/log.js')).addLog
   },
   gc: {
-    summary: 'delete unused bundles and old states of a peer',
+    summary: 'delete unused code and old states of a peer',
     command: async () => (await import('./commands/gc.js')).addGc
   },
   call: { summary: 'call a method of an object', command: async () => (await import('./commands/call.js')).addCall },
@@ -140,7 +140,7 @@ export const commandList: Readonly<Record<string, Entry>> = {
     ]
   },
   bundle: {
-    summary: 'bring upgrades to peers without a network connection, in one file',
+    summary: 'carry upgrades to offline peers in one file',
     subcommands: [
       async () => (await import('./commands/bundle-export.js')).addBundleExport,
       async () => (await import('./commands/bundle-import.js')).addBundleImport

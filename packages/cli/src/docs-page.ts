@@ -13,7 +13,7 @@ export function toDocsPage(program: Command): string {
     'This page is generated from the help texts of the program (`node scripts/write-cli-docs.mjs`).',
     '',
     ...[
-      'With `--json`, commands print one JSON object per line, for programs. Errors have the form `{"error":{"code","message","detail"}}`.',
+      'With `--json`, commands print one JSON object per line, for scripts. Errors have the form `{"error":{"code","message","detail"}}`.',
       'The option `--data` selects the peer by its data directory. Its default is the environment variable `INSTAR_DATA`, or else `.instar` in the current folder.',
       'In texts from other peers and authors, each control character is replaced with a space. `--json` prints these texts unchanged.',
       'Colours appear only on terminals, and `NO_COLOR` turns them off. Durations have the form `500ms`, `10s`, `5m`, `2h` or `7d`.'

@@ -23,6 +23,9 @@ export async function changeAdmission(
 
 /** Adds the options of a command that changes the admission document. @param out default file name of the proposal */
 export function addAdmissionOptions(command: Command, out: string): Command {
-  command.option('--keys <dir>', 'a keystore with an admission key (default: write a proposal without signing it)')
+  command.option(
+    '--keys <dir>',
+    'a keystore with an admission key; without it, the command writes an unsigned proposal'
+  )
   return addOfferOptions(addWaitOption(addYesOption(command), 'until other peers have received the change'), out)
 }

@@ -34,19 +34,22 @@ const withinDefault = '30d'
 export function addAdmit(program: Command, io: Io): void {
   const command = program
     .command('admit')
-    .argument('[peers...]', 'peer ids, or their last characters as instar status shows them')
+    .argument('[peers...]', 'full peer ids, or the short ids that instar status shows')
     .description(
-      'Admits peers, so that they take part in upgrade decisions. The command signs a certificate for each peer, using an admission key. The local peer delivers each certificate as soon as it is connected to the admitted peer. Use this command for peers that joined without an invitation, and before certificates expire. A certificate is valid for at most 90 days. With --all, the command renews all certificates that expire soon or came from an invitation. It skips peers that have been silent for 30 days. If several keys must sign, it writes the certificates to files for the next signer (see instar certificate sign). A rotation of the admission keys invalidates all certificates. Sign new certificates beforehand with --all --after <rotation>.'
+      'Admits peers, so that they take part in upgrade decisions. The command signs a certificate for each peer, using an admission key. The local peer delivers each certificate once it has a connection to the recipient. Use this command for peers that joined without an invitation, and before certificates expire. A certificate is valid for at most 90 days. With --all, the command renews all certificates that expire soon or came from an invitation. It skips peers that have been silent for 30 days. If several keys must sign, the command writes the certificates to files for the next signer (see instar certificate sign). A rotation of the admission keys invalidates all certificates. Sign new certificates beforehand with --all --after <rotation>.'
     )
     .addOption(
-      new Option('--all', 'renew the certificate of every admitted peer that needs it').conflicts(['class', 'group'])
+      new Option('--all', 'renew all certificates that expire soon or came from an invitation').conflicts([
+        'class',
+        'group'
+      ])
     )
     .addOption(
-      new Option('--within <duration>', 'with --all: renew certificates that end within this time')
+      new Option('--within <duration>', 'with --all: renew certificates that expire within this time')
         .argParser(parseDuration)
         .default(parseDuration(withinDefault), withinDefault)
     )
-    .option('--class <name>', 'the class that the peers may run (default: the one that each peer announces)')
+    .option('--class <name>', 'the class that the peers may run (default: the class that each peer announces)')
     .option('--group <name>', 'a replica group that the peers may join; may be repeated (default: as before)', collect)
     .addOption(
       new Option('--expires <duration>', 'how long the certificates are valid, at most 90d')
@@ -56,11 +59,11 @@ export function addAdmit(program: Command, io: Io): void {
     .requiredOption('--keys <dir>', 'the keystore with an admission key')
     .option(
       '-o, --out <path>',
-      'write the certificate to this file, or several to this folder, instead of delivering them'
+      'save the certificates instead of delivering them; a file for one certificate, a folder for several'
     )
     .option(
       '--after <proposal>',
-      'with --all: a signed key rotation that will be published before these certificates; may be repeated',
+      'with --all: act as if this signed key rotation were already published; may be repeated',
       collect
     )
     .option('-y, --yes', 'with --all: sign without asking for confirmation')

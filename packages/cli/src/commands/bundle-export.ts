@@ -22,10 +22,10 @@ export function addBundleExport(bundle: Command, io: Io): void {
     .argument('<file>', 'the file to write; an existing file is replaced once the new one is complete')
     .summary('export trust documents and code to one file')
     .description(
-      'Writes the trust documents, announcements, descriptors and bundles that a peer holds to one file. Use it to bring upgrades to peers without a network connection (see instar bundle import). The peer may be running or stopped. If it is stopped, the file does not contain its own announcement.'
+      'Exports the upgrades that a peer knows to one file: trust documents, descriptors and code, plus the status of other peers. Use it to bring upgrades to peers without a network connection (see instar bundle import). The peer may be running or stopped. If the peer is stopped, its own status is missing from the file.'
     )
-    .option('--from <version>', 'first version (default: 1)', parseVersion)
-    .option('--to <version>', 'last version (default: the newest that the peer knows)', parseVersion)
+    .option('--from <version>', 'first version to export (default: 1)', parseVersion)
+    .option('--to <version>', 'last version to export (default: the newest that the peer knows)', parseVersion)
     .option('--no-bundles', 'leave out the code')
     .addHelpText('after', '\nExample:\n  $ instar bundle export network.instar --from 7 --data ./one')
     .action(async (file: string, options: Options) => {

@@ -25,18 +25,21 @@ export function addCall(program: Command, io: Io): void {
   const command = program
     .command('call')
     .argument('[method]', 'a method of the class')
-    .argument('[args...]', 'the arguments, each as JSON; anything else is passed as text')
+    .argument('[args...]', 'the arguments, each as JSON; an argument that is not valid JSON is passed as a string')
     .description(
-      'Calls an object of the network through the local peer, at any version that is served. If the object is being upgraded, the call waits or is retried until the timeout. The object runs the call only once.'
+      'Calls a method of the service, through the local peer. You can call any version that the called peer serves. During an upgrade, the call waits or is retried until the timeout. Even with retries, the method runs only once.'
     )
-    .option('--peer <id>', 'the peer whose object is called (default: the local peer, or any peer with --class)')
+    .option('--peer <id>', 'the peer to call (default: the local peer; with --class, any peer of that class)')
     .option(
       '--at-version <version>',
-      'call the object at this version (default: the version that the local peer runs)',
+      'the version to call (default: the version that the local peer runs)',
       parseVersion
     )
-    .option('--class <name>', 'call any live object of this class')
-    .option('--describe', 'only list the methods of this version, and which are disallowed and why')
+    .option('--class <name>', 'call any reachable peer that runs this class')
+    .option(
+      '--describe',
+      'list the methods of the version instead of calling one; also shows which methods are refused, and why'
+    )
     .addHelpText(
       'after',
       `

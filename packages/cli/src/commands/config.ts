@@ -17,7 +17,7 @@ export function addConfigList(config: Command, io: Io): void {
     .command('list')
     .summary('list the names of the values that are set')
     .description(
-      'Lists the names of the configuration values at a peer. No command prints the values. instar status names the values that a version still needs.'
+      'Lists the names of the configuration values at a peer. No command prints the values. To see which values a version still needs, run instar status.'
     )
     .addHelpText('after', '\nExample:\n  $ instar config list --data ./one')
     .action(async (options: PeerOptions) => {
@@ -34,7 +34,7 @@ export function addConfigSet(config: Command, io: Io): void {
     .argument('<name>', 'the name of the value, for example SMTP_URL')
     .summary('set one value, from standard input or a file')
     .description(
-      'Sets a value that the service reads from ctx.config. The value comes from standard input or a file, without its last line break. On a terminal, the command prompts for the value and hides your input. A running peer refuses a value that its code does not accept. To apply a valid value, the peer restarts its host process, which briefly delays calls. A stopped peer checks the value when it starts.'
+      'Sets a value that the service reads from ctx.config. The command reads the value from standard input or a file, and removes a final line break. On a terminal, the command prompts for the value and hides your input. A running peer refuses the value if the service considers it invalid. To apply a valid value, the peer restarts the service, which briefly delays calls. A stopped peer checks the value when it starts.'
     )
     .option('--file <path>', 'read the value from this file')
     // Handle extra arguments ourselves: Commander's error message would print them, and they may be secrets.
@@ -87,7 +87,7 @@ export function addConfigUnset(config: Command, io: Io): void {
     .command('unset')
     .argument('<name...>', 'the names of the values')
     .summary('remove values')
-    .description('Removes configuration values. A running peer refuses to remove a value that its code needs.')
+    .description('Removes configuration values. A running peer refuses to remove a value that the service needs.')
     .addHelpText('after', '\nExample:\n  $ instar config unset SMTP_URL --data ./one')
     .action(async (unset: string[], options: Options) => {
       assertNames(unset)

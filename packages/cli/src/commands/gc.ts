@@ -14,7 +14,7 @@ export function addGc(program: Command, io: Io): void {
   const command = program
     .command('gc')
     .description(
-      'Frees disk space immediately, and lists what is kept and why. A running peer also does this every ten minutes, but only deletes what has been unused for a day. The command deletes bundles that are no longer needed for an upgrade or a rollback, old states beyond the limits of the policy old-states, and leftovers of killed processes. It keeps everything from the last hour, because an upgrade that is being published may need it. To delete more old states, first shorten the policy (instar policy set old-states).'
+      'Frees disk space immediately, and lists what is kept and why. A running peer also does this every ten minutes, but it deletes only data that has been unused for a day. The command deletes three things: code that no upgrade or rollback needs, states of old versions beyond the limits of the policy old-states, and files left by killed processes. It keeps files from the last hour, because they may belong to an upgrade that is being published. To delete more old states, first lower those limits (instar policy set old-states).'
     )
     .addHelpText(
       'after',

@@ -13,9 +13,9 @@ import { resolvePeer, shortPeer } from '../output/peer-name.js'
 export function addGone(program: Command, io: Io): void {
   const command = program
     .command('gone')
-    .argument('<peers...>', 'peer ids, or their last characters as instar status and instar why show them')
+    .argument('<peers...>', 'full peer ids, or the short ids that instar status and instar why show')
     .description(
-      'Use this when a machine is lost or switched off for good. The other peers then no longer wait for this peer to upgrade, and may stop serving the version that it ran last. The command signs and publishes the next admission document. If a peer that was declared gone restarts, the declaration stops applying automatically.'
+      'Use this when a machine is lost or switched off for good. The other peers then no longer wait for the lost peer to upgrade, and may stop serving the old version that it ran. The command signs and publishes the next admission document. If the peer ever starts again, it is automatically no longer treated as gone.'
     )
     .addHelpText('after', '\nExample:\n  $ instar gone …vnc6iDEp --keys ./keys')
     .action(async (names: readonly string[], options: SignAndPublishOptions) => {

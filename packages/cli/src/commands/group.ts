@@ -15,10 +15,10 @@ interface Options extends SignAndPublishOptions {
 export function addGroupSet(group: Command, io: Io): void {
   const command = group
     .command('set')
-    .argument('<name>', 'the group')
+    .argument('<name>', 'the name of the group')
     .summary('change the members and the limit of a replica group')
     .description(
-      'Sets which peers belong to a replica group, and how many of them may be down for an upgrade at the same time. Peers do not enforce this limit yet, but schedules such as rolling:1:<group> use the members. The command creates the group if it does not exist. It signs and publishes the new settings of the group.'
+      'Sets which peers belong to a replica group, and how many of them may be down for an upgrade at the same time. Peers do not enforce this limit yet, but schedules such as rolling:1:<group> use the list of members. The command creates the group if it does not exist. It signs and publishes the new settings of the group.'
     )
     .option('--add <peer>', 'add the peer with this complete id; may be repeated', collect)
     .option('--remove <peer>', 'remove the peer with this complete id; may be repeated', collect)

@@ -13,13 +13,13 @@ export function addHalt(program: Command, io: Io): void {
   const halt = addOne(program, io, {
     order: 'halt',
     description:
-      'Stops a bad version in the whole network. Peers no longer load it or upgrade to it, and peers that have it on trial roll back. Peers that have committed it continue to run it. The halt takes effect within seconds, even if the trust documents have expired. If your keystore has enough halt keys, the command publishes the halt at once. Otherwise it writes a proposal for the other signers.',
+      'Stops a bad version in the whole network. Peers no longer load the version or upgrade to it. Peers that are still in its trial roll back, but peers that have committed the version keep running it. The halt takes effect within seconds, even if the trust documents have expired. If your keystore has enough halt keys, the command publishes the halt at once. Otherwise it writes a proposal for the other signers.',
     example: `
 Examples:
   $ instar halt 3 --reason "loses colours under load" --keys ./keys
   $ instar halt 3 --reason "leaks memory" --unload --yes --keys ./keys`
   })
-  halt.option('--unload', 'peers that have not upgraded also unload the code of the version, and refuse calls to it')
+  halt.option('--unload', 'also unload the halted code on peers that have not upgraded yet; they refuse calls to it')
 }
 
 export function addResume(program: Command, io: Io): void {
@@ -40,10 +40,10 @@ interface Words {
 function addOne(program: Command, io: Io, { order, description, example }: Words): Command {
   const command = program
     .command(order)
-    .argument('<version>', 'a version of the network', parseVersion)
+    .argument('<version>', `the version to ${order}`, parseVersion)
     .description(description)
-    .requiredOption('--reason <text>', 'the reason that all operators see; at most 300 characters')
-    .option('--keys <dir>', 'a keystore with a halt key (default: write a proposal without signing it)')
+    .requiredOption('--reason <text>', 'your reason, shown to all operators; at most 300 characters')
+    .option('--keys <dir>', 'a keystore with a halt key; without it, the command writes an unsigned proposal')
     .addHelpText('after', example)
     .action(async (version: number, options: Options) => {
       const { orderFor, propose } = await import('@instar/signer')

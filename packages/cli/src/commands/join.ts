@@ -27,19 +27,23 @@ export function addJoin(program: Command, io: Io): void {
       'a ticket from any peer of the network (see instar ticket), or - to read it from standard input'
     )
     .description(
-      'Starts a new peer that joins the network of the ticket. The peer verifies the trust documents, fetches the code and runs until Ctrl-C. Afterwards, start it with instar peer start. If all other peers have changed their addresses, run instar join with a new ticket on the existing data directory: the peer keeps its state and uses the new addresses. A ticket with an invitation also admits the peer until the invitation expires. Such a ticket is a secret, so it is accepted on standard input only.'
+      'Starts a new peer that joins the network of the ticket. The peer verifies the trust documents, fetches the code and runs until Ctrl-C. For later starts, use instar peer start. If all other peers have changed their addresses, run instar join with a new ticket on the existing data directory: the peer keeps its state and uses the new addresses. If the ticket contains an invitation, the peer is also admitted, until the invitation expires. Such a ticket is a secret, so you must pass it on standard input.'
     )
     .option('--data <dir>', 'data directory of the new peer (default: $INSTAR_DATA, or .instar in this folder)')
     .option(
       '--class <name>',
-      'the class that the peer runs (default: that of the invitation, or the only class of the network)'
+      'the class that the peer runs (default: the class in the invitation, or the only class of the network)'
     )
     .option('--adopt <dir>', adoptHelp)
-    .option('--adopt-version <number>', 'the version whose format the data of --adopt has (default: 1)', parseCount)
+    .option(
+      '--adopt-version <number>',
+      'with --adopt: the version that wrote the imported data (default: 1)',
+      parseCount
+    )
     .option('--group <name>', 'a replica group that the peer joins; may be repeated', collect)
     .option(
       '--label <name=value>',
-      'a fact about the peer that schedules can read, for example region=eu; may be repeated',
+      'a label that upgrade schedules can use to select peers, for example region=eu; may be repeated',
       collectLabels
     )
     .option(

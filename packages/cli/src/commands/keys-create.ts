@@ -23,7 +23,7 @@ export function addKeysCreate(keys: Command, io: Io): void {
     .command('create')
     .summary('create a key')
     .description(
-      'Creates a key for a role and stores it in a keystore, encrypted with a passphrase. The network accepts the key only after it has been added to the role. To request that, send the output of instar keys export-public to the holders of the root keys. For a halt or admission key, send it to the holders of the targets keys instead.'
+      'Creates a key for a role and stores it in a keystore, encrypted with a passphrase. The network accepts the key only after it has been added to the role. To have it added, send the output of instar keys export-public to the holders of the root keys. For a halt or admission key, send it to the holders of the targets keys instead.'
     )
     .requiredOption('--keys <dir>', 'the keystore; created if it does not exist')
     .requiredOption('--role <role>', 'the role of the key; repeat it to create several keys', collectRole)

@@ -17,7 +17,7 @@ export function addKeysExportPublic(keys: Command, io: Io): void {
     .argument('[key]', 'the first digits of a key id (default: all keys)')
     .summary('print public keys')
     .description(
-      'Prints public keys as JSON, one per line. Send the output to the signers who add your key to the network with instar network rotate. The output is not secret. The signers should confirm the key id with you over another channel, to be sure that the key is yours.'
+      'Prints public keys as JSON, one per line. Send the output to the signers of the network, so that they can add your key with instar network rotate. The output is not secret. The signers should confirm the key id with you over another channel, to be sure that the key is yours.'
     )
     .requiredOption('--keys <dir>', 'the keystore')
     .option('--role <role>', 'only keys for this role', parseRole)

@@ -25,17 +25,27 @@ interface Options extends JsonOptions, WriteOptions, NewPassphraseOptions {
 export function addKeysImport(keys: Command, io: Io): void {
   const command = keys
     .command('import')
-    .argument('<file>', 'a private key (PKCS#8 PEM, encrypted or not), a public key (PEM), or an exported one (JSON)')
+    .argument(
+      '<file>',
+      'a private key (PKCS#8 PEM, encrypted or not), a public key (PEM), or the output of instar keys export-public'
+    )
     .argument('[command...]', 'after --: a program that signs with this key, and its arguments')
     .summary('add an existing key to a keystore')
     .description(
-      'Adds a private or public key to a keystore. A private key is encrypted with the passphrase of the keystore. For a key in a hardware token or a signing agent, import the public key and name the signing command after --. The command receives the bytes on standard input and writes the signature to standard output. A public key without a command is stored for reference only.'
+      'Adds a private or public key to a keystore. A private key is encrypted with the passphrase of the keystore. For a key in a hardware token or a signing agent, import the public key and give the signing command after --. That command reads the data to sign from standard input, and writes the signature to standard output. A public key without a command is stored for reference only.'
     )
     .requiredOption('--keys <dir>', 'the keystore; created if it does not exist')
-    .option('--role <role>', 'the role of the key (default: the role in an exported key)', parseRole)
-    .option('--old-passphrase-file <file>', 'private file with the passphrase of the PEM file (default: ask)')
+    .option(
+      '--role <role>',
+      'the role of the key (default: the role in the file, if it comes from keys export-public)',
+      parseRole
+    )
+    .option(
+      '--old-passphrase-file <file>',
+      'read the passphrase of the imported key from this private file (default: a prompt)'
+    )
     .addOption(
-      new Option('--sign-timeout <duration>', 'how long the command may take for one signature')
+      new Option('--sign-timeout <duration>', 'how long the signing command may take for one signature')
         .argParser(parseDuration)
         .default(parseDuration('1m'), '1m')
     )

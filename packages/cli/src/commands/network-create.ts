@@ -33,14 +33,18 @@ export function addNetworkCreate(network: Command, io: Io): void {
     .command('create')
     .summary('create a new network')
     .description(
-      'Creates the keys and the trust documents of a new network, builds the classes of its version 1, and prepares the data directory of the first peer. Start that peer with instar peer start. The first peer is already admitted; admit other peers with a ticket or with instar admit. Keep the keys safe, because their holder can publish upgrades for all peers. The keys are encrypted with a passphrase.'
+      'Creates the keys and the trust documents of a new network, builds the classes of its version 1, and prepares the data directory of the first peer. Start that peer with instar peer start. The first peer is already admitted; admit other peers with a ticket or with instar admit. Keep the keys safe, because anyone who has them can publish upgrades for all peers. The keys are encrypted with a passphrase.'
     )
     .requiredOption('--class <[name=]module>', 'the module that defines a class of version 1; may be repeated', collect)
     .option('--data <dir>', 'data directory of the first peer (default: $INSTAR_DATA, or .instar in this folder)')
     .requiredOption('--keys <dir>', 'folder for the new private keys')
     .option('--adopt <dir>', adoptHelp)
     .option('--name <text>', 'the title of version 1', 'Genesis')
-    .option('--durability <kind>', 'what an answered call survives: os (a killed process) or disk (power loss)', 'os')
+    .option(
+      '--durability <kind>',
+      'os: acknowledged writes survive a killed process; disk: they also survive a power cut',
+      'os'
+    )
     .addOption(
       new Option(
         '--policy <policy>',

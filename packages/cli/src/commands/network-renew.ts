@@ -19,12 +19,12 @@ export function addNetworkRenew(network: Command, io: Io): void {
     .command('renew')
     .summary('propose to renew a trust document')
     .description(
-      'Writes a proposal for a new document with the same content and a later expiry date. Use it before a document expires, or after a key rotation has made one invalid. To avoid a gap, have the new document signed before you publish the rotation: pass the proposal of the rotation to --after. For the snapshot and the timestamp, use instar network refresh.'
+      'Writes a proposal for a new document with the same content and a later expiry date. Use it before a trust document expires, or when a key rotation invalidates one. To keep the document valid throughout a rotation, renew it first: pass the proposal of the rotation to --after, and publish both together. For the snapshot and the timestamp, use instar network refresh.'
     )
     .requiredOption('--role <role>', `the document to renew: ${roles.join(', ')}`, parseRenewedRole)
     .option(
       '--up-to <version>',
-      'with --role targets, after a rotation: leave out all versions after this one',
+      'when renewing targets after a key rotation: drop all versions above this one',
       parseVersion
     )
     .addHelpText(

@@ -16,11 +16,11 @@ export function addNetworkResolve(network: Command, io: Io): void {
     .argument('<version>', 'the forked version', parseVersion)
     .summary('propose which upgrade of a forked version is valid')
     .description(
-      'A version is forked if the authors signed two different upgrades (descriptors) with its number. Upgrades then stop until the holders of the root keys decide which descriptor is valid. This command writes a proposal for that decision. Afterwards, peers that have the rejected upgrade on trial roll back. Peers that have committed it refuse calls to this version until their operators reset them. instar network show lists the descriptors and their signers.'
+      'A version is forked if the authors signed two different upgrades (descriptors) with its number. Upgrades then stop until the holders of the root keys decide which descriptor is valid. This command writes a proposal for that decision. Afterwards, peers that have the rejected upgrade on trial roll back. Peers that have committed the rejected upgrade refuse calls to this version until their operators reset them. instar network show lists the descriptors and their signers.'
     )
     .requiredOption(
       '--keep <descriptor>',
-      'the valid descriptor (at least 8 digits of its hash), or none to reject both'
+      'the hash (at least 8 digits) of the upgrade to keep, or none to reject both'
     )
     .addHelpText(
       'after',

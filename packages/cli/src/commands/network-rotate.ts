@@ -16,11 +16,15 @@ export function addNetworkRotate(network: Command, io: Io): void {
     .command('rotate')
     .summary('propose to change the keys or the threshold of a role')
     .description(
-      'Writes a proposal that adds or removes keys, or changes how many of them must sign. Use it when a signer joins or leaves, or when a key is lost or stolen. The root keys sign changes of root, targets, snapshot and timestamp. The targets keys sign changes of halt and admission. If a removed key makes other documents invalid, the proposal lists them, because they must be signed again. Thresholds of 3 of 4, 4 of 5 and 4 of 6 tolerate one dishonest key holder; 2 of 3 does not.'
+      'Writes a proposal that adds or removes keys, or changes how many of them must sign. Use it when a signer joins or leaves, or when a key is lost or stolen. The root keys must sign changes to the roles root, targets, snapshot and timestamp. The targets keys must sign changes to the roles halt and admission. Removing a key can invalidate documents that it has signed. The proposal lists these documents, and they must be signed again. Thresholds of 3 of 4, 4 of 5 and 4 of 6 tolerate one dishonest key holder; 2 of 3 does not.'
     )
-    .option('--role <role>', 'the role (default: the role of the added or removed key)', parseRole)
-    .option('--add <file>', 'add this public key, a file from instar keys export-public; may be repeated', collect)
-    .option('--remove <key>', 'remove this key, by at least 8 digits of its id; may be repeated', collect)
+    .option('--role <role>', 'the role to change (default: the role of the added or removed key)', parseRole)
+    .option(
+      '--add <file>',
+      'add the public key in this file (from instar keys export-public); may be repeated',
+      collect
+    )
+    .option('--remove <key>', 'remove the key with this id (at least 8 digits); may be repeated', collect)
     .option('--threshold <role=n>', 'how many keys of a role must sign; may be repeated', collectThreshold)
     .addHelpText(
       'after',

@@ -34,7 +34,7 @@ export function addPeerStart(peer: Command, io: Io): void {
     .command('start')
     .summary('start a peer')
     .description(
-      'Runs a peer in the foreground and prints its events. Ctrl-C stops it after running calls have ended. A second Ctrl-C stops it immediately. In both cases it continues at its next start with the same state. The options for addresses, HTTP, confinement and metrics are stored, so you need to give them only once.'
+      'Runs a peer in the foreground and prints its events. Ctrl-C stops the peer once the calls in progress have ended. A second Ctrl-C stops it immediately. In both cases, the peer keeps its state. The peer remembers the options for addresses, HTTP, confinement and metrics, so you need to give them only once.'
     )
     .option('--data <dir>', 'data directory of the peer (default: $INSTAR_DATA, or .instar in this folder)')
     .option(
@@ -53,20 +53,20 @@ export function addPeerStart(peer: Command, io: Io): void {
     .option('--group <name>', 'a replica group that the peer belongs to; may be repeated', collect)
     .option(
       '--label <name=value>',
-      'a fact about the peer that schedules can read, for example region=eu; may be repeated (default: as before)',
+      'a label that upgrade schedules can use to select peers, for example region=eu; may be repeated (default: as before)',
       collectLabels
     )
     .option('--no-label', 'remove all labels of the peer')
     .option(
       '--confine-hosts',
-      'restrict the service code: it can access only its own code and state, and cannot start processes or threads (default: as before, or off)'
+      'sandbox the service: it can access only its own files and state, and cannot start processes or threads (default: as before, or off)'
     )
     .option('--no-confine-hosts', 'run the service code without restrictions')
     .option(
       '--allow-programs',
       'allow versions that run as external programs; a program has all rights of the user that runs the peer (default: as before, or off)'
     )
-    .option('--no-allow-programs', 'run no programs')
+    .option('--no-allow-programs', 'refuse versions that run as external programs')
     .option(
       '--metrics <[host:]port>',
       'serve Prometheus metrics over HTTP at /metrics; the default host is 127.0.0.1 (default: as before, or off)'
@@ -74,9 +74,13 @@ export function addPeerStart(peer: Command, io: Io): void {
     .option('--no-metrics', 'serve no metrics')
     .option(
       '--online-keys <dir>',
-      'keystore with a snapshot and a timestamp key: the peer renews the trust documents with them, also when authors publish without these keys'
+      'keystore with a snapshot key and a timestamp key; the peer then signs new snapshots and timestamps automatically, so authors need not'
     )
-    .option('--signer <i/S>', 'numbers the peers that have online keys: 1/2 is the first of two', parseSigner)
+    .option(
+      '--signer <i/S>',
+      'if several peers use --online-keys: the number of this peer, such as 1/2 for the first of two',
+      parseSigner
+    )
     .addHelpText(
       'after',
       `

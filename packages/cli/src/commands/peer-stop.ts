@@ -14,7 +14,7 @@ export function addPeerStop(peer: Command, io: Io): void {
     .command('stop')
     .summary('stop a running peer')
     .description(
-      'Stops a running peer and waits until its process has ended. Running calls end first. Afterwards you can copy its data directory, for example for a backup. At its next start, the peer continues with the same state.'
+      'Stops a running peer and waits until its process has ended. Calls in progress finish first. Afterwards you can copy its data directory, for example for a backup. At its next start, the peer continues with the same state.'
     )
     .addHelpText('after', '\nExample:\n  $ instar peer stop --data ./one && cp -a ./one ./backup')
     .action(async (options: PeerOptions) => {

@@ -19,7 +19,7 @@ export function addProposalShow(proposal: Command, io: Io): void {
     .argument('<proposal>', 'the file of the proposal')
     .summary('show what a proposal changes, and who has signed it')
     .description(
-      'Shows what a proposal changes, and which signatures it has and needs. Use it to review a proposal before you sign it. The comparison uses the documents that your own peer trusts, so a forged file cannot hide a change.'
+      'Shows what a proposal changes, and which signatures it has and needs. Use it to review a proposal before you sign it. The command compares the proposal with the documents that your own peer trusts, so a forged file cannot hide a change.'
     )
     .addHelpText('after', '\nExample:\n  $ instar proposal show rotation.json')
     .action(async (file: string, options: PeerOptions & { readonly after?: readonly string[] }) => {
@@ -59,7 +59,10 @@ Examples:
 export function addProposalDiscard(proposal: Command, io: Io): void {
   const command = proposal
     .command('discard')
-    .argument('<proposal>', 'a proposal for the version: the signed one, or the one that replaces it')
+    .argument(
+      '<proposal>',
+      'a proposal file with the version number to free; either the old proposal or its replacement'
+    )
     .summary('discard a signed upgrade that is not published')
     .description(
       'Use this if you find a fault after you have signed an upgrade. Your keystore then lets you sign another upgrade with the same version number. The command says whose signatures are already on the old proposal. Signatures cannot be taken back: if the old proposal has enough signatures, anyone who has the file can still publish it. If both upgrades are published, the version is forked, and no peer upgrades to it until the holders of the root keys choose one.'
@@ -77,9 +80,9 @@ export function addProposalPublish(proposal: Command, io: Io): void {
     .argument('<proposals...>', 'proposal files with enough signatures, in the order in which they must be applied')
     .summary('publish signed proposals')
     .description(
-      'Publishes proposals that have enough signatures. You can publish through any peer, without a key. For an upgrade it uploads the code and then shows how the peers learn of the new version. Several proposals can be published together: a rotation of keys, and the documents that were signed again with the new keys. The command then signs a new snapshot and timestamp with the online keys in --keys, or waits for a peer with online keys to sign them. It is safe to run the command again.'
+      'Publishes proposals that have enough signatures. You can publish through any peer, without a key. For an upgrade, the command uploads the code and then shows how the peers learn of the new version. You can publish several proposals together, such as a key rotation and the documents signed with the new keys. Publishing also needs a new snapshot and timestamp. The command signs them with the keys in --keys, or waits until a peer with online keys has signed them. It is safe to run the command again.'
     )
-    .option('--keys <dir>', 'a keystore with online keys (snapshot, timestamp), if you have them')
+    .option('--keys <dir>', 'a keystore with the snapshot key and the timestamp key, if you have them')
     .option('--irreversible', 'do not ask before publishing an upgrade that cannot be rolled back')
     .option('--bundles <dir>', 'for an upgrade: the folder with its code (default: bundles/ beside the proposal)')
     .addHelpText(
@@ -97,7 +100,7 @@ Examples:
     })
   addPeerOptions(
     addDryRunOption(
-      addKeystoreOptions(addWaitOption(command, 'for other peers, and for a new snapshot and timestamp'))
+      addKeystoreOptions(addWaitOption(command, 'until the change is complete and has reached other peers'))
     ),
     '1m'
   )

@@ -11,11 +11,11 @@ export function addStatus(program: Command, io: Io): void {
   const command = program
     .command('status')
     .description(
-      'Shows the state of a peer: the version that it runs, the phase of every upgrade and its reason, and problems that need an operator. It also counts the other peers, and lists the most important ones: peers that are failing, delaying an upgrade, upgrading, silent or connected.'
+      'Shows the state of a peer: the version that it runs, the phase of each upgrade with the reason for it, and problems that need an operator. It also counts the other peers, and lists the most important ones: peers that are failing, delaying an upgrade, upgrading, silent or connected.'
     )
     .option('-w, --watch', 'keep running and show changes')
     .option('--check', 'exit with code 1 if a problem needs an operator')
-    .addOption(new Option('--peers', 'only list all other known peers').conflicts(['watch', 'check']))
+    .addOption(new Option('--peers', 'list all other known peers instead of the status').conflicts(['watch', 'check']))
     .addHelpText(
       'after',
       `

@@ -25,16 +25,13 @@ export function addTicket(program: Command, io: Io): void {
   const command = program
     .command('ticket')
     .description(
-      'Prints a ticket for instar join, which contains the network id and the addresses of the peer. With --keys, it also contains an invitation that admits new peers. Keep such a ticket secret: its holder can start any number of admitted peers. When the invitation expires or is revoked with instar revoke <serial>, these peers are no longer admitted. To keep them admitted, run instar admit --all beforehand. Without --keys, the ticket is not secret. It is enough for clients, and for peers that you admit later with instar admit.'
+      'Prints a ticket for instar join. The ticket contains the network id and the addresses of this peer. With --keys, it also contains an invitation that admits new peers. Keep such a ticket secret: its holder can start any number of admitted peers. When the invitation expires or is revoked with instar revoke <serial>, these peers are no longer admitted. To keep them admitted, run instar admit --all beforehand. Without --keys, the ticket is not secret. Such a ticket is enough for clients, and for peers that you admit later with instar admit.'
     )
     .option('--keys <dir>', 'add an invitation, signed with the admission key in this keystore')
-    .option('--class <name>', 'the class that invited peers run (default: that of the local peer)')
+    .option('--class <name>', 'the class that invited peers run (default: the class of the local peer)')
     .option('--group <name>', 'a replica group that invited peers may join; may be repeated', collect)
     .addOption(
-      new Option(
-        '--expires <duration>',
-        'when the invitation ends, together with all certificates that came from it; at most 90d'
-      )
+      new Option('--expires <duration>', 'how long the invitation and its certificates are valid; at most 90d')
         .argParser(parseDuration)
         .default(parseDuration(lifeDefault), lifeDefault)
     )

@@ -38,9 +38,9 @@ export function addTimerClear(timer: Command, io: Io): void {
     .argument('[name]', 'the name of one timer')
     .summary('remove timers without running them')
     .description(
-      'Removes one timer, or all timers of a version. Their commands never run, and you cannot undo this. Use it for timers that always fail, or whose version the peer no longer serves.'
+      'Removes one timer, or all timers of a version. Their commands never run, and you cannot undo this. Use it if a timer always fails, or if the peer no longer serves the version that set the timer.'
     )
-    .option('--at-version <version>', 'remove all timers that instar timer list shows with this version', parseVersion)
+    .option('--at-version <version>', 'remove all timers of this version, as shown by instar timer list', parseVersion)
     .addHelpText('after', '\nExample:\n  $ instar timer clear --at-version 2 --data ./one')
     .action(async (name: string | undefined, options: PeerOptions & { readonly atVersion?: number }) => {
       const target = targetOf(name, options.atVersion)

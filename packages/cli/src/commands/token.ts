@@ -13,10 +13,10 @@ export function addTokenCreate(token: Command, io: Io): void {
     .argument('<name>', 'a name for the caller, for example shop')
     .summary('create a token, and print its secret once')
     .description(
-      'Creates a token for the HTTP listener of this peer, and prints its secret. The peer stores only a hash, so you cannot show the secret again. Callers send it as "Authorization: Bearer <secret>".'
+      'Creates an access token for HTTP calls to this peer, and prints its secret. The peer stores only a hash, so you cannot show the secret again. Callers send the secret as "Authorization: Bearer <secret>".'
     )
-    .option('--class <name>', 'the only class that the token can call (default: any)')
-    .option('--method <name>', 'a method that the token can call; may be repeated (default: everything)', collect)
+    .option('--class <name>', 'allow calls to this class only (default: any class)')
+    .option('--method <name>', 'allow calls to this method only; may be repeated (default: all methods)', collect)
     .addHelpText('after', '\nExample:\n  $ instar token create reader --class Notes --method list --data ./one')
     .action(async (name: string, options: PeerOptions & { readonly class?: string; readonly method?: string[] }) => {
       assertName(name)
@@ -30,8 +30,8 @@ export function addTokenCreate(token: Command, io: Io): void {
 export function addTokenList(token: Command, io: Io): void {
   const command = token
     .command('list')
-    .summary('list the tokens and their scopes')
-    .description('Lists the tokens of the HTTP listener of this peer, without their secrets.')
+    .summary('list the tokens and what they may call')
+    .description('Lists the access tokens for HTTP calls to this peer, without their secrets.')
     .addHelpText('after', '\nExample:\n  $ instar token list --data ./one')
     .action(async (options: PeerOptions) => {
       const tokens = await withPeer(options, io, client => client.tokens())

@@ -20,7 +20,7 @@ export function addUpgradeBuild(upgrade: Command, io: Io): void {
     .argument('<modules...>', 'the upgrade modules, one for each class that changes')
     .summary('build an upgrade and a proposal for it')
     .description(
-      'Builds the next version of the network from your modules. It writes the code (reproducible bundles), a description of the upgrade (the descriptor), and a proposal for the authors to sign. Sign the proposal with instar proposal sign, then publish it. While the modules are loaded, they have no access to the network, the environment, or other files.'
+      'Builds the next version of the network from your modules. It writes the code (reproducible bundles), a description of the upgrade (the descriptor), and a proposal for the authors to sign. Sign the proposal with instar proposal sign, then publish it. The build runs your modules in a sandbox, where they have no access to the network, the environment, or other files.'
     )
     .requiredOption('--title <text>', 'the title that operators see')
     .option('--compatible', 'declare that the contract is unchanged; the new code then answers calls of both versions')

@@ -17,7 +17,7 @@ export function addUpgradeRehearse(upgrade: Command, io: Io): void {
     .argument('[version]', 'the version to try (default: the next one)', parseVersion)
     .summary('try an upgrade on a copy of the state')
     .description(
-      'Shows how long calls will wait during an upgrade, how much disk space it needs, and whether it works with the real data. The peer continues to serve calls. The command copies its state and upgrades the copy three times: once without interruption, and twice while killing and restarting the process halfway. All results must be equal. It also tests the reverse transform, if the upgrade has one. A peer does the same automatically before an upgrade with a transform. --timeout has no effect here; Ctrl-C ends the test.'
+      'Shows how long calls will wait during an upgrade, how much disk space the upgrade needs, and whether it works with the real data. The peer continues to serve calls. The command copies the state of the peer, and upgrades the copy three times. The first run is not interrupted. In the other two runs, the process is killed partway through and restarted. All results must be equal. The command also tests the conversion back to the old state, if the upgrade has one. Peers run this test automatically before each upgrade that converts the state. --timeout has no effect here; Ctrl-C ends the test.'
     )
     .addHelpText(
       'after',

@@ -30,7 +30,7 @@ export function addUpgradeStatus(upgrade: Command, io: Io): void {
     .argument('[version]', 'the version (default: the newest)', parseVersion)
     .summary('show the progress of an upgrade at all peers')
     .description(
-      `Shows how many peers run a version already, and how many are in each earlier phase. It lists up to ${peerRowsMax} peers with phase and reason, starting with failures and running upgrades. For each older version that this peer still serves, it also shows which peers and callers need it, and when it will be retired.`
+      `Shows how many peers run a version already, and how many are in each earlier phase. It lists up to ${peerRowsMax} peers with their phase and the reason for it. Failed and upgrading peers come first. For each older version that this peer still serves, the command also shows who needs that version, and when the peer will stop serving it.`
     )
     .option('--peers', 'list every peer')
     .addHelpText('after', '\nExamples:\n  $ instar upgrade status 2\n  $ instar upgrade status 2 --peers --json')

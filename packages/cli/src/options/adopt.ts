@@ -9,7 +9,7 @@ export interface AdoptOptions {
 }
 
 export const adoptHelp =
-  "copy this folder as the initial data of the peer's program; stop the service that uses the folder first"
+  "import the data folder of an existing service as the peer's initial data; stop that service first"
 
 /** Copies the folder that `--adopt` names into the peer's data directory. @throws InstarError BadInput */
 export async function maybeAdopt({ adopt, adoptVersion }: AdoptOptions, dataDirectory: string, io: Io): Promise<void> {

@@ -15,7 +15,7 @@ export interface WriteOptions {
 }
 
 export function addJsonOption(command: Command): Command {
-  return command.option('--json', 'print one JSON object per line, for programs')
+  return command.option('--json', 'print one JSON object per line, for scripts')
 }
 
 export function addPeerOptions(command: Command, timeout = '30s'): Command {

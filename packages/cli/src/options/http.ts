@@ -15,16 +15,16 @@ export function addHttpOptions(command: Command): Command {
   return command
     .option(
       '--http <[host:]port>',
-      'serve the service over HTTP; the default host is 127.0.0.1; replaces all stored --http options (default: as before, or off)'
+      'accept HTTP calls to the service at this address; the default host is 127.0.0.1; also resets the --http-* options of earlier starts (default: as before, or off)'
     )
-    .option('--no-http', 'do not serve the service over HTTP')
+    .option('--no-http', 'do not accept HTTP calls to the service')
     .option(
       '--http-version <version>',
-      'the version for requests without Instar-Version (default: the oldest served version)',
+      'the version that answers requests without an Instar-Version header (default: the oldest served version)',
       parseVersion
     )
     .option('--http-origin <origin>', 'let web pages of this origin call the service; may be repeated', collectOrigin)
-    .option('--http-require-token', 'require a token from callers on this machine too')
+    .option('--http-require-token', 'require an access token even from callers on this machine')
 }
 
 /** @throws InstarError BadInput */

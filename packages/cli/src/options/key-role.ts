@@ -7,9 +7,9 @@ import type { MetadataRole, Scheme } from '@instar/signer'
  */
 const roles: Readonly<Record<MetadataRole, string>> = {
   root: 'authorizes the keys of the other roles',
-  targets: 'signs upgrades (the authors)',
-  snapshot: 'online key: lists the current documents',
-  timestamp: 'online key: confirms regularly that the documents are current',
+  targets: 'signs upgrades; held by the authors',
+  snapshot: 'signs the list of the current trust documents (online key)',
+  timestamp: 'confirms regularly that the trust documents are current (online key)',
   halt: 'halts and resumes versions',
   admission: 'admits and revokes peers'
 }

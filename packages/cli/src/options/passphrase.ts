@@ -16,7 +16,7 @@ export interface NewPassphraseOptions extends PassphraseOptions {
 export function addPassphraseOption(command: Command): Command {
   return command.option(
     '--passphrase-file <file>',
-    'private file whose first line is the passphrase of the keys (default: $INSTAR_PASSPHRASE, or ask)'
+    'read the passphrase of the keys from the first line of this file, which must be private (default: $INSTAR_PASSPHRASE, or a prompt)'
   )
 }
 

@@ -10,12 +10,12 @@ export function addProgramLimitOptions(command: Command): Command {
   return command
     .option(
       '--program-memory <size>',
-      'memory limit of each program and migration, such as 512M or 4G, or none; needs a delegated cgroup (default: as before, or none)',
+      'memory limit for each external program and migration, such as 512M, 4G or none; the peer needs its own delegated cgroup (default: as before, or none)',
       toMiB
     )
     .option(
       '--program-cpus <number>',
-      'processor limit of each program and migration, such as 0.5 or 2, or none; needs a delegated cgroup (default: as before, or none)',
+      'how many processors each external program and migration may use, such as 0.5, 2 or none (no limit); the peer needs its own delegated cgroup (default: as before, or none)',
       toCpus
     )
 }

@@ -22,7 +22,7 @@ export interface SpreadingOptions {
 }
 
 export function addOfferOptions(command: Command, out: string): Command {
-  command.option('-o, --out <file>', 'the file for the proposal', out)
+  command.option('-o, --out <file>', 'write the proposal to this file', out)
   addNumberOption(command)
   return addPeerOptions(addDryRunOption(addAfterOption(command)))
 }
@@ -30,7 +30,7 @@ export function addOfferOptions(command: Command, out: string): Command {
 export function addNumberOption(command: Command): Command {
   return command.option(
     '--number <n>',
-    'use this document number, if you have already signed another document with the next one; not possible for root',
+    'give the new document this number; use it if you have already signed another document with the next free number (not for root documents)',
     parseCount
   )
 }
@@ -38,7 +38,7 @@ export function addNumberOption(command: Command): Command {
 export function addAfterOption(command: Command): Command {
   return command.option(
     '--after <proposal>',
-    'a proposal with enough signatures that will be published before this one; may be repeated',
+    'act as if this other, fully signed proposal were already published; may be repeated',
     collect
   )
 }
@@ -49,7 +49,7 @@ export function addYesOption(command: Command): Command {
 
 export function addWaitOption(command: Command, what: string): Command {
   return command.addOption(
-    new Option('--wait <duration>', `how long to wait ${what}; 0s to not wait`)
+    new Option('--wait <duration>', `how long to wait ${what}; 0s skips the wait`)
       .argParser(parseDuration)
       .default(parseDuration('10s'), '10s')
   )

@@ -15,13 +15,13 @@ export function addRepairOptions(command: Command): Command {
     .addOption(
       new Option(
         '--supersedes <version>',
-        'replace this version and all later ones; no peer upgrades to them any more'
+        'replace this bad version and all later versions; peers no longer upgrade to the replaced versions'
       ).argParser(parseVersion)
     )
     .addOption(
       new Option(
         '--from <version>=<module>',
-        'with --supersedes: the module for peers that run this earlier version; may be repeated'
+        'with --supersedes: upgrade peers that run <version> with <module>; may be repeated'
       ).argParser(collectStart)
     )
 }

@@ -41,7 +41,7 @@ export function addUpgradeOptions(command: Command, io: Io): Command {
     .addOption(
       new Option(
         '--deadline <time>',
-        'after this time, peers upgrade even if the schedule does not allow it yet, except with manual; a duration or an ISO time'
+        'a duration or an ISO time after which peers upgrade regardless of the schedule; a manual schedule still needs approval'
       )
         .argParser((text: string) => parseMoment(text, io.now()))
         .default(parseMoment('7d', io.now()), '7d')
@@ -49,22 +49,24 @@ export function addUpgradeOptions(command: Command, io: Io): Command {
     .addOption(
       duration(
         '--deadline-spread <duration>',
-        'after the deadline, the remaining peers upgrade within this time, not all at once',
+        'spread the upgrades of overdue peers over this period after the deadline',
         '1h'
       )
     )
-    .addOption(duration('--stable <duration>', 'minimum duration of the trial before the upgrade is committed', '1m'))
+    .addOption(
+      duration('--stable <duration>', 'minimum length of the trial, in which a peer can still roll back', '1m')
+    )
     .addOption(
       duration(
         '--introduce-over <duration>',
-        'peers load the new code one after the other within this time; 0s for all at once',
+        'spread the loading of the new code over this period, peer by peer; with 0s, all peers load it at once',
         '10m'
       )
     )
     .addOption(
       new Option(
         '--health <policy>',
-        `when the trial fails or succeeds; overrides the health policy of the module; for example ${healthExample}`
+        `the rules that decide whether a trial passes; overrides the health policy in the module; for example ${healthExample}`
       ).argParser(parseHealth)
     )
     .addOption(
@@ -80,22 +82,24 @@ export function addUpgradeOptions(command: Command, io: Io): Command {
         `what a machine must have for this upgrade; for example ${needsExample}`
       ).argParser(parseNeeds)
     )
-    .addOption(duration('--retire-after <duration>', 'retire the old version after this time without calls', '1d'))
     .addOption(
-      new Option('--retire-by <time>', 'retire the old version at this time, even if it is still called').argParser(
+      duration('--retire-after <duration>', 'stop serving the old version once it is unused for this long', '1d')
+    )
+    .addOption(
+      new Option('--retire-by <time>', 'stop serving the old version at this time, even if it is in use').argParser(
         (text: string) => parseMoment(text, io.now())
       )
     )
     .addOption(
       new Option(
         '--durability <kind>',
-        'what an answered call survives: os (a killed process) or disk (power loss) (default: as before)'
+        'os: acknowledged writes survive a killed process; disk: they also survive a power cut (default: as before)'
       ).choices(['os', 'disk'])
     )
     .addOption(
       new Option(
         '--back <how>',
-        'how a failed trial rolls back: exact (loses nothing; for patches and twins), transform (runs the reverse transform), copy (restores the old state, and loses all writes of the trial) or none (default: exact or transform if the module supports it, else none; for a program that is not replicated: transform, else copy)'
+        'how a failed trial rolls back: exact (loses nothing; for patches and twins), transform (runs the reverse transform), copy (restores the old state, and loses all writes of the trial) or none (no rollback). The default is exact or transform if the module supports one of them, and otherwise none. A program that is not replicated defaults to transform if possible, and otherwise to copy'
       ).choices(waysBack)
     )
     .option('-o, --out <dir>', 'the folder for proposal.json, descriptor.json and bundles/', 'upgrade')
