@@ -11,24 +11,23 @@ const run = (n: number): OwnRun => ({ id: idOf(n), chosen: 0, chosenHeard: 0, st
 /** Two processes that run with copies of the same data directory. Each one sometimes receives the newest announcement of the other. */
 class Copies {
   readonly runs: [OwnRun, OwnRun]
+  readonly #startedMs: [number, number]
 
-  constructor(
-    ids: readonly [number, number],
-    private readonly startedMs: [number, number]
-  ) {
+  constructor(ids: readonly [number, number], startedMs: [number, number]) {
+    this.#startedMs = startedMs
     this.runs = [run(ids[0]), run(ids[1])]
   }
 
   restart(i: Place, id: number, atMs: number): void {
     this.runs[i] = run(id)
-    this.startedMs[i] = atMs
+    this.#startedMs[i] = atMs
   }
 
   hears(i: Place): void {
     const { id, chosen, other, ...from } = this.runs[i === 0 ? 1 : 0]
-    const startedMs = this.startedMs[i === 0 ? 1 : 0]
+    const startedMs = this.#startedMs[i === 0 ? 1 : 0]
     const announced: Run = { id, startedMs, chosen, refusesCommands: refusesCommands(from), ...defined({ other }) }
-    this.runs[i] = meetRun(this.runs[i], announced, this.startedMs[i])
+    this.runs[i] = meetRun(this.runs[i], announced, this.#startedMs[i])
   }
 
   settle(): readonly string[] {

@@ -110,18 +110,18 @@ class Simulation {
   here = begun
   /** A peer that is sometimes offline. */
   away = begun
-  private readonly keys = new Map(founders.map(each => [each.key.keyId, each]))
-  private readonly written: Proposal[] = []
-  private readonly published = new Set([...past, ...documentsOf(begun).map(each => each.bytes)])
+  readonly #keys = new Map(founders.map(each => [each.key.keyId, each]))
+  readonly #written: Proposal[] = []
+  readonly #published = new Set([...past, ...documentsOf(begun).map(each => each.bytes)])
 
   async take(step: Step): Promise<void> {
     switch (step.do) {
       case 'rotate':
-        return this.write(step.after, trusted => this.rotation(trusted, step))
+        return this.write(step.after, trusted => this.#rotation(trusted, step))
       case 'renew':
         return this.write(step.after, trusted => renewal(trusted, step.role))
       case 'publish': {
-        const chosen = this.written.slice(-step.count)
+        const chosen = this.#written.slice(-step.count)
         return this.publish(step.reversed ? chosen.reverse() : chosen, step.joined)
       }
       case 'join':
@@ -130,43 +130,43 @@ class Simulation {
         this.away = feed(this.away, documentsAhead(this.here, headsOf(this.away), nowMs))
         return
       case 'offer':
-        for (const { bytes } of documentsOf(this.here)) this.published.add(bytes)
-        this.here = feed(this.here, [...this.published])
+        for (const { bytes } of documentsOf(this.here)) this.#published.add(bytes)
+        this.here = feed(this.here, [...this.#published])
     }
   }
 
   async publish(chosen: readonly Proposal[], joined: boolean): Promise<void> {
     const { state, documents } = await finishProposals(chosen, this.here, undefined, nowMs)
-    for (const document of documents) this.published.add(document)
+    for (const document of documents) this.#published.add(document)
     this.here = state
     if (joined) await this.join()
   }
 
   async join(): Promise<void> {
-    const { documents } = await refreshTimestamp(this.here, this.onlineKeys(), nowMs)
+    const { documents } = await refreshTimestamp(this.here, this.#onlineKeys(), nowMs)
     this.here = feed(this.here, documents)
   }
 
   /** Writes a proposal and signs it with every key that is allowed to sign it. */
   async write(after: boolean, make: (trusted: TrustState) => Proposal): Promise<void> {
-    const trusted = after ? (await finishProposals(this.written, this.here, undefined, nowMs)).state : this.here
+    const trusted = after ? (await finishProposals(this.#written, this.here, undefined, nowMs)).state : this.here
     let proposal = make(trusted)
     for (const keyId of signersOf(proposal, trusted)) {
-      const signer = this.keys.get(keyId)!
+      const signer = this.#keys.get(keyId)!
       proposal = await signProposal(proposal, { trusted, signer, ledger: memoryLedger(), nowMs })
     }
-    this.written.push(proposal)
+    this.#written.push(proposal)
   }
 
   /** Writes, signs and publishes a proposal on top of the trusted documents. */
   async writeAndPublish(make: (trusted: TrustState) => Proposal): Promise<void> {
     await this.write(false, make)
-    await this.publish(this.written.slice(-1), true)
+    await this.publish(this.#written.slice(-1), true)
   }
 
-  private rotation(trusted: TrustState, { role, adds }: Step & { do: 'rotate' }): Proposal {
+  #rotation(trusted: TrustState, { role, adds }: Step & { do: 'rotate' }): Proposal {
     const fresh = createKeyPair()
-    this.keys.set(fresh.key.keyId, fresh)
+    this.#keys.set(fresh.key.keyId, fresh)
     const held = authorizedKeys(trusted, role)
     const remove = adds && held.length > 1 ? [] : held.slice(0, 1)
     const roles = { [role]: { add: adds || held.length === 1 ? [fresh.key] : [], remove } }
@@ -176,8 +176,8 @@ class Simulation {
       : propose('root', { roles, decisions: [] }, init)
   }
 
-  private onlineKeys(): OnlineKeys {
-    const keyOf = (role: 'snapshot' | 'timestamp') => this.keys.get(authorizedKeys(this.here, role).at(-1)!)!
+  #onlineKeys(): OnlineKeys {
+    const keyOf = (role: 'snapshot' | 'timestamp') => this.#keys.get(authorizedKeys(this.here, role).at(-1)!)!
     return { snapshot: keyOf('snapshot'), timestamp: keyOf('timestamp') }
   }
 }

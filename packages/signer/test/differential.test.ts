@@ -27,27 +27,30 @@ afterEach(() => {
 })
 
 class Oracle {
-  private static made = 0
-  private readonly metadataDir = join(directory, String(Oracle.made++))
+  static #made = 0
+  readonly #repository: ScriptedRepository
+  readonly #metadataDir = join(directory, String(Oracle.#made++))
 
-  constructor(private readonly repository: ScriptedRepository) {}
+  constructor(repository: ScriptedRepository) {
+    this.#repository = repository
+  }
 
   async begin(): Promise<void> {
-    await mkdir(this.metadataDir)
-    await writeFile(join(this.metadataDir, 'root.json'), this.repository.files.get('1.root.json') ?? '')
+    await mkdir(this.#metadataDir)
+    await writeFile(join(this.#metadataDir, 'root.json'), this.#repository.files.get('1.root.json') ?? '')
   }
 
   async refresh(): Promise<string> {
-    vi.setSystemTime(this.repository.nowMs)
+    vi.setSystemTime(this.#repository.nowMs)
     const downloadBytes = async (url: string, bytesMax: number) => {
-      const bytes = this.repository.serve(url.replace('memory://', ''))
+      const bytes = this.#repository.serve(url.replace('memory://', ''))
       if (bytes === undefined) throw new DownloadHTTPError('not found', 404)
       if (bytes.byteLength > bytesMax) throw new DownloadLengthMismatchError('too long')
       return Buffer.from(bytes)
     }
     const fetcher = { downloadBytes } as unknown as Fetcher
     try {
-      await new Updater({ metadataDir: this.metadataDir, metadataBaseUrl: 'memory://', fetcher }).refresh()
+      await new Updater({ metadataDir: this.#metadataDir, metadataBaseUrl: 'memory://', fetcher }).refresh()
       return 'ok'
     } catch (thrown) {
       return String(thrown)
@@ -55,7 +58,7 @@ class Oracle {
   }
 
   stored(role: string): Promise<Buffer | undefined> {
-    return readFile(join(this.metadataDir, `${role}.json`)).catch(() => undefined)
+    return readFile(join(this.#metadataDir, `${role}.json`)).catch(() => undefined)
   }
 
   /**

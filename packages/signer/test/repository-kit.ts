@@ -60,19 +60,19 @@ export class ScriptedRepository {
     const { keys, threshold } = this.roles[role]
     const version = ++this.roles[role].version
     const body = options.body ?? (signed => signed)
-    const signed = await signDocument(body(this.bodyOf(role)), options.signers ?? keys.slice(0, threshold))
+    const signed = await signDocument(body(this.#bodyOf(role)), options.signers ?? keys.slice(0, threshold))
     const bytes = options.file?.(signed) ?? signed
     this.files.set(role === 'timestamp' ? 'timestamp.json' : `${version}.${role}.json`, bytes)
-    const meta = this.metaOf(version, bytes)
+    const meta = this.#metaOf(version, bytes)
     if (role === 'targets') this.snapshotMeta = { ...this.snapshotMeta, 'targets.json': meta }
     if (role === 'snapshot') this.timestampMeta = meta
     return bytes
   }
 
   async publishDelegated(name: string, signed: JsonObject, signers: readonly KeyPair[], version = 1): Promise<void> {
-    const bytes = await signDocument({ ...this.common('targets', version, dayMs), ...signed }, signers)
+    const bytes = await signDocument({ ...this.#common('targets', version, dayMs), ...signed }, signers)
     this.files.set(`${version}.${name}.json`, bytes)
-    this.snapshotMeta = { ...this.snapshotMeta, [`${name}.json`]: this.metaOf(version, bytes) }
+    this.snapshotMeta = { ...this.snapshotMeta, [`${name}.json`]: this.#metaOf(version, bytes) }
   }
 
   /** Replaces a role's keys. The next published root lists the new keys. */
@@ -93,16 +93,16 @@ export class ScriptedRepository {
     return this.files.get(path)
   }
 
-  private metaOf(version: number, bytes: Uint8Array): JsonObject {
+  #metaOf(version: number, bytes: Uint8Array): JsonObject {
     return this.withHashes ? { version, length: bytes.byteLength, hashes: { sha256: hashOf(bytes) } } : { version }
   }
 
-  private bodyOf(role: TopRole): JsonObject {
+  #bodyOf(role: TopRole): JsonObject {
     const { version, lifeMs } = this.roles[role]
-    const common = this.common(role, version, lifeMs)
+    const common = this.#common(role, version, lifeMs)
     switch (role) {
       case 'root':
-        return { ...common, consistent_snapshot: true, ...this.rootKeys() }
+        return { ...common, consistent_snapshot: true, ...this.#rootKeys() }
       case 'timestamp':
         return { ...common, meta: { 'snapshot.json': this.timestampMeta } }
       case 'snapshot':
@@ -116,7 +116,7 @@ export class ScriptedRepository {
     }
   }
 
-  private rootKeys(): JsonObject {
+  #rootKeys(): JsonObject {
     const keys = topRoles.flatMap(role => this.roles[role].keys.map(({ key }) => [key.keyId, toKeyJson(key)] as const))
     const roles = topRoles.map(role => {
       const keyids = [...this.roles[role].keys.map(each => each.key.keyId), ...(this.moreKeyIds[role] ?? [])]
@@ -125,7 +125,7 @@ export class ScriptedRepository {
     return { keys: { ...Object.fromEntries(keys), ...this.moreKeys }, roles: Object.fromEntries(roles) }
   }
 
-  private common(type: TopRole, version: number, lifeMs: number): JsonObject {
+  #common(type: TopRole, version: number, lifeMs: number): JsonObject {
     return { _type: type, spec_version: '1.0.31', version, expires: toExpires(this.nowMs + lifeMs) }
   }
 }
@@ -133,21 +133,23 @@ export class ScriptedRepository {
 /** Instar's client with a store in memory, which it keeps from one refresh to the next. */
 export class TestClient {
   readonly stored = new Map<string, Uint8Array>()
+  readonly #repository: ScriptedRepository
 
-  constructor(private readonly repository: ScriptedRepository) {
+  constructor(repository: ScriptedRepository) {
+    this.#repository = repository
     this.stored.set('root.json', repository.files.get('1.root.json') ?? new Uint8Array())
   }
 
   open(): RepositoryClient {
     return new RepositoryClient({
-      nowMs: this.repository.nowMs,
+      nowMs: this.#repository.nowMs,
       store: {
         read: async file => this.stored.get(file),
         write: async (file, bytes) => void this.stored.set(file, bytes)
       },
       fetcher: {
         fetch: async (place, path) =>
-          this.repository.serve(
+          this.#repository.serve(
             place === 'metadata' ? path.map(encodeURIComponent).join('/') : `targets/${path.join('/')}`
           )
       }
