@@ -1,4 +1,4 @@
-import { bundleId, encodeTicket, InstarError, parseManifest } from '@instar/core'
+import { defined, bundleId, encodeTicket, InstarError, parseManifest } from '@instar/core'
 import { ControlServer } from '@instar/node'
 import type { ControlEvent, Garbage, NeighbourHeads, PeerControl, PeerStatus } from '@instar/node/control'
 import { emptyTrust, parseCertificate, trust, trustedUpgrades } from '@instar/signer'
@@ -56,7 +56,7 @@ export async function startFakePeer(
     peers: ({ after = '', limit }) => {
       const found = fake.status().peers.filter(({ peer }) => peer > after)
       const last = found[limit - 1]
-      return { peers: found.slice(0, limit), ...(last === undefined ? {} : { next: last.peer }) }
+      return { peers: found.slice(0, limit), ...defined({ next: last?.peer }) }
     },
     async rehearse(version = 2) {
       const measured = { copyMs: 20, transformMs: 30, pauseMs: 40, elapsedMs: 100, runs: 3 }

@@ -1,4 +1,4 @@
-import type { ClassUpgrade, Descriptor } from '@instar/core'
+import { defined, type ClassUpgrade, type Descriptor } from '@instar/core'
 import { describe, expect, it } from 'vitest'
 import type { ClassChange } from './class-change.js'
 import { askIfIrreversible, wayBackHint, wayBackOf } from './way-back.js'
@@ -50,7 +50,7 @@ describe('publishing an upgrade without a way back', () => {
   const upgrade = (back: ClassUpgrade['back'], oldClass?: string): Descriptor =>
     ({
       version: 7,
-      classes: [{ newClass: 'orders', back, ...(oldClass !== undefined && { oldClass }) }]
+      classes: [{ newClass: 'orders', back, ...defined({ oldClass }) }]
     }) as unknown as Descriptor
 
   const person = (...answers: string[]) => {

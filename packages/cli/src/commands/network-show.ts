@@ -25,8 +25,7 @@ export function addNetworkShow(network: Command, io: Io): void {
       const peers = status.peers.map(({ peer, admitted, notAdmitted, certificate }) => ({
         peer,
         admitted,
-        ...defined({ notAdmitted }),
-        ...(certificate === undefined ? {} : { expires: certificate.expires, serial: certificate.serial })
+        ...defined({ notAdmitted, expires: certificate?.expires, serial: certificate?.serial })
       }))
       const versions = upgrades.map(({ version, descriptor, bytes, forked }) => ({
         version,

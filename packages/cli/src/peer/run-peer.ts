@@ -14,7 +14,7 @@ const interruptedExitCode = 130
 export async function runPeer(io: Io, options: JsonOptions, peerOptions: PeerOptions): Promise<void> {
   const output = createOutput(io, options)
   // Install the signal handlers first. In a container this process may be PID 1, which ignores signals that have no handler.
-  const interrupts = listenForInterrupts(output, io)
+  const interrupts = new Interrupts(output, io)
   try {
     // Load the large node package only here, so that all other commands start quickly.
     const { createPeer } = await import('@instar/node')
@@ -23,10 +23,10 @@ export async function runPeer(io: Io, options: JsonOptions, peerOptions: PeerOpt
     peer.stopped.catch(() => undefined)
     // Ignore errors of `stop` here, because `peer.stopped` reports them too.
     interrupts.first.then(() => peer.stop()).catch(() => undefined)
-    if (!interrupts.came()) {
+    if (!interrupts.wasInterrupted()) {
       await serve(peer, peerOptions.dataDirectory, output).catch((thrown: unknown) => {
         // If Ctrl-C interrupts the start, errors of the start are expected. `peer.stopped` still reports real failures.
-        if (!interrupts.came()) throw thrown
+        if (!interrupts.wasInterrupted()) throw thrown
       })
     }
     await peer.stopped
@@ -44,23 +44,24 @@ async function serve(peer: Peer, dataDirectory: string, output: Output): Promise
   await Promise.race([peer.stopped, follow(dataDirectory, output)])
 }
 
-interface Interrupts {
+class Interrupts {
+  readonly #first = Promise.withResolvers<undefined>()
   /** Resolves at the first Ctrl-C. The second Ctrl-C ends the process at once. */
-  readonly first: Promise<void>
-  readonly came: () => boolean
+  readonly first = this.#first.promise
   readonly release: () => void
-}
+  #count = 0
 
-function listenForInterrupts(output: Output, io: Io): Interrupts {
-  const { promise: first, resolve } = Promise.withResolvers<undefined>()
-  let count = 0
-  const release = io.onInterrupt(() => {
-    count++
-    if (count > 1) return io.exit(interruptedExitCode)
-    output.line('Stopping after the running calls have ended. Press Ctrl-C again to stop immediately.')
-    resolve(undefined)
-  })
-  return { first, came: () => count > 0, release }
+  constructor(output: Output, io: Io) {
+    this.release = io.onInterrupt(() => {
+      if (++this.#count > 1) return io.exit(interruptedExitCode)
+      output.line('Stopping after the running calls have ended. Press Ctrl-C again to stop immediately.')
+      this.#first.resolve(undefined)
+    })
+  }
+
+  wasInterrupted(): boolean {
+    return this.#count > 0
+  }
 }
 
 async function introduce(

@@ -1,6 +1,6 @@
 import { messageOf } from '@instar/core'
 import { helpText, parseDemoOptions, type DemoOptions } from './options.js'
-import { createDemoRun, type DemoRun } from './run-demo.js'
+import { DemoRun } from './run-demo.js'
 import { Screen } from './screen.js'
 import { demoSettings } from './settings.js'
 import { summaryText } from './summary-text.js'
@@ -20,7 +20,7 @@ async function main(options: DemoOptions): Promise<number> {
       stream.write('\nStopping all peers. Ctrl-C again stops them by force.\n')
     })
   }
-  const run = await createDemoRun(demoSettings, interrupt.signal)
+  const run = new DemoRun(demoSettings, interrupt.signal)
   // If this process ends because of a bug, it must also end the peers.
   process.once('exit', () => run.kill())
   const isLive = stream.isTTY && !options.plain && !options.json

@@ -5,7 +5,7 @@ import { createCaller } from './callers.js'
 import { checkState, type StateCheck } from './check-state.js'
 import type { CallError as ClientError } from './clients.js'
 import type { DemoSettings } from './settings.js'
-import { createTestbed, fill, type Testbed } from './testbed.js'
+import { Testbed, fill } from './testbed.js'
 import type { Watch } from './watch.js'
 
 export interface Outcome {
@@ -112,7 +112,7 @@ async function startNetwork(init: ScenarioContext): Promise<Testbed> {
   await Promise.all(others.map(start))
 
   signal.throwIfAborted()
-  const testbed = await createTestbed({ network, settings, watch, onError: init.onError })
+  const testbed = await Testbed.open({ network, settings, watch, onError: init.onError })
   init.onTestbed(testbed)
   log(`${settings.peers.length} peers run; putting ${settings.elementsPerPeer} elements into each`)
   const fillings = settings.peers.map(name => fill(testbed, name, settings.elementsPerPeer, settings.callDeadlineMs))

@@ -12,80 +12,76 @@ interface VersionClient {
   readonly client: DemoClient
 }
 
-/** The network of the demo, with its clients and the expected state of each peer. */
-export interface Testbed {
+interface TestbedInit {
   readonly network: LocalNetwork
-  readonly peers: readonly LocalPeer[]
-  peer(name: string): LocalPeer
-  setOf(name: string): PlainSet
+  readonly settings: DemoSettings
+  readonly watch: Watch
+  readonly onError: (error: CallError) => void
+}
+
+/** The network of the demo, with its clients and the expected state of each peer. */
+export class Testbed {
+  readonly network: LocalNetwork
   /** The client that writes the initial elements and checks each peer's state. Its calls are excluded from the summary. */
   readonly checker: Client
   readonly clients: { readonly 1: VersionClient; readonly 2: VersionClient }
-  readonly errors: readonly CallError[]
-  addSet(name: string): PlainSet
-  startCalls(version: 1 | 2, name: string): void
-}
+  readonly errors: CallError[] = []
+  readonly #init: TestbedInit
+  readonly #sets = new Map<string, PlainSet>()
 
-export async function createTestbed(init: {
-  network: LocalNetwork
-  settings: DemoSettings
-  watch: Watch
-  onError: (error: CallError) => void
-}): Promise<Testbed> {
-  const { network, settings, watch } = init
-  const sets = new Map<string, PlainSet>()
-  const errors: CallError[] = []
-
-  async function createClient(version: 1 | 2): Promise<VersionClient> {
-    const client = new DemoClient({
-      version,
-      lanesPerPeer: settings.lanesPerPeer,
-      pauseMs: settings.pauseMs,
-      random: Math.random,
-      now: () => performance.now(),
-      onError(error) {
-        if (errors.length === errorsMax) return
-        errors.push(error)
-        init.onError(error)
-      }
-    })
-    return { connection: await network.client(), client }
+  private constructor(init: TestbedInit, first: Client, second: Client, checker: Client) {
+    this.#init = init
+    this.network = init.network
+    this.clients = { 1: this.#versionClient(1, first), 2: this.#versionClient(2, second) }
+    this.checker = checker
   }
 
-  function peer(name: string): LocalPeer {
-    const found = network.peers.find(each => each.name === name)
+  static async open(init: TestbedInit): Promise<Testbed> {
+    const { network } = init
+    return new Testbed(init, await network.client(), await network.client(), await network.client())
+  }
+
+  get peers(): readonly LocalPeer[] {
+    return this.network.peers
+  }
+
+  peer(name: string): LocalPeer {
+    const found = this.peers.find(each => each.name === name)
     if (found === undefined) throw new Error(`there is no peer ${name}`)
     return found
   }
 
-  function setOf(name: string): PlainSet {
-    const set = sets.get(name)
+  setOf(name: string): PlainSet {
+    const set = this.#sets.get(name)
     if (set === undefined) throw new Error(`the expected state of ${name} is missing: call addSet first`)
     return set
   }
 
-  const clients = { 1: await createClient(1), 2: await createClient(2) }
-  return {
-    network,
-    get peers() {
-      return network.peers
-    },
-    peer,
-    setOf,
-    checker: await network.client(),
-    clients,
-    errors,
-    addSet(name) {
-      const set = new PlainSet(settings.span)
-      sets.set(name, set)
-      return set
-    },
-    startCalls(version, name) {
-      const { connection, client } = clients[version]
-      const mayRunVersion1 = (): boolean => (watch.of(name).status?.running.version ?? 1) < 2
-      const called = { name, set: setOf(name), mayRunVersion1 }
-      client.addPeer(called, createCaller(connection, peer(name).id, settings.callDeadlineMs))
-    }
+  addSet(name: string): PlainSet {
+    const set = new PlainSet(this.#init.settings.span)
+    this.#sets.set(name, set)
+    return set
+  }
+
+  startCalls(version: 1 | 2, name: string): void {
+    const { watch, settings } = this.#init
+    const { connection, client } = this.clients[version]
+    const mayRunVersion1 = (): boolean => (watch.of(name).status?.running.version ?? 1) < 2
+    const called = { name, set: this.setOf(name), mayRunVersion1 }
+    client.addPeer(called, createCaller(connection, this.peer(name).id, settings.callDeadlineMs))
+  }
+
+  #versionClient(version: 1 | 2, connection: Client): VersionClient {
+    const { lanesPerPeer, pauseMs } = this.#init.settings
+    const client = new DemoClient({
+      ...{ version, lanesPerPeer, pauseMs, random: Math.random, now: () => performance.now() },
+      onError: error => {
+        if (this.errors.length === errorsMax) return
+        this.errors.push(error)
+        this.#init.onError(error)
+      }
+    })
+    return { connection, client }
   }
 }
 

@@ -124,7 +124,7 @@ function signerOf(part: PrivatePart, stored: StoredKey, unlock: Unlock): Signer 
     case 'none':
       return sameKey(importKeyPair(part.pkcs8), key)
     case 'passphrase':
-      return createSealedSigner(part, stored, unlock)
+      return new SealedSigner(part, stored, unlock)
     case 'command':
       return createCommandSigner(key, role, part, dirname(file))
     case 'elsewhere':
@@ -133,29 +133,38 @@ function signerOf(part: PrivatePart, stored: StoredKey, unlock: Unlock): Signer 
 }
 
 /** Creates a signer that decrypts its key once, at the first signature. */
-function createSealedSigner(sealed: SealedKey, { role, key, file }: StoredKey, unlock: Unlock): Signer {
-  let pair: Promise<KeyPair> | undefined
-  const open = async () => {
-    const pkcs8 = await unlock(sealed, labelOf(role, key), file)
+class SealedSigner implements Signer {
+  readonly key: PublicKey
+  readonly #file: string
+  readonly #unlock: () => ReturnType<Unlock>
+  #pair: Promise<KeyPair> | undefined
+
+  constructor(sealed: SealedKey, { role, key, file }: StoredKey, unlock: Unlock) {
+    this.key = key
+    this.#file = file
+    this.#unlock = () => unlock(sealed, labelOf(role, key), file)
+    Object.freeze(this)
+  }
+
+  async sign(bytes: Uint8Array): Promise<Uint8Array> {
+    this.#pair ??= this.#decrypt().catch((thrown: unknown) => {
+      // Do not cache the failure to decrypt, so that the next signing attempt asks for the passphrase again.
+      this.#pair = undefined
+      throw thrown
+    })
+    return (await this.#pair).sign(bytes)
+  }
+
+  async #decrypt(): Promise<KeyPair> {
+    const pkcs8 = await this.#unlock()
     try {
-      return sameKey(importKeyPair(pkcs8), key)
+      return sameKey(importKeyPair(pkcs8), this.key)
     } catch {
-      throw damaged(file)
+      throw damaged(this.#file)
     } finally {
       pkcs8.fill(0)
     }
   }
-  return Object.freeze({
-    key,
-    async sign(bytes: Uint8Array) {
-      pair ??= open().catch((thrown: unknown) => {
-        // Do not cache the failure to decrypt, so that the next signing attempt asks for the passphrase again.
-        pair = undefined
-        throw thrown
-      })
-      return (await pair).sign(bytes)
-    }
-  })
 }
 
 function sameKey(pair: KeyPair, key: PublicKey): KeyPair {
