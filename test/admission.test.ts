@@ -3,11 +3,10 @@ import { join } from 'node:path'
 import { intSet } from '@instar/examples'
 import {
   createLocalNetwork,
-  createLocalPeer,
+  LocalPeer,
   runInstar,
   type LocalNetwork,
-  type LocalNetworkInit,
-  type LocalPeer
+  type LocalNetworkInit
 } from '@instar/local-network'
 import { afterEach, expect, test } from 'vitest'
 import { intSetModule } from './fixtures/modules.js'
@@ -40,7 +39,7 @@ const signed = (file: string) => ['--yes', '--wait', '0s', '--out', join(network
 
 /** Starts a peer that joins with this ticket. The ticket need not contain an invitation. */
 async function joinWith(name: string, ticket: string): Promise<LocalPeer> {
-  const peer = createLocalPeer(name, join(network.directory, name), async () => ticket)
+  const peer = new LocalPeer(name, join(network.directory, name), async () => ticket)
   others.push(peer)
   await peer.start()
   return peer

@@ -3,13 +3,7 @@
 import { readdir, readFile, readlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Json } from '@instar/core'
-import {
-  createLocalNetwork,
-  createLocalPeer,
-  runInstar,
-  type LocalNetwork,
-  type LocalPeer
-} from '@instar/local-network'
+import { createLocalNetwork, LocalPeer, runInstar, type LocalNetwork } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { fixtureModule } from './fixtures/modules.js'
 import { hostsOf } from './fixtures/processes.js'
@@ -70,7 +64,7 @@ test('an invitation is refused on the command line, and does not show up there i
   const refused = await runInstar(['join', ticket, '--data', data])
   expect(refused).toMatchObject({ code: 2, err: expect.stringContaining('standard input') as string })
 
-  guest = createLocalPeer('guest', data, async () => ticket)
+  guest = new LocalPeer('guest', data, async () => ticket)
   await guest.start()
   expect(await readFile(`/proc/${guest.pid}/cmdline`, 'utf8')).not.toContain(ticket)
 })

@@ -1,12 +1,6 @@
 import { cp } from 'node:fs/promises'
 import { join } from 'node:path'
-import {
-  createLocalNetwork,
-  createLocalPeer,
-  runInstar,
-  type LocalNetwork,
-  type LocalPeer
-} from '@instar/local-network'
+import { createLocalNetwork, LocalPeer, runInstar, type LocalNetwork } from '@instar/local-network'
 import type { PeerStatus } from '@instar/node/control'
 import { afterEach, expect, test } from 'vitest'
 import { fixtureModule } from './fixtures/modules.js'
@@ -43,7 +37,7 @@ test('two copies of a peer report each other, and only the first takes commands,
   await call(three, 'increment')
   await three.stop()
   await cp(three.dataDirectory, join(network.directory, 'copy'), { recursive: true })
-  copy = createLocalPeer('copy', join(network.directory, 'copy'))
+  copy = new LocalPeer('copy', join(network.directory, 'copy'))
   await three.start()
   await copy.start()
   await three.until('says that a copy runs', says('A copy of this peer runs'))

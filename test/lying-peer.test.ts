@@ -6,7 +6,7 @@ import { mkdir, readdir, readFile, stat, symlink, writeFile } from 'node:fs/prom
 import { dirname, join } from 'node:path'
 import { encodeManifest, bundleId, type Manifest } from '@instar/core'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
-import { createChannel, fromLibp2pStream } from '@instar/rpc'
+import { Channel, Libp2pTransport } from '@instar/rpc'
 import { readBundle } from '@instar/bundler'
 import { afterEach, describe, expect, it } from 'vitest'
 import { bundleFrameBytesMax, bundleProtocol } from '../packages/node/src/bundles/bundle-server.js'
@@ -78,8 +78,8 @@ describe('a bundle', () => {
         address: victim!.addresses[0]!,
         prepare: node =>
           node.handle(bundleProtocol, stream => {
-            createChannel({
-              transport: fromLibp2pStream(stream),
+            new Channel({
+              transport: new Libp2pTransport(stream),
               limits: { frameBytesMax: bundleFrameBytesMax },
               onCall: async ({ method }, body) => {
                 if (method === 'manifest') return encodeManifest(manifest)

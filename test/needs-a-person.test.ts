@@ -1,13 +1,7 @@
 // When other peers are unreachable or delay an upgrade, `instar status` reports a problem and recommends a command. These tests check both
 // the problem and the command.
 import { intSet } from '@instar/examples'
-import {
-  createLocalNetwork,
-  createLocalPeer,
-  runInstar,
-  type LocalNetwork,
-  type LocalPeer
-} from '@instar/local-network'
+import { createLocalNetwork, LocalPeer, runInstar, type LocalNetwork } from '@instar/local-network'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { intSetModule, twinModule } from './fixtures/modules.js'
 
@@ -53,7 +47,7 @@ test('peers whose addresses have all changed report that they are alone, and a t
 
   const { id, dataDirectory } = second
   await second.stop()
-  second = createLocalPeer('second', dataDirectory, () => first.control.ticket())
+  second = new LocalPeer('second', dataDirectory, () => first.control.ticket())
   await second.start()
   await Promise.all([first, second].map(untilWell))
   expect(second.id).toBe(id)

@@ -4,7 +4,7 @@ import { mkdir, mkdtemp, readFile, rm, symlink } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { defined, bundleId, encodeDescriptor, sha256Hex, type Descriptor, type Manifest } from '@instar/core'
-import { createLocalNetwork, createLocalPeer, runInstar, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, LocalPeer, runInstar } from '@instar/local-network'
 import {
   admissionOf,
   authorizedKeys,
@@ -251,7 +251,7 @@ it(`the runbook: ${amongPeers}`, async () => {
   const { directory: folder, keysDirectory } = network
   for (const keystore of ['oncall', 'door']) await symlink(keysDirectory, join(folder, keystore))
   const [own] = (await network.startPeers(['own'])) as [LocalPeer]
-  const taken = createLocalPeer('taken', join(folder, 'taken'), () => network.ticket())
+  const taken = new LocalPeer('taken', join(folder, 'taken'), () => network.ticket())
   const stops: (() => Promise<void>)[] = []
   try {
     await taken.start()

@@ -8,13 +8,7 @@ import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { encodeTicket, parseTicket } from '@instar/core'
-import {
-  createLocalNetwork,
-  createLocalPeer,
-  runInstar,
-  type LocalNetwork,
-  type LocalPeer
-} from '@instar/local-network'
+import { createLocalNetwork, LocalPeer, runInstar, type LocalNetwork } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { startForwarder, type Forwarder } from './fixtures/forwarder.js'
 import { fixtureModule } from './fixtures/modules.js'
@@ -60,7 +54,7 @@ beforeAll(async () => {
   behind = network.addPeer('behind')
   await behind.start({ words: ['--announce', `/ip4/127.0.0.1/tcp/${forwarder.port}`] })
   forwarder.to(portOf(behind.addresses[1]!))
-  service = createLocalPeer('service', join(network.directory, 'service'), async () => {
+  service = new LocalPeer('service', join(network.directory, 'service'), async () => {
     const ticket = parseTicket(await network.ticket())
     return encodeTicket({ ...ticket, addresses: ticket.addresses.filter(each => portOf(each) === forwarder.port) })
   })

@@ -29,7 +29,7 @@ describe.each(all.map(decoder => [decoder.name, decoder] as const))('the decoder
 describe('the registry', () => {
   const packages = ['core', 'signer', 'rpc', 'node', 'simulator-runtime', 'client']
   const reader =
-    /export (?:async )?function\*? ((?:parse|read|decode|open|judge)[A-Z]\w*|create\w*(?:Decoder|Inspector))[(<]/g
+    /export (?:(?:async )?function\*?|class) ((?:parse|read|decode|open|judge)[A-Z]\w*|\w*(?:Decoder|Inspector))[(< ]/g
   const exported = packages.flatMap(name =>
     sourcesOf(fileURLToPath(new URL(`../../packages/${name}/src`, import.meta.url))).flatMap(file =>
       [...readFileSync(file, 'utf8').matchAll(reader)].map(([, reads = '']) => `${name}:${reads}`)

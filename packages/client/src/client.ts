@@ -1,6 +1,18 @@
+import { assertNodeVersion, defined, CallError, InstarError, messageOf } from '@instar/core'
+import { Caller, ChannelPool, greet, type Call, type Greeted, type Hello, type RetryCounters } from '@instar/rpc'
 import type { AnyPeerOf, Contract, MethodKind, StubOf } from '@instar/simulator-runtime'
-import type { ServedContract } from '@instar/simulator-runtime/codec'
-import type { Hello, RetryCounters } from '@instar/rpc'
+import {
+  callWithValues,
+  contractMethod,
+  openSession,
+  parseServedContract,
+  type ServedContract
+} from '@instar/simulator-runtime/codec'
+import { AddressBook } from './address-book.js'
+import { createChainIds } from './chain-ids.js'
+import { defaultTimeouts, whereTo, type ClientTimeouts, type ConnectOptions } from './connect-options.js'
+import { createDialler, type Dialler } from './dialler.js'
+import { createAnyPeerStub, createStub, type CallMethod } from './stub.js'
 
 /** Options of a single call. */
 export interface CallOptions {
@@ -48,17 +60,76 @@ export interface KnownPeer {
   readonly hello?: Hello
 }
 
+const connectionsMax = 32
+
+/**
+ * Connects to a network and resolves when the first peer has answered. The client then connects to all known peers, up to 32.
+ *
+ * @throws InstarError BadTicket, BadInput, WrongNetwork, Unreachable, NodeTooOld
+ */
+export function connect(options: ConnectOptions): Promise<Client> {
+  return Client.connect(options)
+}
+
 /** A program that calls the objects of a network without being a peer of it. */
-export interface Client {
+export class Client {
+  /** The id of the network. */
   readonly network: string
+  /** The client's own peer id. */
   readonly peerId: string
+  /** Numbers of calls, retries and errors since the client was created. */
+  readonly counters: Readonly<RetryCounters>
+  readonly #dialler: Dialler
+  readonly #options: ConnectOptions
+  readonly #timeouts: ClientTimeouts
+  readonly #book = new AddressBook()
+  readonly #pool = new ChannelPool({ open: (peer, signal) => this.#open(peer, signal) })
+  readonly #caller = new Caller({
+    reach: (peer, wait) => this.#pool.get(peer, wait),
+    chainIdAt: createChainIds(this.#pool),
+    openSession
+  })
+  readonly #reconnecting: NodeJS.Timeout
+  #turn = 0
+
+  private constructor(network: string, dialler: Dialler, options: ConnectOptions) {
+    this.network = network
+    this.peerId = dialler.peerId
+    this.counters = this.#caller.counters
+    this.#dialler = dialler
+    this.#options = options
+    this.#timeouts = { ...defaultTimeouts, ...options.timeouts }
+    this.#reconnecting = setInterval(() => this.#reconnect(), this.#timeouts.reconnectMs).unref()
+  }
+
+  /** Use the function `connect`. @hidden */
+  static async connect(options: ConnectOptions): Promise<Client> {
+    assertNodeVersion(process.versions.node)
+    const { network, addresses } = whereTo(options)
+    const client = new Client(network, options.dialler ?? (await createDialler(options.identity)), options)
+    try {
+      await client.#reachAny(addresses, options.signal)
+      return client
+    } catch (thrown) {
+      await client.close()
+      throw thrown
+    }
+  }
+
   /**
    * Returns a typed stub for the object of one peer. Calls are retried until their deadline. A command runs only once, even if it is sent several
    * times (§12).
    *
    * @param peer a peer id, or a multiaddr with `/p2p/<peer id>`
    */
-  object<C extends Contract>(contract: C, peer: string, options: ObjectOptions): StubOf<C>
+  object<C extends Contract>(contract: C, peer: string, options: ObjectOptions): StubOf<C> {
+    const id = this.#peerOf(peer)
+    return createStub(
+      contract,
+      this.#callerOf(contract, options, () => [id])
+    )
+  }
+
   /**
    * Returns a typed stub that sends each call to any live peer that serves the version. If that peer fails, the client tries another peer,
    * unless the call is a command that may already have run.
@@ -66,22 +137,147 @@ export interface Client {
    * Because each peer has its own state, the stub offers only queries and the commands and flows that are marked `anyPeer`. Calling any
    * other method fails locally with `InvalidInput`.
    */
-  any<C extends Contract>(contract: C, options: ObjectOptions): StubOf<AnyPeerOf<C>>
+  any<C extends Contract>(contract: C, options: ObjectOptions): StubOf<AnyPeerOf<C>> {
+    return createAnyPeerStub(
+      contract,
+      this.#callerOf(contract, options, () => this.#candidates(contract.name, options.version))
+    )
+  }
+
   /** Calls a method without a contract. @throws CallError */
-  call(peer: string, call: UntypedCall): Promise<unknown>
+  async call(peerOrAddress: string, call: UntypedCall): Promise<unknown> {
+    const peer = this.#peerOf(peerOrAddress)
+    const known = call.className === undefined || call.version === undefined ? await this.hello(peer, call) : undefined
+    const { className = known?.class ?? '', version = known?.running ?? 1, method, kind, signal, retry = true } = call
+    return callWithValues(`${className}.${method}`, call.args, args => {
+      const target: Call = {
+        ...{ className, version, method, args, remainingMs: call.deadlineMs ?? this.#timeouts.callMs },
+        ...defined({ kind, signal })
+      }
+      return retry ? this.#caller.call(() => [peer], target) : this.#caller.send(peer, target)
+    })
+  }
+
   /**
    * Lists the methods of a version at one peer, with the reason for each method that the peer disallows (R8). Fails if the peer does not
    * serve the version.
    *
    * @throws CallError
    */
-  describe(peer: string, options?: DescribeOptions): Promise<ServedContract>
+  async describe(peer: string, options: DescribeOptions = {}): Promise<ServedContract> {
+    const answer = await this.call(peer, { ...options, method: contractMethod, args: [], kind: 'query' })
+    const contract = parseServedContract(answer)
+    if (contract !== undefined) return contract
+    throw new CallError('OutOfContract', { message: `${peer} described its contract in a way that cannot be read` })
+  }
+
   /** Returns all known peers: those in the ticket, and those whose addresses other peers reported. */
-  peers(): readonly KnownPeer[]
+  peers(): readonly KnownPeer[] {
+    return this.#book.peers.map(peer => {
+      const live = this.#pool.peek(peer)
+      return { peer, addresses: this.#book.of(peer), connected: live !== undefined, ...defined({ hello: live?.hello }) }
+    })
+  }
+
   /** Connects to the peer and returns its handshake message. @throws CallError Unreachable */
-  hello(peer: string, options?: { signal?: AbortSignal }): Promise<Hello>
-  /** Numbers of calls, retries and errors since the client was created. */
-  readonly counters: Readonly<RetryCounters>
+  async hello(peer: string, options?: { signal?: AbortSignal }): Promise<Hello> {
+    return (await this.#pool.get(this.#peerOf(peer), options)).hello
+  }
+
   /** Ends all running calls and closes all connections. */
-  close(): Promise<void>
+  async close(): Promise<void> {
+    clearInterval(this.#reconnecting)
+    await this.#pool.close()
+    await this.#dialler.stop()
+  }
+
+  async #open(peer: string, signal: AbortSignal): Promise<Greeted> {
+    const addresses = this.#book.of(peer)
+    if (addresses.length === 0) throw new InstarError('Unreachable', `no address of ${peer} is known`)
+    const { transport } = await this.#dialler.open(addresses, signal)
+    const greeted = await greet({
+      transport,
+      hello: { format: { min: 1, max: 1 }, network: this.network, role: 'client', versions: [], instar: '0.0.0' },
+      name: peer,
+      signal,
+      onUpdate: hello => this.#learn(hello),
+      ...defined({ limits: this.#options.limits })
+    })
+    this.#learn(greeted.hello)
+    return greeted
+  }
+
+  #learn({ addresses = [] }: Hello): void {
+    for (const address of addresses) this.#book.learn(address)
+  }
+
+  #reconnect(): void {
+    const missing = this.#book.peers.filter(peer => this.#pool.peek(peer) === undefined)
+    for (const peer of missing.slice(0, Math.max(0, connectionsMax - this.#pool.peers().length))) {
+      this.#pool.get(peer).catch((thrown: unknown) => {
+        this.#options.log?.debug({ peer, cause: messageOf(thrown) }, 'a peer cannot be reached')
+      })
+    }
+  }
+
+  async #reachAny(addresses: readonly string[], signal?: AbortSignal): Promise<void> {
+    const peers = addresses.map(address => {
+      const peer = this.#book.learn(address)
+      if (peer === undefined) throw new InstarError('BadInput', `${address} does not end in /p2p/<peer id>.`)
+      return peer
+    })
+    const timeout = AbortSignal.timeout(this.#timeouts.connectMs)
+    const limit = signal === undefined ? timeout : AbortSignal.any([signal, timeout])
+    try {
+      await Promise.any([...new Set(peers)].map(peer => this.#pool.get(peer, { signal: limit })))
+    } catch (thrown) {
+      throw toConnectError(thrown as AggregateError)
+    }
+    this.#reconnect()
+  }
+
+  /** Accepts a peer id or an address, and returns the peer id. */
+  #peerOf(peerOrAddress: string): string {
+    return this.#book.learn(peerOrAddress) ?? peerOrAddress
+  }
+
+  #callerOf(contract: Contract, object: ObjectOptions, peers: () => readonly string[]): CallMethod {
+    const { version, deadlineMs: remainingMs = this.#timeouts.callMs } = object
+    const className = contract.name
+    return (method, kind, args) =>
+      callWithValues(`${className}.${method}`, args, bytes =>
+        this.#caller.call(peers, { className, version, method, kind, args: bytes, remainingMs })
+      )
+  }
+
+  /**
+   * Returns the peers to try for a call. Peers that serve the version come first, in round-robin order.
+   *
+   * @throws CallError Unreachable if no peer is known
+   */
+  #candidates(className: string, version: number): readonly string[] {
+    const all = this.#book.peers.map(peer => ({ peer, hello: this.#pool.peek(peer)?.hello }))
+    const ofClass = all.filter(each => each.hello?.class === undefined || each.hello.class === className)
+    const serving = ofClass.filter(
+      ({ hello }) => hello?.served !== undefined && hello.served[0] <= version && version <= hello.served[1]
+    )
+    const live = ofClass.filter(each => each.hello !== undefined && !serving.includes(each))
+    const first = serving.length === 0 ? 0 : this.#turn++ % serving.length
+    const rest = live.length > 0 || serving.length > 0 ? live : ofClass
+    const best = [...serving.slice(first), ...serving.slice(0, first), ...rest].map(each => each.peer)
+    if (best.length > 0) return best
+    const message = `no peer is known that serves ${className} at version ${version}`
+    throw new CallError('Unreachable', { message, retryAfterMs: 200 })
+  }
+}
+
+/** Combines the connection errors of all peers into one. `WrongNetwork` takes priority, because retrying cannot fix it. */
+function toConnectError({ errors }: AggregateError): InstarError {
+  const causes = errors.map((each: unknown) => (each instanceof Error && each.cause !== undefined ? each.cause : each))
+  const wrong = causes.find(cause => cause instanceof InstarError && cause.code === 'WrongNetwork')
+  if (wrong instanceof InstarError) return wrong
+  const reasons = causes.map(cause => messageOf(cause)).join('; ')
+  return new InstarError('Unreachable', `No peer of the network answered: ${reasons.slice(0, 1000)}`, {
+    cause: causes[0]
+  })
 }

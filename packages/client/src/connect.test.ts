@@ -5,7 +5,8 @@ import { afterEach, describe, expect, it, vi } from 'vitest'
 import { z } from 'zod'
 import { firstTimes, network, startFakePeer, type FakePeer } from '../test/fake-peer.js'
 import type { Client } from './client.js'
-import { connect, type ConnectOptions } from './connect.js'
+import { connect } from './client.js'
+import type { ConnectOptions } from './connect-options.js'
 
 const contract = defineContract('set', {
   insert: command(z.tuple([z.number()]), z.array(z.number()), { anyPeer: true }),

@@ -1,5 +1,5 @@
 import { defined, InstarError, messageOf } from '@instar/core'
-import { connectionParts, fromLibp2pStream, rpcProtocol, type FrameTransport } from '@instar/rpc'
+import { connectionParts, Libp2pTransport, rpcProtocol, type FrameTransport } from '@instar/rpc'
 import type { PrivateKey } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
 import { createLibp2p } from 'libp2p'
@@ -31,7 +31,7 @@ export async function createDialler(identity: PrivateKey | undefined): Promise<D
           { signal }
         )
         const stream = await connection.newStream(rpcProtocol, { signal })
-        return { peer: connection.remotePeer.toString(), transport: fromLibp2pStream(stream) }
+        return { peer: connection.remotePeer.toString(), transport: new Libp2pTransport(stream) }
       } catch (thrown) {
         throw new InstarError('Unreachable', `no connection to ${addresses.join(', ')}: ${messageOf(thrown)}`, {
           cause: thrown

@@ -1,5 +1,6 @@
+export { connect } from './client.js'
 export type { CallOptions, Client, DescribeOptions, KnownPeer, ObjectOptions, UntypedCall } from './client.js'
-export { connect, type ClientLog, type ClientTimeouts, type ConnectOptions } from './connect.js'
+export type { ClientLog, ClientTimeouts, ConnectOptions } from './connect-options.js'
 export type { Dialler } from './dialler.js'
 export type { ServedContract, ServedMethod } from '@instar/simulator-runtime/codec'
 // Re-exported so that client programs need no other Instar package.

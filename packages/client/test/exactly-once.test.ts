@@ -2,7 +2,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { CallError } from '@instar/core'
-import { createCaller, type Caller, type CallerInit, type CallHeader } from '@instar/rpc'
+import { Caller, type CallerInit, type CallHeader } from '@instar/rpc'
 import { decodeValue, encodeValue, openSession } from '@instar/simulator-runtime/codec'
 import { createTestObject, type TestObject } from '@instar/simulator-runtime/testing'
 import fc from 'fast-check'
@@ -72,8 +72,8 @@ class World {
   private constructor(object: TestObject, other: TestObject) {
     this.#object = object
     this.#other = other
-    this.#callers = [0, 1, 2].map(caller =>
-      createCaller({ reach: this.#lineOf(`caller ${caller}`), chainIdAt: () => undefined, openSession })
+    this.#callers = [0, 1, 2].map(
+      caller => new Caller({ reach: this.#lineOf(`caller ${caller}`), chainIdAt: () => undefined, openSession })
     )
   }
 

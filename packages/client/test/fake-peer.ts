@@ -1,10 +1,10 @@
 import { randomBytes } from 'node:crypto'
-import { CallError } from '@instar/core'
+import { defined, CallError } from '@instar/core'
 import {
   connectionParts,
   ChannelPool,
   encodeHello,
-  fromLibp2pStream,
+  Libp2pTransport,
   greet,
   rpcProtocol,
   type CallHeader,
@@ -51,7 +51,7 @@ export async function startFakePeer(
     ...fields
   }
   const node = await createLibp2p({
-    ...(identity && { privateKey: identity }),
+    ...defined({ privateKey: identity }),
     addresses: { listen: [`/ip4/127.0.0.1/tcp/${port}`] },
     ...connectionParts(),
     connectionMonitor: { enabled: false }
@@ -95,7 +95,7 @@ export async function startFakePeer(
   await node.handle(rpcProtocol, async (stream, connection) => {
     const caller = connection.remotePeer.toString()
     try {
-      pool.add(caller, await greet({ transport: fromLibp2pStream(stream), hello, onCall: answer }))
+      pool.add(caller, await greet({ transport: new Libp2pTransport(stream), hello, onCall: answer }))
     } catch {
       // Safe to ignore: the test checks the same error on the caller's side.
     }

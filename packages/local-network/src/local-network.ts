@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { connect, type Client } from '@instar/client'
 import { encodeTicket, parseTicket, type TicketInvitation } from '@instar/core'
-import { createLocalPeer, type LocalPeer, type StartOptions } from './local-peer.js'
+import { LocalPeer, type StartOptions } from './local-peer.js'
 import { runInstar } from './run-instar.js'
 
 export interface LocalNetworkInit {
@@ -46,98 +46,63 @@ export interface PublishInit {
   readonly from?: Readonly<Record<number, string>>
 }
 
-/** A network on loopback: a trust root, keys, and any number of real peer processes. */
-export interface LocalNetwork {
-  readonly directory: string
-  readonly keysDirectory: string
-  readonly peers: readonly LocalPeer[]
-  /** Adds a peer without starting it. The first peer uses the data directory in which the network was created. */
-  addPeer(name: string): LocalPeer
-  /** Adds and starts peers. The first one starts alone, so that the others can join through it. The others then start at the same time. */
-  startPeers(names: readonly string[], options?: StartOptions): Promise<readonly LocalPeer[]>
-  /** Creates a ticket without an invitation. Clients can use it, and so can peers that join without a certificate. */
-  ticket(): Promise<string>
-  /** Builds and signs an upgrade. @returns the folder with proposal and bundles */
-  buildUpgrade(via: LocalPeer, upgrade: PublishInit): Promise<string>
-  publish(via: LocalPeer, proposalFolder: string): Promise<void>
-  /** Builds, signs and publishes an upgrade. */
-  upgrade(via: LocalPeer, upgrade: PublishInit): Promise<void>
-  /** Connects a client, which is not a peer. `stop` closes the client. */
-  client(): Promise<Client>
-  /** Stops all peers and clients and removes the folder, unless `keep` is set. */
-  stop(options?: { readonly keep?: boolean }): Promise<void>
+export function createLocalNetwork(init: LocalNetworkInit): Promise<LocalNetwork> {
+  return LocalNetwork.create(init)
 }
 
-export async function createLocalNetwork(init: LocalNetworkInit): Promise<LocalNetwork> {
-  const directory = init.directory ?? (await mkdtemp(join(tmpdir(), 'instar-')))
-  const keysDirectory = join(directory, 'keys')
-  const firstDirectory = join(directory, 'peer-1')
-  const peers: LocalPeer[] = []
-  const clients: Client[] = []
+/** A network on loopback: a trust root, keys, and any number of real peer processes. */
+export class LocalNetwork {
+  readonly directory: string
+  readonly keysDirectory: string
+  readonly peers: LocalPeer[] = []
+
+  readonly #clients: Client[] = []
   /** Cached invitations, keyed by class and groups. Signing a new invitation takes half a second. */
-  const invitations = new Map<string, Promise<TicketInvitation | undefined>>()
-  let proposals = 0
+  readonly #invitations = new Map<string, Promise<TicketInvitation | undefined>>()
+  #proposals = 0
 
-  await instar([
-    'network',
-    'create',
-    '--data',
-    firstDirectory,
-    '--keys',
-    keysDirectory,
-    '--no-passphrase',
-    '--durability',
-    init.durability ?? 'os',
-    '--policy',
-    init.policy ?? 'certificate',
-    ...(init.adopt === undefined ? [] : ['--adopt', init.adopt]),
-    ...init.classes.flatMap(module => ['--class', module])
-  ])
+  private constructor(directory: string) {
+    this.directory = directory
+    this.keysDirectory = join(directory, 'keys')
+  }
 
-  function addPeer(name: string): LocalPeer {
-    const isFirst = peers.length === 0
-    const dataDirectory = isFirst ? firstDirectory : join(directory, `peer-${peers.length + 1}`)
-    const peer = createLocalPeer(name, dataDirectory, isFirst ? undefined : admittingTicket)
-    peers.push(peer)
+  static async create(init: LocalNetworkInit): Promise<LocalNetwork> {
+    const network = new LocalNetwork(init.directory ?? (await mkdtemp(join(tmpdir(), 'instar-'))))
+    await instar([
+      ...['network', 'create', '--data', network.#nextPeerDirectory(), '--keys', network.keysDirectory],
+      ...['--no-passphrase', '--durability', init.durability ?? 'os', '--policy', init.policy ?? 'certificate'],
+      ...(init.adopt === undefined ? [] : ['--adopt', init.adopt]),
+      ...init.classes.flatMap(module => ['--class', module])
+    ])
+    return network
+  }
+
+  /** Adds a peer without starting it. The first peer uses the data directory in which the network was created. */
+  addPeer(name: string): LocalPeer {
+    const ticket = (options: StartOptions): Promise<string> => this.#admittingTicket(options)
+    const peer = new LocalPeer(name, this.#nextPeerDirectory(), this.peers.length === 0 ? undefined : ticket)
+    this.peers.push(peer)
     return peer
   }
 
-  function running(): LocalPeer {
-    const up = peers.find(peer => peer.running)
-    if (up === undefined) throw new Error('a ticket needs a running peer, and none is running: start one first')
-    return up
+  /** Adds and starts peers. The first one starts alone, so that the others can join through it. The others then start at the same time. */
+  async startPeers(names: readonly string[], options?: StartOptions): Promise<readonly LocalPeer[]> {
+    const [first, ...others] = names.map(name => this.addPeer(name))
+    await first?.start(options)
+    await Promise.all(others.map(peer => peer.start(options)))
+    return this.peers.slice(-names.length)
   }
 
-  const ticket = async (): Promise<string> => running().control.ticket()
-
-  async function admittingTicket({ className, groups = [] }: StartOptions): Promise<string> {
-    const words = [
-      ...(className === undefined ? [] : ['--class', className]),
-      ...groups.flatMap(each => ['--group', each])
-    ]
-    const kind = words.join(' ')
-    const invitation = invitations.get(kind) ?? invite(words)
-    invitations.set(kind, invitation)
-    // Cache only the invitation, because the addresses in a ticket change whenever a peer restarts.
-    return encodeTicket({ ...parseTicket(await ticket()), invitation: await invitation })
+  /** Creates a ticket without an invitation. Clients can use it, and so can peers that join without a certificate. */
+  async ticket(): Promise<string> {
+    return this.#running().control.ticket()
   }
 
-  async function invite(words: readonly string[]): Promise<TicketInvitation | undefined> {
-    const at = ['--data', running().dataDirectory, '--keys', keysDirectory]
-    return parseTicket((await instar(['ticket', ...at, ...words])).trim()).invitation
-  }
-
-  async function buildUpgrade(via: LocalPeer, upgrade: PublishInit): Promise<string> {
-    const folder = join(directory, `upgrade-${++proposals}`)
-    const words = [
-      'upgrade',
-      upgrade.command ?? 'build',
-      ...upgrade.modules,
-      '--data',
-      via.dataDirectory,
-      '--out',
-      folder
-    ]
+  /** Builds and signs an upgrade. @returns the folder with proposal and bundles */
+  async buildUpgrade(via: LocalPeer, upgrade: PublishInit): Promise<string> {
+    const folder = join(this.directory, `upgrade-${++this.#proposals}`)
+    const words = ['upgrade', upgrade.command ?? 'build', ...upgrade.modules]
+    words.push('--data', via.dataDirectory, '--out', folder)
     words.push('--title', upgrade.title ?? 'an upgrade', '--schedule', upgrade.schedule ?? 'eager')
     words.push('--introduce-over', upgrade.introduceOver ?? '0s')
     words.push('--probation', upgrade.probation ?? '200ms', '--stable', upgrade.stable ?? '500ms')
@@ -154,61 +119,68 @@ export async function createLocalNetwork(init: LocalNetworkInit): Promise<LocalN
       'proposal',
       'sign',
       join(folder, 'proposal.json'),
-      '--data',
-      via.dataDirectory,
-      '--keys',
-      keysDirectory,
+      ...this.#dataAndKeys(via),
       '--yes',
       '--irreversible'
     ])
     return folder
   }
 
-  async function publish(via: LocalPeer, proposalFolder: string): Promise<void> {
+  async publish(via: LocalPeer, proposalFolder: string): Promise<void> {
     const proposal = join(proposalFolder, 'proposal.json')
     // Do not wait for other peers, because a test may have stopped some peers on purpose.
-    const words = [
-      'proposal',
-      'publish',
-      proposal,
-      '--data',
-      via.dataDirectory,
-      '--keys',
-      keysDirectory,
-      '--wait',
-      '0s'
-    ]
+    const words = ['proposal', 'publish', proposal, ...this.#dataAndKeys(via), '--wait', '0s']
     // `--irreversible` skips the confirmation prompt for upgrades that cannot be undone.
     await instar([...words, '--irreversible'])
   }
 
-  return {
-    directory,
-    keysDirectory,
-    peers,
-    addPeer,
-    ticket,
-    buildUpgrade,
-    publish,
-    async startPeers(names, options) {
-      const [first, ...others] = names.map(addPeer)
-      await first?.start(options)
-      await Promise.all(others.map(peer => peer.start(options)))
-      return peers.slice(-names.length)
-    },
-    async upgrade(via, upgrade) {
-      await publish(via, await buildUpgrade(via, upgrade))
-    },
-    async client() {
-      const client = await connect({ ticket: await ticket() })
-      clients.push(client)
-      return client
-    },
-    async stop({ keep = false } = {}) {
-      await Promise.all(clients.map(client => client.close()))
-      await Promise.all(peers.map(peer => peer.stop()))
-      if (!keep) await rm(directory, { recursive: true, force: true })
-    }
+  /** Builds, signs and publishes an upgrade. */
+  async upgrade(via: LocalPeer, upgrade: PublishInit): Promise<void> {
+    await this.publish(via, await this.buildUpgrade(via, upgrade))
+  }
+
+  /** Connects a client, which is not a peer. `stop` closes the client. */
+  async client(): Promise<Client> {
+    const client = await connect({ ticket: await this.ticket() })
+    this.#clients.push(client)
+    return client
+  }
+
+  /** Stops all peers and clients and removes the folder, unless `keep` is set. */
+  async stop({ keep = false }: { readonly keep?: boolean } = {}): Promise<void> {
+    await Promise.all(this.#clients.map(client => client.close()))
+    await Promise.all(this.peers.map(peer => peer.stop()))
+    if (!keep) await rm(this.directory, { recursive: true, force: true })
+  }
+
+  #nextPeerDirectory(): string {
+    return join(this.directory, `peer-${this.peers.length + 1}`)
+  }
+
+  #dataAndKeys(peer: LocalPeer): string[] {
+    return ['--data', peer.dataDirectory, '--keys', this.keysDirectory]
+  }
+
+  #running(): LocalPeer {
+    const up = this.peers.find(peer => peer.running)
+    if (up === undefined) throw new Error('a ticket needs a running peer, and none is running: start one first')
+    return up
+  }
+
+  async #admittingTicket({ className, groups = [] }: StartOptions): Promise<string> {
+    const words = [
+      ...(className === undefined ? [] : ['--class', className]),
+      ...groups.flatMap(each => ['--group', each])
+    ]
+    const kind = words.join(' ')
+    const invitation = this.#invitations.get(kind) ?? this.#invite(words)
+    this.#invitations.set(kind, invitation)
+    // Cache only the invitation, because the addresses in a ticket change whenever a peer restarts.
+    return encodeTicket({ ...parseTicket(await this.ticket()), invitation: await invitation })
+  }
+
+  async #invite(words: readonly string[]): Promise<TicketInvitation | undefined> {
+    return parseTicket((await instar(['ticket', ...this.#dataAndKeys(this.#running()), ...words])).trim()).invitation
   }
 }
 

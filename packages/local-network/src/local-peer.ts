@@ -27,62 +27,76 @@ export interface ProcessEnd {
   readonly signal: NodeJS.Signals | null
 }
 
-/** One peer in its own process, started with the `instar` command. */
-export interface LocalPeer {
-  readonly name: string
-  readonly dataDirectory: string
-  /** The peer id. @throws Error before the first start */
-  readonly id: string
-  readonly addresses: readonly string[]
-  /** The URL of the HTTP listener, after a start with the words `--http 0`. It changes at each start. @throws Error without a listener */
-  readonly httpUrl: string
-  readonly pid: number | undefined
-  readonly running: boolean
-  /** How the last process of this peer ended. Undefined if none has ended yet. */
-  readonly lastEnd: ProcessEnd | undefined
-  readonly control: ControlClient
-  /** All lines that the processes of this peer have printed. */
-  readonly output: readonly string[]
-  /** Starts or restarts the process and waits until it is ready. @throws Error with the last output lines if the process exits */
-  start(options?: StartOptions): Promise<void>
-  /** Resolves when the process has ended, for any reason. */
-  ended(): Promise<void>
-  /** Sends SIGINT, like Ctrl-C, and waits for the end of the process. */
-  stop(): Promise<void>
-  /** Sends SIGKILL and waits for the end of the process. */
-  kill(): Promise<void>
-  status(): Promise<PeerStatus>
-  /** Waits until the peer's status satisfies the condition. @throws Error with the last status after `timeoutMs` */
-  until(what: string, condition: (status: PeerStatus) => boolean, timeoutMs?: number): Promise<PeerStatus>
-}
-
 const startTimeoutMs = 60_000
 const untilTimeoutMs = 60_000
 
-/**
- * Creates a peer without starting it.
- *
- * @param ticket - creates the ticket for the first start. Absent for the first peer, whose data directory already exists
- */
-export function createLocalPeer(
-  name: string,
-  dataDirectory: string,
-  ticket?: (options: StartOptions) => Promise<string>
-): LocalPeer {
-  let child: ChildProcess | undefined
-  let control: ControlClient | undefined
-  let status: PeerStatus | undefined
-  let ended: Promise<void> = Promise.resolve()
-  let lastEnd: ProcessEnd | undefined
-  let begun = false
-  const output: string[] = []
+/** One peer in its own process, started with the `instar` command. */
+export class LocalPeer {
+  readonly name: string
+  readonly dataDirectory: string
+  /** All lines that the processes of this peer have printed. */
+  readonly output: string[] = []
+  readonly #ticket: ((options: StartOptions) => Promise<string>) | undefined
+  #child: ChildProcess | undefined
+  #control: ControlClient | undefined
+  #statusAtStart: PeerStatus | undefined
+  #ended: Promise<void> = Promise.resolve()
+  #lastEnd: ProcessEnd | undefined
+  #hasStarted = false
 
-  async function start(options: StartOptions = {}): Promise<void> {
-    if (child !== undefined) throw new Error(`${name} is already running`)
-    if (!begun && options.timing !== undefined) await writeTiming(dataDirectory, options.timing)
-    const input = begun ? undefined : await ticket?.(options)
+  /**
+   * Creates a peer without starting it.
+   *
+   * @param ticket - creates the ticket for the first start. Absent for the first peer, whose data directory already exists
+   */
+  constructor(name: string, dataDirectory: string, ticket?: (options: StartOptions) => Promise<string>) {
+    this.name = name
+    this.dataDirectory = dataDirectory
+    this.#ticket = ticket
+  }
+
+  /** The peer id. @throws Error before the first start */
+  get id(): string {
+    if (this.#statusAtStart === undefined) throw new Error(`${this.name} has never started`)
+    return this.#statusAtStart.peer
+  }
+
+  get addresses(): readonly string[] {
+    return this.#statusAtStart?.addresses ?? []
+  }
+
+  /** The URL of the HTTP listener, after a start with the words `--http 0`. It changes at each start. @throws Error without a listener */
+  get httpUrl(): string {
+    const { http } = JSON.parse(this.output.findLast(line => line.includes('"ticket"')) ?? '{}') as { http?: string }
+    if (http === undefined) throw new Error(`${this.name} has no HTTP listener: start it with --http`)
+    return http
+  }
+
+  get pid(): number | undefined {
+    return this.#child?.pid
+  }
+
+  get running(): boolean {
+    return this.#child !== undefined
+  }
+
+  /** How the last process of this peer ended. Undefined if none has ended yet. */
+  get lastEnd(): ProcessEnd | undefined {
+    return this.#lastEnd
+  }
+
+  get control(): ControlClient {
+    if (this.#control === undefined) throw new Error(`${this.name} is not running`)
+    return this.#control
+  }
+
+  /** Starts or restarts the process and waits until it is ready. @throws Error with the last output lines if the process exits */
+  async start(options: StartOptions = {}): Promise<void> {
+    if (this.#child !== undefined) throw new Error(`${this.name} is already running`)
+    if (!this.#hasStarted && options.timing !== undefined) await writeTiming(this.dataDirectory, options.timing)
+    const input = this.#hasStarted ? undefined : await this.#ticket?.(options)
     const words = input === undefined ? ['peer', 'start'] : ['join', '-']
-    const args = [...words, '--data', dataDirectory, '--listen', '/ip4/127.0.0.1/tcp/0', '--json']
+    const args = [...words, '--data', this.dataDirectory, '--listen', '/ip4/127.0.0.1/tcp/0', '--json']
     if (options.className !== undefined) args.push('--class', options.className)
     for (const group of options.groups ?? []) args.push('--group', group)
     args.push(...(options.words ?? []))
@@ -92,27 +106,29 @@ export function createLocalPeer(
       stdio: [input === undefined ? 'ignore' : 'pipe', 'pipe', 'pipe'],
       detached: options.ownGroup === true
     })
-    child = started
+    this.#child = started
     // Writing to stdin fails if the process exits immediately. The `close` handler below reports the reason for the exit.
     started.stdin?.on('error', () => undefined).end(input)
     const ready = Promise.withResolvers<undefined>()
-    const hear = (line: string): void => {
-      output.push(line)
+    const onLine = (line: string): void => {
+      this.output.push(line)
       options.onLine?.(line)
       if (line.includes('"ticket"')) ready.resolve(undefined)
     }
-    onLines(started, hear)
-    ended = once(started, 'close').then(values => {
+    onLines(started, onLine)
+    this.#ended = once(started, 'close').then(values => {
       const [code, signal] = values as [ProcessEnd['code'], ProcessEnd['signal']]
-      child = undefined
-      lastEnd = { code, signal }
-      control = undefined
+      this.#child = undefined
+      this.#lastEnd = { code, signal }
+      this.#control = undefined
       ready.reject(
-        new Error(`${name} ended (${signal ?? code ?? 'unknown'}) before it was ready: ${output.slice(-5).join(' | ')}`)
+        new Error(
+          `${this.name} ended (${signal ?? code ?? 'unknown'}) before it was ready: ${this.output.slice(-5).join(' | ')}`
+        )
       )
     })
     const timer = setTimeout(
-      () => ready.reject(new Error(`${name} was not ready in time: ${output.slice(-5).join(' | ')}`)),
+      () => ready.reject(new Error(`${this.name} was not ready in time: ${this.output.slice(-5).join(' | ')}`)),
       startTimeoutMs
     )
     try {
@@ -120,72 +136,55 @@ export function createLocalPeer(
     } finally {
       clearTimeout(timer)
     }
-    begun = true
-    control = createControlClient(await readControlAccess(dataDirectory))
-    status = await control.status()
+    this.#hasStarted = true
+    this.#control = createControlClient(await readControlAccess(this.dataDirectory))
+    this.#statusAtStart = await this.#control.status()
   }
 
-  const controlNow = (): ControlClient => {
-    if (control === undefined) throw new Error(`${name} is not running`)
-    return control
+  /** Resolves when the process has ended, for any reason. */
+  ended(): Promise<void> {
+    return this.#ended
   }
 
-  async function end(signal: NodeJS.Signals): Promise<void> {
-    child?.kill(signal)
-    await ended
+  /** Sends SIGINT, like Ctrl-C, and waits for the end of the process. */
+  stop(): Promise<void> {
+    return this.#end('SIGINT')
   }
 
-  return {
-    name,
-    dataDirectory,
-    output,
-    get id() {
-      if (status === undefined) throw new Error(`${name} has never started`)
-      return status.peer
-    },
-    get addresses() {
-      return status?.addresses ?? []
-    },
-    get httpUrl() {
-      const { http } = JSON.parse(output.findLast(line => line.includes('"ticket"')) ?? '{}') as { http?: string }
-      if (http === undefined) throw new Error(`${name} has no HTTP listener: start it with --http`)
-      return http
-    },
-    get pid() {
-      return child?.pid
-    },
-    get running() {
-      return child !== undefined
-    },
-    get lastEnd() {
-      return lastEnd
-    },
-    get control() {
-      return controlNow()
-    },
-    start,
-    ended: () => ended,
-    stop: () => end('SIGINT'),
-    kill: () => end('SIGKILL'),
-    async status() {
-      return controlNow().status()
-    },
-    async until(what, condition, timeoutMs = untilTimeoutMs) {
-      let last: PeerStatus | undefined
-      const signal = AbortSignal.timeout(timeoutMs)
-      try {
-        const client = createControlClient(await readControlAccess(dataDirectory), signal)
-        for await (const event of client.events()) {
-          if (event.type !== 'status') continue
-          last = event.status
-          if (condition(last)) return last
-        }
-      } catch (thrown) {
-        if (!signal.aborted) throw thrown
+  /** Sends SIGKILL and waits for the end of the process. */
+  kill(): Promise<void> {
+    return this.#end('SIGKILL')
+  }
+
+  async status(): Promise<PeerStatus> {
+    return this.control.status()
+  }
+
+  /** Waits until the peer's status satisfies the condition. @throws Error with the last status after `timeoutMs` */
+  async until(
+    what: string,
+    condition: (status: PeerStatus) => boolean,
+    timeoutMs: number = untilTimeoutMs
+  ): Promise<PeerStatus> {
+    let last: PeerStatus | undefined
+    const signal = AbortSignal.timeout(timeoutMs)
+    try {
+      const client = createControlClient(await readControlAccess(this.dataDirectory), signal)
+      for await (const event of client.events()) {
+        if (event.type !== 'status') continue
+        last = event.status
+        if (condition(last)) return last
       }
-      const why = signal.aborted ? `not within ${timeoutMs} ms` : 'the peer stopped first'
-      throw new Error(`${name}: ${what}: ${why}; last seen: ${JSON.stringify(last)}`)
+    } catch (thrown) {
+      if (!signal.aborted) throw thrown
     }
+    const why = signal.aborted ? `not within ${timeoutMs} ms` : 'the peer stopped first'
+    throw new Error(`${this.name}: ${what}: ${why}; last seen: ${JSON.stringify(last)}`)
+  }
+
+  async #end(signal: NodeJS.Signals): Promise<void> {
+    this.#child?.kill(signal)
+    await this.#ended
   }
 }
 
@@ -194,13 +193,13 @@ async function writeTiming(dataDirectory: string, timing: Partial<Timing>): Prom
   await writeFile(join(dataDirectory, 'config.json'), `${JSON.stringify({ timing })}\n`, { mode: 0o600 })
 }
 
-function onLines(child: ChildProcess, hear: (line: string) => void): void {
+function onLines(child: ChildProcess, onLine: (line: string) => void): void {
   for (const stream of [child.stdout, child.stderr]) {
     let rest = ''
     stream?.setEncoding('utf8').on('data', (text: string) => {
       const lines = (rest + text).split('\n')
       rest = lines.pop() ?? ''
-      for (const line of lines) hear(line)
+      for (const line of lines) onLine(line)
     })
   }
 }

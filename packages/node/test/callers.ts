@@ -6,7 +6,7 @@ import { encodeValue, openSessionMethod } from '@instar/simulator-runtime/codec'
 import { peerIdFromString } from '@libp2p/peer-id'
 import { createLibp2p, type Libp2p } from 'libp2p'
 import type { HostCallHeader, HostPort } from '../src/host/host-port.js'
-import { createRpc, type Rpc, type RpcInit } from '../src/rpc/rpc.js'
+import { Rpc, type RpcInit } from '../src/rpc/rpc.js'
 
 export const network = 'ab'.repeat(32)
 export const chainId = 'c'.repeat(16)
@@ -55,7 +55,7 @@ export async function startCaller(init: Partial<RpcInit> & { network?: string } 
     seen.push(header)
     return body
   }
-  const rpc = createRpc({
+  const rpc = new Rpc({
     overlay: {
       peerId: id,
       openStream: async (to, protocol) => node.dialProtocol(peerIdFromString(to), protocol),

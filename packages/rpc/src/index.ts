@@ -6,11 +6,10 @@ export {
   type CallKind
 } from './call/call-header.js'
 export { decodeFailure, encodeFailure } from './call/failure.js'
-export { createCaller, type Call, type Caller, type CallerInit } from './caller/caller.js'
+export { Caller, type Call, type CallerInit } from './caller/caller.js'
 export type { CallHandler, Cancellation, IncomingCall } from './channel/call-handler.js'
 export {
-  createChannel,
-  type Channel,
+  Channel,
   type ChannelCounters,
   type ChannelEnd,
   type ChannelEndCode,
@@ -27,8 +26,8 @@ export { ChannelPool, type ChannelPoolInit } from './pool/channel-pool.js'
 export { createRetryCounters, type RetryCounters } from './retry/call-with-retry.js'
 export type { RequestId } from './retry/session.js'
 export type { Chunk, FrameTransport, TransportEvents } from './transport/frame-transport.js'
-export { fromLibp2pStream } from './transport/libp2p-stream.js'
-export { fromSocket } from './transport/socket.js'
+export { Libp2pTransport } from './transport/libp2p-stream.js'
+export { SocketTransport } from './transport/socket.js'
 
 /** The libp2p protocol id of calls between peers. Its number increases with each incompatible change of the format (§16). */
 export const rpcProtocol = '/instar/rpc/1'

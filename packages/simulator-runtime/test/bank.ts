@@ -1,6 +1,6 @@
 import { CallError } from '@instar/core'
 import { z } from 'zod'
-import type { OutgoingCall } from '../src/host/host-runtime.js'
+import type { OutgoingCall } from '../src/host/host-types.js'
 import {
   callsOf,
   command,

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { encodeValue } from '../src/codec/codec.js'
-import type { OutgoingCall } from '../src/host/host-runtime.js'
+import type { OutgoingCall } from '../src/host/host-types.js'
 import { createTestObject, type TestObject } from '../src/testing/index.js'
 import { late, ledger, ledger2, ledgerV1, ledgerV2 } from './ledger.js'
 

@@ -2,7 +2,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import type { HostRuntimeLimits } from '../src/host/host-runtime.js'
+import type { HostRuntimeLimits } from '../src/host/host-types.js'
 import { createTestObject, type TestObject } from '../src/testing/index.js'
 import { bank, bank2, bankV1, bankV2, bankV2Intercepted, Post, unreachable, until } from './bank.js'
 

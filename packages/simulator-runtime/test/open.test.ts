@@ -14,7 +14,7 @@ import {
   type Transform
 } from '../src/index.js'
 import { encodeValue } from '../src/codec/codec.js'
-import { createHostRuntime, type CallRequest, type HostRuntime } from '../src/host/index.js'
+import { HostRuntime, type CallRequest, type HostRuntimeInit } from '../src/host/index.js'
 import { createTestObject, type TestObject } from '../src/testing/index.js'
 
 const methods = {
@@ -259,7 +259,7 @@ describe('going back by copy', () => {
 })
 
 describe('the state of a peer', () => {
-  const init = (stateDirectory: string, more: object = {}): Parameters<typeof createHostRuntime>[0] => ({
+  const init = (stateDirectory: string, more: object = {}): HostRuntimeInit => ({
     plan: {
       format: 1,
       plan: 1,
@@ -282,8 +282,8 @@ describe('the state of a peer', () => {
     log: { info: () => undefined, warn: () => undefined },
     onProgress: () => undefined
   })
-  const open = async (given: Parameters<typeof createHostRuntime>[0]): Promise<void> => {
-    const host = createHostRuntime(given)
+  const open = async (given: HostRuntimeInit): Promise<void> => {
+    const host = new HostRuntime(given)
     await host.load()
     await host.open(new AbortController().signal)
     await host.close()
@@ -319,7 +319,7 @@ describe('the state of a peer', () => {
   })
 
   const serving = async (): Promise<HostRuntime> => {
-    const host = createHostRuntime(init(join(directory, 's')))
+    const host = new HostRuntime(init(join(directory, 's')))
     await host.load()
     await host.open(new AbortController().signal)
     return host
@@ -365,7 +365,7 @@ describe('the state of a peer', () => {
     ['was made by later authoring functions', async () => ({ ...v1, format: 2 }), 'format 2'],
     ['is of another class', async () => defineClass(defineContract('Other', methods), Store), 'Other']
   ])('code that %s is not loaded', async (_, load, message) => {
-    const host = createHostRuntime({ ...init(join(directory, 's')), load })
+    const host = new HostRuntime({ ...init(join(directory, 's')), load })
     await expect(host.load()).rejects.toMatchObject({
       code: 'BundleLoadFailed',
       message: expect.stringContaining(message) as unknown

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { decodeValue, encodeValue } from '../src/codec/codec.js'
-import type { HostRuntimeLimits } from '../src/host/host-runtime.js'
+import type { HostRuntimeLimits } from '../src/host/host-types.js'
 import { createTestObject, type TestObject } from '../src/testing/index.js'
 import { bank, bank2, bankV1, bankV2, Post, unreachable, until } from './bank.js'
 

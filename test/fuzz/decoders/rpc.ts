@@ -1,11 +1,11 @@
 import { CallError } from '@instar/core'
-import { createChannel, type FrameTransport, type TransportEvents } from '@instar/rpc'
+import { Channel, type FrameTransport, type TransportEvents } from '@instar/rpc'
 import { decodeCallHeader, encodeCallHeader } from '../../../packages/rpc/dist/call/call-header.js'
 import { decodeFailure, encodeFailure } from '../../../packages/rpc/dist/call/failure.js'
 import { encodeGoodbye, parseGoodbye } from '../../../packages/rpc/dist/channel/goodbye.js'
 import { createFrameInspector } from '../../../packages/rpc/dist/connection/frame-guard.js'
 import { createPacketDecoder } from '../../../packages/rpc/dist/connection/packets.js'
-import { createFrameDecoder } from '../../../packages/rpc/dist/frame/decoder.js'
+import { FrameDecoder } from '../../../packages/rpc/dist/frame/decoder.js'
 import { encodeFrame, frameKind } from '../../../packages/rpc/dist/frame/frame.js'
 import { encodeHello, parseHello } from '../../../packages/rpc/dist/hello/hello.js'
 import { seed, type Decoder } from '../decoder.js'
@@ -78,7 +78,7 @@ export function rpcDecoders({ network }: FuzzedNetwork): readonly Decoder[] {
       decode: parseGoodbye
     },
     { name: 'hello of a call stream', covers: ['rpc:parseHello'], seeds: [hello], decode: parseHello },
-    { name: 'frames', covers: ['rpc:createFrameDecoder', 'rpc:readUint32'], seeds: streams, decode: decodeFrames },
+    { name: 'frames', covers: ['rpc:FrameDecoder', 'rpc:readUint32'], seeds: streams, decode: decodeFrames },
     { name: 'frames at a channel', covers: [], seeds: streams, decode: feedChannel },
     {
       name: 'packets of Noise',
@@ -112,7 +112,7 @@ function inPieces(bytes: Uint8Array): readonly Uint8Array[] {
 
 function decodeFrames(bytes: Uint8Array): unknown {
   const payloads: Uint8Array[] = []
-  const decoder = createFrameDecoder({ payloadBytesMax: 1024, onFrame: ({ payload }) => void payloads.push(payload) })
+  const decoder = new FrameDecoder(1024, ({ payload }) => void payloads.push(payload))
   const faults = inPieces(bytes).map(piece => decoder.push(piece))
   if (decoder.buffered > Math.min(bytes.length, 2048)) throw new Error(`${decoder.buffered} bytes are held`)
   return [payloads, faults]
@@ -130,7 +130,7 @@ async function feedChannel(bytes: Uint8Array): Promise<unknown> {
     close: async () => {},
     abort: () => {}
   }
-  const channel = createChannel({
+  const channel = new Channel({
     transport,
     name: 'the fuzzer',
     isLocal: true,

@@ -3,7 +3,7 @@ import { measureInTurns } from '../measurement/rounds.js'
 import benchClass from '../fixtures/bench-class.js'
 import type { Suite } from '../suite.js'
 import { chainOf, twin } from './versions.js'
-import { hostUnits, startBenchObject, type BenchObject, type Calls, type HostSample } from './bench-object.js'
+import { hostUnits, BenchObject, type Calls, type HostSample } from './bench-object.js'
 
 const runsDefault = 15
 const hops = 8
@@ -39,8 +39,8 @@ export const hostSuite: Suite = {
     const rounds = runs ?? (quick ? 3 : runsDefault)
     const count = quick ? counts.quick : counts.full
     const objects: Record<Subject['object'], BenchObject> = {
-      chain: await startBenchObject([benchClass, ...chainOf(hops)]),
-      twin: await startBenchObject([benchClass, twin])
+      chain: await BenchObject.start([benchClass, ...chainOf(hops)]),
+      twin: await BenchObject.start([benchClass, twin])
     }
     try {
       const samples = await measureInTurns({

@@ -3,7 +3,7 @@ import { createLocalNetwork } from '@instar/local-network'
 import { compare } from '../measurement/measurement.js'
 import { measureInTurns } from '../measurement/rounds.js'
 import { cpuTimeMs } from '../processes/usage.js'
-import { startWorker } from '../processes/worker.js'
+import { Worker } from '../processes/worker.js'
 import { drive } from '../rpc/driver/drive.js'
 import { loadUnits } from '../rpc/load.js'
 import type { Suite } from '../suite.js'
@@ -33,7 +33,7 @@ export const httpSuite: Suite = {
     const network = await createLocalNetwork({
       classes: [fileURLToPath(new URL('../fixtures/bench-program.js', import.meta.url))]
     })
-    const proxy = startWorker<number, number>(new URL('proxy/main.js', import.meta.url), signal)
+    const proxy = new Worker<number, number>(new URL('proxy/main.js', import.meta.url), signal)
     try {
       const peer = network.addPeer('one')
       await peer.start({ words: ['--allow-programs', '--http', '0'] })

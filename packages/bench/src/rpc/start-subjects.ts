@@ -1,5 +1,5 @@
 import { cpuTimeMs } from '../processes/usage.js'
-import { startWorker, type Worker } from '../processes/worker.js'
+import { Worker } from '../processes/worker.js'
 import type { DriverRequest, DriverResult } from './driver/main.js'
 import { InstarPeers, type PeerKind } from './instar-peers.js'
 import type { Load } from './load.js'
@@ -71,13 +71,13 @@ export async function startSubjects(
       const { pid, ticket, peer } = await peers.get(plan.peer)
       return { pid, target: { kind: 'instar', ticket, peer, method: plan.method, version: plan.version } }
     }
-    const server = startWorker<ServedKind, Target>(new URL('./server/main.js', import.meta.url), signal)
+    const server = new Worker<ServedKind, Target>(new URL('./server/main.js', import.meta.url), signal)
     workers.push(server)
     return { pid: server.pid, target: await server.ask(plan.served) }
   }
 
   async function connect(name: string, { target, pid }: Started): Promise<Subject> {
-    const driver = startWorker<DriverRequest, DriverResult>(new URL('./driver/main.js', import.meta.url), signal)
+    const driver = new Worker<DriverRequest, DriverResult>(new URL('./driver/main.js', import.meta.url), signal)
     workers.push(driver)
     await driver.ask({ connect: target })
     const used = (): number => (cpuTimeMs(pid) ?? NaN) + (cpuTimeMs(driver.pid) ?? NaN)

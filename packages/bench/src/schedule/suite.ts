@@ -7,7 +7,7 @@ import { store } from '../fixtures/store.js'
 import { compare } from '../measurement/measurement.js'
 import type { Suite } from '../suite.js'
 import { fill } from '../switch/fill.js'
-import { startCaller } from '../switch/paced-caller.js'
+import { PacedCaller } from '../switch/paced-caller.js'
 
 const baseline = 'no function'
 /**
@@ -58,7 +58,7 @@ async function measure(body: string | undefined, durationMs: number, signal: Abo
     if (body !== undefined) await writeFile(schedule, `export default facts => { ${body} }`)
     await network.upgrade(peer, { command: 'patch', modules: [fixture('store-patch')], schedule })
     await peer.until('waits', ({ versions }) => versions.some(({ reason = '' }) => /manual|did not end/.test(reason)))
-    const caller = startCaller(callsPerSecond, i => object.read(i % entries))
+    const caller = new PacedCaller(callsPerSecond, i => object.read(i % entries))
     try {
       await wait(warmUpMs, undefined, { signal })
       const from = caller.mark()

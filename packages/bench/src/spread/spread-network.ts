@@ -2,18 +2,10 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { createLocalNetwork } from '@instar/local-network'
+import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { spreadTimes, type SpreadSample } from './spread-times.js'
 import { writeUpgradeModule } from './upgrade-module.js'
 import { watchPhases } from './watch-phases.js'
-
-/** A network of real peers, in which the benchmark publishes one upgrade after the other. */
-export interface SpreadNetwork {
-  readonly name: string
-  /** Publishes an upgrade with a bundle of about this size, and waits until all peers have finished the upgrade. */
-  publish(bundleBytes: number): Promise<SpreadSample>
-  stop(): Promise<void>
-}
 
 const benchClass = fileURLToPath(new URL('../fixtures/bench-class.js', import.meta.url))
 
@@ -21,52 +13,64 @@ export function spreadNetworkName(peers: number): string {
   return `${peers} peers`
 }
 
-/** Starts a network. Its first peer publishes the upgrades. */
-export async function startSpreadNetwork(count: number, signal: AbortSignal): Promise<SpreadNetwork> {
-  const modules = await mkdtemp(join(tmpdir(), 'instar-bench-'))
-  const network = await createLocalNetwork({ classes: [benchClass] })
-  let version = 1
+/** A network of real peers, in which the benchmark publishes one upgrade after the other. */
+export class SpreadNetwork {
+  readonly #network: LocalNetwork
+  readonly #modules: string
+  readonly #signal: AbortSignal
+  #version = 1
 
-  async function stop(): Promise<void> {
-    await network.stop()
-    await rm(modules, { recursive: true, force: true })
+  private constructor(network: LocalNetwork, modules: string, signal: AbortSignal) {
+    this.#network = network
+    this.#modules = modules
+    this.#signal = signal
   }
 
-  try {
-    signal.throwIfAborted()
-    const peers = await network.startPeers(Array.from({ length: count }, (_, i) => `peer ${i + 1} of ${count}`))
-    const [publisher, ...others] = peers
-    if (publisher === undefined) throw new Error('the network has no peers')
-    await publisher.until(
-      'is connected to all others',
-      ({ peers }) => peers.filter(each => each.connected).length === count - 1
-    )
-
-    return {
-      name: spreadNetworkName(count),
-      stop,
-      async publish(bundleBytes) {
-        signal.throwIfAborted()
-        version++
-        const module = await writeUpgradeModule(modules, `upgrade-${version}`, bundleBytes)
-        const proposal = await network.buildUpgrade(publisher, {
-          modules: [module],
-          probation: '0s',
-          stable: '0s',
-          retireAfter: '0s'
-        })
-        const watches = [publisher, ...others].map(peer => watchPhases(peer, version))
-        await Promise.all(watches.map(watch => watch.listening))
-        await network.publish(publisher, proposal)
-        const [first, ...rest] = await Promise.all(watches.map(watch => watch.done))
-        await Promise.all(
-          peers.map(peer => peer.until('has retired the old version', ({ served }) => served?.[0] === version))
-        )
-        return spreadTimes(first ?? new Map(), rest)
-      }
+  /** Starts a network. Its first peer publishes the upgrades. */
+  static async start(count: number, signal: AbortSignal): Promise<SpreadNetwork> {
+    const modules = await mkdtemp(join(tmpdir(), 'instar-bench-'))
+    const network = await createLocalNetwork({ classes: [benchClass] })
+    const started = new SpreadNetwork(network, modules, signal)
+    try {
+      signal.throwIfAborted()
+      const [publisher] = await network.startPeers(Array.from({ length: count }, (_, i) => `peer ${i + 1} of ${count}`))
+      if (publisher === undefined) throw new Error('the network has no peers')
+      await publisher.until(
+        'is connected to all others',
+        ({ peers }) => peers.filter(each => each.connected).length === count - 1
+      )
+      return started
+    } catch (thrown) {
+      await started.stop()
+      throw thrown
     }
-  } catch (thrown) {
-    await stop()
-    throw thrown
+  }
+
+  get name(): string {
+    return spreadNetworkName(this.#network.peers.length)
+  }
+
+  /** Publishes an upgrade with a bundle of about this size, and waits until all peers have finished the upgrade. */
+  async publish(bundleBytes: number): Promise<SpreadSample> {
+    this.#signal.throwIfAborted()
+    const { peers } = this.#network
+    const publisher = peers[0] as LocalPeer
+    const version = ++this.#version
+    const module = await writeUpgradeModule(this.#modules, `upgrade-${version}`, bundleBytes)
+    const upgrade = { modules: [module], probation: '0s', stable: '0s', retireAfter: '0s' }
+    const proposal = await this.#network.buildUpgrade(publisher, upgrade)
+    const watches = peers.map(peer => watchPhases(peer, version))
+    await Promise.all(watches.map(watch => watch.listening))
+    await this.#network.publish(publisher, proposal)
+    const [first, ...rest] = await Promise.all(watches.map(watch => watch.done))
+    await Promise.all(
+      peers.map(peer => peer.until('has retired the old version', ({ served }) => served?.[0] === version))
+    )
+    return spreadTimes(first ?? new Map(), rest)
+  }
+
+  async stop(): Promise<void> {
+    await this.#network.stop()
+    await rm(this.#modules, { recursive: true, force: true })
   }
 }

@@ -1,7 +1,7 @@
 import { compare } from '../measurement/measurement.js'
 import { measureInTurns } from '../measurement/rounds.js'
 import type { Suite } from '../suite.js'
-import { spreadNetworkName, startSpreadNetwork, type SpreadNetwork } from './spread-network.js'
+import { spreadNetworkName, SpreadNetwork } from './spread-network.js'
 import { spreadUnits } from './spread-times.js'
 
 const runsDefault = 3
@@ -24,7 +24,7 @@ export const spreadSuite: Suite = {
     try {
       for (const size of sizes) {
         progress(`starting ${size} peers`)
-        networks.push(await startSpreadNetwork(size, signal))
+        networks.push(await SpreadNetwork.start(size, signal))
       }
       for (const bundle of bundles) {
         const samples = await measureInTurns({

@@ -16,73 +16,73 @@ export interface Mark {
   readonly errors: number
 }
 
-export interface PacedCaller {
-  mark(): Mark
-  /** Returns the duration of calls and the number of errors between two points in time. Without `to`, the period ends now. */
-  seen(from: Mark, to?: Mark): Seen
-  stop(): Promise<void>
-}
-
 const everyMs = 2
 const inFlight = 64
 /** Maximum number of calls in flight. The limit is high so that calls are still sent on schedule while the peer pauses. */
 const waitingMax = 200_000
 
 /** Makes `pace` calls per second without waiting for earlier answers. If `pace` is `Infinity`, keeps 64 calls in flight. */
-export function startCaller(pace: number, call: (i: number) => Promise<unknown>): PacedCaller {
-  const latencies: number[] = []
-  let errors = 0
-  let made = 0
-  let waiting = 0
-  let stopped = false
-  const ended: Array<Promise<void>> = []
+export class PacedCaller {
+  readonly #call: (i: number) => Promise<unknown>
+  readonly #latencies: number[] = []
+  #errors = 0
+  #made = 0
+  #waiting = 0
+  #stopped = false
+  readonly #ended: Array<Promise<void>> = []
 
-  async function callOnce(dueMs: number): Promise<void> {
-    waiting++
+  readonly #timer: NodeJS.Timeout
+
+  constructor(pace: number, call: (i: number) => Promise<unknown>) {
+    this.#call = call
+    const startedMs = performance.now()
+    let due = 0
+    this.#timer = setInterval(() => {
+      const now = performance.now()
+      for (; startedMs + (due * 1000) / pace <= now && this.#waiting < waitingMax; due++)
+        this.#ended.push(this.#callOnce(startedMs + (due * 1000) / pace))
+    }, everyMs)
+    if (pace === Infinity) {
+      clearInterval(this.#timer)
+      this.#ended.push(...Array.from({ length: inFlight }, () => this.#oneAfterTheOther()))
+    }
+  }
+
+  mark(): Mark {
+    return { atMs: performance.now(), answered: this.#latencies.length, errors: this.#errors }
+  }
+
+  /** Returns the duration of calls and the number of errors between two points in time. Without `to`, the period ends now. */
+  seen(from: Mark, to: Mark = this.mark()): Seen {
+    const sorted = Float64Array.from(this.#latencies.slice(from.answered, to.answered)).sort()
+    const none = sorted.length === 0
+    return {
+      p50: none ? NaN : percentile(sorted, 0.5),
+      p99: none ? NaN : percentile(sorted, 0.99),
+      worst: sorted.at(-1) ?? NaN,
+      errors: to.errors - from.errors,
+      rate: (sorted.length * 1000) / (to.atMs - from.atMs)
+    }
+  }
+
+  async stop(): Promise<void> {
+    this.#stopped = true
+    clearInterval(this.#timer)
+    await Promise.all(this.#ended)
+  }
+
+  async #callOnce(dueMs: number): Promise<void> {
+    this.#waiting++
     try {
-      await call(made++)
+      await this.#call(this.#made++)
     } catch {
-      errors++
+      this.#errors++
     }
-    waiting--
-    latencies.push(performance.now() - dueMs)
+    this.#waiting--
+    this.#latencies.push(performance.now() - dueMs)
   }
 
-  async function oneAfterTheOther(): Promise<void> {
-    while (!stopped) await callOnce(performance.now())
-  }
-
-  const startedMs = performance.now()
-  let due = 0
-  const timer = setInterval(() => {
-    const now = performance.now()
-    for (; startedMs + (due * 1000) / pace <= now && waiting < waitingMax; due++)
-      ended.push(callOnce(startedMs + (due * 1000) / pace))
-  }, everyMs)
-  if (pace === Infinity) {
-    clearInterval(timer)
-    ended.push(...Array.from({ length: inFlight }, oneAfterTheOther))
-  }
-
-  const mark = (): Mark => ({ atMs: performance.now(), answered: latencies.length, errors })
-
-  return {
-    mark,
-    seen(from, to = mark()) {
-      const sorted = Float64Array.from(latencies.slice(from.answered, to.answered)).sort()
-      const none = sorted.length === 0
-      return {
-        p50: none ? NaN : percentile(sorted, 0.5),
-        p99: none ? NaN : percentile(sorted, 0.99),
-        worst: sorted.at(-1) ?? NaN,
-        errors: to.errors - from.errors,
-        rate: (sorted.length * 1000) / (to.atMs - from.atMs)
-      }
-    },
-    async stop() {
-      stopped = true
-      clearInterval(timer)
-      await Promise.all(ended)
-    }
+  async #oneAfterTheOther(): Promise<void> {
+    while (!this.#stopped) await this.#callOnce(performance.now())
   }
 }

@@ -5,7 +5,7 @@ import { defined } from '@instar/core'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { store } from '../fixtures/store.js'
 import { fill } from './fill.js'
-import { startCaller, type Mark, type PacedCaller } from './paced-caller.js'
+import { PacedCaller, type Mark } from './paced-caller.js'
 
 /**
  * How an upgrade builds the new state: `patch` reuses the old state, `twin` maintains a second state, `entries` converts entry by entry,
@@ -32,108 +32,119 @@ interface EventSample {
   readonly building?: SwitchSample
 }
 
-/** One peer with a state of a given size, and a client that calls it all the time. */
-export interface StorePeer {
-  /** Measures the baseline: calls to the peer while no upgrade is running. */
-  rest(): Promise<SwitchSample>
-  /** Introduces version 2. Measures from its publication until the peer serves it with a simulation object. */
-  introduce(shape: Shape): Promise<EventSample>
-  /** Upgrades the peer to version 2. Measures from the operator's approval until version 2 is on trial. */
-  upgrade(): Promise<EventSample>
-  /** Halts version 2, and measures until the peer has rolled back to version 1. */
-  goBack(): Promise<SwitchSample>
-  /** Measures how long it takes to stop and start the peer without calls. An upgrade without Instar would take at least this time. */
-  restart(): Promise<number>
-  stop(): Promise<void>
-}
-
 const fixture = (name: string): string => fileURLToPath(new URL(`../fixtures/${name}.js`, import.meta.url))
 /** Duration of the baseline measurement. Shorter measurements vary by up to a third. */
 const restMs = 10_000
 /** How long the measurement continues after an event such as an upgrade has finished. */
 const afterMs = 500
-const lookEveryMs = 50
+const pollEveryMs = 50
 const deadlineMs = 60_000
 const hourMs = 3_600_000
 
 type Status = Awaited<ReturnType<LocalPeer['status']>>
 type Phase = Status['versions'][number]['phase']
 
-/**
- * Starts a peer, fills its state and begins to call it.
- *
- * @param pace calls per second, half of them commands. With `Infinity`, 64 calls are open all the time
- */
-export async function startStorePeer(init: {
-  readonly bytes: number
-  readonly pace: number
-  readonly signal: AbortSignal
-}): Promise<StorePeer> {
-  const { bytes, pace, signal } = init
-  const network = await createLocalNetwork({ classes: [fixture('store')] })
-  let caller: PacedCaller | undefined
-  const stop = async (): Promise<void> => {
-    await caller?.stop()
-    await network.stop()
+/** One peer with a state of a given size, and a client that calls it all the time. */
+export class StorePeer {
+  readonly #network: LocalNetwork
+  readonly #peer: LocalPeer
+  readonly #caller: PacedCaller
+  readonly #signal: AbortSignal
+  #restRate = NaN
+
+  private constructor(network: LocalNetwork, peer: LocalPeer, caller: PacedCaller, signal: AbortSignal) {
+    this.#network = network
+    this.#peer = peer
+    this.#caller = caller
+    this.#signal = signal
   }
-  try {
-    const [peer] = (await network.startPeers(['store'])) as [LocalPeer]
-    const object = (await network.client()).object(store, peer.id, { version: 1, deadlineMs })
-    const entries = await fill(object, bytes, signal)
-    caller = startCaller(pace, i =>
-      i % 2 === 0 ? object.write((i * 7919) % entries, i) : object.read((i * 31) % entries)
-    )
-    const calls = caller
-    await wait(restMs, undefined, { signal })
-    let restRate = NaN
-    const sampleOf = (pause: number, from: Mark, to: Mark, ended = to): SwitchSample => {
-      const { worst, p99, p50, errors, rate } = calls.seen(from, to)
-      if (Number.isNaN(restRate)) restRate = rate
-      const took = (ended.atMs - from.atMs) / 1000
-      return { 'worst call': worst, p99, p50, pause, errors, 'calls/s': rate, kept: rate / restRate, took }
+
+  /**
+   * Starts a peer, fills its state and begins to call it.
+   *
+   * @param pace calls per second, half of them commands. With `Infinity`, 64 calls are open all the time
+   */
+  static async start(bytes: number, pace: number, signal: AbortSignal): Promise<StorePeer> {
+    const network = await createLocalNetwork({ classes: [fixture('store')] })
+    let caller: PacedCaller | undefined
+    try {
+      const [peer] = (await network.startPeers(['store'])) as [LocalPeer]
+      const object = (await network.client()).object(store, peer.id, { version: 1, deadlineMs })
+      const entries = await fill(object, bytes, signal)
+      caller = new PacedCaller(pace, i =>
+        i % 2 === 0 ? object.write((i * 7919) % entries, i) : object.read((i * 31) % entries)
+      )
+      await wait(restMs, undefined, { signal })
+      return new StorePeer(network, peer, caller, signal)
+    } catch (thrown) {
+      await caller?.stop()
+      await network.stop()
+      throw thrown
     }
-    const measured = async (event: () => Promise<unknown>): Promise<EventSample> => {
-      signal.throwIfAborted()
-      const from = calls.mark()
-      const over = new AbortController()
-      const watching = watchBuilding(peer, () => calls.mark(), over.signal)
-      // Avoid an unhandled rejection if the measured event fails before `watching` is awaited below.
-      watching.catch(() => {})
-      await event().finally(() => over.abort())
-      const ended = calls.mark()
-      await wait(afterMs, undefined, { signal })
-      const whole = sampleOf(pauseOf(await peer.status()), from, calls.mark(), ended)
-      const built = await watching
-      return { whole, ...defined({ building: built && sampleOf(NaN, built.from, built.to) }) }
-    }
-    return {
-      stop,
-      rest: async () => (await measured(() => wait(restMs))).whole,
-      introduce: shape => measured(() => introduce(network, peer, shape)),
-      upgrade: () =>
-        measured(async () => {
-          await peer.control.approve(2)
-          await peer.until('has version 2 on trial', phaseIs('trial'), hourMs)
-        }),
-      async goBack() {
-        const { whole } = await measured(async () => {
-          await halt(network, peer)
-          await peer.until('has gone back to version 1', phaseIs('wentBack'), hourMs)
-        })
-        return whole
-      },
-      async restart() {
-        await calls.stop()
-        const startedMs = performance.now()
-        await peer.stop()
-        await peer.start()
-        await peer.until('serves again', ({ served }) => served !== undefined)
-        return performance.now() - startedMs
-      }
-    }
-  } catch (thrown) {
-    await stop()
-    throw thrown
+  }
+
+  /** Measures the baseline: calls to the peer while no upgrade is running. */
+  async rest(): Promise<SwitchSample> {
+    return (await this.#measure(() => wait(restMs))).whole
+  }
+
+  /** Introduces version 2. Measures from its publication until the peer serves it with a simulation object. */
+  introduce(shape: Shape): Promise<EventSample> {
+    return this.#measure(() => introduce(this.#network, this.#peer, shape))
+  }
+
+  /** Upgrades the peer to version 2. Measures from the operator's approval until version 2 is on trial. */
+  upgrade(): Promise<EventSample> {
+    return this.#measure(async () => {
+      await this.#peer.control.approve(2)
+      await this.#peer.until('has version 2 on trial', phaseIs('trial'), hourMs)
+    })
+  }
+
+  /** Halts version 2, and measures until the peer has rolled back to version 1. */
+  async goBack(): Promise<SwitchSample> {
+    const { whole } = await this.#measure(async () => {
+      await halt(this.#network, this.#peer)
+      await this.#peer.until('has gone back to version 1', phaseIs('wentBack'), hourMs)
+    })
+    return whole
+  }
+
+  /** Measures how long it takes to stop and start the peer without calls. An upgrade without Instar would take at least this time. */
+  async restart(): Promise<number> {
+    await this.#caller.stop()
+    const startedMs = performance.now()
+    await this.#peer.stop()
+    await this.#peer.start()
+    await this.#peer.until('serves again', ({ served }) => served !== undefined)
+    return performance.now() - startedMs
+  }
+
+  async stop(): Promise<void> {
+    await this.#caller.stop()
+    await this.#network.stop()
+  }
+
+  async #measure(event: () => Promise<unknown>): Promise<EventSample> {
+    this.#signal.throwIfAborted()
+    const from = this.#caller.mark()
+    const over = new AbortController()
+    const watching = watchBuilding(this.#peer, () => this.#caller.mark(), over.signal)
+    // Avoid an unhandled rejection if the measured event fails before `watching` is awaited below.
+    watching.catch(() => {})
+    await event().finally(() => over.abort())
+    const ended = this.#caller.mark()
+    await wait(afterMs, undefined, { signal: this.#signal })
+    const whole = this.#sampleOf(pauseOf(await this.#peer.status()), from, this.#caller.mark(), ended)
+    const built = await watching
+    return { whole, ...defined({ building: built && this.#sampleOf(NaN, built.from, built.to) }) }
+  }
+
+  #sampleOf(pause: number, from: Mark, to: Mark, ended = to): SwitchSample {
+    const { worst, p99, p50, errors, rate } = this.#caller.seen(from, to)
+    if (Number.isNaN(this.#restRate)) this.#restRate = rate
+    const took = (ended.atMs - from.atMs) / 1000
+    return { 'worst call': worst, p99, p50, pause, errors, 'calls/s': rate, kept: rate / this.#restRate, took }
   }
 }
 
@@ -148,7 +159,7 @@ async function watchBuilding(
   while (!over.aborted) {
     if (isBuilding(await peer.status())) from ??= mark()
     else if (from !== undefined) to ??= mark()
-    await wait(lookEveryMs)
+    await wait(pollEveryMs)
   }
   return from === undefined ? undefined : { from, to: to ?? mark() }
 }

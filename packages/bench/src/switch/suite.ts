@@ -1,7 +1,7 @@
 import { compare, type Measurement } from '../measurement/measurement.js'
 import { median } from '../measurement/statistics.js'
 import type { Suite } from '../suite.js'
-import { startStorePeer, switchUnits, type Shape, type SwitchSample } from './store-peer.js'
+import { StorePeer, switchUnits, type Shape, type SwitchSample } from './store-peer.js'
 
 const runsDefault = 3
 const megabyte = 1024 * 1024
@@ -35,7 +35,7 @@ export const switchSuite: Suite = {
         for (let round = 0; round < rounds; round++) {
           for (const shape of round % 2 === 0 ? wanted : wanted.toReversed()) {
             progress(`${place}: ${shape}, run ${round + 1} of ${rounds}`)
-            const peer = await startStorePeer({ bytes, pace, signal })
+            const peer = await StorePeer.start(bytes, pace, signal)
             try {
               add(samples.nothing, shape, await peer.rest())
               const introduction = await peer.introduce(shape)

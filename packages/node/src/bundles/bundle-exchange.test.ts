@@ -3,7 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { chunkBytes, encodeManifest } from '@instar/core'
-import { connectionParts, createChannel, fromLibp2pStream, type CallHandler } from '@instar/rpc'
+import { connectionParts, Channel, Libp2pTransport, type CallHandler } from '@instar/rpc'
 import { identify } from '@libp2p/identify'
 import { createLibp2p, type Libp2p } from 'libp2p'
 import { afterEach, describe, expect, it } from 'vitest'
@@ -87,7 +87,7 @@ async function temporary(): Promise<string> {
 /** Lets a peer answer bundle requests with the given handler. */
 async function impostor(peer: Peer, onCall: CallHandler): Promise<void> {
   await peer.streams.handle(bundleProtocol, stream => {
-    createChannel({ transport: fromLibp2pStream(stream), onCall })
+    new Channel({ transport: new Libp2pTransport(stream), onCall })
   })
 }
 
@@ -301,7 +301,7 @@ describe('fetching a bundle', () => {
     const connection = await slow!.node.dial(server!.node.getMultiaddrs())
     for (let i = 0; i < 8; i++) {
       const stream = await connection.newStream(bundleProtocol)
-      const channel = createChannel({ transport: fromLibp2pStream(stream) })
+      const channel = new Channel({ transport: new Libp2pTransport(stream) })
       cleanUp.push(async () => channel.abort('done'))
       stream.pause()
       for (let chunk = 0; chunk < 20; chunk++) {

@@ -1,6 +1,6 @@
 import { bundlePathLengthMax, chunkBytes } from '@instar/core'
 import type { Stream } from '@libp2p/interface'
-import { CallerQuotas, createChannel, fromLibp2pStream, type Channel } from '@instar/rpc'
+import { CallerQuotas, Channel, Libp2pTransport } from '@instar/rpc'
 import { fromString, toString } from 'uint8arrays'
 import { bundleLimits } from '../overlay/limits.js'
 import type { Refusals } from '../overlay/refusals.js'
@@ -62,8 +62,8 @@ export class BundleServer {
     const ofPeer = this.#channels.get(peer) ?? new Set()
     const [oldest] = ofPeer
     if (ofPeer.size >= streamsPerPeerMax) oldest?.abort('replaced by a newer stream of the same peer')
-    const channel = createChannel({
-      transport: fromLibp2pStream(stream),
+    const channel = new Channel({
+      transport: new Libp2pTransport(stream),
       name: peer,
       quotas: this.#quotas,
       onCall: ({ method }, body) => this.#answer(method, body),

@@ -1,5 +1,5 @@
 import { CallError, manifestBytesMax } from '@instar/core'
-import { createChannel, fromLibp2pStream, type Channel } from '@instar/rpc'
+import { Channel, Libp2pTransport } from '@instar/rpc'
 import type { Overlay } from '../overlay/overlay.js'
 import { sha256, type ChunkRef } from './bundle-folder.js'
 import {
@@ -33,8 +33,8 @@ export class Provider {
     const opening = AbortSignal.any([init.signal, AbortSignal.timeout(init.limits.stallMs)])
     this.#connecting = init.overlay.openStream(init.peer, bundleProtocol, { signal: opening }).then(
       stream =>
-        createChannel({
-          transport: fromLibp2pStream(stream),
+        new Channel({
+          transport: new Libp2pTransport(stream),
           name: `bundles of ${init.peer}`,
           limits: { frameBytesMax: bundleFrameBytesMax, stallMs: init.limits.stallMs }
         }),

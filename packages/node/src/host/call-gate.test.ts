@@ -1,6 +1,6 @@
 import { CallError } from '@instar/core'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
-import { createCallGate, type CallGate, type HostChannel } from './call-gate.js'
+import { CallGate, type HostChannel } from './call-gate.js'
 import { defaultHoldLimits, type HoldLimits } from './call-queue.js'
 import type { HostCallHeader } from './host-port.js'
 
@@ -51,7 +51,7 @@ afterEach(() => {
 })
 
 function gateOf(limits: Partial<HoldLimits>): CallGate {
-  return createCallGate({ limits: { ...defaultHoldLimits, ...limits }, now: () => Date.now(), retryAfterMs: 100 })
+  return new CallGate({ limits: { ...defaultHoldLimits, ...limits }, now: () => Date.now(), retryAfterMs: 100 })
 }
 
 function call(method: string, change?: Partial<HostCallHeader>, signal = new AbortController().signal, bytes = 1) {

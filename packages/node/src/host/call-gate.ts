@@ -4,38 +4,6 @@ import { healthCodeOf, type HealthWatch } from '../health/health-watch.js'
 import { CallQueue, type HoldLimits, type PendingCall } from './call-queue.js'
 import type { HostCallHeader } from './host-port.js'
 
-/**
- * Passes calls from the peer's router to its host process. The gate has three main states:
- *
- * - *open*: calls go to one host.
- * - *holding*: calls wait in a queue while the peer replaces its host.
- * - *down*: calls are refused with a retry delay.
- *
- * Every call gets a result, or an error that says whether the call may have run.
- *
- * If a host exits or hands a call back without running it, the gate resends the call to the next host. A call is resent only once, in case
- * it crashes every host. A call that may have run is resent only if it belongs to a session, because sessions detect duplicates (§12).
- */
-export interface CallGate {
-  call(header: HostCallHeader, body: Uint8Array, signal: Cancellation): Promise<Uint8Array>
-  hold(): void
-  /** Sends the queued calls to `host` in arrival order, followed by all new calls. */
-  open(host: HostChannel): void
-  /** Refuses new calls, because no host is running or starting. Calls in the queue stay there until they expire. */
-  down(): void
-  /** Settles the calls that were running when `host` exited. Calls that caused the exit fail. Other calls are resent if resending is safe. */
-  ended(host: HostChannel, isGuilty: (call: HostCallHeader) => boolean, cause: string): void
-  /**
-   * Returns the calls that may have been running when `host` exited, deduplicated by caller and method. Timed-out calls are included unless
-   * the host has answered another call since.
-   */
-  underWay(host: HostChannel): readonly HostCallHeader[]
-  /** Refuses all calls from now on. The gate cannot be opened again. */
-  close(): void
-  readonly state: 'open' | 'holding' | 'down' | 'closed'
-  counters(): CallCounters
-}
-
 export type HostChannel = Pick<Channel, 'request'>
 
 interface CallCounters {
@@ -77,33 +45,124 @@ interface UnsettledCalls {
 
 const overrunMax = 64
 
-export function createCallGate({ limits, now, retryAfterMs, onFailed, health }: CallGateInit): CallGate {
-  const queue = new CallQueue(limits, now, expired)
-  let state: CallGate['state'] = 'down'
-  let host: HostChannel | undefined
-  let order = 0
-  let running = 0
-  const count = { total: 0, cut: 0, resent: 0, held: 0, refused: 0 }
-  const unsettledCalls = new WeakMap<HostChannel, UnsettledCalls>()
+/**
+ * Passes calls from the peer's router to its host process. The gate has three main states:
+ *
+ * - *open*: calls go to one host.
+ * - *holding*: calls wait in a queue while the peer replaces its host.
+ * - *down*: calls are refused with a retry delay.
+ *
+ * Every call gets a result, or an error that says whether the call may have run.
+ *
+ * If a host exits or hands a call back without running it, the gate resends the call to the next host. A call is resent only once, in case
+ * it crashes every host. A call that may have run is resent only if it belongs to a session, because sessions detect duplicates (§12).
+ */
+export class CallGate {
+  readonly #init: CallGateInit
+  readonly #queue: CallQueue
+  #state: CallGate['state'] = 'down'
+  #host: HostChannel | undefined
+  #order = 0
+  #running = 0
+  readonly #count = { total: 0, cut: 0, resent: 0, heldTotal: 0, refused: 0 }
+  readonly #unsettledCalls = new WeakMap<HostChannel, UnsettledCalls>()
 
-  function unsettledOf(host: HostChannel): UnsettledCalls {
-    let unsettled = unsettledCalls.get(host)
+  constructor(init: CallGateInit) {
+    this.#init = init
+    this.#queue = new CallQueue(init.limits, init.now, (call, why) => this.#expired(call, why))
+  }
+
+  get state(): 'open' | 'holding' | 'down' | 'closed' {
+    return this.#state
+  }
+
+  call(header: HostCallHeader, body: Uint8Array, signal: Cancellation): Promise<Uint8Array> {
+    this.#count.total++
+    return new Promise((resolve, reject) =>
+      this.#accept({
+        order: ++this.#order,
+        header,
+        body,
+        signal,
+        arrivedAt: this.#init.now(),
+        sends: 0,
+        executed: 'no',
+        resolve,
+        reject
+      })
+    )
+  }
+
+  hold(): void {
+    if (this.#state !== 'closed') this.#state = 'holding'
+  }
+
+  /** Sends the queued calls to `host` in arrival order, followed by all new calls. */
+  open(host: HostChannel): void {
+    if (this.#state === 'closed') return
+    this.#state = 'open'
+    this.#host = host
+    for (let call = this.#queue.take(); call !== undefined; call = this.#queue.take()) this.#send(call as Waiting, host)
+  }
+
+  /** Refuses new calls, because no host is running or starting. Calls in the queue stay there until they expire. */
+  down(): void {
+    if (this.#state === 'closed') return
+    this.#state = 'down'
+    this.#host = undefined
+  }
+
+  /** Settles the calls that were running when `host` exited. Calls that caused the exit fail. Other calls are resent if resending is safe. */
+  ended(host: HostChannel, isGuilty: (call: HostCallHeader) => boolean, cause: string): void {
+    const unsettled = this.#unsettledOf(host)
+    unsettled.ending = { isGuilty, cause }
+    for (const { call, error } of unsettled.interrupted.splice(0)) this.#settle(call, host, error, unsettled.ending)
+  }
+
+  /**
+   * Returns the calls that may have been running when `host` exited, deduplicated by caller and method. Timed-out calls are included unless
+   * the host has answered another call since.
+   */
+  underWay(host: HostChannel): readonly HostCallHeader[] {
+    const { interrupted, overrun } = this.#unsettledOf(host)
+    const each = new Map<string, HostCallHeader>()
+    for (const header of [...interrupted.map(({ call }) => call.header), ...overrun])
+      each.set(`${header.revision} ${header.method} ${header.caller}`, header)
+    return [...each.values()]
+  }
+
+  /** Refuses all calls from now on. The gate cannot be opened again. */
+  close(): void {
+    this.down()
+    this.#state = 'closed'
+    for (const call of this.#queue.clear()) (call as Waiting).reject(this.#upgrading(call, 'the peer is stopping'))
+  }
+
+  counters(): CallCounters {
+    const { calls: held, bytes: heldBytes } = this.#queue
+    return { ...this.#count, running: this.#running, held, heldBytes }
+  }
+
+  #unsettledOf(host: HostChannel): UnsettledCalls {
+    let unsettled = this.#unsettledCalls.get(host)
     if (unsettled === undefined) {
       unsettled = { interrupted: [], overrun: [], ending: undefined }
-      unsettledCalls.set(host, unsettled)
+      this.#unsettledCalls.set(host, unsettled)
     }
     return unsettled
   }
 
-  function upgrading(call: PendingCall, message: string): CallError {
-    return new CallError('Upgrading', { message, executed: call.executed, retryAfterMs })
+  #upgrading(call: PendingCall, message: string): CallError {
+    return new CallError('Upgrading', { message, executed: call.executed, retryAfterMs: this.#init.retryAfterMs })
   }
 
-  function expired(call: PendingCall, why: 'age' | 'deadline' | 'cancelled'): void {
+  #expired(call: PendingCall, why: 'age' | 'deadline' | 'cancelled'): void {
     const { executed, header } = call
     const waiting = call as Waiting
     if (why === 'age')
-      waiting.reject(upgrading(call, `${header.className}.${header.method} was held for ${limits.ageMaxMs} ms`))
+      waiting.reject(
+        this.#upgrading(call, `${header.className}.${header.method} was held for ${this.#init.limits.ageMaxMs} ms`)
+      )
     else
       waiting.reject(
         new CallError('DeadlineExceeded', {
@@ -113,39 +172,40 @@ export function createCallGate({ limits, now, retryAfterMs, onFailed, health }: 
       )
   }
 
-  function holdOrRefuse(call: Waiting): void {
+  #holdOrRefuse(call: Waiting): void {
     if (call.signal.aborted) {
-      expired(call, 'cancelled')
-    } else if (queue.hold(call)) {
-      count.held++
+      this.#expired(call, 'cancelled')
+    } else if (this.#queue.hold(call)) {
+      this.#count.heldTotal++
     } else {
-      count.refused++
-      call.reject(upgrading(call, 'the peer is switching versions, and its queue of waiting calls is full'))
+      this.#count.refused++
+      call.reject(this.#upgrading(call, 'the peer is switching versions, and its queue of waiting calls is full'))
     }
   }
 
-  function accept(call: Waiting): void {
-    if (state === 'open' && host !== undefined) {
-      send(call, host)
-    } else if (state === 'holding') {
-      holdOrRefuse(call)
+  #accept(call: Waiting): void {
+    if (this.#state === 'open' && this.#host !== undefined) {
+      this.#send(call, this.#host)
+    } else if (this.#state === 'holding') {
+      this.#holdOrRefuse(call)
     } else {
-      count.refused++
-      call.reject(upgrading(call, 'no host serves at this peer at the moment'))
+      this.#count.refused++
+      call.reject(this.#upgrading(call, 'no host serves at this peer at the moment'))
     }
   }
 
-  function send(call: Waiting, to: HostChannel): void {
+  #send(call: Waiting, to: HostChannel): void {
+    const { now, health } = this.#init
     const delayMs = now() - call.arrivedAt
     const remainingMs = call.header.remainingMs - delayMs
     if (remainingMs < 1) {
-      expired(call, 'deadline')
+      this.#expired(call, 'deadline')
       return
     }
-    running++
+    this.#running++
     const sentAt = call.arrivedAt + delayMs
-    const unsettled = unsettledOf(to)
-    if (call.sends++ > 0) count.resent++
+    const unsettled = this.#unsettledOf(to)
+    if (call.sends++ > 0) this.#count.resent++
     // Copy the header only if it must change. Most calls are sent immediately and unchanged.
     const isRepeat = call.executed === 'unknown'
     const header =
@@ -155,49 +215,44 @@ export function createCallGate({ limits, now, retryAfterMs, onFailed, health }: 
     const account = health?.accountOf(header)
     to.request(header, call.body, { signal: call.signal }).then(
       result => {
-        running--
+        this.#running--
         if (unsettled.overrun.length > 0) unsettled.overrun.length = 0
         if (account !== undefined) health?.answered(account)
         call.resolve(result)
       },
       (thrown: unknown) => {
-        running--
+        this.#running--
         const error = toCallError(thrown)
         if (account !== undefined) health?.answered(account, healthCodeOf(error))
-        failed(call, to, error, now() - sentAt)
+        this.#failed(call, to, error, now() - sentAt)
       }
     )
   }
 
-  function failed(call: Waiting, from: HostChannel, error: CallError, elapsedMs: number): void {
+  #failed(call: Waiting, from: HostChannel, error: CallError, elapsedMs: number): void {
     if (error.code === 'Unreachable') {
       // The host's socket closed, so its exit event will follow. Stop sending calls to this host now.
-      if (state === 'open' && host === from) down()
-      const { interrupted, ending } = unsettledOf(from)
+      if (this.#state === 'open' && this.#host === from) this.down()
+      const { interrupted, ending } = this.#unsettledOf(from)
       if (ending === undefined) interrupted.push({ call, error })
-      else settle(call, from, error, ending)
+      else this.#settle(call, from, error, ending)
       return
     }
-    onFailed?.(call.header, error, elapsedMs)
+    this.#init.onFailed?.(call.header, error, elapsedMs)
     if (error.code === 'Upgrading') {
-      resendOrFail(call, from, error)
+      this.#resendOrFail(call, from, error)
       return
     }
     if (error.code === 'DeadlineExceeded') {
-      const { overrun } = unsettledOf(from)
+      const { overrun } = this.#unsettledOf(from)
       if (overrun.length < overrunMax) overrun.push(call.header)
     }
-    call.reject(combineSends(call, error))
+    call.reject(this.#combineSends(call, error))
   }
 
-  function settle(
-    call: Waiting,
-    from: HostChannel,
-    error: CallError,
-    ending: NonNullable<UnsettledCalls['ending']>
-  ): void {
+  #settle(call: Waiting, from: HostChannel, error: CallError, ending: NonNullable<UnsettledCalls['ending']>): void {
     if (!ending.isGuilty(call.header)) {
-      resendOrFail(call, from, error)
+      this.#resendOrFail(call, from, error)
       return
     }
     const { className, method } = call.header
@@ -206,101 +261,36 @@ export function createCallGate({ limits, now, retryAfterMs, onFailed, health }: 
   }
 
   /** Resends or fails a call that its host either did not run or left unanswered when it exited. */
-  function resendOrFail(call: Waiting, from: HostChannel, error: CallError): void {
+  #resendOrFail(call: Waiting, from: HostChannel, error: CallError): void {
     const hostEnded = error.code === 'Unreachable'
     if (error.detail.executed === 'unknown') {
       call.executed = 'unknown'
-      count.cut++
+      this.#count.cut++
     }
-    const changing = state === 'holding' || (state === 'open' && host !== from)
+    const changing = this.#state === 'holding' || (this.#state === 'open' && this.#host !== from)
     const untouched = error.detail.executed === 'no' && call.executed === 'no'
     const repeatable = untouched || call.header.session !== undefined
-    if (call.sends < sendsMax && repeatable && (changing || (hostEnded && state === 'down'))) {
-      if (state === 'open' && host !== undefined) send(call, host)
-      else holdOrRefuse(call)
+    if (call.sends < sendsMax && repeatable && (changing || (hostEnded && this.#state === 'down'))) {
+      if (this.#state === 'open' && this.#host !== undefined) this.#send(call, this.#host)
+      else this.#holdOrRefuse(call)
     } else {
       call.reject(
         hostEnded
-          ? upgrading(call, 'the host ended while the call was running')
-          : withRetryTime(combineSends(call, error))
+          ? this.#upgrading(call, 'the host ended while the call was running')
+          : this.#withRetryTime(this.#combineSends(call, error))
       )
     }
   }
 
   /** If an earlier host may have run the call, the final error must not say that the call was not executed. */
-  function combineSends(call: Waiting, error: CallError): CallError {
+  #combineSends(call: Waiting, error: CallError): CallError {
     if (call.executed === 'no' || error.detail.executed === 'unknown' || error.detail.isStored === true) return error
     return new CallError(error.code, { ...error.detail, executed: 'unknown' })
   }
 
-  function withRetryTime(error: CallError): CallError {
+  #withRetryTime(error: CallError): CallError {
     if (error.detail.retryAfterMs !== undefined) return error
-    return new CallError(error.code, { ...error.detail, retryAfterMs })
-  }
-
-  function down(): void {
-    if (state === 'closed') return
-    state = 'down'
-    host = undefined
-  }
-
-  return {
-    call(header, body, signal) {
-      count.total++
-      return new Promise((resolve, reject) =>
-        accept({
-          order: ++order,
-          header,
-          body,
-          signal,
-          arrivedAt: now(),
-          sends: 0,
-          executed: 'no',
-          resolve,
-          reject
-        })
-      )
-    },
-    hold() {
-      if (state !== 'closed') state = 'holding'
-    },
-    open(next) {
-      if (state === 'closed') return
-      state = 'open'
-      host = next
-      for (let call = queue.take(); call !== undefined; call = queue.take()) send(call as Waiting, next)
-    },
-    down,
-    ended(from, isGuilty, cause) {
-      const unsettled = unsettledOf(from)
-      unsettled.ending = { isGuilty, cause }
-      for (const { call, error } of unsettled.interrupted.splice(0)) settle(call, from, error, unsettled.ending)
-    },
-    underWay(from) {
-      const { interrupted, overrun } = unsettledOf(from)
-      const each = new Map<string, HostCallHeader>()
-      for (const header of [...interrupted.map(({ call }) => call.header), ...overrun])
-        each.set(`${header.revision} ${header.method} ${header.caller}`, header)
-      return [...each.values()]
-    },
-    close() {
-      down()
-      state = 'closed'
-      for (const call of queue.clear()) (call as Waiting).reject(upgrading(call, 'the peer is stopping'))
-    },
-    get state() {
-      return state
-    },
-    counters: () => ({
-      running,
-      total: count.total,
-      cut: count.cut,
-      resent: count.resent,
-      held: queue.calls,
-      heldBytes: queue.bytes,
-      heldTotal: count.held,
-      refused: count.refused
-    })
+    return new CallError(error.code, { ...error.detail, retryAfterMs: this.#init.retryAfterMs })
   }
 }
 

@@ -2,10 +2,9 @@ import { rm } from 'node:fs/promises'
 import { pathToFileURL } from 'node:url'
 import { messageOf, type CodeRef } from '@instar/core'
 import {
-  createHostRuntime,
+  HostRuntime,
   damagedState,
   readManifest,
-  type HostRuntime,
   type HostRuntimeInit,
   type StateProgress
 } from '@instar/simulator-runtime/host'
@@ -25,7 +24,7 @@ export function progressThrottle(): (what: string) => boolean {
   return createThrottle({ spanMs: 250, now: () => performance.now() })
 }
 
-/** The options that `createRuntime` and `createChildRehearsal` share. */
+/** The options that `createRuntime` and `ChildRehearsal` share. */
 export function codeAndState(
   { plan, network, modules, stateDirectory, hasPrograms }: LoadRequest,
   { onStage, programs }: RuntimeHooks
@@ -53,7 +52,7 @@ export function codeAndState(
 export function createRuntime(request: LoadRequest, hooks: RuntimeHooks): HostRuntime {
   const { outgoing, emit } = hooks
   const isDue = progressThrottle()
-  return createHostRuntime({
+  return new HostRuntime({
     ...codeAndState(request, hooks),
     config: request.config,
     outgoing,

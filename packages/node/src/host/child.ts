@@ -1,6 +1,6 @@
 import { Socket } from 'node:net'
 import { CallError, defined, InstarError, invariant, messageOf, type OldState, type StateMeta } from '@instar/core'
-import { createChannel, fromSocket, type CallHandler, type Channel } from '@instar/rpc/channel'
+import { Channel, SocketTransport, type CallHandler } from '@instar/rpc/channel'
 import { refuseNetwork } from '@instar/simulator-runtime/confinement'
 import type {
   CopiedState,
@@ -14,14 +14,14 @@ import type {
 import { ProgramLink } from '../program/program-link.js'
 import { answerInEnvelope, isHttpCaller } from '../http/envelope.js'
 import { createRedaction, type Redact } from '../service-config/redaction.js'
-import { createChildRehearsal } from './child-rehearsal.js'
+import { ChildRehearsal } from './child-rehearsal.js'
 import { codeAndState, createRuntime, progressThrottle, warmUp, type RuntimeHooks } from './child-runtime.js'
 import { dataDescriptor, hostChannelLimits, type LoadRequest, type StageReport } from './host-protocol.js'
 import { createHostEnd, type FromHost } from './host-requests.js'
 import { lockHost } from './lock-host.js'
 import { ownMemory } from './own-memory.js'
 import { serveCall } from './served-call.js'
-import { startWatch } from './watch.js'
+import { Watch } from './watch.js'
 
 /**
  * The main module of a host process, which runs the service's code (§10). The process loads the code, opens the state, and then answers
@@ -29,7 +29,7 @@ import { startWatch } from './watch.js'
  */
 let loaded: LoadRequest | undefined
 let runtime: HostRuntime | undefined
-let rehearsal: ReturnType<typeof createChildRehearsal> | undefined
+let rehearsal: ChildRehearsal | undefined
 let channel: Channel | undefined
 /** Resolves when this process has freed all resources of the most recently closed state. */
 let released: Promise<void> = Promise.resolve()
@@ -43,7 +43,7 @@ let redact: Redact | undefined
 const crashExitCode = 70
 
 const [stallMs = 0, memoryMiB = 0, heapMiB = 0] = process.argv.slice(2).map(Number)
-const watch = startWatch({ stallMs, memoryMiB, heapMiB }, () => (channel?.counters().serving ?? 0) > 0)
+const watch = new Watch({ stallMs, memoryMiB, heapMiB }, () => (channel?.counters().serving ?? 0) > 0)
 
 function send(message: FromHost, then?: () => void): void {
   if (process.connected) process.send?.(message, undefined, {}, () => then?.())
@@ -73,7 +73,7 @@ async function load(request: LoadRequest): Promise<readonly FacadeDescription[]>
   loaded = request
   if (Object.keys(request.config).length > 0) redact = createRedaction(request.config)
   if (scratch === 'copy') {
-    rehearsal = createChildRehearsal({ ...codeAndState(request, hooks), ...defined({ back }) })
+    rehearsal = new ChildRehearsal({ ...codeAndState(request, hooks), ...defined({ back }) })
     await rehearsal.load()
     return []
   }
@@ -174,8 +174,8 @@ async function dieAfter(count: number, answered: Promise<Uint8Array>): Promise<U
 }
 
 function serve(): void {
-  channel ??= createChannel({
-    transport: fromSocket(new Socket({ fd: dataDescriptor, readable: true, writable: true })),
+  channel ??= new Channel({
+    transport: new SocketTransport(new Socket({ fd: dataDescriptor, readable: true, writable: true })),
     name: 'the peer',
     onCall,
     limits: hostChannelLimits,

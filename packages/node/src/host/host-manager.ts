@@ -1,135 +1,37 @@
-import type { CallError, InstarError, CodeRef, HostPlan, OldState, StateMeta, SwitchStage } from '@instar/core'
+import { realpathSync } from 'node:fs'
+import { basename, dirname, join } from 'node:path'
+import {
+  defined,
+  InstarError,
+  invariant,
+  messageOf,
+  type CallError,
+  type HostPlan,
+  type OldState,
+  type StateMeta,
+  type SwitchStage
+} from '@instar/core'
+import type { CallHeader, Cancellation } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import type {
-  BuildProgress,
-  FacadeDescription,
-  OutboxStats,
-  OutgoingCall,
-  SimulationFailed,
-  CopiedState
-} from '@instar/simulator-runtime/host'
-import type { Logger } from 'pino'
-import type { HealthWatch } from '../health/health-watch.js'
-import type { ProgramRunner } from '../program/program-runner.js'
-import type { HoldLimits } from './call-queue.js'
-import type { Fault } from './fault-record.js'
-import type { HostEnding } from './host-ending.js'
-import type { HostPort } from './host-port.js'
-import type { CopyOptions, HostProcess } from './host-process.js'
-import type { HostMemory } from './host-protocol.js'
-import type { HostRecord } from './host-record.js'
+import type { BuildProgress, CopiedState, FacadeDescription, OutboxStats } from '@instar/simulator-runtime/host'
+import { contractMethod, openSessionMethod } from '@instar/simulator-runtime/codec'
+import { CallGate } from './call-gate.js'
+import { defaultHoldLimits } from './call-queue.js'
+import { confinement } from './confinement.js'
+import { FaultReporter } from './fault-reporter.js'
+import { isGuilty, judge, type HostEnding } from './host-ending.js'
+import { HostProcess, type CopyOptions } from './host-process.js'
+import { moduleKey, type HostMemory } from './host-protocol.js'
 import type { ProcessExit } from './process-exit.js'
+import { MethodBans } from './method-bans.js'
+import { runSwitch, type Serving } from './run-switch.js'
 import type { StageDetail, SwitchResult } from './switch-result.js'
-import type { WatchLimits } from './watch-report.js'
-
-/**
- * Manages the host process of a peer, which runs the code of the service (§10). Only `switchHost` starts a host or changes which versions
- * it serves.
- */
-export interface HostManager extends HostPort {
-  /**
-   * Changes the versions that the host serves. Normally a new process replaces the running one; see `runSwitch`. After a failure, the
-   * previous versions are served again (P2). Where possible, for example at the end of a trial, the running process is reused and no call
-   * waits (§8).
-   *
-   * `signal` can cancel the switch before calls are held, or during a transform. It has no effect once the state has the new version. Only
-   * one switch may run at a time.
-   */
-  switchHost(plan: HostPlan, options?: SwitchOptions): Promise<SwitchResult>
-  /**
-   * Copies the state while the host answers calls. A switch interrupts the copy.
-   *
-   * @throws InstarError Stopped, DiskFull, StateDamaged, HostFailed
-   */
-  copyState(to: string, options: CopyOptions): Promise<CopiedState>
-  /** Describes the host that serves calls. During a switch or a restart, describes the one that served last. */
-  lastServed(): Pick<HostProcess, 'plan' | 'facades'> | undefined
-  /** Returns an error if the host can no longer write its state. Such a host refuses commands but still answers queries. */
-  broken(): InstarError | undefined
-  /**
-   * Returns a message listing the configuration values that are missing or invalid for the running code. Undefined if all are valid or no
-   * host is running.
-   */
-  checkConfig(values: ConfigValues): Promise<string | undefined>
-  /** Lists the configuration values that the running code does not read. Empty if no host is running. */
-  unreadConfig(values: ConfigValues): Promise<readonly string[]>
-  /** Returns the timers of the object. @throws InstarError Stopped if no host is running */
-  timers(): HostProcess['timers']
-  /** Returns the number of calls since the peer started. Unlike `stats`, it does not ask the host process. */
-  callCount(): number
-  stats(): Promise<HostStats>
-  /** Deletes old states except the generations in `stay`. Returns the remaining states, or undefined if no host is running. */
-  keepStates(stay: readonly number[] | 'all'): Promise<readonly OldState[] | undefined>
-  /** Cancels any running switch and stops the host. Kills the host if it has not exited after a timeout. */
-  stop(): Promise<void>
-}
+import type { HostManagerInit } from './host-manager-init.js'
+import type { HostCallHeader, HostPort } from './host-port.js'
 
 export interface SwitchOptions {
   readonly signal?: AbortSignal
   readonly onStage?: (stage: SwitchStage, detail: StageDetail) => void
-}
-
-export interface HostManagerInit {
-  /** The directory of the state database. Only host processes open the database. */
-  readonly stateDirectory: string
-  /** Returns the absolute path of a verified module. If it throws an InstarError, the switch fails with that error. */
-  readonly modulePath: (ref: CodeRef) => string | Promise<string>
-  /** The id of the network. The host refuses a state that belongs to another network. */
-  readonly network: string
-  /** Returns the operator's configuration values for a new host. Default: none. */
-  readonly config?: () => ConfigValues
-  /** Checks the table files of the state for damage; see `StateTables.look`. Default: no check. @throws InstarError StateDamaged */
-  readonly look?: (signal: AbortSignal, restFactor: number) => Promise<void>
-  /** Sends a call from the service to another peer, at the version that the call names (R2). @throws CallError */
-  readonly outgoing: (call: OutgoingCall) => Promise<Uint8Array>
-  readonly log: Logger
-  /** Returns monotonic milliseconds. */
-  readonly now: () => number
-  /**
-   * Runs when the host exits unexpectedly. The engine, not the host manager, decides whether to restart the host. A running switch
-   * continues.
-   */
-  readonly onExit: (exit: HostExit) => void
-  readonly onBroken?: (error: InstarError) => void
-  /**
-   * Runs when a simulation object has failed (§7). The host stops serving its version. During a trial, the peer may have to roll back
-   * instead.
-   */
-  readonly onSimulationFailed?: (plan: HostPlan, failed: SimulationFailed) => void
-  /** Runs when the version on trial has written an entry that the old class cannot read; see `HostRuntimeInit`. */
-  readonly onUnreadable?: (plan: HostPlan, cause: string) => void
-  /** Runs when a method has violated its contract or crashed the host. */
-  readonly onFault?: (fault: Omit<Fault, 'count' | 'lastWallMs'>) => void
-  /** How long a host's event loop may be blocked, and how much memory the process may use. Default: 10 s and 1.5 GiB. */
-  readonly watch?: WatchLimits
-  /** Runs when a simulation object has finished building its state and starts serving its version. */
-  readonly onBuilt?: (plan: HostPlan, revision: number) => void
-  /** Reports which contract revisions have timers; see `HostRuntimeInit.onTimers`. */
-  readonly onTimers?: (revisions: readonly number[]) => void
-  /** Whether a caller is exempt from the general bans that apply to all callers without a certificate; see `MethodBans`. Default: false. */
-  readonly isVouched?: (caller: string) => boolean
-  /** Returns an error if the peer refuses commands and flows at the moment. Queries are always answered. */
-  readonly refuseCommands?: () => CallError | undefined
-  readonly queue?: Partial<HoldLimits>
-  readonly health?: Pick<HealthWatch, 'accountOf' | 'answered'>
-  /** Callers are asked to retry after this time if no host is running. */
-  readonly retryAfterMs?: number
-  /** How long a process is allowed to take to open its state, not counting transforms. Default 30 s. */
-  readonly openMs?: number
-  /**
-   * If set, hosts can access only their code and their state, through Node's permission model. Default: all files that the user can access.
-   */
-  readonly confined?: { readonly bundles: string; readonly copies: string }
-  /** Runs the object if it is a program. */
-  readonly programs?: ProgramRunner
-  readonly record?: HostRecord
-  /** For tests: kills one host after this many commands; see `parseFaults`. */
-  readonly dieAfterCommand?: number | undefined
-}
-
-export interface HostExit extends ProcessExit {
-  readonly plan: HostPlan
-  readonly ending: HostEnding
 }
 
 export interface HostStats {
@@ -149,4 +51,351 @@ export interface HostStats {
   readonly calls: { readonly running: number; readonly total: number; readonly cut: number; readonly resent: number }
   readonly held: { readonly calls: number; readonly bytes: number; readonly total: number; readonly refused: number }
   readonly lastPauseMs?: number
+}
+
+const retryAfterMsDefault = 250
+
+/**
+ * Manages the host process of a peer, which runs the code of the service (§10). Only `switchHost` starts a host or changes which versions
+ * it serves.
+ */
+export class HostManager implements HostPort {
+  readonly #init: HostManagerInit
+  readonly #gate: CallGate
+  readonly #broken = new WeakMap<HostProcess, InstarError>()
+  readonly #endings = new WeakMap<HostProcess, HostEnding>()
+  readonly #faults: FaultReporter
+  readonly #bans: MethodBans
+  #serving: Serving | undefined
+  #runningSwitch: { readonly cancel: AbortController; readonly done: Promise<SwitchResult> } | undefined
+  readonly #exiting = new Set<Promise<void>>()
+  #lastServed: HostProcess | undefined
+  #servingCode = ''
+  #stopped = false
+  #lastPauseMs: number | undefined
+  #dieAfterCommand: number | undefined
+  /**
+   * The arguments that limit which files a host can access. They are computed at the first start of a host, because the folders must exist.
+   */
+  #confinementArgs: readonly string[] | undefined
+
+  /** Creates the manager of a peer's host process. The first call of `switchHost` starts the process. */
+  constructor(init: HostManagerInit) {
+    this.#init = init
+    const { now } = init
+    this.#gate = new CallGate({
+      limits: Object.freeze({ ...defaultHoldLimits, ...init.queue }),
+      now,
+      retryAfterMs: init.retryAfterMs ?? retryAfterMsDefault,
+      health: init.health,
+      onFailed: (header, error, elapsedMs) =>
+        this.#faults.callFailed(header, error, elapsedMs, this.#serving?.host.facades ?? [])
+    })
+    this.#faults = new FaultReporter(fault => init.onFault?.(fault))
+    this.#bans = new MethodBans({ now, isVouched: init.isVouched ?? (() => false) })
+    this.#dieAfterCommand = init.dieAfterCommand
+  }
+
+  get serving(): boolean {
+    return this.#gate.state === 'open'
+  }
+
+  call(header: HostCallHeader, body: Uint8Array, signal: Cancellation): Promise<Uint8Array> {
+    const refusal = this.#bans.refuse(header) ?? this.#refuseCommand(header)
+    return refusal === undefined ? this.#gate.call(header, body, signal) : Promise.reject(refusal)
+  }
+
+  /**
+   * Changes the versions that the host serves. Normally a new process replaces the running one; see `runSwitch`. After a failure, the
+   * previous versions are served again (P2). Where possible, for example at the end of a trial, the running process is reused and no call
+   * waits (§8).
+   *
+   * `signal` can cancel the switch before calls are held, or during a transform. It has no effect once the state has the new version. Only
+   * one switch may run at a time.
+   */
+  async switchHost(plan: HostPlan, options: SwitchOptions = {}): Promise<SwitchResult> {
+    const { now, log } = this.#init
+    invariant(this.#runningSwitch === undefined, 'at most one switchHost is under way (§11)')
+    invariant(!this.#stopped, 'a stopped host manager starts no host')
+    const cancel = new AbortController()
+    const signal = options.signal === undefined ? cancel.signal : AbortSignal.any([options.signal, cancel.signal])
+    const inAnotherProcess = (): Promise<SwitchResult> =>
+      runSwitch({
+        plan,
+        // After `take` has cleared `serving`, the host's exit is no longer reported as unexpected.
+        serving: () => this.#serving,
+        take: () => {
+          const taken = this.#serving
+          this.#serving = undefined
+          return taken
+        },
+        start: plan => this.#start(plan),
+        look: async restFactor => this.#init.checkTables?.(signal, restFactor),
+        endedByCall: host => this.#endings.get(host)?.by !== undefined,
+        gate: this.#gate,
+        now,
+        log,
+        signal,
+        onServing: next => {
+          // Bans guard against bugs in the old code, so lift them if the new host runs different code.
+          const code = codeOf(next.host.plan)
+          if (code !== this.#servingCode) this.#bans.clear()
+          this.#servingCode = code
+          this.#watch(next)
+        },
+        // Only `stop` waits for the old process to exit. Waiting here would take longer than the whole pause in serving calls.
+        onEnding: host => {
+          const ended = host.end().finally(() => this.#exiting.delete(ended))
+          this.#exiting.add(ended)
+        },
+        onStage: (stage, detail) => {
+          try {
+            options.onStage?.(stage, detail)
+          } catch (thrown) {
+            log.error({ stage }, `a listener for stages threw: ${messageOf(thrown)}`)
+          }
+        }
+      })
+    // If no host is serving yet, `runSwitch` holds calls for the entire switch.
+    const done =
+      this.#serving === undefined ? inAnotherProcess() : this.#takeOver(plan).then(taken => taken ?? inAnotherProcess())
+    this.#runningSwitch = { cancel, done }
+    try {
+      const result = await done
+      this.#lastPauseMs = result.timings.pauseMs
+      return result
+    } finally {
+      this.#runningSwitch = undefined
+    }
+  }
+
+  /**
+   * Copies the state while the host answers calls. A switch interrupts the copy.
+   *
+   * @throws InstarError Stopped, DiskFull, StateDamaged, HostFailed
+   */
+  async copyState(to: string, options: CopyOptions): Promise<CopiedState> {
+    if (this.#serving === undefined) throw new InstarError('Stopped', 'No host serves whose state could be copied.')
+    return this.#serving.host.copyState(to, options)
+  }
+
+  /** Describes the host that serves calls. During a switch or a restart, describes the one that served last. */
+  lastServed(): Pick<HostProcess, 'plan' | 'facades'> | undefined {
+    return this.#lastServed
+  }
+
+  /** Returns an error if the host can no longer write its state. Such a host refuses commands but still answers queries. */
+  broken(): InstarError | undefined {
+    return this.#serving === undefined ? undefined : this.#broken.get(this.#serving.host)
+  }
+
+  /**
+   * Returns a message listing the configuration values that are missing or invalid for the running code. Undefined if all are valid or no
+   * host is running.
+   */
+  async checkConfig(values: ConfigValues): Promise<string | undefined> {
+    // No host is available during a switch. Wait for the next host, so that it can validate the configuration values.
+    if (this.#serving === undefined) await this.#runningSwitch?.done
+    return this.#serving?.host.checkConfig(values)
+  }
+
+  /** Lists the configuration values that the running code does not read. Empty if no host is running. */
+  async unreadConfig(values: ConfigValues): Promise<readonly string[]> {
+    return (await this.#serving?.host.unreadConfig(values)) ?? []
+  }
+
+  /** Returns the timers of the object. @throws InstarError Stopped if no host is running */
+  timers(): HostProcess['timers'] {
+    if (this.#serving === undefined)
+      throw new InstarError('Stopped', 'No host is running at this peer: see `instar status`.')
+    return this.#serving.host.timers
+  }
+
+  /** Returns the number of calls since the peer started. Unlike `stats`, it does not ask the host process. */
+  callCount(): number {
+    return this.#gate.counters().total
+  }
+
+  async stats(): Promise<HostStats> {
+    const current = this.#serving
+    const { running, total, cut, resent, held, heldBytes, heldTotal, refused } = this.#gate.counters()
+    const measured = await current?.host.stats()
+    return {
+      ...(current === undefined
+        ? { facades: [] }
+        : {
+            plan: current.host.plan.plan,
+            pid: current.host.pid,
+            meta: current.meta,
+            facades: current.host.facades,
+            building: [...current.host.building.values()],
+            uptimeMs: this.#init.now() - current.since
+          }),
+      ...measured,
+      ...defined({ lastPauseMs: this.#lastPauseMs }),
+      serving: this.serving,
+      switching: this.#runningSwitch !== undefined,
+      calls: { running, total, cut, resent },
+      held: { calls: held, bytes: heldBytes, total: heldTotal, refused }
+    }
+  }
+
+  /** Deletes old states except the generations in `stay`. Returns the remaining states, or undefined if no host is running. */
+  keepStates(stay: readonly number[] | 'all'): Promise<readonly OldState[] | undefined> {
+    return this.#serving?.host.keepStates(stay) ?? Promise.resolve(undefined)
+  }
+
+  /** Cancels any running switch and stops the host. Kills the host if it has not exited after a timeout. */
+  async stop(): Promise<void> {
+    if (this.#stopped) return
+    this.#stopped = true
+    this.#runningSwitch?.cancel.abort()
+    await this.#runningSwitch?.done.catch(() => undefined)
+    const last = this.#serving
+    this.#serving = undefined
+    if (last === undefined) {
+      this.#gate.close()
+      await Promise.all(this.#exiting)
+      return
+    }
+    // The host answers all running calls, even those it interrupts. The gate answers queued and new calls.
+    const drained = last.host.drain().catch((thrown: unknown) => this.#init.log.warn(messageOf(thrown)))
+    this.#gate.close()
+    await drained
+    await Promise.all([last.host.end(), ...this.#exiting])
+  }
+
+  #onCall(header: CallHeader, body: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
+    const { peer = '', kind = 'command', className, version, method, remainingMs, hops = 1, trail = '' } = header
+    const { session, seq, doneBelow, isRepeat = false } = header
+    return this.#init.outgoing({
+      ...{ peer, kind, className, version, method, remainingMs, hops, trail, signal, args: body },
+      ...defined({ request: session === undefined ? undefined : { session, seq, doneBelow, isRepeat } })
+    })
+  }
+
+  /**
+   * Determines why a host process exited, and fails or resends its unanswered calls. If a call crashed the host, bans its caller from that
+   * method.
+   */
+  #handleHostExit(host: HostProcess, exit: ProcessExit): HostEnding {
+    const ending = judge(exit, host.plan, host.facades, this.#gate.underWay(host.channel))
+    // A host that was not serving calls was stopped by the peer, so its exit is not a fault in the service's code.
+    if (this.#serving?.host === host) {
+      this.#faults.hostEnded(ending)
+      this.#banCause(ending, host)
+    }
+    this.#gate.ended(host.channel, call => isGuilty(ending, call), ending.cause)
+    this.#endings.set(host, ending)
+    return ending
+  }
+
+  #banCause({ refused, blame, by, kind, cause }: HostEnding, { facades }: HostProcess): void {
+    // If the failing method is known but its caller is not, ban the method for all callers without a certificate.
+    const call = refused ?? (by === 'unknown' && kind !== 'crashed' ? blame?.entries.at(-1) : undefined)
+    const facade = facades.find(each => each.revision === call?.revision)
+    if (call === undefined || facade === undefined) return
+    this.#bans.add({ ...call, className: facade.className }, cause, facade.role === 'future')
+  }
+
+  #start(plan: HostPlan): HostProcess {
+    const { network, stateDirectory, modulePath, programs, confined, openMs, watch, record, log, now } = this.#init
+    if (confined !== undefined) this.#confinementArgs ??= confinedTo(confined, stateDirectory)
+    const host: HostProcess = new HostProcess({
+      ...{ plan, network, stateDirectory, modulePath, programs, now },
+      onCall: (header, body, { signal }) => this.#onCall(header, body, signal),
+      onBroken: error => {
+        log.error({ plan: plan.plan, code: error.code }, error.message)
+        this.#broken.set(host, error)
+        this.#init.onBroken?.(error)
+      },
+      onSimulationFailed: failed => {
+        if (failed.machine === undefined) this.#faults.withdrawn(host, failed)
+        this.#init.onSimulationFailed?.(host.plan, failed)
+      },
+      onUnreadable: cause => this.#init.onUnreadable?.(host.plan, cause),
+      onTimers: revisions => this.#init.onTimers?.(revisions),
+      onBuilt: revision => this.#init.onBuilt?.(host.plan, revision),
+      log: log.child({ host: plan.plan }),
+      ...defined({ openMs, watch, record, confined: this.#confinementArgs, config: this.#init.config?.() }),
+      dieAfterCommand: this.#dieAfterCommand
+    })
+    // Skip the serving host, because the function `watch` handles its exit.
+    void host.exited.then(exit => {
+      if (this.#serving?.host !== host) this.#handleHostExit(host, exit)
+    })
+    return host
+  }
+
+  /** Lets the running process serve the new plan, if it can. This changes only the metadata of the state, and starts no process. */
+  async #takeOver(plan: HostPlan): Promise<SwitchResult | undefined> {
+    const { now, log } = this.#init
+    const before = this.#serving
+    if (before === undefined) return undefined
+    const begun = now()
+    try {
+      const taken = await before.host.takeOver(plan)
+      if (taken === undefined || this.#serving !== before) return undefined
+      const { meta, pauseMs } = taken
+      this.#serving = { ...before, meta }
+      const elapsedMs = now() - begun
+      log.info({ plan: plan.plan, elapsedMs, pauseMs }, 'the running host has taken over the new plan')
+      const timings = { stagesMs: { activated: elapsedMs }, pauseMs, held: 0, cut: 0 }
+      return { ok: true, meta, facades: before.host.facades, building: before.host.building, timings }
+    } catch (thrown) {
+      // The running process has ended or hangs. The caller now starts another one.
+      log.warn({ plan: plan.plan }, `the running host could not take over the new plan: ${messageOf(thrown)}`)
+      return undefined
+    }
+  }
+
+  #watch(next: Serving): void {
+    this.#serving = next
+    const { host } = next
+    this.#init.programs?.serve(host)
+    this.#lastServed = host
+    void host.exited.then(exit => {
+      if (this.#serving?.host !== host) return
+      this.#dieAfterCommand = undefined
+      // During a switch, hold calls until the switch has succeeded or failed.
+      if (this.#runningSwitch !== undefined) this.#gate.hold()
+      else this.#gate.down()
+      const ending = this.#handleHostExit(host, exit)
+      this.#serving = undefined
+      this.#init.log.warn(
+        { plan: host.plan.plan, code: exit.code, signal: exit.signal, cause: ending.cause },
+        'the host ended by itself'
+      )
+      this.#init.onExit({ ...exit, plan: host.plan, ending })
+    })
+  }
+
+  /**
+   * Returns the error from `init.refuseCommands`, unless the call is a query. Only a running host can identify queries, so without a host
+   * they are refused too.
+   */
+  #refuseCommand({ revision, method }: HostCallHeader): CallError | undefined {
+    const refusal = this.#init.refuseCommands?.()
+    // Always allow reading the contract and opening a session, because a client may need both before it sends a query.
+    if (refusal === undefined || method === contractMethod || method === openSessionMethod) return undefined
+    const facade = this.#serving?.host.facades.find(each => each.revision === revision)
+    return facade?.methods.find(each => each.name === method)?.kind === 'query' ? undefined : refusal
+  }
+}
+
+/**
+ * Returns the arguments for a host that can access only the bundles, its state, and copies for rehearsals. The pattern `state*` also
+ * matches the empty state that `warmUp` creates.
+ */
+function confinedTo(
+  { bundles, copies }: NonNullable<HostManagerInit['confined']>,
+  stateDirectory: string
+): readonly string[] {
+  const inBoth = (path: string): string[] =>
+    [...new Set([dirname(path), realpathSync(dirname(path))])].map(folder => join(folder, `${basename(path)}*`))
+  return confinement([bundles], [...inBoth(stateDirectory), ...inBoth(copies)])
+}
+
+function codeOf({ object, past, future }: HostPlan): string {
+  return [object, ...past, ...future].map(moduleKey).join(' ')
 }

@@ -5,48 +5,58 @@ const lineCharactersMax = 2000
 const lastBytesMax = 4096
 
 /** Writes the output of a host to the log, line by line. The amount is limited, so that the service's code cannot fill the disk. */
-export interface HostOutput {
-  lastStderr(): string
-}
+export class HostOutput {
+  readonly #log: Pick<Logger, 'info' | 'warn'>
+  readonly #now: () => number
+  readonly #redact: (text: string) => string
+  readonly #linesPerSecondMax: number
+  #last = ''
+  #second = -1
+  #lines = 0
+  #dropped = 0
 
-export function followOutput(
-  streams: { readonly stdout: Readable | null; readonly stderr: Readable | null },
-  log: Pick<Logger, 'info' | 'warn'>,
-  now: () => number,
-  redact: (text: string) => string,
-  linesPerSecondMax = 50
-): HostOutput {
-  let last = ''
-  let second = -1
-  let lines = 0
-  let dropped = 0
+  constructor(
+    streams: { readonly stdout: Readable | null; readonly stderr: Readable | null },
+    log: Pick<Logger, 'info' | 'warn'>,
+    now: () => number,
+    redact: (text: string) => string,
+    linesPerSecondMax = 50
+  ) {
+    this.#log = log
+    this.#now = now
+    this.#redact = redact
+    this.#linesPerSecondMax = linesPerSecondMax
+    if (streams.stdout !== null) this.#follow(streams.stdout, 'stdout')
+    if (streams.stderr !== null) this.#follow(streams.stderr, 'stderr')
+  }
 
-  function admit(): boolean {
-    const at = Math.floor(now() / 1000)
-    if (at !== second) {
-      if (dropped > 0) log.warn({ lines: dropped }, 'the process wrote too much output; these lines were not logged')
-      second = at
-      lines = 0
-      dropped = 0
+  lastStderr(): string {
+    return this.#redact(this.#last)
+  }
+
+  #admit(): boolean {
+    const at = Math.floor(this.#now() / 1000)
+    if (at !== this.#second) {
+      if (this.#dropped > 0)
+        this.#log.warn({ lines: this.#dropped }, 'the process wrote too much output; these lines were not logged')
+      this.#second = at
+      this.#lines = 0
+      this.#dropped = 0
     }
-    if (++lines <= linesPerSecondMax) return true
-    dropped++
+    if (++this.#lines <= this.#linesPerSecondMax) return true
+    this.#dropped++
     return false
   }
 
-  function follow(stream: Readable, name: 'stdout' | 'stderr'): void {
+  #follow(stream: Readable, name: 'stdout' | 'stderr'): void {
     followLines(stream, line => {
-      if (line !== '' && admit()) log.info({ stream: name }, redact(line).slice(0, lineCharactersMax))
+      if (line !== '' && this.#admit()) this.#log.info({ stream: name }, this.#redact(line).slice(0, lineCharactersMax))
     })
     if (name === 'stderr')
       stream.on('data', (text: string) => {
-        last = (last + text).slice(-lastBytesMax)
+        this.#last = (this.#last + text).slice(-lastBytesMax)
       })
   }
-
-  if (streams.stdout !== null) follow(streams.stdout, 'stdout')
-  if (streams.stderr !== null) follow(streams.stderr, 'stderr')
-  return { lastStderr: () => redact(last) }
 }
 
 const restCharactersMax = 16 * 1024

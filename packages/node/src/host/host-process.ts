@@ -1,96 +1,36 @@
-import type { InstarError, CodeRef, HostPlan, OldState, StateMeta, StateSpaces, SwitchStage } from '@instar/core'
-import type { CallHandler, Channel } from '@instar/rpc'
+import type { ChildProcess } from 'node:child_process'
+import type { Socket } from 'node:net'
+import {
+  defined,
+  codeOfPlan,
+  InstarError,
+  type HostPlan,
+  type OldState,
+  type StateMeta,
+  type StateSpaces,
+  type SwitchStage
+} from '@instar/core'
+import { Channel, SocketTransport } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type {
   BuildProgress,
-  FacadeDescription,
-  SimulationFailed,
-  TakenOver,
-  TimerControl,
   CopiedState,
   CopyProgress,
-  RehearsalRun
+  FacadeDescription,
+  RehearsalRun,
+  TakenOver,
+  TimerControl
 } from '@instar/simulator-runtime/host'
-import type { Logger } from 'pino'
-import type { ProgramRunner } from '../program/program-runner.js'
-import type { HostMeasures } from './host-protocol.js'
-import type { HostRecord } from './host-record.js'
-import type { ProcessExit } from './process-exit.js'
+import { replyTo } from '../program/program-link.js'
+import { createRedaction } from '../service-config/redaction.js'
+import { forkHost } from './fork-host.js'
+import { followLines, HostOutput } from './host-output.js'
+import { dataDescriptor, hostChannelLimits, moduleKey, type HostMeasures } from './host-protocol.js'
+import { PeerEnd, toError, type FromHost } from './host-requests.js'
+import { howItEnded, type ProcessExit } from './process-exit.js'
+import { parseReport, reportDescriptor, type WatchReport } from './watch-report.js'
+import type { HostProcessInit } from './host-process-init.js'
 import type { StageDetail } from './switch-result.js'
-import type { WatchLimits } from './watch-report.js'
-
-/** Controls one host process, which runs the code of the service. All requests fail when the process ends. */
-export interface HostProcess {
-  readonly plan: HostPlan
-  readonly pid: number
-  readonly channel: Channel
-  /** @throws InstarError BundleLoadFailed, HostFailed, HostStartTimeout */
-  load(signal?: AbortSignal): Promise<void>
-  /**
-   * Opens the state. Resolves when the host can answer calls. @throws InstarError TransformFailed, TransformTimeout, StateDamaged,
-   * HostFailed, DiskFull, Stopped
-   */
-  open(options: OpenOptions): Promise<StateMeta>
-  /**
-   * Changes the served versions without restarting the process. Resolves with `undefined` if the change needs a new process.
-   *
-   * @throws InstarError HostFailed
-   */
-  takeOver(plan: HostPlan): Promise<TakenOver | undefined>
-  /**
-   * Builds the new state for the next host process, while this one answers calls; see `HostRuntime.prepare`.
-   *
-   * @throws InstarError TransformFailed, HostFailed, Stopped
-   */
-  prepare(plan: HostPlan, signal: AbortSignal): Promise<void>
-  giveUp(): void
-  /** See `HostRuntime.checkConfig`. @throws InstarError HostFailed */
-  checkConfig(values: ConfigValues): Promise<string | undefined>
-  /** See `HostRuntime.unreadConfig`. @throws InstarError HostFailed */
-  unreadConfig(values: ConfigValues): Promise<readonly string[]>
-  /**
-   * Writes recent changes into table files, so that the next process can open the state faster; see `HostRuntime.settle`. Never rejects.
-   */
-  settle(): Promise<void>
-  /**
-   * Copies the state while the host answers calls; see `HostRuntime.copyState`.
-   *
-   * @throws InstarError Stopped, DiskFull, StateDamaged, HostFailed
-   */
-  copyState(to: string, options: CopyOptions): Promise<CopiedState>
-  /**
-   * Runs all transforms once, on a copy of the state; see `TransformRehearsal.run`.
-   *
-   * @throws InstarError TransformFailed, TransformTimeout, DiskFull, StateDamaged, Stopped
-   */
-  rehearse(run: RehearsalOptions): Promise<RehearsalRun>
-  /**
-   * Repeats the last rehearsal, and resolves when the process has exited. The process kills itself after the fraction `share` (0 to 1) of
-   * the transform's operations. The peer kills a process that is still running after `timeoutMs`.
-   */
-  dieRehearsing(share: number, timeoutMs: number, signal: AbortSignal): Promise<void>
-  /** Refuses new calls and waits for the running ones. @throws InstarError DrainTimeout if the host does not answer */
-  drain(): Promise<{ readonly cut: number }>
-  /** @throws InstarError HostFailed */
-  close(): Promise<void>
-  /** The timers of the object. All methods can throw InstarError Stopped or HostFailed. */
-  readonly timers: Omit<TimerControl, 'count'>
-  stats(): Promise<HostMeasures | undefined>
-  /** Deletes old states; see `HostRuntime.keepStates`. Resolves with undefined if the host does not answer. */
-  keepStates(stay: readonly number[] | 'all'): Promise<readonly OldState[] | undefined>
-  /** Asks the process to exit, and kills it after a timeout. Resolves when the process has exited. */
-  end(): Promise<void>
-  /** Kills the process. Resolves when it has ended, so that another process can open the state. */
-  kill(): Promise<void>
-  /** Kills the process, because its program has ended. The exit then names `cause`. */
-  endWithProgram(cause: string): void
-  readonly exited: Promise<ProcessExit>
-  readonly alive: boolean
-  /** The object and the simulation objects, each with its version and methods. Empty before `load` has succeeded. */
-  readonly facades: readonly FacadeDescription[]
-  /** The progress of each state that the host is building for a simulation object or for the next host, keyed by class revision. */
-  readonly building: ReadonlyMap<number, BuildProgress>
-}
 
 export interface CopyOptions {
   readonly signal: AbortSignal
@@ -106,40 +46,377 @@ interface RehearsalOptions extends OpenOptions {
   readonly first?: StateSpaces | undefined
 }
 
-export interface HostProcessInit {
-  readonly plan: HostPlan
-  readonly network: string
-  /** The operator's configuration values. Default: none. */
-  readonly config?: ConfigValues
-  readonly stateDirectory: string
-  readonly modulePath: (ref: CodeRef) => string | Promise<string>
-  /** Runs the programs of the plan on `stateDirectory`. Without it, the host starts no program and no migration. */
-  readonly programs?: ProgramRunner | undefined
-  readonly onCall?: CallHandler
-  readonly onBroken?: (error: InstarError) => void
-  readonly onSimulationFailed?: (failed: SimulationFailed) => void
-  readonly onUnreadable?: (cause: string) => void
-  readonly onTimers?: (revisions: readonly number[]) => void
-  readonly onBuilt?: (revision: number) => void
-  readonly openMs?: number
-  readonly log: Logger
-  readonly now: () => number
-  readonly watch?: WatchLimits
-  readonly confined?: readonly string[]
-  /**
-   * Whether to restrict the process with `lockHost`. Rehearsals must be restricted whenever the serving host is. Default: true if
-   * `confined` is set.
-   */
-  readonly locked?: boolean
-  /** Records the host process on disk, so that a peer restarting after a crash can find and kill the orphaned host. */
-  readonly record?: HostRecord
-  /** If set, the process is a rehearsal: it has no network and can access only some folders. */
-  readonly scratch?: {
-    readonly execArgv: readonly string[]
-    readonly isCopy?: boolean
-    readonly back?: HostPlan
-    readonly callsProgram?: boolean
+/**
+ * How long a process is allowed to take to open a state without a transform. LevelDB may have to recover its log, or to wait until the old
+ * process releases the lock.
+ */
+const openMsDefault = 30_000
+/** Effectively no timeout: the longest delay that a timer accepts. Used for requests that run while the host keeps serving calls. */
+const anyMs = 2 ** 31 - 1
+/** How long to wait for the answer to a cancelled request before killing the process. Killing cannot damage the state (R13). */
+const cancelMs = 2_000
+/** How long a process may take to close its state or exit before it is killed. */
+const closeMs = 5_000
+/** The timeout for the `settle` request. After a timeout, the host switch still proceeds but takes longer. */
+const settleMs = 2_000
+/** How long to wait for the last output of an ended process. */
+const lastOutputMs = 100
+/** The extra time that the peer waits for the host's answer, beyond the deadline that the host itself enforces on running calls. */
+const answerMs = 1_000
+/** How long to wait for `keepStates`, which makes one durable write and measures the remaining states. */
+const keepMs = 30_000
+
+/** Controls one host process, which runs the code of the service. All requests fail when the process ends. */
+export class HostProcess {
+  readonly pid: number
+  readonly channel: Channel
+  /** The progress of each state that the host is building for a simulation object or for the next host, keyed by class revision. */
+  readonly building = new Map<number, BuildProgress>()
+  readonly exited: Promise<ProcessExit>
+  /** The timers of the object. All methods can throw InstarError Stopped or HostFailed. */
+  readonly timers: Omit<TimerControl, 'count'> = {
+    // These requests have no timeout, because they wait for earlier commands, which have their own deadlines.
+    takeDue: revisions => this.#control.ask('takeDueTimers', revisions, { task: 'find due timers', timeoutMs: anyMs }),
+    list: countMax => this.#control.ask('listTimers', countMax, { task: 'list its timers', timeoutMs: anyMs }),
+    clear: selection => this.#control.ask('clearTimers', selection, { task: 'clear timers', timeoutMs: anyMs })
   }
-  /** For tests: kills the process after this many commands; see `parseFaults`. */
-  readonly dieAfterCommand?: number | undefined
+  readonly #init: HostProcessInit
+  readonly #name: string
+  readonly #openMs: number
+  readonly #config: ConfigValues
+  readonly #redact: ReturnType<typeof createRedaction>
+  readonly #plans: readonly HostPlan[]
+  readonly #child: ChildProcess
+  readonly #gone = new AbortController()
+  #plan: HostPlan
+  #watchReport: WatchReport | undefined
+
+  #programEnding: string | undefined
+  #crashMessage: string | undefined
+  #facades: readonly FacadeDescription[] = []
+  readonly #control: PeerEnd
+  #preparedRevision: number | undefined
+
+  /**
+   * Starts a host process. Code of the service runs only after `load`.
+   *
+   * @throws InstarError ProcessNotStarted
+   */
+  constructor(init: HostProcessInit) {
+    const { plan, scratch, openMs = openMsDefault, config = {} } = init
+    const startedAt = init.now()
+    this.#init = init
+    this.#name = `${plan.className} ${plan.object.version}`
+    this.#openMs = openMs
+    this.#config = config
+    this.#plan = plan
+    this.#plans = scratch?.back === undefined ? [plan] : [plan, scratch.back]
+    this.#child = forkHost({
+      name: this.#name,
+      heapMiB: plan.limits.heapMiB,
+      watch: init.watch,
+      execArgv: scratch?.execArgv ?? init.confined ?? []
+    })
+    this.pid = this.#child.pid ?? 0
+    if (this.pid !== 0) init.record?.started(this.pid)
+    this.#redact = createRedaction(config)
+    const output = new HostOutput(this.#child, init.log, init.now, this.#redact)
+    // Node's types know only five file descriptors, but the process has six.
+    const pipes = this.#child.stdio as readonly unknown[]
+    followLines(pipes[reportDescriptor] as Socket, line => {
+      this.#watchReport = parseReport(line) ?? this.#watchReport
+    })
+    this.channel = new Channel({
+      transport: new SocketTransport(pipes[dataDescriptor] as Socket),
+      name: `host ${plan.plan}`,
+      limits: hostChannelLimits,
+      isLocal: true,
+      ...defined({ onCall: init.onCall })
+    })
+    this.exited = this.#waitForExit(output, startedAt)
+    // A host whose data socket is closed cannot answer calls. It is about to end, or it sent an invalid frame.
+    void this.channel.closed.then(() => void setTimeout(() => void this.kill(), closeMs).unref())
+    this.#control = this.#connect()
+  }
+
+  get plan(): HostPlan {
+    return this.#plan
+  }
+
+  get alive(): boolean {
+    return !this.#gone.signal.aborted
+  }
+
+  /** The object and the simulation objects, each with its version and methods. Empty before `load` has succeeded. */
+  get facades(): readonly FacadeDescription[] {
+    return this.#facades
+  }
+
+  /** @throws InstarError BundleLoadFailed, HostFailed, HostStartTimeout */
+  async load(signal?: AbortSignal): Promise<void> {
+    const { network, stateDirectory, scratch, programs, locked, confined, dieAfterCommand } = this.#init
+    const modules: Record<string, string> = {}
+    for (const ref of this.#plans.flatMap(codeOfPlan)) modules[moduleKey(ref)] ??= await this.#init.modulePath(ref)
+    const request = {
+      plan: this.#plan,
+      network,
+      stateDirectory,
+      modules,
+      config: this.#config,
+      callsProgram: scratch?.callsProgram,
+      scratch: scratch?.isCopy === true ? 'copy' : scratch !== undefined,
+      hasPrograms: (await programs?.prepare(this.#plans)) ?? false,
+      locked: locked ?? confined !== undefined,
+      ...defined({ back: scratch?.back, dieAfterCommand })
+    } as const
+    this.#facades = await this.#control.ask('load', request, {
+      task: 'load its code',
+      timeoutMs: this.#plan.limits.loadMs,
+      late: 'HostStartTimeout',
+      ended: 'BundleLoadFailed',
+      signal
+    })
+  }
+
+  /**
+   * Opens the state. Resolves when the host can answer calls. @throws InstarError TransformFailed, TransformTimeout, StateDamaged,
+   * HostFailed, DiskFull, Stopped
+   */
+  open({ signal, onStage }: OpenOptions): Promise<StateMeta> {
+    const { steps, reverse, limits } = this.#plan
+    // A reverse transform, which a rollback can need, gets as much time as a transform (§8).
+    const transforms = steps.filter(step => step.transform !== 'none').length + (reverse?.length ?? 0)
+    const transforming = transforms > 0
+    this.building.clear()
+    return this.#control.ask('open', undefined, {
+      task: transforming ? 'transform its state' : 'open its state',
+      timeoutMs: Math.min(anyMs, this.#openMs + transforms * limits.transformMs + this.#programsMs()),
+      late: transforming ? 'TransformTimeout' : 'HostStartTimeout',
+      ended: transforming ? 'TransformFailed' : 'HostFailed',
+      signal,
+      graceMs: cancelMs,
+      onProgress: ({ stage, detail }) => onStage?.(stage, detail)
+    })
+  }
+
+  /**
+   * Changes the served versions without restarting the process. Resolves with `undefined` if the change needs a new process.
+   *
+   * @throws InstarError HostFailed
+   */
+  async takeOver(next: HostPlan): Promise<TakenOver | undefined> {
+    const taken = await this.#control.ask('takeOver', next, { task: 'take over its new plan', timeoutMs: this.#openMs })
+    if (taken === undefined) return undefined
+    this.#plan = next
+    this.#facades = taken.facades
+    return taken
+  }
+
+  /**
+   * Builds the new state for the next host process, while this one answers calls; see `HostRuntime.prepare`.
+   *
+   * @throws InstarError TransformFailed, HostFailed, Stopped
+   */
+  async prepare(next: HostPlan, signal: AbortSignal): Promise<void> {
+    this.#preparedRevision = next.steps.find(each => each.transform === 'entries')?.toRevision
+    // This request needs no timeout, because the host limits the duration of each call to the upgrade's code (§8).
+    await this.#control.ask('prepare', next, {
+      task: 'build the new state',
+      timeoutMs: anyMs,
+      signal,
+      graceMs: cancelMs
+    })
+  }
+
+  giveUp(): void {
+    if (this.#preparedRevision !== undefined) this.building.delete(this.#preparedRevision)
+    // Ignore errors. If the process has exited, the new state that it was building is already lost.
+    this.#control.ask('giveUp', undefined, { task: 'delete the new state', timeoutMs: closeMs }).catch(() => undefined)
+  }
+
+  /** See `HostRuntime.checkConfig`. @throws InstarError HostFailed */
+  checkConfig(values: ConfigValues): Promise<string | undefined> {
+    return this.#control.ask('checkConfig', values, { task: 'check the configuration', timeoutMs: this.#openMs })
+  }
+
+  /** See `HostRuntime.unreadConfig`. @throws InstarError HostFailed */
+  unreadConfig(values: ConfigValues): Promise<readonly string[]> {
+    return this.#control.ask('unreadConfig', values, { task: 'check the configuration', timeoutMs: this.#openMs })
+  }
+
+  /**
+   * Writes recent changes into table files, so that the next process can open the state faster; see `HostRuntime.settle`. Never rejects.
+   */
+  async settle(): Promise<void> {
+    // Ignore errors. The next process opens the state anyway, but takes longer.
+    await this.#control
+      .ask('settle', undefined, { task: 'settle its state', timeoutMs: settleMs })
+      .catch(() => undefined)
+  }
+
+  /**
+   * Copies the state while the host answers calls; see `HostRuntime.copyState`.
+   *
+   * @throws InstarError Stopped, DiskFull, StateDamaged, HostFailed
+   */
+  copyState(to: string, { signal, onProgress }: CopyOptions): Promise<CopiedState> {
+    return this.#control.ask('copyState', to, {
+      task: 'copy its state',
+      timeoutMs: anyMs,
+      signal,
+      graceMs: anyMs,
+      onProgress
+    })
+  }
+
+  /**
+   * Runs all transforms once, on a copy of the state; see `TransformRehearsal.run`.
+   *
+   * @throws InstarError TransformFailed, TransformTimeout, DiskFull, StateDamaged, Stopped
+   */
+  rehearse({ first, signal, onStage }: RehearsalOptions): Promise<RehearsalRun> {
+    const { steps, limits } = this.#plan
+    // The host enforces each transform's time limit itself. Allow twice that time here, to cover the author's checks and reading all
+    // entries.
+    const timeoutMs = Math.min(anyMs, this.#openMs + (2 * steps.length + 1) * limits.transformMs + this.#programsMs())
+    return this.#control.ask('rehearse', first, {
+      task: 'rehearse the transform',
+      timeoutMs,
+      late: 'TransformTimeout',
+      ended: 'TransformFailed',
+      signal,
+      onProgress: ({ stage, detail }) => onStage?.(stage, detail)
+    })
+  }
+
+  /**
+   * Repeats the last rehearsal, and resolves when the process has exited. The process kills itself after the fraction `share` (0 to 1) of
+   * the transform's operations. The peer kills a process that is still running after `timeoutMs`.
+   */
+  dieRehearsing(share: number, timeoutMs: number, signal: AbortSignal): Promise<void> {
+    return this.#endBy(this.#control.ask('dieRehearsing', share, { task: 'die in the transform', timeoutMs, signal }))
+  }
+
+  /** Refuses new calls and waits for the running ones. @throws InstarError DrainTimeout if the host does not answer */
+  drain(): Promise<{ readonly cut: number }> {
+    const { drainMs } = this.#plan.limits
+    return this.#control.ask('drain', drainMs, {
+      task: 'end its calls',
+      timeoutMs: drainMs + answerMs,
+      late: 'DrainTimeout'
+    })
+  }
+
+  /** @throws InstarError HostFailed */
+  close(): Promise<void> {
+    return this.#control.ask('close', undefined, { task: 'close its state', timeoutMs: closeMs })
+  }
+
+  stats(): Promise<HostMeasures | undefined> {
+    // Ignore errors. If the host is too busy to answer, the status shows no measurements.
+    return this.#control.ask('stats', undefined, { task: 'measure itself', timeoutMs: answerMs }).catch(() => undefined)
+  }
+
+  /** Deletes old states; see `HostRuntime.keepStates`. Resolves with undefined if the host does not answer. */
+  keepStates(stay: readonly number[] | 'all'): Promise<readonly OldState[] | undefined> {
+    // Ignore errors, because the next cleanup deletes any remaining old states.
+    return this.#control
+      .ask('keepStates', stay, { task: 'delete old states', timeoutMs: keepMs })
+      .catch(() => undefined)
+  }
+
+  /** Asks the process to exit, and kills it after a timeout. Resolves when the process has exited. */
+  end(): Promise<void> {
+    return this.#endBy(this.#control.ask('exit', undefined, { task: 'end', timeoutMs: closeMs }))
+  }
+
+  /** Kills the process. Resolves when it has ended, so that another process can open the state. */
+  async kill(): Promise<void> {
+    if (this.alive) this.#child.kill('SIGKILL')
+    await this.exited
+  }
+
+  /** Kills the process, because its program has ended. The exit then names `cause`. */
+  endWithProgram(cause: string): void {
+    this.#programEnding = cause
+    void this.kill()
+  }
+
+  #waitForExit(output: HostOutput, startedAt: number): Promise<ProcessExit> {
+    const { record, log, now } = this.#init
+    const { promise, resolve } = Promise.withResolvers<ProcessExit>()
+    const ended = (code: number | null, signal: NodeJS.Signals | null, because?: string): void => {
+      if (!this.alive) return
+      this.#gone.abort(new InstarError('Stopped', `The host of ${this.#name} has ended.`))
+      if (this.pid !== 0) record?.ended(this.pid)
+      this.channel.abort('the host process ended')
+      const exit: ProcessExit = {
+        code,
+        signal,
+        lastStderr: output.lastStderr(),
+        uptimeMs: now() - startedAt,
+        ...defined({ watch: this.#watchReport, program: this.#programEnding, reported: this.#crashMessage ?? because })
+      }
+      resolve(exit)
+      this.#control.ended(howItEnded(exit))
+    }
+    // Node emits `close` when all output was read. If a child process of the host keeps the output open, `close` may never come. So the
+    // `exit` event is used too.
+    this.#child.once('close', (code, signal) => ended(code, signal))
+    this.#child.once('exit', (code, signal) => setTimeout(ended, lastOutputMs, code, signal))
+    this.#child.once('error', error => {
+      log.warn({ err: error }, 'the host process failed')
+      if (this.#child.pid === undefined) ended(null, null, error.message)
+    })
+    return promise
+  }
+
+  #connect(): PeerEnd {
+    const [init, child, redact, config] = [this.#init, this.#child, this.#redact, this.#config]
+    child.on('message', (message: FromHost) => this.#control.receive('failure' in message ? redact(message) : message))
+    return new PeerEnd({
+      name: this.#name,
+      // Ignore errors of `send`. They occur only when the process ends, and its exit is reported anyway.
+      send: message => {
+        if (child.connected) child.send(message, () => undefined)
+      },
+      events: {
+        built: revision => {
+          this.building.delete(revision)
+          init.onBuilt?.(revision)
+        },
+        building: progress => void this.building.set(progress.revision, progress),
+        broken: failure => init.onBroken?.(toError(redact(failure))),
+        simulationFailed: failed => init.onSimulationFailed?.({ ...failed, cause: redact(failed.cause) }),
+        unreadable: cause => init.onUnreadable?.(redact(cause)),
+        timers: revisions => init.onTimers?.(revisions),
+        program: asked =>
+          void replyTo(asked, async request =>
+            init.programs?.perform(request, {
+              plan: this.#plan,
+              back: init.scratch?.back,
+              config,
+              signal: this.#gone.signal
+            })
+          )
+            .then(done => this.#control.ask('programDone', done, { task: 'take a reply', timeoutMs: anyMs }))
+            // A host that has ended needs no reply.
+            .catch(() => undefined),
+        crashed: message => {
+          this.#crashMessage = redact(message)
+        }
+      }
+    })
+  }
+
+  #programsMs(): number {
+    return this.#plans.reduce((sum, each) => sum + (this.#init.programs?.timeLimitMs(each) ?? 0), 0)
+  }
+
+  /** Waits for a request that should make the process exit, and then kills the process if it is still alive. Resolves after the exit. */
+  async #endBy(request: Promise<unknown>): Promise<void> {
+    // If the request fails, the process has already ended, or `kill` ends it.
+    await request.catch(() => undefined)
+    await this.kill()
+  }
 }

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pino } from 'pino'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { createHostRecord, endOrphans } from './host-record.js'
+import { HostRecord, endOrphans } from './host-record.js'
 
 const log = pino({ enabled: false })
 let directory: string
@@ -29,7 +29,7 @@ describe.runIf(existsSync('/proc/self/stat'))('a host process that outlives its 
   it('is killed at the next start, even if it is suspended', async () => {
     child.kill('SIGSTOP')
     const exited = once(child, 'exit')
-    createHostRecord(directory, log).started(child.pid!)
+    new HostRecord(directory, log).started(child.pid!)
     expect(await endOrphans(directory, isSleep, log)).toEqual([child.pid])
     expect(await exited).toEqual([null, 'SIGKILL'])
     expect(await readdir(directory)).toEqual([])
@@ -39,7 +39,7 @@ describe.runIf(existsSync('/proc/self/stat'))('a host process that outlives its 
     ['was started at another time', { startTicks: '1' }],
     ['is of another boot', { boot: 'd0a7ab1e-0000-4000-8000-000000000000' }]
   ])('is another process where it %s, and is left alone', async (_, other) => {
-    createHostRecord(directory, log).started(child.pid!)
+    new HostRecord(directory, log).started(child.pid!)
     const path = join(directory, String(child.pid))
     await writeFile(path, JSON.stringify({ ...(JSON.parse(await readFile(path, 'utf8')) as object), ...other }))
     expect(await endOrphans(directory, isSleep, log)).toEqual([])
@@ -47,13 +47,13 @@ describe.runIf(existsSync('/proc/self/stat'))('a host process that outlives its 
   })
 
   it('is not killed if it is not a host', async () => {
-    createHostRecord(directory, log).started(child.pid!)
+    new HostRecord(directory, log).started(child.pid!)
     expect(await endOrphans(directory, () => false, log)).toEqual([])
     expect(child.exitCode ?? child.signalCode).toBeNull()
   })
 
   it('has no record any more if the peer has seen it end; other files are ignored', async () => {
-    const record = createHostRecord(directory, log)
+    const record = new HostRecord(directory, log)
     record.started(child.pid!)
     record.ended(child.pid!)
     await writeFile(join(directory, 'notes'), '1')

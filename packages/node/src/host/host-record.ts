@@ -5,6 +5,12 @@ import { setTimeout } from 'node:timers/promises'
 import { messageOf } from '@instar/core'
 import type { Logger } from 'pino'
 
+interface Entry {
+  readonly boot: string
+  /** The time from the boot of the machine to the start of the process, in clock ticks. */
+  readonly startTicks: string
+}
+
 /**
  * Records a peer's running host processes on disk. A host normally exits when its peer dies, but a suspended or hung host survives and
  * keeps the state locked. When the peer restarts, it uses this record to kill such orphans.
@@ -12,46 +18,42 @@ import type { Logger } from 'pino'
  * Process ids are reused, so a process is killed only if its id, its start time and the machine's boot id all match the record. Its command
  * line must also be that of a host. On systems without /proc, nothing is recorded or killed.
  */
-export interface HostRecord {
+export class HostRecord {
+  readonly #directory: string
+  readonly #log: Logger
+
+  /** @param directory - is created when the first process is recorded */
+  constructor(directory: string, log: Logger) {
+    this.#directory = directory
+    this.#log = log
+  }
+
   /** Records a new process. Call it before the process opens the state. */
-  started(pid: number): void
-  ended(pid: number): void
-}
+  started(pid: number): void {
+    const entry = entryOf(pid)
+    if (entry === undefined) return
+    try {
+      mkdirSync(this.#directory, { recursive: true, mode: 0o700 })
+      // This needs no fsync. If the machine crashes, its processes end too.
+      writeFileSync(join(this.#directory, String(pid)), JSON.stringify(entry), { mode: 0o600 })
+    } catch (thrown) {
+      // Continue without the record. It is needed only if the peer is killed and the host does not end by itself.
+      this.#log.warn({ pid }, `could not record the host process: ${messageOf(thrown)}`)
+    }
+  }
 
-interface Entry {
-  readonly boot: string
-  /** The time from the boot of the machine to the start of the process, in clock ticks. */
-  readonly startTicks: string
-}
-
-/** @param directory - is created when the first process is recorded */
-export function createHostRecord(directory: string, log: Logger): HostRecord {
-  return {
-    started(pid) {
-      const entry = entryOf(pid)
-      if (entry === undefined) return
-      try {
-        mkdirSync(directory, { recursive: true, mode: 0o700 })
-        // This needs no fsync. If the machine crashes, its processes end too.
-        writeFileSync(join(directory, String(pid)), JSON.stringify(entry), { mode: 0o600 })
-      } catch (thrown) {
-        // Continue without the record. It is needed only if the peer is killed and the host does not end by itself.
-        log.warn({ pid }, `could not record the host process: ${messageOf(thrown)}`)
-      }
-    },
-    ended(pid) {
-      try {
-        rmSync(join(directory, String(pid)), { force: true })
-      } catch (thrown) {
-        log.warn({ pid }, `could not record the end of a host process: ${messageOf(thrown)}`)
-      }
+  ended(pid: number): void {
+    try {
+      rmSync(join(this.#directory, String(pid)), { force: true })
+    } catch (thrown) {
+      this.#log.warn({ pid }, `could not record the end of a host process: ${messageOf(thrown)}`)
     }
   }
 }
 
 /** How long to wait for a killed process to exit. Slow disk I/O can delay the exit. */
 const goneMs = 10_000
-const lookEveryMs = 20
+const checkEveryMs = 20
 
 /**
  * Kills host processes left over from an earlier run of the peer, and waits for them to exit. Call it before the peer starts a host.
@@ -86,8 +88,8 @@ async function end(pid: number, recorded: string): Promise<void> {
   } catch (thrown) {
     if ((thrown as NodeJS.ErrnoException).code !== 'ESRCH') throw thrown
   }
-  for (let waitedMs = 0; waitedMs < goneMs && isSame(pid, recorded); waitedMs += lookEveryMs)
-    await setTimeout(lookEveryMs)
+  for (let waitedMs = 0; waitedMs < goneMs && isSame(pid, recorded); waitedMs += checkEveryMs)
+    await setTimeout(checkEveryMs)
 }
 
 function isSame(pid: number, recorded: string): boolean {

@@ -1,6 +1,6 @@
 import { InstarError } from '@instar/core'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
-import { createHostEnd, createPeerEnd, type FromHost } from './host-requests.js'
+import { createHostEnd, PeerEnd, type FromHost } from './host-requests.js'
 
 type Handlers = Parameters<typeof createHostEnd>[0]
 
@@ -16,8 +16,8 @@ afterEach(() => {
 
 /** Connects the peer's end and the host's end within one process. `emit` sends an event of the host. */
 function connect(handlers: Partial<Handlers>) {
-  const hear = createHostEnd(handlers as Handlers, message => peer.hear(message))
-  const peer = createPeerEnd({
+  const hear = createHostEnd(handlers as Handlers, message => peer.receive(message))
+  const peer = new PeerEnd({
     name: 'Set 1',
     send: message => hear(message),
     events: {
@@ -31,7 +31,7 @@ function connect(handlers: Partial<Handlers>) {
       crashed: note
     }
   })
-  return { peer, emit: (message: FromHost) => peer.hear(message) }
+  return { peer, emit: (message: FromHost) => peer.receive(message) }
 }
 
 const never = (): Promise<never> => new Promise(() => undefined)

@@ -33,14 +33,6 @@ interface AskOptions<N extends Name> {
   readonly onProgress?: ((progress: Progress<N>) => void) | undefined
 }
 
-interface PeerEnd {
-  /** @throws InstarError - the host's own error, Stopped after a cancellation, or the code given in the option `late` or `ended` */
-  ask<N extends Name>(name: N, argument: Argument<N>, options: AskOptions<N>): Promise<Answer<N>>
-  hear(message: FromHost): void
-  /** Rejects all open requests, because the process has ended. */
-  ended(how: string): void
-}
-
 interface Pending {
   readonly resolve: (answer: unknown) => void
   readonly reject: (error: InstarError) => void
@@ -48,25 +40,33 @@ interface Pending {
   readonly ended: (how: string) => void
 }
 
-/**
- * Creates the peer's end of the request channel to a host.
- *
- * @param init.name - the class and version of the host, for error messages
- */
-export function createPeerEnd(init: {
+interface PeerEndInit {
   readonly name: string
   readonly send: (message: ToHost) => void
   readonly events: { readonly [Event in keyof HostEvents]: (value: HostEvents[Event]) => void }
-}): PeerEnd {
-  const { name, send, events } = init
-  const pending = new Map<number, Pending>()
-  let lastId = 0
-  let ending: string | undefined
+}
 
-  async function ask<N extends Name>(request: N, argument: Argument<N>, options: AskOptions<N>): Promise<Answer<N>> {
+export class PeerEnd {
+  readonly #init: PeerEndInit
+  readonly #pending = new Map<number, Pending>()
+  #lastId = 0
+  #ending: string | undefined
+
+  /**
+   * Creates the peer's end of the request channel to a host.
+   *
+   * @param init.name - the class and version of the host, for error messages
+   */
+  constructor(init: PeerEndInit) {
+    this.#init = init
+  }
+
+  /** @throws InstarError - the host's own error, Stopped after a cancellation, or the code given in the option `late` or `ended` */
+  async ask<N extends Name>(request: N, argument: Argument<N>, options: AskOptions<N>): Promise<Answer<N>> {
+    const { name, send } = this.#init
     const { task, timeoutMs, late = 'HostFailed', ended = 'HostFailed', signal, graceMs = 0, onProgress } = options
     const { promise, resolve, reject } = Promise.withResolvers<unknown>()
-    const id = ++lastId
+    const id = ++this.#lastId
     const fail = (code: ErrorCode, what: string, detail: ErrorDetail = {}): void =>
       reject(new InstarError(code, `The host of ${name} ${what}.`, { detail }))
     const timer = setTimeout(() => fail(late, `did not ${task} within ${timeoutMs} ms`), timeoutMs)
@@ -76,38 +76,37 @@ export function createPeerEnd(init: {
       grace = setTimeout(() => fail('Stopped', `did not ${task}, because that was cancelled`), graceMs)
     }
     const onEnd = (how: string): void => fail(ended, `ended before it could ${task}: ${how}`, { how })
-    pending.set(id, { resolve, reject, onProgress, ended: onEnd })
-    if (ending === undefined) send({ id, ask: request, argument })
-    else onEnd(ending)
+    this.#pending.set(id, { resolve, reject, onProgress, ended: onEnd })
+    if (this.#ending === undefined) send({ id, ask: request, argument })
+    else onEnd(this.#ending)
     if (signal?.aborted === true) cancel()
     else signal?.addEventListener('abort', cancel, { once: true })
     try {
       return (await promise) as Answer<N>
     } finally {
-      pending.delete(id)
+      this.#pending.delete(id)
       clearTimeout(timer)
       clearTimeout(grace)
       signal?.removeEventListener('abort', cancel)
     }
   }
 
-  return {
-    ask,
-    hear(message) {
-      if ('event' in message) {
-        events[message.event](message.value as never)
-        return
-      }
-      // If the request is no longer known, its answer came too late and is dropped.
-      const request = pending.get(message.id)
-      if ('progress' in message) request?.onProgress?.(message.progress as never)
-      else if ('answer' in message) request?.resolve(message.answer)
-      else request?.reject(toError(message.failure))
-    },
-    ended(how) {
-      ending = how
-      for (const request of pending.values()) request.ended(how)
+  receive(message: FromHost): void {
+    if ('event' in message) {
+      this.#init.events[message.event](message.value as never)
+      return
     }
+    // If the request is no longer known, its answer came too late and is dropped.
+    const request = this.#pending.get(message.id)
+    if ('progress' in message) request?.onProgress?.(message.progress as never)
+    else if ('answer' in message) request?.resolve(message.answer)
+    else request?.reject(toError(message.failure))
+  }
+
+  /** Rejects all open requests, because the process has ended. */
+  ended(how: string): void {
+    this.#ending = how
+    for (const request of this.#pending.values()) request.ended(how)
   }
 }
 

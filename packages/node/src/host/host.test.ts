@@ -4,15 +4,15 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { CallError, type CodeRef, type HostPlan, type SwitchStage } from '@instar/core'
-import { createCaller, type Channel } from '@instar/rpc'
+import { Caller, type Channel } from '@instar/rpc'
 import { openSession } from '@instar/simulator-runtime/codec'
 import { pino } from 'pino'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { runsEverything } from '../../../../test/fixtures/selection.js'
 import { hostModules } from '../../test/host-modules.js'
 import { ScratchFolder } from '../store/scratch-folder.js'
-import { createHostManager } from './create-host-manager.js'
-import type { HostExit, HostManager, HostManagerInit } from './host-manager.js'
+import { HostManager } from './host-manager.js'
+import type { HostExit, HostManagerInit } from './host-manager-init.js'
 import { rehearse } from './rehearsal.js'
 
 const network = 'ab'.repeat(32)
@@ -50,7 +50,7 @@ const upgradePlan = (entry: string): HostPlan =>
   })
 
 function managerOf(change: Partial<HostManagerInit> = {}): HostManager {
-  return createHostManager({
+  return new HostManager({
     stateDirectory: join(folder, 'state'),
     modulePath,
     network,
@@ -392,7 +392,7 @@ describe('clients whose calls are refused because too many are held', () => {
     manager = managerOf({ queue: { callsMax: 2, bytesMax: 10, ageMaxMs: 50 }, retryAfterMs: 20 })
     const request: Channel['request'] = (header, args) =>
       manager.call({ ...header, revision: 1, caller: 'me' }, args, never)
-    const caller = createCaller({
+    const caller = new Caller({
       reach: () => Promise.resolve({ channel: { request } }),
       chainIdAt: () => undefined,
       openSession
@@ -506,9 +506,9 @@ async function peerScript(method: string): Promise<string> {
     JSON.stringify(pathToFileURL(join(import.meta.dirname, '../../dist/host', name)).href)
   await writeFile(
     path,
-    `import { createHostManager } from ${built('create-host-manager.js')}
+    `import { HostManager } from ${built('host-manager.js')}
     const log = { info () {}, warn () {}, error () {}, child: () => log }
-    const manager = createHostManager({
+    const manager = new HostManager({
       stateDirectory: ${JSON.stringify(join(folder, 'state'))},
       modulePath: ref => ${JSON.stringify(join(folder, 'modules'))} + '/' + ref.entry + '.mjs',
       network: ${JSON.stringify(network)}, outgoing: async () => { throw new Error() }, log, now: () => performance.now(), onExit () {}

@@ -1,13 +1,13 @@
 import { defined } from '@instar/core'
 import { describe, expect, it } from 'vitest'
-import { createMethodBans } from './method-bans.js'
+import { MethodBans } from './method-bans.js'
 
 const minute = 60_000
 const certified = 'certified'
 
 function create() {
   let nowMs = 0
-  const bans = createMethodBans({ now: () => nowMs, isVouched: caller => caller === certified })
+  const bans = new MethodBans({ now: () => nowMs, isVouched: caller => caller === certified })
   return {
     pass: (ms: number) => (nowMs += ms),
     clear: () => bans.clear(),

@@ -2,22 +2,6 @@ import { CallError, originalCaller } from '@instar/core'
 import type { HostCallHeader } from './host-port.js'
 import type { Running } from './host-ending.js'
 
-/**
- * Bans methods whose calls crashed the host process.
- *
- * - At first, only the caller that crashed the host is banned from the method.
- * - After three such callers, the ban covers all callers without a certificate, because new identities are free to create. For a version
- * that is only simulated, this general ban covers all methods.
- * - Each repeated ban lasts twice as long as the previous one.
- */
-export interface MethodBans {
-  refuse(call: HostCallHeader): CallError | undefined
-  /** Bans a call. @param call - the call that crashed the host. `caller` is omitted if only the method is known. */
-  add(call: Running & { readonly caller?: string }, cause: string, isFuture: boolean): void
-  /** Lifts all bans. Call it when the host switches to different code. */
-  clear(): void
-}
-
 export interface MethodBansInit {
   /** Whether a caller has a certificate, or is exempt for another reason; see `isVouchedCaller`. */
   readonly isVouched: (caller: string) => boolean
@@ -49,54 +33,72 @@ interface GeneralBan {
   readonly ban: Ban | undefined
 }
 
-export function createMethodBans({ isVouched, now }: MethodBansInit): MethodBans {
+/**
+ * Bans methods whose calls crashed the host process.
+ *
+ * - At first, only the caller that crashed the host is banned from the method.
+ * - After three such callers, the ban covers all callers without a certificate, because new identities are free to create. For a version
+ * that is only simulated, this general ban covers all methods.
+ * - Each repeated ban lasts twice as long as the previous one.
+ */
+export class MethodBans {
+  readonly #init: MethodBansInit
   /** Bans of single callers. The key consists of revision, method and caller. */
-  const callerBans = new Map<string, Ban>()
+  readonly #callerBans = new Map<string, Ban>()
   /** Bans on all callers without a certificate, keyed by revision and method. A ban on a whole version is keyed by revision alone. */
-  const generalBans = new Map<string, GeneralBan>()
+  readonly #generalBans = new Map<string, GeneralBan>()
 
-  function isInForce(ban: Ban | undefined): ban is Ban {
-    return ban !== undefined && ban.until > now()
+  constructor(init: MethodBansInit) {
+    this.#init = init
   }
 
-  function prolong(before: Ban | undefined, cause: string, maxMs: number): Ban {
-    const lengthMs = before === undefined ? firstMs : Math.min(maxMs, before.lengthMs * 2)
-    return { cause, lengthMs, until: now() + lengthMs }
-  }
-
-  return {
-    refuse({ revision, method, caller, isProbe }) {
-      // Usually there are no bans. Return early, because building the keys takes time in every call.
-      if (callerBans.size === 0 && generalBans.size === 0) return undefined
-      if (isProbe === true) return undefined
-      const own = callerBans.get(keyOf(revision, method, caller))
-      if (isInForce(own)) {
-        const retryAfterMs = Math.ceil(own.until - now())
-        const message = `${method} is banned for this caller for ${seconds(retryAfterMs)}, because its last call ended the host process: ${own.cause}`
-        return new CallError('MethodBanned', { message, retryAfterMs })
-      }
-      const general = [keyOf(revision, method), keyOf(revision)].map(key => generalBans.get(key)?.ban).find(isInForce)
-      if (general === undefined || isVouched(originalCaller(caller))) return undefined
-      const retryAfterMs = Math.ceil(general.until - now())
-      const message = `${method} is banned for callers without a certificate for ${seconds(retryAfterMs)}, because calls of several of them ended the host process: ${general.cause}`
-      return new CallError('Busy', { message, retryAfterMs })
-    },
-    add({ revision, method, caller }, cause, isFuture) {
-      if (caller !== undefined) {
-        const key = keyOf(revision, method, caller)
-        put(callerBans, key, prolong(callerBans.get(key), cause, longestMs))
-      }
-      const key = isFuture ? keyOf(revision) : keyOf(revision, method)
-      const general = generalBans.get(key) ?? { callers: new Set(), ban: undefined }
-      if (caller !== undefined && general.callers.size < callersMax) general.callers.add(originalCaller(caller))
-      const isForAll = caller === undefined || general.callers.size === callersMax
-      const maxMs = isFuture ? longestMs : longestForAllMs
-      put(generalBans, key, isForAll ? { ...general, ban: prolong(general.ban, cause, maxMs) } : general)
-    },
-    clear() {
-      callerBans.clear()
-      generalBans.clear()
+  refuse({ revision, method, caller, isProbe }: HostCallHeader): CallError | undefined {
+    const { now, isVouched } = this.#init
+    // Usually there are no bans. Return early, because building the keys takes time in every call.
+    if (this.#callerBans.size === 0 && this.#generalBans.size === 0) return undefined
+    if (isProbe === true) return undefined
+    const own = this.#callerBans.get(keyOf(revision, method, caller))
+    if (this.#isInForce(own)) {
+      const retryAfterMs = Math.ceil(own.until - now())
+      const message = `${method} is banned for this caller for ${seconds(retryAfterMs)}, because its last call ended the host process: ${own.cause}`
+      return new CallError('MethodBanned', { message, retryAfterMs })
     }
+    const general = [keyOf(revision, method), keyOf(revision)]
+      .map(key => this.#generalBans.get(key)?.ban)
+      .find(ban => this.#isInForce(ban))
+    if (general === undefined || isVouched(originalCaller(caller))) return undefined
+    const retryAfterMs = Math.ceil(general.until - now())
+    const message = `${method} is banned for callers without a certificate for ${seconds(retryAfterMs)}, because calls of several of them ended the host process: ${general.cause}`
+    return new CallError('Busy', { message, retryAfterMs })
+  }
+
+  /** Bans a call. @param call - the call that crashed the host. `caller` is omitted if only the method is known. */
+  add({ revision, method, caller }: Running & { readonly caller?: string }, cause: string, isFuture: boolean): void {
+    if (caller !== undefined) {
+      const key = keyOf(revision, method, caller)
+      put(this.#callerBans, key, this.#prolong(this.#callerBans.get(key), cause, longestMs))
+    }
+    const key = isFuture ? keyOf(revision) : keyOf(revision, method)
+    const general = this.#generalBans.get(key) ?? { callers: new Set(), ban: undefined }
+    if (caller !== undefined && general.callers.size < callersMax) general.callers.add(originalCaller(caller))
+    const isForAll = caller === undefined || general.callers.size === callersMax
+    const maxMs = isFuture ? longestMs : longestForAllMs
+    put(this.#generalBans, key, isForAll ? { ...general, ban: this.#prolong(general.ban, cause, maxMs) } : general)
+  }
+
+  /** Lifts all bans. Call it when the host switches to different code. */
+  clear(): void {
+    this.#callerBans.clear()
+    this.#generalBans.clear()
+  }
+
+  #isInForce(ban: Ban | undefined): ban is Ban {
+    return ban !== undefined && ban.until > this.#init.now()
+  }
+
+  #prolong(before: Ban | undefined, cause: string, maxMs: number): Ban {
+    const lengthMs = before === undefined ? firstMs : Math.min(maxMs, before.lengthMs * 2)
+    return { cause, lengthMs, until: this.#init.now() + lengthMs }
   }
 }
 

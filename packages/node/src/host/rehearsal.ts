@@ -6,7 +6,7 @@ import type { ScratchFolder } from '../store/scratch-folder.js'
 import { confinement } from './confinement.js'
 import { moduleKey } from './host-protocol.js'
 import type { HostRecord } from './host-record.js'
-import { startHostProcess } from './start-host-process.js'
+import { HostProcess } from './host-process.js'
 
 export interface RehearsalInit {
   /** The host plan for each rehearsal step, such as the introduction and then the upgrade. All steps share one initially empty state. */
@@ -57,7 +57,7 @@ export async function rehearse(init: RehearsalInit): Promise<RehearsalResult> {
 async function rehearsePlan(init: RehearsalInit, plan: HostPlan, scratch: string): Promise<void> {
   const modules = new Map<string, string>()
   for (const ref of codeOfPlan(plan)) modules.set(moduleKey(ref), await init.modulePath(ref))
-  const host = startHostProcess({
+  const host = new HostProcess({
     ...init,
     plan,
     modulePath: ref => modules.get(moduleKey(ref)) ?? init.modulePath(ref),

@@ -6,8 +6,7 @@ import { pino } from 'pino'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { hostModules } from '../../test/host-modules.js'
 import { ScratchFolder } from '../store/scratch-folder.js'
-import { createHostManager } from './create-host-manager.js'
-import type { HostManager } from './host-manager.js'
+import { HostManager } from './host-manager.js'
 import { rehearseState } from './rehearse-state.js'
 
 const init = { network: 'ab'.repeat(32), log: pino({ level: 'silent' }), now: () => performance.now() }
@@ -38,7 +37,7 @@ beforeEach(async () => {
   folder = await mkdtemp(join(tmpdir(), 'instar-rehearse-'))
   for (const name of ['modules', 'scratch']) await mkdir(join(folder, name))
   for (const [name, text] of Object.entries(hostModules)) await writeFile(join(folder, 'modules', `${name}.mjs`), text)
-  manager = createHostManager({
+  manager = new HostManager({
     ...init,
     modulePath,
     stateDirectory: join(folder, 'state'),

@@ -21,10 +21,9 @@ import { sizeOfFolder } from '../store/folder-size.js'
 import { spareBytes, FreeSpaceWatch, type FreeSpace } from '../store/free-space.js'
 import type { ScratchFolder } from '../store/scratch-folder.js'
 import { confinement } from './confinement.js'
-import type { CopyOptions, HostProcess } from './host-process.js'
+import { HostProcess, type CopyOptions } from './host-process.js'
 import { moduleKey } from './host-protocol.js'
 import type { HostRecord } from './host-record.js'
-import { startHostProcess } from './start-host-process.js'
 import { toReport, withRoundTrip, type Runs, type StateRehearsalReport } from './state-rehearsal-report.js'
 import type { WatchLimits } from './watch-report.js'
 
@@ -256,7 +255,7 @@ async function startConfined(
   const { plan, back } = init
   const refs = [plan, ...(back === undefined ? [] : [back])].flatMap(codeOfPlan)
   for (const ref of refs) modules.set(moduleKey(ref), await init.modulePath(ref))
-  const host = startHostProcess({
+  const host = new HostProcess({
     plan,
     network: init.network,
     log: init.log,

@@ -2,22 +2,6 @@ import { InstarError } from '@instar/core'
 import { damagedState, rest, WholeTables } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
 
-/**
- * Checks the table files of the state database for damage, before a process opens the state. The peer checks all tables when it starts.
- * Before each switch to another host process, it checks the new tables while the old host still answers calls.
- */
-export interface StateTables {
-  /** The tables that were found undamaged since the peer started. */
-  readonly whole: WholeTables
-  /**
-   * Checks the tables created since the last check.
-   *
-   * @param restFactor - the ratio of pause time to checking time. The pauses keep the running host responsive.
-   * @throws InstarError StateDamaged, Stopped
-   */
-  look(signal: AbortSignal, restFactor: number): Promise<void>
-}
-
 interface StateTablesInit {
   readonly directory: string
   readonly log: Logger
@@ -25,25 +9,37 @@ interface StateTablesInit {
   readonly now: () => number
 }
 
-export function createStateTables({ directory, log, now }: StateTablesInit): StateTables {
-  const whole = new WholeTables()
-  return {
-    whole,
-    async look(signal, restFactor) {
-      const begun = now()
-      const pause = (tookMs: number): Promise<void> => rest(tookMs, restFactor)
-      const read = await whole.look({ directory, damaged: damagedState, signal, pause }).catch((thrown: unknown) => {
-        if (!signal.aborted) throw thrown
-        throw new InstarError(
-          'Stopped',
-          'The check of the state was interrupted, because the peer or the switch was stopped.'
-        )
-      })
-      if (read.tables > 0)
-        log.info(
-          { ...read, elapsedMs: Math.round(now() - begun) },
-          'checked the tables of the state and found no damage'
-        )
-    }
+/**
+ * Checks the table files of the state database for damage, before a process opens the state. The peer checks all tables when it starts.
+ * Before each switch to another host process, it checks the new tables while the old host still answers calls.
+ */
+export class StateTables {
+  /** The tables that were found undamaged since the peer started. */
+  readonly whole = new WholeTables()
+  readonly #init: StateTablesInit
+
+  constructor(init: StateTablesInit) {
+    this.#init = init
+  }
+
+  /**
+   * Checks the tables created since the last check.
+   *
+   * @param restFactor - the ratio of pause time to checking time. The pauses keep the running host responsive.
+   * @throws InstarError StateDamaged, Stopped
+   */
+  async look(signal: AbortSignal, restFactor: number): Promise<void> {
+    const { now, directory, log } = this.#init
+    const begun = now()
+    const pause = (tookMs: number): Promise<void> => rest(tookMs, restFactor)
+    const read = await this.whole.look({ directory, damaged: damagedState, signal, pause }).catch((thrown: unknown) => {
+      if (!signal.aborted) throw thrown
+      throw new InstarError(
+        'Stopped',
+        'The check of the state was interrupted, because the peer or the switch was stopped.'
+      )
+    })
+    if (read.tables > 0)
+      log.info({ ...read, elapsedMs: Math.round(now() - begun) }, 'checked the tables of the state and found no damage')
   }
 }

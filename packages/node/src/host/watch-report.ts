@@ -48,7 +48,7 @@ export interface WatchInit extends WatchLimits {
 export const watchIndex = { beats: 0, serving: 1, length: 2 } as const
 
 /** How often the watchdog checks a busy host. */
-export const busyLookMs = 100
+export const busyCheckMs = 100
 
 /** The file descriptor of the pipe for reports. The watchdog thread can write to it even if the main thread is blocked. */
 export const reportDescriptor = 5
@@ -102,7 +102,7 @@ export function toFrames(value: unknown): readonly StackFrame[] {
     return [
       {
         function: name.slice(0, nameCharactersMax),
-        ...(typeof of === 'string' ? { of: of.slice(0, nameCharactersMax) } : {})
+        ...defined({ of: typeof of === 'string' ? of.slice(0, nameCharactersMax) : undefined })
       }
     ]
   })

@@ -3,7 +3,7 @@ import { Session } from 'node:inspector'
 import { parentPort, workerData } from 'node:worker_threads'
 import { ownMemory } from './own-memory.js'
 import {
-  busyLookMs,
+  busyCheckMs,
   framesMax,
   servedCallName,
   toFrames,
@@ -35,16 +35,16 @@ const seenStepMiB = 32
 const bytesPerMiB = 1024 * 1024
 
 let beats = -1
-let lookEveryMs = busyLookMs
+let checkEveryMs = busyCheckMs
 let silentMs = 0
 let seenMiB = heapMiB - seenStepMiB
 let busy = false
 
-let timer = setInterval(check, lookEveryMs)
+let timer = setInterval(check, checkEveryMs)
 parentPort?.on('message', (everyMs: number) => {
-  lookEveryMs = everyMs
+  checkEveryMs = everyMs
   clearInterval(timer)
-  timer = setInterval(check, lookEveryMs)
+  timer = setInterval(check, checkEveryMs)
 })
 
 function check(): void {
@@ -63,7 +63,7 @@ function check(): void {
   } else if (usedMiB > seenMiB + seenStepMiB) {
     seenMiB = usedMiB
     busy = true
-    look(stackMs.memory, snapshot => {
+    takeSnapshot(stackMs.memory, snapshot => {
       writeReport({ type: 'seen', ...snapshot })
       busy = false
     })
@@ -74,14 +74,14 @@ function isSilent(): boolean {
   const now = Atomics.load(shared, watchIndex.beats)
   const isServing = Atomics.load(shared, watchIndex.serving) === 1
   // Add up timer intervals instead of reading a clock. A clock keeps running while the machine is suspended, making the host look blocked.
-  silentMs = isServing && now === beats ? silentMs + lookEveryMs : 0
+  silentMs = isServing && now === beats ? silentMs + checkEveryMs : 0
   beats = now
   return silentMs >= stallMs
 }
 
 function end(waitMs: number, toReport: (snapshot: StackSnapshot) => WatchReport): void {
   busy = true
-  look(waitMs, snapshot => {
+  takeSnapshot(waitMs, snapshot => {
     writeReport(toReport(snapshot))
     kill()
   })
@@ -99,7 +99,7 @@ const className = {
   timeout: 100
 } as const
 
-/** Asks the main thread which call it is serving, through a global function that `startWatch` defines. */
+/** Asks the main thread which call it is serving, through a global function that `Watch` defines. */
 const call = {
   expression: `globalThis[Symbol.for('${servedCallName}')]()`,
   returnByValue: true,
@@ -108,7 +108,7 @@ const call = {
 } as const
 
 /** Briefly pauses the main thread to read its stack and the call that it is serving. Calls `onSnapshot` exactly once. */
-function look(waitMs: number, onSnapshot: (snapshot: StackSnapshot) => void): void {
+function takeSnapshot(waitMs: number, onSnapshot: (snapshot: StackSnapshot) => void): void {
   const session = new Session()
   let isOver = false
   let frames: Array<{ readonly function: string; of?: string | undefined }> = []

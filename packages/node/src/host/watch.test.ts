@@ -7,8 +7,8 @@ import { pino } from 'pino'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { runsEverything } from '../../../../test/fixtures/selection.js'
 import type { Fault } from './fault-record.js'
-import { createHostManager } from './create-host-manager.js'
-import type { HostExit, HostManager } from './host-manager.js'
+import { HostManager } from './host-manager.js'
+import type { HostExit } from './host-manager-init.js'
 
 /**
  * The source of a class with faulty methods. The tests start real processes, in which these methods block the main thread or fill the
@@ -87,7 +87,7 @@ afterEach(async () => {
 })
 
 async function start(change: Partial<HostPlan> = {}, watch = { stallMs: 1000, memoryMiB: 400 }): Promise<void> {
-  manager = createHostManager({
+  manager = new HostManager({
     stateDirectory: join(folder, 'state'),
     modulePath: ({ entry }) => join(folder, 'modules', `${entry}.mjs`),
     network: 'ab'.repeat(32),

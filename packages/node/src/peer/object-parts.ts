@@ -6,19 +6,19 @@ import { GarbageCollection } from '../cleaning/collect-garbage.js'
 import { askProbe } from '../health/ask-probe.js'
 import { HealthWatch } from '../health/health-watch.js'
 import { LoadWatch } from '../health/load-watch.js'
-import { createHostManager } from '../host/create-host-manager.js'
+import { HostManager } from '../host/host-manager.js'
 import { FaultRecord } from '../host/fault-record.js'
-import { createHostRecord } from '../host/host-record.js'
+import { HostRecord } from '../host/host-record.js'
 import { rehearse } from '../host/rehearsal.js'
 import { rehearseState } from '../host/rehearse-state.js'
 import { SpentHost } from '../host/spent-host.js'
-import { createStateTables } from '../host/state-tables.js'
+import { StateTables } from '../host/state-tables.js'
 import { CallTally } from '../metrics/call-tally.js'
 import { PeerMetrics } from '../metrics/peer-metrics.js'
 import { Launcher } from '../program/process/launcher.js'
 import { ProgramRunner } from '../program/program-runner.js'
 import { CallerRecord } from '../rpc/caller-record.js'
-import { createRpc } from '../rpc/rpc.js'
+import { Rpc } from '../rpc/rpc.js'
 import { ScratchFolder } from '../store/scratch-folder.js'
 import { TimerRunner } from '../timers/timer-runner.js'
 import { monoMs, wallMs } from '../clock.js'
@@ -58,7 +58,7 @@ function createHostParts(foundation: Foundation, { run }: NetworkParts) {
   })
   const exchange = new BundleExchange({ store: bundles, overlay, refusals })
   const modulePath = (ref: CodeRef): Promise<string> => bundles.modulePath(ref)
-  const stateTables = createStateTables({ directory: paths.state, log, now: monoMs })
+  const stateTables = new StateTables({ directory: paths.state, log, now: monoMs })
   const stateSize = new StateSize({ directory: paths.state, log, now: monoMs })
   const scratch = new ScratchFolder(paths.scratch)
 
@@ -67,13 +67,13 @@ function createHostParts(foundation: Foundation, { run }: NetworkParts) {
   events.on('stateChanged', () => health.changed())
   const faultRecord = new FaultRecord(wallMs)
   events.on('fault', fault => faultRecord.add(fault))
-  const hostRecord = createHostRecord(paths.hosts, log)
+  const hostRecord = new HostRecord(paths.hosts, log)
   const launcher = new Launcher({ directory: paths.commands, log, limits: config.programLimits })
   const folderOf = (bundle: string): Promise<string> => bundles.programFolder(bundle)
   const programs = new ProgramRunner({ launcher, folderOf, stateDirectory: paths.state, isRehearsal: false })
   const outgoing = new OutgoingCalls()
-  const host = createHostManager({
-    look: (signal, restFactor) => stateTables.look(signal, restFactor),
+  const host = new HostManager({
+    checkTables: (signal, restFactor) => stateTables.look(signal, restFactor),
     stateDirectory: paths.state,
     modulePath,
     programs,
@@ -143,7 +143,7 @@ function createCallParts(foundation: Foundation, parts: NetworkParts, { host, ou
   events.on('timers', revisions => timers.changed(revisions))
   const tally = new CallTally()
   const callers = new CallerRecord(wallMs)
-  const rpc = createRpc({
+  const rpc = new Rpc({
     overlay,
     hello: () => helloOf(engine, overlay, network),
     routes: () => engine.routes(),

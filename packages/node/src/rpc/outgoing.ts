@@ -1,32 +1,14 @@
 import { CallError, type Routes } from '@instar/core'
-import {
-  createCaller,
-  type Call,
-  type Channel,
-  type ChannelPool,
-  type RequestId,
-  type RetryCounters
-} from '@instar/rpc'
+import { Caller, type Call, type Channel, type ChannelPool, type RequestId, type RetryCounters } from '@instar/rpc'
 import { openSession } from '@instar/simulator-runtime/codec'
 import type { Router } from './router.js'
 
-interface CallOut extends Call {
+export interface CallOut extends Call {
   readonly peer: string
   readonly hops: number
   readonly trail: string
   readonly signal: AbortSignal
   readonly request?: RequestId
-}
-
-export interface Outgoing {
-  /**
-   * Makes a call, and retries until its deadline (§12). A call that already has a request id is sent only once, because the id's creator
-   * handles retries. A call to this peer itself bypasses the network.
-   *
-   * @throws CallError
-   */
-  call(call: CallOut): Promise<Uint8Array>
-  readonly counters: Readonly<RetryCounters>
 }
 
 export interface OutgoingInit {
@@ -40,29 +22,43 @@ export interface OutgoingInit {
 
 const never = new AbortController().signal
 
-export function createOutgoing({ self, pool, router, routes, onOtherHistory }: OutgoingInit): Outgoing {
-  const toSelf: Pick<Channel, 'request'> = {
-    request: (header, args, { signal = never } = {}) =>
-      router(self, header, args, { signal, remainingMs: header.remainingMs })
-  }
-  const caller = createCaller({
-    reach: async (peer, options) => (peer === self ? { channel: toSelf } : pool.get(peer, options)),
-    chainIdAt: (_, version) => routes().entries.find(each => each.version === version)?.chainId,
-    openSession
-  })
+export class Outgoing {
+  readonly counters: Readonly<RetryCounters>
+  readonly #init: OutgoingInit
+  readonly #caller: Caller
 
-  return {
-    counters: caller.counters,
-    async call({ peer, request, ...call }) {
-      // If this peer's service makes the call, add this peer to the list of peers that the call went through. A call by the operator starts
-      // here and has no such list.
-      const onward = call.hops === 0 ? call : { ...call, trail: `${call.trail} at …${self.slice(-8)}` }
-      try {
-        return await (request === undefined ? caller.call(() => [peer], onward) : caller.send(peer, onward, request))
-      } catch (thrown) {
-        if (thrown instanceof CallError && thrown.code === 'Diverged') onOtherHistory?.(peer)
-        throw thrown
-      }
+  constructor(init: OutgoingInit) {
+    this.#init = init
+    const { self, pool, router, routes } = init
+    const toSelf: Pick<Channel, 'request'> = {
+      request: (header, args, { signal = never } = {}) =>
+        router(self, header, args, { signal, remainingMs: header.remainingMs })
+    }
+    this.#caller = new Caller({
+      reach: async (peer, options) => (peer === self ? { channel: toSelf } : pool.get(peer, options)),
+      chainIdAt: (_, version) => routes().entries.find(each => each.version === version)?.chainId,
+      openSession
+    })
+    this.counters = this.#caller.counters
+  }
+
+  /**
+   * Makes a call, and retries until its deadline (§12). A call that already has a request id is sent only once, because the id's creator
+   * handles retries. A call to this peer itself bypasses the network.
+   *
+   * @throws CallError
+   */
+  async call({ peer, request, ...call }: CallOut): Promise<Uint8Array> {
+    // If this peer's service makes the call, add this peer to the list of peers that the call went through. A call by the operator starts
+    // here and has no such list.
+    const onward = call.hops === 0 ? call : { ...call, trail: `${call.trail} at …${this.#init.self.slice(-8)}` }
+    try {
+      return await (request === undefined
+        ? this.#caller.call(() => [peer], onward)
+        : this.#caller.send(peer, onward, request))
+    } catch (thrown) {
+      if (thrown instanceof CallError && thrown.code === 'Diverged') this.#init.onOtherHistory?.(peer)
+      throw thrown
     }
   }
 }

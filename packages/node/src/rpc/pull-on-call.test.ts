@@ -3,7 +3,7 @@ import { pino } from 'pino'
 import { afterEach, expect, test } from 'vitest'
 import { makeNetwork } from '../../test/authors.js'
 import { startPeer, stopPeers, until, type TestPeer } from '../../test/peers.js'
-import { createRpc, type Rpc } from './rpc.js'
+import { Rpc } from './rpc.js'
 
 const pulls: { readonly at: string; readonly from: string; readonly done: Promise<void> }[] = []
 const ended: (() => Promise<void>)[] = []
@@ -30,7 +30,7 @@ async function startRpc(peer: TestPeer, network: string): Promise<Rpc> {
       newest
     }
   }
-  const rpc = createRpc({
+  const rpc = new Rpc({
     overlay: peer.overlay,
     hello: () => ({ format: { min: 1, max: 1 }, network, role: 'peer', versions: [], instar: '0.0.0' }),
     routes,

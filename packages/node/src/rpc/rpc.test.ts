@@ -1,5 +1,5 @@
 import { CallError } from '@instar/core'
-import { createChannel, fromLibp2pStream, rpcProtocol, type CallHandler, type Channel, type Hello } from '@instar/rpc'
+import { Channel, Libp2pTransport, rpcProtocol, type CallHandler, type Hello } from '@instar/rpc'
 import { afterEach, describe, expect, it, vi } from 'vitest'
 import { call, chainId, network, startCaller as start, stopCallers } from '../../test/callers.js'
 
@@ -114,11 +114,11 @@ describe('a channel over libp2p', () => {
     const accepted = Promise.withResolvers<Channel>()
     await b.node.handle('/slow/1', stream => {
       const onCall: CallHandler = async () => Buffer.alloc(resultBytes)
-      accepted.resolve(createChannel({ transport: fromLibp2pStream(stream), limits, onCall }))
+      accepted.resolve(new Channel({ transport: new Libp2pTransport(stream), limits, onCall }))
     })
     const stream = await a.node.dialProtocol(b.node.getMultiaddrs(), '/slow/1')
-    const transport = fromLibp2pStream(stream)
-    const caller = createChannel({ transport, limits: { queuedBytesMax: 100_000_000 } })
+    const transport = new Libp2pTransport(stream)
+    const caller = new Channel({ transport, limits: { queuedBytesMax: 100_000_000 } })
     const header = { version: 1, className: 'set', method: 'get', seq: 0, doneBelow: 0, remainingMs: 20_000 }
     await caller.request(header, new Uint8Array(0))
     transport.pause()

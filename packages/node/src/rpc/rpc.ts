@@ -3,13 +3,14 @@ import {
   CallerQuotas,
   ChannelPool,
   encodeHello,
-  fromLibp2pStream,
+  Libp2pTransport,
   greet,
   rpcProtocol,
   type CallerLimits,
   type ChannelLimits,
   type Greeted,
-  type Hello
+  type Hello,
+  type RetryCounters
 } from '@instar/rpc'
 import type { Stream } from '@libp2p/interface'
 import type { Logger } from 'pino'
@@ -17,7 +18,7 @@ import type { HostPort } from '../host/host-port.js'
 import type { Overlay } from '../overlay/overlay.js'
 import type { Refusals } from '../overlay/refusals.js'
 import { CallCounters } from './call-counters.js'
-import { createOutgoing, type Outgoing } from './outgoing.js'
+import { Outgoing, type CallOut } from './outgoing.js'
 import { createCountCall, createRouter, type CountCall, type Router, type RouterInit } from './router.js'
 
 export interface RpcInit extends Pick<
@@ -40,136 +41,143 @@ export interface RpcInit extends Pick<
   readonly log: Pick<Logger, 'debug' | 'info'>
 }
 
-/** Sends and receives calls. Two peers use one stream for the calls in both directions. */
-export interface Rpc extends Outgoing {
-  /** Call it before the overlay starts. */
-  start(): Promise<void>
-  /** Closes all connections for calls. Running calls get a short time to finish. */
-  stop(): Promise<void>
-  /** Resends this peer's hello to all connected peers if the hello has changed. Calls in quick succession cause only one resend. */
-  helloChanged(): void
-  /** Sends the hello to all connected peers, because it contains a new address of another peer. */
-  addressesChanged(): void
-  /** Returns the hello of a peer. Connects to it first if needed. @throws CallError Unreachable */
-  helloOf(peer: string, options?: { signal?: AbortSignal }): Promise<Hello>
-  readonly received: CallCounters
-  /** Handles a call that has arrived in another way, such as over HTTP. */
-  readonly router: Router
-  /** Counts a call that does not pass through the router. */
-  readonly countCall: CountCall
-  connected(): readonly string[]
-}
-
 /** Two peers need only one stream. There can be more if both connect at the same time, or if a broken connection was not noticed yet. */
 const streamsPerConnectionMax = 8
 const channelsMax = 4096
 const helloSpanMs = 100
 
-export function createRpc(init: RpcInit): Rpc {
-  const { overlay, log, now } = init
-  const received = new CallCounters()
-  const quotas = new CallerQuotas({
-    ...defined({ limits: init.callerLimits }),
-    onRefused: (caller, reason) => init.refusals?.count('call', reason, caller)
-  })
-  const countCall = createCountCall({ ...init, counters: received })
-  const router = createRouter({ ...init, counters: received }, countCall)
-  const pool: ChannelPool = new ChannelPool({
-    open: async (peer, signal) => meet(await overlay.openStream(peer, rpcProtocol, { signal }), peer, signal)
-  })
-  const outgoing = createOutgoing({
-    self: overlay.peerId,
-    pool,
-    router,
-    routes: init.routes,
-    ...defined({ onOtherHistory: init.onOtherHistory })
-  })
-  let helloTimer: NodeJS.Timeout | undefined
-  let sentHello = ''
+/** Sends and receives calls. Two peers use one stream for the calls in both directions. */
+export class Rpc {
+  readonly received = new CallCounters()
+  /** Counts a call that does not pass through the router. */
+  readonly countCall: CountCall
+  /** Handles a call that has arrived in another way, such as over HTTP. */
+  readonly router: Router
+  readonly counters: Readonly<RetryCounters>
+  readonly #init: RpcInit
+  readonly #quotas: CallerQuotas
+  readonly #pool: ChannelPool
+  readonly #outgoing: Outgoing
+  #helloTimer: NodeJS.Timeout | undefined
+  #sentHello = ''
 
-  function meet(stream: Stream, peer: string, signal?: AbortSignal): Promise<Greeted> {
-    const hello = init.hello()
+  constructor(init: RpcInit) {
+    this.#init = init
+    const { overlay } = init
+    this.#quotas = new CallerQuotas({
+      ...defined({ limits: init.callerLimits }),
+      onRefused: (caller, reason) => init.refusals?.count('call', reason, caller)
+    })
+    this.countCall = createCountCall({ ...init, counters: this.received })
+    this.router = createRouter({ ...init, counters: this.received }, this.countCall)
+    this.#pool = new ChannelPool({
+      open: async (peer, signal) => this.#greet(await overlay.openStream(peer, rpcProtocol, { signal }), peer, signal)
+    })
+    this.#outgoing = new Outgoing({
+      self: overlay.peerId,
+      pool: this.#pool,
+      router: this.router,
+      routes: init.routes,
+      ...defined({ onOtherHistory: init.onOtherHistory })
+    })
+    this.counters = this.#outgoing.counters
+  }
+
+  /** See `Outgoing.call`. */
+  call(call: CallOut): Promise<Uint8Array> {
+    return this.#outgoing.call(call)
+  }
+
+  /** Call it before the overlay starts. */
+  start(): Promise<void> {
+    return this.#init.overlay.handle(rpcProtocol, (stream, peer) => this.#accept(stream, peer), {
+      maxInboundStreams: streamsPerConnectionMax
+    })
+  }
+
+  /** Closes all connections for calls. Running calls get a short time to finish. */
+  async stop(): Promise<void> {
+    clearTimeout(this.#helloTimer)
+    await this.#pool.close()
+  }
+
+  /** Resends this peer's hello to all connected peers if the hello has changed. Calls in quick succession cause only one resend. */
+  helloChanged(): void {
+    this.#helloTimer ??= setTimeout(() => this.#sendToAll(), helloSpanMs).unref()
+  }
+
+  /** Sends the hello to all connected peers, because it contains a new address of another peer. */
+  addressesChanged(): void {
+    this.#sentHello = ''
+    this.helloChanged()
+  }
+
+  /** Returns the hello of a peer. Connects to it first if needed. @throws CallError Unreachable */
+  async helloOf(peer: string, options?: { signal?: AbortSignal }): Promise<Hello> {
+    if (peer === this.#init.overlay.peerId) return this.#init.hello()
+    const greeted = await this.#pool.get(peer, options)
+    if (!greeted.channel.open) throw new CallError('Unreachable', { message: `${peer} has just disconnected` })
+    return greeted.hello
+  }
+
+  connected(): readonly string[] {
+    return this.#pool.peers()
+  }
+
+  #greet(stream: Stream, peer: string, signal?: AbortSignal): Promise<Greeted> {
+    const hello = this.#init.hello()
     return greet({
-      transport: fromLibp2pStream(stream),
+      transport: new Libp2pTransport(stream),
       name: peer,
-      quotas,
+      quotas: this.#quotas,
       hello,
-      now,
+      now: this.#init.now,
       // `peer` is the connection's authenticated identity. The caller named in the header can be forged.
       onCall: (header, body, { cancellation, remainingMs }) =>
-        router(peer, header, body, { signal: cancellation, remainingMs }),
-      onUpdate: hello => init.onHello?.(peer, hello),
-      ...defined({ limits: init.limits, signal })
+        this.router(peer, header, body, { signal: cancellation, remainingMs }),
+      onUpdate: hello => this.#init.onHello?.(peer, hello),
+      ...defined({ limits: this.#init.limits, signal })
     }).then(greeted => {
-      noteFaults(peer, greeted)
+      this.#noteFaults(peer, greeted)
       // Resend the hello if it changed while the connection was being opened.
-      const newest = init.hello()
+      const newest = this.#init.hello()
       if (withoutAddresses(newest) !== withoutAddresses(hello)) greeted.channel.sendHello(encodeHello(newest))
-      init.onHello?.(peer, greeted.hello)
+      this.#init.onHello?.(peer, greeted.hello)
       return greeted
     })
   }
 
-  function noteFaults(peer: string, { channel }: Greeted): void {
+  #noteFaults(peer: string, { channel }: Greeted): void {
     void channel.closed.then(({ code, message }) => {
       if (code === 'protocol' || code === 'silent' || code === 'stalled')
-        init.refusals?.count('call', code, peer, message)
+        this.#init.refusals?.count('call', code, peer, message)
     })
   }
 
-  async function accept(stream: Stream, peer: string): Promise<void> {
-    if (pool.all().length >= channelsMax) {
-      init.refusals?.count('call', 'TooManyChannels', peer)
+  async #accept(stream: Stream, peer: string): Promise<void> {
+    if (this.#pool.all().length >= channelsMax) {
+      this.#init.refusals?.count('call', 'TooManyChannels', peer)
       stream.abort(new Error('too many connections'))
       return
     }
     try {
-      pool.add(peer, await meet(stream, peer))
+      this.#pool.add(peer, await this.#greet(stream, peer))
     } catch (thrown) {
       // The remote end has already received the error. The local operator needs to know only if the remote peer belongs to another network.
       const level = thrown instanceof InstarError && thrown.code === 'WrongNetwork' ? 'info' : 'debug'
-      log[level]({ peer, cause: messageOf(thrown) }, 'refused a connection for calls')
+      this.#init.log[level]({ peer, cause: messageOf(thrown) }, 'refused a connection for calls')
     }
   }
 
-  function sendToAll(): void {
-    helloTimer = undefined
-    const hello = init.hello()
+  #sendToAll(): void {
+    this.#helloTimer = undefined
+    const hello = this.#init.hello()
     const content = withoutAddresses(hello)
     // Send nothing if only the addresses in the hello have changed, which happens often.
-    if (content === sentHello) return
-    sentHello = content
+    if (content === this.#sentHello) return
+    this.#sentHello = content
     const payload = encodeHello(hello)
-    for (const { channel } of pool.all()) channel.sendHello(payload)
-  }
-
-  function sendSoon(): void {
-    helloTimer ??= setTimeout(sendToAll, helloSpanMs).unref()
-  }
-
-  return {
-    received,
-    router,
-    countCall,
-    counters: outgoing.counters,
-    call: call => outgoing.call(call),
-    connected: () => pool.peers(),
-    start: () => overlay.handle(rpcProtocol, accept, { maxInboundStreams: streamsPerConnectionMax }),
-    async stop() {
-      clearTimeout(helloTimer)
-      await pool.close()
-    },
-    helloChanged: sendSoon,
-    addressesChanged() {
-      sentHello = ''
-      sendSoon()
-    },
-    async helloOf(peer, options) {
-      if (peer === overlay.peerId) return init.hello()
-      const greeted = await pool.get(peer, options)
-      if (!greeted.channel.open) throw new CallError('Unreachable', { message: `${peer} has just disconnected` })
-      return greeted.hello
-    }
+    for (const { channel } of this.#pool.all()) channel.sendHello(payload)
   }
 }
 

@@ -1,13 +1,5 @@
 import { CallError } from '@instar/core'
-import {
-  createChannel,
-  defaultChannelLimits,
-  encodeHello,
-  fromLibp2pStream,
-  rpcProtocol,
-  type Channel,
-  type Hello
-} from '@instar/rpc'
+import { Channel, defaultChannelLimits, encodeHello, Libp2pTransport, rpcProtocol, type Hello } from '@instar/rpc'
 import { multiaddr } from '@multiformats/multiaddr'
 import type { Stream } from '@libp2p/interface'
 import { pino } from 'pino'
@@ -37,8 +29,8 @@ async function openStream(attacker: Caller, victim: Caller): Promise<Stream> {
 async function openChannel(attacker: Caller, victim: Caller): Promise<{ channel: Channel; stream: Stream }> {
   const stream = await openStream(attacker, victim)
   const greeted = Promise.withResolvers<undefined>()
-  const channel = createChannel({
-    transport: fromLibp2pStream(stream),
+  const channel = new Channel({
+    transport: new Libp2pTransport(stream),
     onHello: () => greeted.resolve(undefined)
   })
   channel.sendHello(encodeHello(hello))
@@ -130,7 +122,7 @@ test.each([
 ])('a hello that is %s is refused without parsing, and its sender gets the reason', async (_what, payload) => {
   const { victim } = await startVictim()
   const [attacker, friend] = [await startCaller(), await startCaller()]
-  const channel = createChannel({ transport: fromLibp2pStream(await openStream(attacker, victim)) })
+  const channel = new Channel({ transport: new Libp2pTransport(await openStream(attacker, victim)) })
   channel.sendHello(payload)
   expect(await channel.closed).toMatchObject({ code: 'goodbye', goodbye: { code: 'BadInput' } })
   await answers(victim, friend)

@@ -1,7 +1,7 @@
 import type { CallKind } from '../call/call-header.js'
 import type { Channel } from '../channel/channel.js'
-import { callWithRetry, createRetryCounters, type Numbering, type RetryCounters } from '../retry/call-with-retry.js'
-import { createCallerSessions } from '../retry/caller-sessions.js'
+import { callWithRetry, createRetryCounters, type Numbering } from '../retry/call-with-retry.js'
+import { CallerSessions } from '../retry/caller-sessions.js'
 import type { RequestId } from '../retry/session.js'
 
 /** A call to an object. The target peer is not part of the call, because a retry may go to a different peer. */
@@ -33,30 +33,43 @@ export interface CallerInit {
 }
 
 /** Calls the objects of remote peers, handling sessions, call headers and retries. Both peers and clients use it. */
-export interface Caller {
+export class Caller {
+  readonly counters = createRetryCounters()
+  readonly #init: CallerInit
+  readonly #sessions = new CallerSessions()
+
+  constructor(init: CallerInit) {
+    this.#init = init
+  }
+
   /**
    * Retries until the deadline. The object runs a command only once, even if it is sent several times.
    *
    * @param peers returns the peers to try, best first. Once a command may have run at one peer, all retries go to that peer
    * @throws CallError
    */
-  call(peers: () => readonly string[], call: Call): Promise<Uint8Array>
+  call(peers: () => readonly string[], call: Call): Promise<Uint8Array> {
+    return callWithRetry(({ peer, request, remainingMs }) => this.#send(peer, call, remainingMs, request), {
+      peers,
+      numberingAt: call.kind === 'query' ? undefined : peer => this.#numberingAt(peer, call),
+      deadlineMs: call.remainingMs,
+      counters: this.counters,
+      signal: call.signal
+    })
+  }
+
   /** Sends a call without retries. The optional `request` gives the call's session and sequence number. @throws CallError */
-  send(peer: string, call: Call, request?: RequestId): Promise<Uint8Array>
-  readonly counters: Readonly<RetryCounters>
-}
+  send(peer: string, call: Call, request?: RequestId): Promise<Uint8Array> {
+    return this.#send(peer, call, call.remainingMs, request)
+  }
 
-export function createCaller({ reach, chainIdAt, openSession }: CallerInit): Caller {
-  const counters = createRetryCounters()
-  const sessions = createCallerSessions()
-
-  async function send(peer: string, call: Call, remainingMs: number, request?: RequestId): Promise<Uint8Array> {
+  async #send(peer: string, call: Call, remainingMs: number, request?: RequestId): Promise<Uint8Array> {
     const { className, version, method, signal, hops = 0, trail = '' } = call
-    const { channel } = await reach(peer, { signal, withinMs: remainingMs })
+    const { channel } = await this.#init.reach(peer, { signal, withinMs: remainingMs })
     // List every header field explicitly, because object spreads would cost 10 % of the caller's processor time.
     const header = {
       version,
-      chainId: chainIdAt(peer, version),
+      chainId: this.#init.chainIdAt(peer, version),
       className,
       method,
       session: request?.session,
@@ -70,26 +83,13 @@ export function createCaller({ reach, chainIdAt, openSession }: CallerInit): Cal
     return channel.request(header, call.args, call)
   }
 
-  function numberingAt(peer: string, call: Call): Numbering {
+  #numberingAt(peer: string, call: Call): Numbering {
     return {
-      session: sessions.of(peer, call.kind),
+      session: this.#sessions.of(peer, call.kind),
       // Open the session at the call's version. If the peer does not serve that version, the caller gets the same error that the call
       // itself would have produced.
       open: remainingMs =>
-        openSession((method, args) => send(peer, { ...call, method, args }, Math.max(1, remainingMs)))
+        this.#init.openSession((method, args) => this.#send(peer, { ...call, method, args }, Math.max(1, remainingMs)))
     }
-  }
-
-  return {
-    counters,
-    send: (peer, call, request) => send(peer, call, call.remainingMs, request),
-    call: (peers, call) =>
-      callWithRetry(({ peer, request, remainingMs }) => send(peer, call, remainingMs, request), {
-        peers,
-        numberingAt: call.kind === 'query' ? undefined : peer => numberingAt(peer, call),
-        deadlineMs: call.remainingMs,
-        counters,
-        signal: call.signal
-      })
   }
 }

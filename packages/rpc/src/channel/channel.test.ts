@@ -4,7 +4,7 @@ import { memoryTransportPair, type MemoryTransport } from '../../test/memory-tra
 import type { CallHeader } from '../call/call-header.js'
 import { encodeFrame, frameKind } from '../frame/frame.js'
 import type { CallHandler, IncomingCall } from './call-handler.js'
-import { createChannel, type Channel } from './channel.js'
+import { Channel } from './channel.js'
 import { defaultChannelLimits, type ChannelLimits } from './limits.js'
 
 const header: CallHeader = { version: 2, className: 'set', method: 'insert', seq: 0, doneBelow: 0, remainingMs: 60_000 }
@@ -19,8 +19,8 @@ interface Pair {
 
 function pair(onCall: CallHandler, limits: Partial<ChannelLimits> = {}, windowBytes?: number): Pair {
   const wires = memoryTransportPair(windowBytes)
-  const caller = createChannel({ transport: wires[0], limits, name: 'server' })
-  const server = createChannel({ transport: wires[1], limits, onCall, name: 'caller' })
+  const caller = new Channel({ transport: wires[0], limits, name: 'server' })
+  const server = new Channel({ transport: wires[1], limits, onCall, name: 'caller' })
   return { caller, server, wires }
 }
 
@@ -204,7 +204,7 @@ describe('a channel', () => {
     ['a call whose header lies about its length', encodeFrame(frameKind.call, 1, Buffer.of(1, 0, 0))]
   ])('ends on %s, and says so', async (_, bytes) => {
     const wires = memoryTransportPair()
-    const channel = createChannel({ transport: wires[0], onCall: echo })
+    const channel = new Channel({ transport: wires[0], onCall: echo })
     wires[1].send([bytes])
     expect(await channel.closed).toMatchObject({ code: 'protocol' })
   })

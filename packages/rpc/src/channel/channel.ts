@@ -1,23 +1,16 @@
 import { CallError, InstarError, messageOf } from '@instar/core'
 import type { CallHeader } from '../call/call-header.js'
-import { createFrameDecoder } from '../frame/decoder.js'
-import {
-  frameHeadBytes,
-  frameKind,
-  writeFrameHead,
-  type Frame,
-  type FrameKind,
-  type ProtocolFault
-} from '../frame/frame.js'
-import type { FrameTransport } from '../transport/frame-transport.js'
+import { FrameDecoder } from '../frame/decoder.js'
+import { frameKind, type Frame, type FrameKind, type ProtocolFault } from '../frame/frame.js'
+import type { Chunk, FrameTransport } from '../transport/frame-transport.js'
 import { createRate } from '../connection/rate.js'
 import type { CallHandler, Cancellation } from './call-handler.js'
-import type { CallerQuotas } from './caller-quotas.js'
+import type { CallerQuotas, CallerShare } from './caller-quotas.js'
 import { encodeGoodbye, parseGoodbye, type Goodbye } from './goodbye.js'
-import { createIncomingCalls } from './incoming-calls.js'
+import { IncomingCalls } from './incoming-calls.js'
 import { defaultChannelLimits, type ChannelLimits } from './limits.js'
-import { createOutbox } from './outbox.js'
-import { createOutgoingCalls } from './outgoing-calls.js'
+import { Outbox } from './outbox.js'
+import { OutgoingCalls } from './outgoing-calls.js'
 
 export interface ChannelInit {
   readonly transport: FrameTransport
@@ -65,240 +58,262 @@ export interface ChannelCounters {
 }
 
 /** One framed stream that carries calls in both directions at the same time. */
-export interface Channel {
+export class Channel {
+  readonly #init: ChannelInit
+  readonly #transport: FrameTransport
+  readonly #now: () => number
+  readonly #name: string
+  readonly #limits: ChannelLimits
+  readonly #ended = Promise.withResolvers<ChannelEnd>()
+  /** Resolves when the channel has ended for any reason. Never rejects. */
+  readonly closed = this.#ended.promise
+  #end: ChannelEnd | undefined
+  #closing: Promise<void> | undefined
+  #receivedGoodbye: Goodbye | undefined
+  #paused = false
+  #lastSentFrames = 0
+  #lastSentAt: number
+  #lastReceivedAt: number
+  #framesReceived = 0
+  #bytesReceived = 0
+  #onQuiet: (() => void) | undefined
+  readonly #outbox: Outbox
+  readonly #outgoing: OutgoingCalls
+  readonly #share: CallerShare | undefined
+  readonly #incoming: IncomingCalls
+  readonly #mayAcceptHello: () => boolean
+  readonly #decoder: FrameDecoder
+  readonly #heartbeat: NodeJS.Timeout | undefined
+
+  /**
+   * Creates a channel on a transport. The channel then owns the transport, and accepts calls immediately. Between peers use `greet`, which
+   * exchanges hellos first.
+   */
+  constructor(init: ChannelInit) {
+    const { transport, now = () => performance.now(), name = 'the other end', isLocal = false } = init
+    const limits = { ...defaultChannelLimits, ...init.limits }
+    const onSettled = (): void => this.#onSettled()
+    const outbox = new Outbox({
+      transport,
+      sendBytes: limits.sendBytes,
+      now,
+      isBusy: () => this.#outgoing.size + this.#incoming.size > 1,
+      onFlushed: () => this.#adjustReading()
+    })
+    const share = init.quotas?.open(name, reason => this.#finish({ code: 'stalled', message: reason }))
+    this.#init = init
+    this.#transport = transport
+    this.#now = now
+    this.#name = name
+    this.#limits = limits
+    this.#lastSentAt = this.#lastReceivedAt = now()
+    this.#outbox = outbox
+    this.#share = share
+    this.#outgoing = new OutgoingCalls({ outbox, limits, now, onSettled })
+    this.#incoming = new IncomingCalls({ outbox, limits, share, handler: init.onCall, isLocal, now, onSettled })
+    this.#mayAcceptHello = createRate({ perSecond: limits.hellosPerSecond, atOnce: limits.hellosAtOnce, now })
+    this.#decoder = new FrameDecoder(limits.frameBytesMax, frame => this.#onFrame(frame))
+    this.#heartbeat = this.#startHeartbeat()
+    transport.listen({
+      data: chunk => this.#onData(chunk),
+      drain: () => outbox.drained(),
+      end: error => this.#onTransportEnd(error)
+    })
+  }
+
+  /** False once the channel has ended, is closing or has received a goodbye. While it is false, new requests fail immediately. */
+  get open(): boolean {
+    return this.#end === undefined && this.#closing === undefined && this.#receivedGoodbye === undefined
+  }
+
   /**
    * Sends a call and resolves with the encoded result. The call times out after `header.remainingMs`. Do not change `body` afterwards.
    *
    * @throws CallError with `executed: no` if the frame has not left this process
    */
-  request(header: CallHeader, body: Uint8Array, options?: RequestOptions): Promise<Uint8Array>
-  sendHello(payload: Uint8Array): void
-  /** False once the channel has ended, is closing or has received a goodbye. While it is false, new requests fail immediately. */
-  readonly open: boolean
-  /** Resolves when the channel has ended for any reason. Never rejects. */
-  readonly closed: Promise<ChannelEnd>
-  counters(): ChannelCounters
+  request(header: CallHeader, body: Uint8Array, options?: RequestOptions): Promise<Uint8Array> {
+    if (!this.open) {
+      const why = this.#end?.message ?? `the connection to ${this.#name} is closing`
+      return Promise.reject(new CallError('Unreachable', { message: why }))
+    }
+    return this.#outgoing.request(header, body, options?.signal)
+  }
+
+  sendHello(payload: Uint8Array): void {
+    this.#push(frameKind.hello, payload)
+  }
+
+  counters(): ChannelCounters {
+    return {
+      framesSent: this.#outbox.frames,
+      framesReceived: this.#framesReceived,
+      bytesSent: this.#outbox.bytesSent,
+      bytesReceived: this.#bytesReceived,
+      sends: this.#outbox.sends,
+      pending: this.#outgoing.size,
+      serving: this.#incoming.size,
+      bytesQueued: this.#outbox.bytes
+    }
+  }
+
   /** Sends a goodbye, waits at most `limits.closeMs` for running calls in both directions, and closes. Idempotent. */
-  close(goodbye?: Goodbye): Promise<void>
+  close(goodbye: Goodbye = { code: 'Closing', message: 'the connection is no longer needed' }): Promise<void> {
+    this.#closing ??= this.#closeNow(goodbye, this.#limits.closeMs)
+    return this.#closing
+  }
+
   /** Ends the channel immediately. Pending requests fail with `Unreachable`. */
-  abort(reason: string): void
-}
+  abort(reason: string): void {
+    this.#finish({ code: 'broken', message: reason })
+  }
 
-/**
- * Creates a channel on a transport. The channel then owns the transport, and accepts calls immediately. Between peers use `greet`, which
- * exchanges hellos first.
- */
-export function createChannel(init: ChannelInit): Channel {
-  const { transport, now = () => performance.now(), name = 'the other end', isLocal = false } = init
-  const limits: ChannelLimits = { ...defaultChannelLimits, ...init.limits }
-  const ended = Promise.withResolvers<ChannelEnd>()
-  let end: ChannelEnd | undefined
-  let closing: Promise<void> | undefined
-  let receivedGoodbye: Goodbye | undefined
-  let paused = false
-  let lastSentFrames = 0
-  let lastSentAt = now()
-  let lastReceivedAt = now()
-  let framesReceived = 0
-  let bytesReceived = 0
-  let onQuiet: (() => void) | undefined
+  #onData(chunk: Chunk): void {
+    this.#lastReceivedAt = this.#now()
+    this.#bytesReceived += chunk.byteLength
+    if (this.#end !== undefined) return
+    const wrong = this.#decoder.push(chunk)
+    if (wrong !== undefined) this.#failProtocol(wrong)
+    this.#adjustReading()
+  }
 
-  const outbox = createOutbox({
-    transport,
-    sendBytes: limits.sendBytes,
-    now,
-    isBusy: () => outgoing.size + incoming.size > 1,
-    onFlushed: adjustReading
-  })
-  const outgoing = createOutgoingCalls({ outbox, limits, now, onSettled })
-  const share = init.quotas?.open(name, reason => finish({ code: 'stalled', message: reason }))
-  const incoming = createIncomingCalls({ outbox, limits, share, handler: init.onCall, isLocal, now, onSettled })
-  const mayAcceptHello = createRate({ perSecond: limits.hellosPerSecond, atOnce: limits.hellosAtOnce, now })
-  const decoder = createFrameDecoder({ payloadBytesMax: limits.frameBytesMax, onFrame })
-  const heartbeat = startHeartbeat()
-
-  function onFrame(frame: Frame): void {
-    framesReceived++
-    if (end !== undefined) return
+  #onFrame(frame: Frame): void {
+    this.#framesReceived++
+    if (this.#end !== undefined) return
     switch (frame.kind) {
       case frameKind.call: {
-        const wrong = incoming.onCall(frame)
-        if (wrong !== undefined) breakOff(wrong)
+        const wrong = this.#incoming.onCall(frame)
+        if (wrong !== undefined) this.#failProtocol(wrong)
         return
       }
       case frameKind.reply:
-        return outgoing.onReply(frame.id, frame.payload)
+        return this.#outgoing.onReply(frame.id, frame.payload)
       case frameKind.failure:
-        return outgoing.onFailure(frame.id, frame.payload)
+        return this.#outgoing.onFailure(frame.id, frame.payload)
       case frameKind.cancel:
-        return incoming.onCancel(frame.id)
+        return this.#incoming.onCancel(frame.id)
       case frameKind.ping:
-        return push(frameKind.pong, frame.payload.subarray(0, pingBytesMax))
+        return this.#push(frameKind.pong, frame.payload.subarray(0, pingBytesMax))
       case frameKind.pong:
         return
       case frameKind.hello:
-        if (mayAcceptHello()) return onHello(frame.payload)
-        return breakOff({ code: 'TooManyHellos', detail: `more than ${limits.hellosPerSecond} a second` })
+        if (this.#mayAcceptHello()) return this.#onHello(frame.payload)
+        return this.#failProtocol({
+          code: 'TooManyHellos',
+          detail: `more than ${this.#limits.hellosPerSecond} a second`
+        })
       case frameKind.goodbye:
-        receivedGoodbye = parseGoodbye(frame.payload)
+        this.#receivedGoodbye = parseGoodbye(frame.payload)
         return
     }
   }
 
-  function onHello(payload: Uint8Array): void {
+  #onHello(payload: Uint8Array): void {
     try {
-      init.onHello?.(payload)
+      this.#init.onHello?.(payload)
     } catch (thrown) {
       const code = thrown instanceof InstarError ? thrown.code : 'BadHello'
-      void refuse({ code, message: messageOf(thrown) })
+      void this.#refuse({ code, message: messageOf(thrown) })
     }
   }
 
-  function push(kind: FrameKind, payload: Uint8Array = nothing): void {
-    if (end !== undefined) return
-    const head = new Uint8Array(frameHeadBytes)
-    writeFrameHead(head, 0, kind, 0, payload.byteLength)
-    outbox.push(head, payload)
+  #push(kind: FrameKind, payload?: Uint8Array): void {
+    if (this.#end === undefined) this.#outbox.pushFrame(kind, 0, payload)
   }
 
-  function onSettled(): void {
-    adjustReading()
-    if (onQuiet !== undefined && outgoing.size === 0 && incoming.size === 0) onQuiet()
+  #onSettled(): void {
+    this.#adjustReading()
+    if (this.#onQuiet !== undefined && this.#outgoing.size === 0 && this.#incoming.size === 0) this.#onQuiet()
   }
 
   /** Pauses reading when unsent answers or the arguments of running calls exceed their byte limits. Resumes at half of each limit. */
-  function adjustReading(): void {
-    share?.holds(outbox.bytes + incoming.bytes + decoder.buffered)
+  #adjustReading(): void {
+    this.#share?.holds(this.#outbox.bytes + this.#incoming.bytes + this.#decoder.buffered)
     // The quota check in `holds` may have ended this channel.
-    if (hasEnded()) return
-    const part = paused ? 0.5 : 1
-    const full = outbox.bytes > limits.queuedBytesMax * part || incoming.bytes > limits.servingBytesMax * part
-    if (full === paused) return
-    paused = full
+    if (this.#end !== undefined) return
+    const { queuedBytesMax, servingBytesMax } = this.#limits
+    const part = this.#paused ? 0.5 : 1
+    const full = this.#outbox.bytes > queuedBytesMax * part || this.#incoming.bytes > servingBytesMax * part
+    if (full === this.#paused) return
+    this.#paused = full
     if (full) {
-      transport.pause()
+      this.#transport.pause()
     } else {
-      lastReceivedAt = now()
-      transport.resume()
+      this.#lastReceivedAt = this.#now()
+      this.#transport.resume()
     }
   }
 
-  /** This must be a function: TypeScript would otherwise assume that `end` has not changed since the last check. */
-  function hasEnded(): boolean {
-    return end !== undefined
-  }
-
-  function startHeartbeat(): NodeJS.Timeout | undefined {
-    const spans = [limits.keepaliveMs, limits.silenceMs, limits.stallMs].filter(ms => ms > 0)
+  #startHeartbeat(): NodeJS.Timeout | undefined {
+    const spans = [this.#limits.keepaliveMs, this.#limits.silenceMs, this.#limits.stallMs].filter(ms => ms > 0)
     if (spans.length === 0) return undefined
-    return setInterval(beat, Math.max(10, Math.min(...spans) / 3)).unref()
+    return setInterval(() => this.#beat(), Math.max(10, Math.min(...spans) / 3)).unref()
   }
 
-  function beat(): void {
-    const time = now()
-    if (outbox.frames !== lastSentFrames) {
-      lastSentFrames = outbox.frames
-      lastSentAt = time
+  #beat(): void {
+    const { stallMs, silenceMs, keepaliveMs } = this.#limits
+    const { frames, fullSince, bytes } = this.#outbox
+    const time = this.#now()
+    if (frames !== this.#lastSentFrames) {
+      this.#lastSentFrames = frames
+      this.#lastSentAt = time
     }
-    if (limits.stallMs > 0 && outbox.fullSince !== undefined && time - outbox.fullSince >= limits.stallMs) {
-      finish({ code: 'stalled', message: `${name} accepted no bytes for ${limits.stallMs} ms` })
-    } else if (limits.silenceMs > 0 && !paused && time - lastReceivedAt >= limits.silenceMs) {
-      finish({ code: 'silent', message: `${name} was silent for ${limits.silenceMs} ms` })
-    } else if (limits.keepaliveMs > 0 && time - lastSentAt >= limits.keepaliveMs && outbox.bytes === 0) {
-      push(frameKind.ping)
+    if (stallMs > 0 && fullSince !== undefined && time - fullSince >= stallMs) {
+      this.#finish({ code: 'stalled', message: `${this.#name} accepted no bytes for ${stallMs} ms` })
+    } else if (silenceMs > 0 && !this.#paused && time - this.#lastReceivedAt >= silenceMs) {
+      this.#finish({ code: 'silent', message: `${this.#name} was silent for ${silenceMs} ms` })
+    } else if (keepaliveMs > 0 && time - this.#lastSentAt >= keepaliveMs && bytes === 0) {
+      this.#push(frameKind.ping)
     }
   }
 
-  function breakOff(wrong: ProtocolFault): void {
-    finish({ code: 'protocol', message: `${name} broke the protocol: ${wrong.code}, ${wrong.detail}` })
+  #failProtocol(wrong: ProtocolFault): void {
+    this.#finish({ code: 'protocol', message: `${this.#name} broke the protocol: ${wrong.code}, ${wrong.detail}` })
   }
 
   /** Ends the channel. All shutdown paths go through this function. */
-  function finish(reason: ChannelEnd): void {
-    if (end !== undefined) return
-    end = reason
-    clearInterval(heartbeat)
-    outgoing.failAll(reason.message)
-    incoming.abandonAll()
-    share?.close()
-    outbox.clear()
-    onQuiet?.()
+  #finish(reason: ChannelEnd): void {
+    if (this.#end !== undefined) return
+    this.#end = reason
+    clearInterval(this.#heartbeat)
+    this.#outgoing.failAll(reason.message)
+    this.#incoming.abandonAll()
+    this.#share?.close()
+    this.#outbox.clear()
+    this.#onQuiet?.()
     const orderly = reason.code === 'closed' || reason.code === 'goodbye'
     // Do not await the transport's `close`: a failure would only mean that the other end has already disconnected.
-    if (orderly) transport.close().catch(() => transport.abort(new Error(reason.message)))
-    else transport.abort(new Error(reason.message))
-    ended.resolve(reason)
+    if (orderly) this.#transport.close().catch(() => this.#transport.abort(new Error(reason.message)))
+    else this.#transport.abort(new Error(reason.message))
+    this.#ended.resolve(reason)
   }
 
-  function onTransportEnd(error?: Error): void {
-    if (receivedGoodbye !== undefined) {
-      finish({
+  #onTransportEnd(error?: Error): void {
+    if (this.#receivedGoodbye !== undefined) {
+      this.#finish({
         code: 'goodbye',
-        message: `${name} closed the connection: ${receivedGoodbye.message}`,
-        goodbye: receivedGoodbye
+        message: `${this.#name} closed the connection: ${this.#receivedGoodbye.message}`,
+        goodbye: this.#receivedGoodbye
       })
-    } else if (closing !== undefined) {
-      finish({ code: 'closed', message: 'the connection was closed here' })
+    } else if (this.#closing !== undefined) {
+      this.#finish({ code: 'closed', message: 'the connection was closed here' })
     } else {
       const why = error === undefined ? 'it ended without a goodbye' : messageOf(error)
-      finish({ code: 'broken', message: `the connection to ${name} broke: ${why}` })
+      this.#finish({ code: 'broken', message: `the connection to ${this.#name} broke: ${why}` })
     }
   }
 
-  async function closeNow(goodbye: Goodbye, waitMs: number): Promise<void> {
-    incoming.refuseAll('the connection is closing')
-    push(frameKind.goodbye, encodeGoodbye(goodbye))
-    if (waitMs > 0 && (outgoing.size > 0 || incoming.size > 0)) await atMost(waitMs, quiet => (onQuiet = quiet))
-    await atMost(limits.closeMs, sent => void outbox.idle().then(sent))
-    finish({ code: 'closed', message: `the connection was closed here: ${goodbye.message}` })
+  async #closeNow(goodbye: Goodbye, waitMs: number): Promise<void> {
+    this.#incoming.refuseAll('the connection is closing')
+    this.#push(frameKind.goodbye, encodeGoodbye(goodbye))
+    if (waitMs > 0 && (this.#outgoing.size > 0 || this.#incoming.size > 0))
+      await atMost(waitMs, quiet => (this.#onQuiet = quiet))
+    await atMost(this.#limits.closeMs, sent => void this.#outbox.idle().then(sent))
+    this.#finish({ code: 'closed', message: `the connection was closed here: ${goodbye.message}` })
   }
 
-  function refuse(goodbye: Goodbye): Promise<void> {
-    closing ??= closeNow(goodbye, 0).then(() => undefined)
-    return closing
-  }
-
-  transport.listen({
-    data(chunk) {
-      lastReceivedAt = now()
-      bytesReceived += chunk.byteLength
-      if (end !== undefined) return
-      const wrong = decoder.push(chunk)
-      if (wrong !== undefined) breakOff(wrong)
-      adjustReading()
-    },
-    drain: () => outbox.drained(),
-    end: onTransportEnd
-  })
-
-  return {
-    request(header, body, options) {
-      if (end !== undefined || closing !== undefined || receivedGoodbye !== undefined) {
-        const why = end?.message ?? `the connection to ${name} is closing`
-        return Promise.reject(new CallError('Unreachable', { message: why }))
-      }
-      return outgoing.request(header, body, options?.signal)
-    },
-    sendHello: payload => push(frameKind.hello, payload),
-    get open() {
-      return end === undefined && closing === undefined && receivedGoodbye === undefined
-    },
-    closed: ended.promise,
-    counters: () => ({
-      framesSent: outbox.frames,
-      framesReceived,
-      bytesSent: outbox.bytesSent,
-      bytesReceived,
-      sends: outbox.sends,
-      pending: outgoing.size,
-      serving: incoming.size,
-      bytesQueued: outbox.bytes
-    }),
-    close(goodbye = { code: 'Closing', message: 'the connection is no longer needed' }) {
-      closing ??= closeNow(goodbye, limits.closeMs)
-      return closing
-    },
-    abort: reason => finish({ code: 'broken', message: reason })
+  #refuse(goodbye: Goodbye): Promise<void> {
+    this.#closing ??= this.#closeNow(goodbye, 0).then(() => undefined)
+    return this.#closing
   }
 }
 
@@ -313,5 +328,4 @@ function atMost(ms: number, start: (done: () => void) => void): Promise<void> {
   })
 }
 
-const nothing = new Uint8Array(0)
 const pingBytesMax = 64

@@ -1,47 +1,43 @@
-export interface Deadlines {
-  /** Call this after adding an entry that expires at `at`. */
-  watch(at: number): void
-  stop(): void
-}
-
 /**
  * Watches the deadlines of all entries of a map with a single timer. The timer is set to the earliest deadline, and the map is searched
  * only when it fires. One timer per call would be wasteful, because most calls are answered long before their deadline.
  */
-export function createDeadlines<T extends { readonly deadline: number }>(init: {
-  readonly entries: Iterable<[number, T]>
-  readonly now: () => number
-  readonly onExpired: (id: number, entry: T) => void
-}): Deadlines {
-  const { entries, now, onExpired } = init
-  let next = Infinity
-  let timer: NodeJS.Timeout | undefined
+export class Deadlines<T extends { readonly deadline: number }> {
+  readonly #entries: Iterable<[number, T]>
+  readonly #now: () => number
+  readonly #onExpired: (id: number, entry: T) => void
+  #next = Infinity
+  #timer: NodeJS.Timeout | undefined
 
-  function watch(at: number): void {
-    if (at >= next) return
-    next = at
-    clearTimeout(timer)
-    timer = setTimeout(expire, Math.min(Math.max(at - now(), 0), timerMsMax))
-    timer.unref()
+  constructor(entries: Iterable<[number, T]>, now: () => number, onExpired: (id: number, entry: T) => void) {
+    this.#entries = entries
+    this.#now = now
+    this.#onExpired = onExpired
   }
 
-  function expire(): void {
-    const time = now()
-    next = Infinity
+  /** Call this after adding an entry that expires at `at`. */
+  watch(at: number): void {
+    if (at >= this.#next) return
+    this.#next = at
+    clearTimeout(this.#timer)
+    this.#timer = setTimeout(() => this.#expire(), Math.min(Math.max(at - this.#now(), 0), timerMsMax))
+    this.#timer.unref()
+  }
+
+  stop(): void {
+    clearTimeout(this.#timer)
+    this.#next = -Infinity
+  }
+
+  #expire(): void {
+    const time = this.#now()
+    this.#next = Infinity
     let earliest = Infinity
-    for (const [id, entry] of entries) {
-      if (entry.deadline <= time) onExpired(id, entry)
+    for (const [id, entry] of this.#entries) {
+      if (entry.deadline <= time) this.#onExpired(id, entry)
       else if (entry.deadline < earliest) earliest = entry.deadline
     }
-    watch(earliest)
-  }
-
-  return {
-    watch,
-    stop() {
-      clearTimeout(timer)
-      next = -Infinity
-    }
+    this.watch(earliest)
   }
 }
 

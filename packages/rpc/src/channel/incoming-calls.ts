@@ -1,36 +1,15 @@
 import { CallError, messageOf, InFlightMap } from '@instar/core'
 import { callHeaderBytesMax, decodeCallHeader, type CallHeader } from '../call/call-header.js'
 import { encodeFailure } from '../call/failure.js'
-import {
-  frameHeadBytes,
-  frameKind,
-  writeFrameHead,
-  type Frame,
-  type FrameKind,
-  type ProtocolFault
-} from '../frame/frame.js'
+import { frameKind, type Frame, type ProtocolFault } from '../frame/frame.js'
 import type { CallHandler, Cancellation, IncomingCall } from './call-handler.js'
-import { createDeadlines } from './deadlines.js'
+import { Deadlines } from './deadlines.js'
 import type { CallerShare } from './caller-quotas.js'
 import type { ChannelLimits } from './limits.js'
 import type { Outbox } from './outbox.js'
 import { nameOf } from './outgoing-calls.js'
 
-export interface IncomingCalls {
-  /** Starts a call, or refuses it. Returns a fault if the frame is malformed. */
-  onCall(frame: Frame): ProtocolFault | undefined
-  onCancel(id: number): void
-  /** Refuses all further calls. Running calls continue. */
-  refuseAll(why: string): void
-  /** Aborts all running calls, because the channel has ended. */
-  abandonAll(): void
-  readonly size: number
-  /** Bytes of the arguments of all running calls. */
-  readonly bytes: number
-}
-
-/** Runs incoming calls, at most `servingMax` concurrently. Each call has its own deadline and abort signal. */
-export function createIncomingCalls(init: {
+interface IncomingCallsInit {
   readonly outbox: Outbox
   readonly limits: ChannelLimits
   /** This channel's part of the caller's quota. Absent if the process sets no quotas. */
@@ -39,33 +18,68 @@ export function createIncomingCalls(init: {
   readonly isLocal: boolean
   readonly now: () => number
   readonly onSettled: () => void
-}): IncomingCalls {
-  const { outbox, limits, share, handler, isLocal, now, onSettled } = init
-  const running = new InFlightMap<number, RunningCall>()
-  const deadlines = createDeadlines<RunningCall>({ entries: running, now, onExpired: expire })
-  /** The number of calls whose caller no longer waits, but whose handler still runs. They count towards `servingMax`. */
-  let abandoned = 0
-  let bytes = 0
-  let refusal: string | undefined
+}
 
-  function onCall(frame: Frame): ProtocolFault | undefined {
+/** Runs incoming calls, at most `servingMax` concurrently. Each call has its own deadline and abort signal. */
+export class IncomingCalls {
+  readonly #init: IncomingCallsInit
+  readonly #running = new InFlightMap<number, RunningCall>()
+  readonly #deadlines: Deadlines<RunningCall>
+  /** The number of calls whose caller no longer waits, but whose handler still runs. They count towards `servingMax`. */
+  #abandoned = 0
+  #bytes = 0
+  #refusal: string | undefined
+
+  constructor(init: IncomingCallsInit) {
+    this.#init = init
+    this.#deadlines = new Deadlines(this.#running, init.now, (id, call) => this.#expire(id, call))
+  }
+
+  get size(): number {
+    return this.#running.size
+  }
+
+  /** Bytes of the arguments of all running calls. */
+  get bytes(): number {
+    return this.#bytes
+  }
+
+  /** Starts a call, or refuses it. Returns a fault if the frame is malformed. */
+  onCall(frame: Frame): ProtocolFault | undefined {
     const { id, payload } = frame
     const headerBytes = ((payload[0] ?? 0) << 8) | (payload[1] ?? 0)
     if (payload.byteLength < 2 + headerBytes || headerBytes > callHeaderBytesMax) {
       return { code: 'BadCallHeader', detail: 'the header of a call is cut short or too long' }
     }
-    const decoded = decodeCallHeader(payload.subarray(2, 2 + headerBytes), isLocal)
+    const decoded = decodeCallHeader(payload.subarray(2, 2 + headerBytes), this.#init.isLocal)
     if (decoded.verdict !== 'accept') return decoded
-    if (running.get(id) !== undefined) return { code: 'DuplicateCall', detail: `call ${id} is running already` }
+    if (this.#running.get(id) !== undefined) return { code: 'DuplicateCall', detail: `call ${id} is running already` }
     const header = decoded.value
-    const refused = refuse(header)
-    if (refused === undefined) run(id, header, ownBytes(payload, 2 + headerBytes))
-    else sendFailure(id, refused)
+    const refused = this.#refuse(header)
+    if (refused === undefined) this.#run(id, header, ownBytes(payload, 2 + headerBytes))
+    else this.#sendFailure(id, refused)
     return undefined
   }
 
-  function refuse(header: CallHeader): CallError | undefined {
-    if (refusal !== undefined) return new CallError('Unreachable', { message: refusal })
+  onCancel(id: number): void {
+    const call = this.#running.get(id)
+    if (call !== undefined) this.#abandon(id, call, 'the caller no longer waits')
+  }
+
+  /** Refuses all further calls. Running calls continue. */
+  refuseAll(why: string): void {
+    this.#refusal = why
+  }
+
+  /** Aborts all running calls, because the channel has ended. */
+  abandonAll(): void {
+    this.#deadlines.stop()
+    for (const [id, call] of this.#running) this.#abandon(id, call, 'the connection to the caller has ended')
+  }
+
+  #refuse(header: CallHeader): CallError | undefined {
+    const { handler, limits, share } = this.#init
+    if (this.#refusal !== undefined) return new CallError('Unreachable', { message: this.#refusal })
     if (handler === undefined) {
       return new CallError('UnknownMethod', { message: 'this end of the connection answers no calls' })
     }
@@ -74,7 +88,7 @@ export function createIncomingCalls(init: {
         message: `the deadline of ${nameOf(header)} passed before it arrived`
       })
     }
-    if (running.size + abandoned >= limits.servingMax || share?.begin() === false) {
+    if (this.#running.size + this.#abandoned >= limits.servingMax || share?.begin() === false) {
       return new CallError('Busy', {
         message: `too many calls of this caller are running, at most ${limits.servingMax} may`,
         retryAfterMs: 50
@@ -83,11 +97,12 @@ export function createIncomingCalls(init: {
     return undefined
   }
 
-  function run(id: number, header: CallHeader, body: Uint8Array): void {
+  #run(id: number, header: CallHeader, body: Uint8Array): void {
+    const { now, handler } = this.#init
     const call = new RunningCall(header, now() + header.remainingMs, now)
-    running.set(id, call)
-    bytes += body.byteLength
-    deadlines.watch(call.deadline)
+    this.#running.set(id, call)
+    this.#bytes += body.byteLength
+    this.#deadlines.watch(call.deadline)
     // The cast is safe, because `refuse` has checked that there is a handler.
     let result: Promise<Uint8Array>
     try {
@@ -96,72 +111,46 @@ export function createIncomingCalls(init: {
       result = Promise.reject(thrown instanceof Error ? thrown : new Error(messageOf(thrown)))
     }
     result.then(
-      value => finish(id, call, body, value, undefined),
-      (thrown: unknown) => finish(id, call, body, undefined, toCallError(thrown, header))
+      value => this.#finish(id, call, body, value, undefined),
+      (thrown: unknown) => this.#finish(id, call, body, undefined, toCallError(thrown, header))
     )
   }
 
-  function finish(
+  #finish(
     id: number,
     call: RunningCall,
     body: Uint8Array,
     value: Uint8Array | undefined,
     error: CallError | undefined
   ): void {
-    bytes -= body.byteLength
+    const { share, limits, outbox, onSettled } = this.#init
+    this.#bytes -= body.byteLength
     share?.ended()
-    if (running.get(id) === call) {
-      running.delete(id)
-      if (value === undefined) sendFailure(id, error as CallError)
-      else if (value.byteLength > limits.frameBytesMax) sendFailure(id, tooLarge(call.header, value))
-      else sendFrame(frameKind.reply, id, value)
+    if (this.#running.get(id) === call) {
+      this.#running.delete(id)
+      if (value === undefined) this.#sendFailure(id, error as CallError)
+      else if (value.byteLength > limits.frameBytesMax) this.#sendFailure(id, tooLarge(call.header, value))
+      else outbox.pushFrame(frameKind.reply, id, value)
     } else {
-      abandoned--
+      this.#abandoned--
     }
     onSettled()
   }
 
-  function expire(id: number, call: RunningCall): void {
+  #expire(id: number, call: RunningCall): void {
     const message = `${nameOf(call.header)} took longer than its deadline`
-    abandon(id, call, message)
-    sendFailure(id, new CallError('DeadlineExceeded', { message, executed: 'unknown' }))
+    this.#abandon(id, call, message)
+    this.#sendFailure(id, new CallError('DeadlineExceeded', { message, executed: 'unknown' }))
   }
 
-  function abandon(id: number, call: RunningCall, why: string): void {
-    running.delete(id)
-    abandoned++
+  #abandon(id: number, call: RunningCall, why: string): void {
+    this.#running.delete(id)
+    this.#abandoned++
     call.abort(why)
   }
 
-  function sendFailure(id: number, error: CallError): void {
-    sendFrame(frameKind.failure, id, encodeFailure(error))
-  }
-
-  function sendFrame(kind: FrameKind, id: number, payload: Uint8Array): void {
-    const head = new Uint8Array(frameHeadBytes)
-    writeFrameHead(head, 0, kind, id, payload.byteLength)
-    outbox.push(head, payload)
-  }
-
-  return {
-    onCall,
-    onCancel(id) {
-      const call = running.get(id)
-      if (call !== undefined) abandon(id, call, 'the caller no longer waits')
-    },
-    refuseAll(why) {
-      refusal = why
-    },
-    abandonAll() {
-      deadlines.stop()
-      for (const [id, call] of running) abandon(id, call, 'the connection to the caller has ended')
-    },
-    get size() {
-      return running.size
-    },
-    get bytes() {
-      return bytes
-    }
+  #sendFailure(id: number, error: CallError): void {
+    this.#init.outbox.pushFrame(frameKind.failure, id, encodeFailure(error))
   }
 }
 

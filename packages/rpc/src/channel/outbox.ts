@@ -1,3 +1,4 @@
+import { frameHeadBytes, writeFrameHead, type FrameKind } from '../frame/frame.js'
 import type { FrameTransport } from '../transport/frame-transport.js'
 
 export interface OutgoingFrame {
@@ -5,24 +6,6 @@ export interface OutgoingFrame {
   body: Uint8Array | undefined
   /** `queued` means that no byte of the frame has been sent, so that it can still be dropped. */
   state: 'queued' | 'sent' | 'dropped'
-}
-
-export interface Outbox {
-  /** Queues a frame. All frames of one tick of the event loop are sent together. Do not change `body` afterwards. */
-  push(head: Uint8Array, body?: Uint8Array): OutgoingFrame
-  /** Removes a frame from the queue. Returns false if a part of it has been sent already. */
-  drop(frame: OutgoingFrame): boolean
-  /** Call this when the transport accepts bytes again. */
-  drained(): void
-  /** Resolves when everything queued has been handed to the transport, or the outbox was cleared. */
-  idle(): Promise<void>
-  clear(): void
-  readonly bytes: number
-  /** The time at which the transport became full. Undefined if it accepts bytes. */
-  readonly fullSince: number | undefined
-  readonly sends: number
-  readonly frames: number
-  readonly bytesSent: number
 }
 
 export interface OutboxInit {
@@ -38,132 +21,137 @@ export interface OutboxInit {
  * Creates the queue of outgoing frames. Each write has a fixed overhead, so the frames of one event-loop tick are batched, up to
  * `sendBytes`. Longer frames are split, so that they do not block the connection's other streams.
  */
-export function createOutbox(init: OutboxInit): Outbox {
-  const { transport, sendBytes, now } = init
-  let queue: OutgoingFrame[] = []
-  let first = 0
+export class Outbox {
+  bytes = 0
+  /** The time at which the transport became full. Undefined if it accepts bytes. */
+  fullSince: number | undefined
+  sends = 0
+  frames = 0
+  bytesSent = 0
+  readonly #init: OutboxInit
+  #queue: OutgoingFrame[] = []
+  #first = 0
   /** How many bytes of the first queued frame have already been sent. */
-  let offset = 0
-  let bytes = 0
-  let scheduled = false
-  let fullSince: number | undefined
-  let sends = 0
-  let frames = 0
-  let bytesSent = 0
-  let waiting: Array<() => void> = []
+  #offset = 0
+  #scheduled = false
+  #waiting: Array<() => void> = []
 
-  function schedule(): void {
-    if (scheduled || fullSince !== undefined) return
-    scheduled = true
-    // If many calls are running, batch the frames of this event-loop tick. Otherwise send immediately.
-    if (init.isBusy()) setImmediate(flush)
-    else queueMicrotask(flush)
+  constructor(init: OutboxInit) {
+    this.#init = init
   }
 
-  function flush(): void {
-    scheduled = false
-    while (bytes > 0 && fullSince === undefined) {
-      const total = Math.min(bytes, sendBytes)
-      const batch = takeBatch(total)
-      sends++
-      bytesSent += total
-      if (!transport.send(batch)) fullSince = now()
+  /** Queues a frame. All frames of one tick of the event loop are sent together. Do not change `body` afterwards. */
+  push(head: Uint8Array, body?: Uint8Array): OutgoingFrame {
+    const frame: OutgoingFrame = { head, body, state: 'queued' }
+    this.#queue.push(frame)
+    this.bytes += head.byteLength + (body?.byteLength ?? 0)
+    this.#schedule()
+    return frame
+  }
+
+  /** Like `push`, but writes the head of the frame. */
+  pushFrame(kind: FrameKind, id: number, payload?: Uint8Array): void {
+    const head = new Uint8Array(frameHeadBytes)
+    writeFrameHead(head, 0, kind, id, payload?.byteLength ?? 0)
+    this.push(head, payload)
+  }
+
+  /** Removes a frame from the queue. Returns false if a part of it has been sent already. */
+  drop(frame: OutgoingFrame): boolean {
+    if (frame.state !== 'queued') return false
+    this.bytes -= frame.head.byteLength + (frame.body?.byteLength ?? 0)
+    frame.state = 'dropped'
+    frame.head = nothing
+    frame.body = undefined
+    return true
+  }
+
+  /** Call this when the transport accepts bytes again. */
+  drained(): void {
+    if (this.fullSince === undefined) return
+    this.fullSince = undefined
+    this.#flush()
+  }
+
+  /** Resolves when everything queued has been handed to the transport, or the outbox was cleared. */
+  idle(): Promise<void> {
+    return this.bytes === 0 ? Promise.resolve() : new Promise(resolve => this.#waiting.push(resolve))
+  }
+
+  clear(): void {
+    for (let i = this.#first; i < this.#queue.length; i++) {
+      const frame = this.#queue[i] as OutgoingFrame
+      if (frame.state === 'queued') frame.state = 'dropped'
     }
-    if (bytes === 0 && waiting.length > 0) {
-      const done = waiting
-      waiting = []
+    this.#queue = []
+    this.#first = 0
+    this.#offset = 0
+    this.bytes = 0
+    this.#flush()
+  }
+
+  #schedule(): void {
+    if (this.#scheduled || this.fullSince !== undefined) return
+    this.#scheduled = true
+    // If many calls are running, batch the frames of this event-loop tick. Otherwise send immediately.
+    if (this.#init.isBusy()) setImmediate(this.#flush)
+    else queueMicrotask(this.#flush)
+  }
+
+  // An arrow function, so that scheduling a flush allocates nothing.
+  readonly #flush = (): void => {
+    const { sendBytes, transport, now } = this.#init
+    this.#scheduled = false
+    while (this.bytes > 0 && this.fullSince === undefined) {
+      const total = Math.min(this.bytes, sendBytes)
+      const batch = this.#takeBatch(total)
+      this.sends++
+      this.bytesSent += total
+      if (!transport.send(batch)) this.fullSince = now()
+    }
+    if (this.bytes === 0 && this.#waiting.length > 0) {
+      const done = this.#waiting
+      this.#waiting = []
       for (const resolve of done) resolve()
     }
-    init.onFlushed()
+    this.#init.onFlushed()
   }
 
-  function takeBatch(total: number): readonly Uint8Array[] {
+  #takeBatch(total: number): readonly Uint8Array[] {
     const batch = new Batch()
     let taken = 0
     while (taken < total) {
-      const frame = queue[first] as OutgoingFrame
+      const frame = this.#queue[this.#first] as OutgoingFrame
       if (frame.state === 'queued') {
         frame.state = 'sent'
-        frames++
+        this.frames++
       }
       const { head, body } = frame
       const length = head.byteLength + (body?.byteLength ?? 0)
-      const end = Math.min(length, offset + total - taken)
-      if (offset < head.byteLength) batch.add(head, offset, Math.min(end, head.byteLength))
+      const end = Math.min(length, this.#offset + total - taken)
+      if (this.#offset < head.byteLength) batch.add(head, this.#offset, Math.min(end, head.byteLength))
       if (body !== undefined && end > head.byteLength) {
-        batch.add(body, Math.max(0, offset - head.byteLength), end - head.byteLength)
+        batch.add(body, Math.max(0, this.#offset - head.byteLength), end - head.byteLength)
       }
-      taken += end - offset
-      offset = end
-      if (offset === length) {
-        first++
-        offset = 0
+      taken += end - this.#offset
+      this.#offset = end
+      if (this.#offset === length) {
+        this.#first++
+        this.#offset = 0
       }
     }
-    bytes -= total
-    forgetSent()
+    this.bytes -= total
+    this.#forgetSent()
     return batch.pieces()
   }
 
-  function forgetSent(): void {
-    if (first === queue.length) {
-      queue = []
-      first = 0
-    } else if (first > 1024) {
-      queue = queue.slice(first)
-      first = 0
-    }
-  }
-
-  return {
-    push(head, body) {
-      const frame: OutgoingFrame = { head, body, state: 'queued' }
-      queue.push(frame)
-      bytes += head.byteLength + (body?.byteLength ?? 0)
-      schedule()
-      return frame
-    },
-    drop(frame) {
-      if (frame.state !== 'queued') return false
-      bytes -= frame.head.byteLength + (frame.body?.byteLength ?? 0)
-      frame.state = 'dropped'
-      frame.head = nothing
-      frame.body = undefined
-      return true
-    },
-    drained() {
-      if (fullSince === undefined) return
-      fullSince = undefined
-      flush()
-    },
-    idle() {
-      return bytes === 0 ? Promise.resolve() : new Promise(resolve => waiting.push(resolve))
-    },
-    clear() {
-      for (let i = first; i < queue.length; i++) {
-        const frame = queue[i] as OutgoingFrame
-        if (frame.state === 'queued') frame.state = 'dropped'
-      }
-      queue = []
-      first = 0
-      offset = 0
-      bytes = 0
-      flush()
-    },
-    get bytes() {
-      return bytes
-    },
-    get fullSince() {
-      return fullSince
-    },
-    get sends() {
-      return sends
-    },
-    get frames() {
-      return frames
-    },
-    get bytesSent() {
-      return bytesSent
+  #forgetSent(): void {
+    if (this.#first === this.#queue.length) {
+      this.#queue = []
+      this.#first = 0
+    } else if (this.#first > 1024) {
+      this.#queue = this.#queue.slice(this.#first)
+      this.#first = 0
     }
   }
 }

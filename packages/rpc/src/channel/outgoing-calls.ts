@@ -3,7 +3,7 @@ import { callHeaderBytesMax, writeCallHeader, type CallHeader } from '../call/ca
 import { decodeFailure } from '../call/failure.js'
 import { frameHeadBytes, frameKind, writeFrameHead } from '../frame/frame.js'
 import type { Cancellation } from './call-handler.js'
-import { createDeadlines } from './deadlines.js'
+import { Deadlines } from './deadlines.js'
 import type { ChannelLimits } from './limits.js'
 import type { Outbox, OutgoingFrame } from './outbox.js'
 
@@ -16,59 +16,84 @@ interface Pending {
   readonly stopListening: (() => void) | undefined
 }
 
-export interface OutgoingCalls {
-  request(header: CallHeader, body: Uint8Array, signal: Cancellation | undefined): Promise<Uint8Array>
-  onReply(id: number, payload: Uint8Array): void
-  onFailure(id: number, payload: Uint8Array): void
-  /** Fails all pending calls with `Unreachable`, because the channel has ended. */
-  failAll(why: string): void
-  readonly size: number
-}
-
-/** Sends outgoing calls and matches answers to calls by frame id. */
-export function createOutgoingCalls(init: {
+interface OutgoingCallsInit {
   readonly outbox: Outbox
   readonly limits: ChannelLimits
   readonly now: () => number
   readonly onSettled: () => void
-}): OutgoingCalls {
-  const { outbox, limits, now, onSettled } = init
-  const pending = new InFlightMap<number, Pending>()
-  const deadlines = createDeadlines<Pending>({
-    entries: pending,
-    now,
-    onExpired: (id, call) =>
-      giveUp(id, call, `no answer to ${nameOf(call.header)} within ${call.header.remainingMs} ms`)
-  })
-  let lastId = 0
+}
 
-  function request(header: CallHeader, body: Uint8Array, signal: Cancellation | undefined): Promise<Uint8Array> {
+/** Sends outgoing calls and matches answers to calls by frame id. */
+export class OutgoingCalls {
+  readonly #init: OutgoingCallsInit
+  readonly #pending = new InFlightMap<number, Pending>()
+  readonly #deadlines: Deadlines<Pending>
+  #lastId = 0
+
+  constructor(init: OutgoingCallsInit) {
+    this.#init = init
+    this.#deadlines = new Deadlines(this.#pending, init.now, (id, call) =>
+      this.#giveUp(id, call, `no answer to ${nameOf(call.header)} within ${call.header.remainingMs} ms`)
+    )
+  }
+
+  get size(): number {
+    return this.#pending.size
+  }
+
+  request(header: CallHeader, body: Uint8Array, signal: Cancellation | undefined): Promise<Uint8Array> {
     return new Promise((resolve, reject) => {
-      const refusal = refuse(header, body, signal)
+      const refusal = this.#refuse(header, body, signal)
       if (refusal !== undefined) {
         reject(refusal)
         return
       }
-      const id = nextId()
-      const deadline = now() + header.remainingMs
+      const id = this.#nextId()
+      const deadline = this.#init.now() + header.remainingMs
       const onAbort = (): void => {
-        const call = pending.get(id)
-        if (call !== undefined) giveUp(id, call, `the caller of ${nameOf(header)} no longer waits`)
+        const call = this.#pending.get(id)
+        if (call !== undefined) this.#giveUp(id, call, `the caller of ${nameOf(header)} no longer waits`)
       }
       signal?.addEventListener('abort', onAbort, { once: true })
-      pending.set(id, {
+      this.#pending.set(id, {
         header,
-        frame: pushCall(id, header, body),
+        frame: this.#pushCall(id, header, body),
         deadline,
         resolve,
         reject,
         stopListening: signal && (() => signal.removeEventListener('abort', onAbort))
       })
-      deadlines.watch(deadline)
+      this.#deadlines.watch(deadline)
     })
   }
 
-  function refuse(header: CallHeader, body: Uint8Array, signal: Cancellation | undefined): CallError | undefined {
+  // Ignore a reply with an unknown id: it is a late answer to an abandoned call.
+  onReply(id: number, payload: Uint8Array): void {
+    const call = this.#pending.get(id)
+    if (call === undefined) return
+    this.#settle(id, call)
+    call.resolve(payload)
+  }
+
+  onFailure(id: number, payload: Uint8Array): void {
+    const call = this.#pending.get(id)
+    if (call === undefined) return
+    this.#settle(id, call)
+    call.reject(decodeFailure(payload))
+  }
+
+  /** Fails all pending calls with `Unreachable`, because the channel has ended. */
+  failAll(why: string): void {
+    this.#deadlines.stop()
+    for (const [id, call] of this.#pending) {
+      const executed = this.#init.outbox.drop(call.frame) ? 'no' : 'unknown'
+      this.#settle(id, call)
+      call.reject(new CallError('Unreachable', { message: `${nameOf(call.header)}: ${why}`, executed }))
+    }
+  }
+
+  #refuse(header: CallHeader, body: Uint8Array, signal: Cancellation | undefined): CallError | undefined {
+    const { limits, outbox } = this.#init
     if (signal?.aborted === true || header.remainingMs <= 0) {
       return new CallError('DeadlineExceeded', {
         message: `the deadline of ${nameOf(header)} passed before it was sent`
@@ -79,7 +104,7 @@ export function createOutgoingCalls(init: {
         message: `the arguments of ${nameOf(header)} are too large: ${body.byteLength} bytes`
       })
     }
-    if (pending.size >= limits.pendingMax || outbox.bytes > limits.queuedBytesMax) {
+    if (this.#pending.size >= limits.pendingMax || outbox.bytes > limits.queuedBytesMax) {
       return new CallError('Busy', {
         message: `too many calls wait to be sent before ${nameOf(header)}`,
         retryAfterMs: 50
@@ -88,64 +113,32 @@ export function createOutgoingCalls(init: {
     return undefined
   }
 
-  function pushCall(id: number, header: CallHeader, body: Uint8Array): OutgoingFrame {
+  #pushCall(id: number, header: CallHeader, body: Uint8Array): OutgoingFrame {
     const end = writeCallHeader(scratch, headerAt, header)
     const headerBytes = end - headerAt
     scratch.writeUInt16BE(headerBytes, frameHeadBytes)
     writeFrameHead(scratch, 0, frameKind.call, id, 2 + headerBytes + body.byteLength)
-    return outbox.push(Buffer.from(scratch.subarray(0, end)), body)
+    return this.#init.outbox.push(Buffer.from(scratch.subarray(0, end)), body)
   }
 
-  function nextId(): number {
-    do lastId = (lastId % 0xffffffff) + 1
-    while (pending.get(lastId) !== undefined)
-    return lastId
+  #nextId(): number {
+    do this.#lastId = (this.#lastId % 0xffffffff) + 1
+    while (this.#pending.get(this.#lastId) !== undefined)
+    return this.#lastId
   }
 
   /** Stops waiting for the answer and sends a cancel frame. The other end may still have run the call. */
-  function giveUp(id: number, call: Pending, message: string): void {
-    const neverSent = outbox.drop(call.frame)
-    if (!neverSent) {
-      const head = new Uint8Array(frameHeadBytes)
-      writeFrameHead(head, 0, frameKind.cancel, id, 0)
-      outbox.push(head)
-    }
-    settle(id, call)
+  #giveUp(id: number, call: Pending, message: string): void {
+    const neverSent = this.#init.outbox.drop(call.frame)
+    if (!neverSent) this.#init.outbox.pushFrame(frameKind.cancel, id)
+    this.#settle(id, call)
     call.reject(new CallError('DeadlineExceeded', { message, executed: neverSent ? 'no' : 'unknown' }))
   }
 
-  function settle(id: number, call: Pending): void {
-    pending.delete(id)
+  #settle(id: number, call: Pending): void {
+    this.#pending.delete(id)
     call.stopListening?.()
-    onSettled()
-  }
-
-  return {
-    request,
-    // Ignore a reply with an unknown id: it is a late answer to an abandoned call.
-    onReply(id, payload) {
-      const call = pending.get(id)
-      if (call === undefined) return
-      settle(id, call)
-      call.resolve(payload)
-    },
-    onFailure(id, payload) {
-      const call = pending.get(id)
-      if (call === undefined) return
-      settle(id, call)
-      call.reject(decodeFailure(payload))
-    },
-    failAll(why) {
-      deadlines.stop()
-      for (const [id, call] of pending) {
-        const executed = outbox.drop(call.frame) ? 'no' : 'unknown'
-        settle(id, call)
-        call.reject(new CallError('Unreachable', { message: `${nameOf(call.header)}: ${why}`, executed }))
-      }
-    },
-    get size() {
-      return pending.size
-    }
+    this.#init.onSettled()
   }
 }
 

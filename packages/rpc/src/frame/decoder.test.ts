@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { createFrameDecoder } from './decoder.js'
+import { FrameDecoder } from './decoder.js'
 import { encodeFrame, frameHeadBytes, frameKind, type Frame } from './frame.js'
 
 const payloadBytesMax = 1024
@@ -8,7 +8,7 @@ const payloadBytesMax = 1024
 function decodeAll(chunks: Iterable<Uint8Array>): { frames: Frame[]; fault: unknown; buffered: number } {
   const frames: Frame[] = []
   const onFrame = (frame: Frame): void => void frames.push({ ...frame, payload: new Uint8Array(frame.payload) })
-  const decoder = createFrameDecoder({ payloadBytesMax, onFrame })
+  const decoder = new FrameDecoder(payloadBytesMax, onFrame)
   let fault: unknown
   for (const chunk of chunks) fault = decoder.push(chunk)
   return { frames, fault, buffered: decoder.buffered }
@@ -39,7 +39,7 @@ describe('the frame decoder', () => {
     const bytes = encodeFrame(frameKind.reply, 7, Buffer.from('answer'))
     const pieces = Object.assign([bytes.slice(0, 3), bytes.slice(3)], { byteLength: bytes.byteLength })
     const frames: Frame[] = []
-    createFrameDecoder({ payloadBytesMax, onFrame: each => frames.push(each) }).push(pieces)
+    new FrameDecoder(payloadBytesMax, each => frames.push(each)).push(pieces)
     expect(frames).toEqual([{ kind: frameKind.reply, id: 7, payload: new Uint8Array(Buffer.from('answer')) }])
   })
 

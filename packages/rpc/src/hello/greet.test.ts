@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { memoryTransportPair } from '../../test/memory-transport.js'
-import { createChannel } from '../channel/channel.js'
+import { Channel } from '../channel/channel.js'
 import { greet } from './greet.js'
 import { encodeHello, parseHello, type Hello } from './hello.js'
 
@@ -56,7 +56,7 @@ describe('a greeting', () => {
 
   it('refuses a call that arrives before the hello', async () => {
     const [a, b] = memoryTransportPair()
-    const rude = createChannel({ transport: a })
+    const rude = new Channel({ transport: a })
     void greet({ transport: b, hello, onCall: async (_, body) => body }).catch(() => undefined)
     await expect(rude.request(request, new Uint8Array(0))).rejects.toMatchObject({ code: 'UnknownVersion' })
     rude.abort('done')

@@ -1,6 +1,6 @@
-import { CallError, InstarError } from '@instar/core'
+import { defined, CallError, InstarError } from '@instar/core'
 import type { CallHandler } from '../channel/call-handler.js'
-import { createChannel, type Channel, type ChannelEnd, type ChannelInit } from '../channel/channel.js'
+import { Channel, type ChannelEnd, type ChannelInit } from '../channel/channel.js'
 import { encodeHello, parseHello, type Hello } from './hello.js'
 
 export interface GreetInit extends Omit<ChannelInit, 'onHello'> {
@@ -34,14 +34,15 @@ export async function greet(init: GreetInit): Promise<Greeted> {
   greeting.promise.catch(() => undefined)
   let greeted: { channel: Channel; hello: Hello; format: number } | undefined
 
-  const channel = createChannel({
+  const afterHello: CallHandler | undefined =
+    onCall &&
+    ((header, body, context) => {
+      if (greeted !== undefined) return onCall(header, body, context)
+      return Promise.reject(new CallError('UnknownVersion', { message: 'a call came before the hello' }))
+    })
+  const channel = new Channel({
     ...channelInit,
-    ...(onCall && {
-      onCall: (header, body, context) => {
-        if (greeted !== undefined) return onCall(header, body, context)
-        return Promise.reject(new CallError('UnknownVersion', { message: 'a call came before the hello' }))
-      }
-    }),
+    ...defined({ onCall: afterHello }),
     onHello(payload) {
       try {
         const hello = check(local, payload, name)

@@ -1,7 +1,7 @@
-import { CallError, type CallErrorCode } from '@instar/core'
+import { defined, CallError, type CallErrorCode } from '@instar/core'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { callWithRetry, createRetryCounters, type Attempt, type Numbering, type RetryInit } from './call-with-retry.js'
-import { createSession } from './session.js'
+import { Session } from './session.js'
 
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
@@ -9,7 +9,7 @@ afterEach(() => void vi.useRealTimers())
 /** Creates a session with a fake peer that hands out the session ids `1`, `2`, … */
 function numbered(): () => Numbering {
   let opened = 0
-  const numbering = { session: createSession(), open: () => Promise.resolve(String(++opened)) }
+  const numbering = { session: new Session(), open: () => Promise.resolve(String(++opened)) }
   return () => numbering
 }
 
@@ -36,7 +36,7 @@ async function run(
     const step = left.length > 1 ? left.shift() : left[0]
     const { code, executed = 'no', retryAfterMs } = step ?? {}
     if (code === undefined) return 'answer'
-    throw new CallError(code, { message: 'no', executed, ...(retryAfterMs !== undefined && { retryAfterMs }) })
+    throw new CallError(code, { message: 'no', executed, ...defined({ retryAfterMs }) })
   }
   const call = callWithRetry(send, { peers: () => ['one'], deadlineMs: 2000, random: () => 0, ...init }).catch(
     (error: unknown) => error

@@ -1,10 +1,10 @@
 import { expect, it } from 'vitest'
-import { createCallerSessions } from './caller-sessions.js'
+import { CallerSessions } from './caller-sessions.js'
 
 const open = (): Promise<string> => Promise.resolve('a name')
 
 it('uses one session for all commands to the same peer, and another session for another peer', () => {
-  const sessions = createCallerSessions()
+  const sessions = new CallerSessions()
   expect(sessions.of('a', 'command')).toBe(sessions.of('a', 'command'))
   expect(sessions.of('b', 'command')).not.toBe(sessions.of('a', 'command'))
 })
@@ -12,7 +12,7 @@ it('uses one session for all commands to the same peer, and another session for 
 it.each(['flow', undefined] as const)(
   'gives each running call of kind %s its own session, and reuses idle sessions',
   async kind => {
-    const sessions = createCallerSessions()
+    const sessions = new CallerSessions()
     const first = sessions.of('a', kind)
     const long = first.begin(open)
     const second = sessions.of('a', kind)

@@ -1,6 +1,6 @@
 import { CallError } from '@instar/core'
 import { describe, expect, it } from 'vitest'
-import { createSession, sessionInFlightMax, type OpenSession, type SessionRequest } from './session.js'
+import { Session, sessionInFlightMax, type OpenSession, type SessionRequest } from './session.js'
 
 /** Creates a fake peer that hands out the session ids `session 1`, `session 2`, … */
 function createPeer(): { readonly open: OpenSession; readonly names: string[] } {
@@ -18,7 +18,7 @@ const idOf = (request: SessionRequest) => request.id(false)
 
 describe('a session', () => {
   it('is opened once for all requests that begin at the same time', async () => {
-    const session = createSession()
+    const session = new Session()
     const { open, names } = createPeer()
     expect(session.tryBegin()).toBeUndefined()
     const requests = await Promise.all([session.begin(open), session.begin(open), session.begin(open)])
@@ -30,7 +30,7 @@ describe('a session', () => {
   })
 
   it('fails only the request that tried to open it, and the next request tries again', async () => {
-    const session = createSession()
+    const session = new Session()
     const { open } = createPeer()
     const broken = session.begin(() =>
       Promise.reject(new CallError('Unreachable', { message: 'the line broke', executed: 'unknown' }))
@@ -41,7 +41,7 @@ describe('a session', () => {
   })
 
   it('reports the lowest unanswered request when answers arrive out of order', async () => {
-    const session = createSession()
+    const session = new Session()
     const { open } = createPeer()
     const [a, b, c] = await Promise.all([session.begin(open), session.begin(open), session.begin(open)])
     b.end()
@@ -52,7 +52,7 @@ describe('a session', () => {
   })
 
   it('lets a request wait while 256 numbers are open, and starts it when the lowest is answered', async () => {
-    const session = createSession()
+    const session = new Session()
     const { open } = createPeer()
     const requests = [await session.begin(open)]
     for (let next = session.tryBegin(); next !== undefined; next = session.tryBegin()) requests.push(next)
@@ -65,7 +65,7 @@ describe('a session', () => {
   })
 
   it('removes a waiting request when its signal is aborted, and refuses requests if too many wait', async () => {
-    const session = createSession({ waitingMax: 1 })
+    const session = new Session({ waitingMax: 1 })
     const { open } = createPeer()
     void session.begin(() => new Promise(() => undefined))
     const abort = new AbortController()
@@ -76,7 +76,7 @@ describe('a session', () => {
   })
 
   it('gets a new name after the peer has forgotten the old one', async () => {
-    const session = createSession()
+    const session = new Session()
     const { open } = createPeer()
     const old = await session.begin(open)
     session.lost('session 1')
@@ -88,7 +88,7 @@ describe('a session', () => {
   })
 
   it('is idle if no request is in flight and it is not being opened', async () => {
-    const session = createSession()
+    const session = new Session()
     expect(session.isIdle).toBe(true)
     const beginning = session.begin(createPeer().open)
     expect(session.isIdle).toBe(false)

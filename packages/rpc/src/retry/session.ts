@@ -22,6 +22,8 @@ export interface SessionRequest {
 /** Asks the peer for a new session, without retries, and returns its name. @throws CallError */
 export type OpenSession = () => Promise<string>
 
+export const sessionInFlightMax = 256
+
 /**
  * Assigns sequence numbers to one caller's commands to one peer, so that a retried command runs only once (§12). At most 256 commands are
  * in flight, and further commands wait.
@@ -29,74 +31,90 @@ export type OpenSession = () => Promise<string>
  * The caller must open the session explicitly, and the peer refuses requests from unknown sessions. A command therefore cannot run twice
  * even if the peer has forgotten the session.
  */
-export interface Session {
+export class Session {
+  readonly #waitingMax: number
+  /**
+   * Callbacks that wake the queued requests. A callback receives a reserved sequence number, or undefined if the request must open the
+   * session first.
+   */
+  readonly #waiting = new Set<(request?: SessionRequest) => void>()
+  #numbers: Numbers | undefined
+  #isOpening = false
+
+  /** Creates a session. @param init.waitingMax maximum number of requests that can queue for a sequence number */
+  constructor({ waitingMax = 4096 }: { readonly waitingMax?: number } = {}) {
+    this.#waitingMax = waitingMax
+  }
+
+  /** True if no request is in flight or waiting. */
+  get isIdle(): boolean {
+    return !this.#isOpening && this.#waiting.size === 0 && (this.#numbers?.isIdle ?? true)
+  }
+
   /** Reserves a sequence number without waiting. Returns undefined if the session is full or not open. */
-  tryBegin(): SessionRequest | undefined
+  tryBegin(): SessionRequest | undefined {
+    return this.#waiting.size === 0 && this.#numbers?.hasRoom === true ? this.#reserve(this.#numbers) : undefined
+  }
+
   /**
    * Reserves a sequence number, waiting if the session is full. If the session is not open yet, one waiting request opens it.
    *
    * @throws CallError with `executed: no`: the error of `open`, DeadlineExceeded if the signal aborts, or Busy if too many requests wait
    */
-  begin(open: OpenSession, options?: { readonly signal?: AbortSignal }): Promise<SessionRequest>
-  /** Call this when the peer has forgotten the named session. The next request opens a new session. */
-  lost(name: string): void
-  /** True if no request is in flight or waiting. */
-  readonly isIdle: boolean
-}
-
-export const sessionInFlightMax = 256
-
-/** Creates a session. @param init.waitingMax maximum number of requests that can queue for a sequence number */
-export function createSession({ waitingMax = 4096 }: { readonly waitingMax?: number } = {}): Session {
-  /**
-   * Callbacks that wake the queued requests. A callback receives a reserved sequence number, or undefined if the request must open the
-   * session first.
-   */
-  const waiting = new Set<(request?: SessionRequest) => void>()
-  let numbers: Numbers | undefined
-  let isOpening = false
-
-  function tryBegin(): SessionRequest | undefined {
-    return waiting.size === 0 && numbers?.hasRoom === true ? begin(numbers) : undefined
+  async begin(open: OpenSession, { signal }: { readonly signal?: AbortSignal } = {}): Promise<SessionRequest> {
+    const request = this.tryBegin()
+    if (request !== undefined) return request
+    if (this.#numbers === undefined && !this.#isOpening) {
+      this.#isOpening = true
+      return this.#openBy(open)
+    }
+    return (await this.#waitForTurn(signal)) ?? this.#openBy(open)
   }
 
-  function begin(mine: Numbers): SessionRequest {
+  /** Call this when the peer has forgotten the named session. The next request opens a new session. */
+  lost(name: string): void {
+    if (this.#numbers?.name !== name) return
+    this.#numbers = undefined
+    this.#startWaiting()
+  }
+
+  #reserve(mine: Numbers): SessionRequest {
     const seq = mine.take()
     return {
       session: mine.name,
       id: isRepeat => ({ session: mine.name, seq, doneBelow: mine.doneBelow, isRepeat }),
-      end() {
-        if (mine.release(seq)) startWaiting()
+      end: () => {
+        if (mine.release(seq)) this.#startWaiting()
       }
     }
   }
 
-  function startWaiting(): void {
-    for (const next of waiting) {
-      if (isOpening || numbers?.hasRoom === false) return
-      waiting.delete(next)
-      isOpening = numbers === undefined
-      next(numbers && begin(numbers))
+  #startWaiting(): void {
+    for (const next of this.#waiting) {
+      if (this.#isOpening || this.#numbers?.hasRoom === false) return
+      this.#waiting.delete(next)
+      this.#isOpening = this.#numbers === undefined
+      next(this.#numbers && this.#reserve(this.#numbers))
     }
   }
 
-  async function openBy(open: OpenSession): Promise<SessionRequest> {
+  async #openBy(open: OpenSession): Promise<SessionRequest> {
     try {
-      numbers = new Numbers(await open())
-      return begin(numbers)
+      this.#numbers = new Numbers(await open())
+      return this.#reserve(this.#numbers)
     } catch (thrown) {
       // Report `executed: no`: the peer may have opened a session, but the command itself was never sent.
       if (thrown instanceof CallError) throw new CallError(thrown.code, { ...thrown.detail, executed: 'no' })
       throw new CallError('Failed', { message: `no session could be opened: ${messageOf(thrown)}` })
     } finally {
-      isOpening = false
-      startWaiting()
+      this.#isOpening = false
+      this.#startWaiting()
     }
   }
 
-  function waitForTurn(signal: AbortSignal | undefined): Promise<SessionRequest | undefined> {
-    if (waiting.size >= waitingMax) {
-      return Promise.reject(new CallError('Busy', { message: `${waitingMax} requests wait in this session` }))
+  #waitForTurn(signal: AbortSignal | undefined): Promise<SessionRequest | undefined> {
+    if (this.#waiting.size >= this.#waitingMax) {
+      return Promise.reject(new CallError('Busy', { message: `${this.#waitingMax} requests wait in this session` }))
     }
     return new Promise((resolve, reject) => {
       const start = (request?: SessionRequest): void => {
@@ -104,7 +122,7 @@ export function createSession({ waitingMax = 4096 }: { readonly waitingMax?: num
         resolve(request)
       }
       const onAbort = (): void => {
-        waiting.delete(start)
+        this.#waiting.delete(start)
         const message = 'the deadline passed while earlier requests of the session were not answered'
         reject(new CallError('DeadlineExceeded', { message }))
       }
@@ -113,29 +131,8 @@ export function createSession({ waitingMax = 4096 }: { readonly waitingMax?: num
         return
       }
       signal?.addEventListener('abort', onAbort, { once: true })
-      waiting.add(start)
+      this.#waiting.add(start)
     })
-  }
-
-  return {
-    tryBegin,
-    async begin(open, { signal } = {}) {
-      const request = tryBegin()
-      if (request !== undefined) return request
-      if (numbers === undefined && !isOpening) {
-        isOpening = true
-        return openBy(open)
-      }
-      return (await waitForTurn(signal)) ?? openBy(open)
-    },
-    lost(name) {
-      if (numbers?.name !== name) return
-      numbers = undefined
-      startWaiting()
-    },
-    get isIdle() {
-      return !isOpening && waiting.size === 0 && (numbers?.isIdle ?? true)
-    }
   }
 }
 

@@ -8,66 +8,74 @@ import type { FrameTransport, TransportEvents } from './frame-transport.js'
  * Uses a libp2p stream as a transport. For backpressure it calls `pause` and `resume`, which control the muxer's window updates. The
  * alternatives (`for await` and libp2p's byte-stream helpers) either lack backpressure or reset the stream if the reader is slow.
  */
-export function fromLibp2pStream(stream: Stream): FrameTransport {
-  let events: TransportEvents | undefined
-  let ended = false
+export class Libp2pTransport implements FrameTransport {
+  readonly #stream: Stream
+  #events: TransportEvents | undefined
+  #ended = false
 
-  function end(error?: Error): void {
-    if (ended) return
-    ended = true
-    events?.end(error)
+  constructor(stream: Stream) {
+    this.#stream = stream
   }
 
-  function onDrain(): void {
+  listen(listener: TransportEvents): void {
+    this.#events = listener
+    // Enlarge the read buffer. A paused stream can still receive a full muxer window, and an overflow would reset the stream.
+    this.#stream.maxReadBufferLength = Math.max(this.#stream.maxReadBufferLength, windowBytesMax)
+    this.#stream.addEventListener('message', event => this.#events?.data(event.data))
+    this.#stream.addEventListener('drain', () => this.#onDrain())
+    // The other end has closed its direction. End the transport, because a channel needs both directions.
+    this.#stream.addEventListener('end', () => this.#end())
+    this.#stream.addEventListener('close', event => this.#end(event.error))
+    if (this.#stream.status !== 'open' || this.#stream.readableEnded) queueMicrotask(() => this.#end())
+  }
+
+  send(pieces: readonly Uint8Array[]): boolean {
+    try {
+      return this.#stream.send(new Uint8ArrayList(...pieces))
+    } catch (thrown) {
+      // The stream is already closed. Report the end here, because the close event may have fired before `listen` was called.
+      queueMicrotask(() => this.#end(thrown instanceof Error ? thrown : new Error(messageOf(thrown))))
+      return false
+    }
+  }
+
+  pause(): void {
+    if (this.#stream.readStatus === 'readable') this.#stream.pause()
+  }
+
+  resume(): void {
+    if (this.#stream.readStatus === 'paused') this.#stream.resume()
+  }
+
+  async close(): Promise<void> {
+    if (this.#stream.status !== 'open') return
+    const closed = new Promise<void>(resolve => {
+      this.#stream.addEventListener('close', () => resolve())
+      // Closing needs a timeout, because the other end may stop reading or never close its side.
+      setTimeout(() => {
+        this.#stream.abort(new Error('the other end did not close the stream'))
+      }, closeTimeoutMs).unref()
+    })
+    await this.#stream.close({ signal: AbortSignal.timeout(closeTimeoutMs) })
+    await closed
+  }
+
+  abort(error: Error): void {
+    this.#stream.abort(error)
+    queueMicrotask(() => this.#end(error))
+  }
+
+  #end(error?: Error): void {
+    if (this.#ended) return
+    this.#ended = true
+    this.#events?.end(error)
+  }
+
+  #onDrain(): void {
     // Defer the drain check. The stream has already queued a microtask that flushes its buffer, which may fill the stream again.
     queueMicrotask(() => {
-      if (!ended && !stream.writableNeedsDrain) events?.drain()
+      if (!this.#ended && !this.#stream.writableNeedsDrain) this.#events?.drain()
     })
-  }
-
-  return {
-    listen(listener) {
-      events = listener
-      // Enlarge the read buffer. A paused stream can still receive a full muxer window, and an overflow would reset the stream.
-      stream.maxReadBufferLength = Math.max(stream.maxReadBufferLength, windowBytesMax)
-      stream.addEventListener('message', event => events?.data(event.data))
-      stream.addEventListener('drain', onDrain)
-      // The other end has closed its direction. End the transport, because a channel needs both directions.
-      stream.addEventListener('end', () => end())
-      stream.addEventListener('close', event => end(event.error))
-      if (stream.status !== 'open' || stream.readableEnded) queueMicrotask(() => end())
-    },
-    send(pieces) {
-      try {
-        return stream.send(new Uint8ArrayList(...pieces))
-      } catch (thrown) {
-        // The stream is already closed. Report the end here, because the close event may have fired before `listen` was called.
-        queueMicrotask(() => end(thrown instanceof Error ? thrown : new Error(messageOf(thrown))))
-        return false
-      }
-    },
-    pause() {
-      if (stream.readStatus === 'readable') stream.pause()
-    },
-    resume() {
-      if (stream.readStatus === 'paused') stream.resume()
-    },
-    async close() {
-      if (stream.status !== 'open') return
-      const closed = new Promise<void>(resolve => {
-        stream.addEventListener('close', () => resolve())
-        // Closing needs a timeout, because the other end may stop reading or never close its side.
-        setTimeout(() => {
-          stream.abort(new Error('the other end did not close the stream'))
-        }, closeTimeoutMs).unref()
-      })
-      await stream.close({ signal: AbortSignal.timeout(closeTimeoutMs) })
-      await closed
-    },
-    abort(error) {
-      stream.abort(error)
-      queueMicrotask(() => end(error))
-    }
   }
 }
 

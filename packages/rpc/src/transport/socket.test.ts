@@ -5,8 +5,8 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import type { CallHeader } from '../call/call-header.js'
 import type { CallHandler } from '../channel/call-handler.js'
-import { createChannel, type Channel } from '../channel/channel.js'
-import { fromSocket } from './socket.js'
+import { Channel } from '../channel/channel.js'
+import { SocketTransport } from './socket.js'
 
 const header: CallHeader = {
   version: 1,
@@ -39,8 +39,8 @@ async function connected(
   await new Promise<void>(resolve => listener.listen(path, resolve))
   const socket = connect(path)
   const serverSocket = await accepted.promise
-  const server = createChannel({ transport: fromSocket(serverSocket), onCall, isLocal: true })
-  return { caller: createChannel({ transport: fromSocket(socket) }), server, socket, serverSocket }
+  const server = new Channel({ transport: new SocketTransport(serverSocket), onCall, isLocal: true })
+  return { caller: new Channel({ transport: new SocketTransport(socket) }), server, socket, serverSocket }
 }
 
 describe('a channel over a unix socket', () => {

@@ -2,61 +2,69 @@ import type { Socket } from 'node:net'
 import type { FrameTransport, TransportEvents } from './frame-transport.js'
 
 /** Uses a connected TCP or unix socket as a transport. */
-export function fromSocket(socket: Socket): FrameTransport {
-  let events: TransportEvents | undefined
-  let failure: Error | undefined
-  let ended = false
+export class SocketTransport implements FrameTransport {
+  readonly #socket: Socket
+  #events: TransportEvents | undefined
+  #failure: Error | undefined
+  #ended = false
 
-  function end(): void {
-    if (ended) return
-    ended = true
-    events?.end(failure)
+  constructor(socket: Socket) {
+    this.#socket = socket
   }
 
-  return {
-    listen(listener) {
-      events = listener
-      socket.on('error', error => {
-        failure = error
+  listen(listener: TransportEvents): void {
+    this.#events = listener
+    this.#socket.on('error', error => {
+      this.#failure = error
+    })
+    this.#socket.on('drain', () => this.#events?.drain())
+    this.#socket.on('end', () => this.#end())
+    this.#socket.on('close', () => this.#end())
+    this.#socket.on('data', chunk => this.#events?.data(chunk as Uint8Array))
+    if (this.#socket.destroyed) queueMicrotask(() => this.#end())
+  }
+
+  send(pieces: readonly Uint8Array[]): boolean {
+    if (this.#socket.destroyed) return false
+    if (pieces.length > 1) this.#socket.cork()
+    let room = true
+    for (const piece of pieces) room = this.#socket.write(piece)
+    // `cork` and `uncork` combine all pieces into one system call.
+    if (pieces.length > 1) this.#socket.uncork()
+    return room
+  }
+
+  pause(): void {
+    this.#socket.pause()
+  }
+
+  resume(): void {
+    this.#socket.resume()
+  }
+
+  close(): Promise<void> {
+    return new Promise(resolve => {
+      if (this.#socket.destroyed) {
+        resolve()
+        return
+      }
+      this.#socket.once('close', () => resolve())
+      this.#socket.end(() => {
+        // Close both directions, because a channel cannot use a half-open socket.
+        this.#socket.destroySoon()
       })
-      socket.on('drain', () => events?.drain())
-      socket.on('end', end)
-      socket.on('close', end)
-      socket.on('data', chunk => events?.data(chunk as Uint8Array))
-      if (socket.destroyed) queueMicrotask(end)
-    },
-    send(pieces) {
-      if (socket.destroyed) return false
-      if (pieces.length > 1) socket.cork()
-      let room = true
-      for (const piece of pieces) room = socket.write(piece)
-      // `cork` and `uncork` combine all pieces into one system call.
-      if (pieces.length > 1) socket.uncork()
-      return room
-    },
-    pause() {
-      socket.pause()
-    },
-    resume() {
-      socket.resume()
-    },
-    close() {
-      return new Promise(resolve => {
-        if (socket.destroyed) {
-          resolve()
-          return
-        }
-        socket.once('close', () => resolve())
-        socket.end(() => {
-          // Close both directions, because a channel cannot use a half-open socket.
-          socket.destroySoon()
-        })
-      })
-    },
-    abort(error) {
-      failure = error
-      socket.destroy()
-      queueMicrotask(end)
-    }
+    })
+  }
+
+  abort(error: Error): void {
+    this.#failure = error
+    this.#socket.destroy()
+    queueMicrotask(() => this.#end())
+  }
+
+  #end(): void {
+    if (this.#ended) return
+    this.#ended = true
+    this.#events?.end(this.#failure)
   }
 }

@@ -4,12 +4,12 @@ import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
 import type { ArgumentsByMethod } from './arguments/arguments-of.js'
 import { mergeCoverage, noCoverage, type Coverage } from './coverage/gaps.js'
-import { createExaminer, unitOf, type Examiner, type Unit } from './examiner.js'
+import { LocalExaminer, unitOf, type Examiner, type Unit } from './examiner.js'
 import type { CheckCounts, CheckFailure, CheckReport } from './report.js'
 import type { Specification } from './specification.js'
 import { createScratchFolder } from './scratch-folder.js'
 import { lineageOf, type Versions } from './versions.js'
-import { createWorkerExaminer, describeModules } from './workers/worker-examiner.js'
+import { WorkerExaminer, describeModules } from './workers/worker-examiner.js'
 
 /** Limits on the work of a check. A history is a generated sequence of calls and events, such as upgrades. */
 export interface CheckBudget {
@@ -131,12 +131,12 @@ async function examinersOf(
     const workers = Math.min(init.workers ?? availableParallelism(), units)
     const created = []
     for (let i = 0; i < workers; i++)
-      created.push(createWorkerExaminer({ modules, seed, folder: join(folder, String(i)) }))
-    const settled = await Promise.all(created)
-    return { examiners: settled.map(each => each.examiner), unspecified: settled[0]?.unspecified ?? [] }
+      created.push(WorkerExaminer.start({ modules, seed, folder: join(folder, String(i)) }))
+    const examiners = await Promise.all(created)
+    return { examiners, unspecified: examiners[0]?.unspecified ?? [] }
   }
   const lineage = lineageOf(init.versions as Versions, (init.specifications ?? []) as readonly Specification[])
-  const examiner = createExaminer({ lineage, arguments: init.arguments ?? {}, seed, folder })
+  const examiner = new LocalExaminer({ lineage, arguments: init.arguments ?? {}, seed, folder })
   return { examiners: [examiner], unspecified: lineage.unspecified }
 }
 

@@ -2,7 +2,7 @@ import { join } from 'node:path'
 import type { ArgumentsByMethod } from './arguments/arguments-of.js'
 import type { Coverage } from './coverage/gaps.js'
 import { inTimeZone } from './history/clock.js'
-import { createHistorySource, type HistorySource } from './history/generate.js'
+import { HistorySource } from './history/generate.js'
 import { rehearse } from './history/rehearse.js'
 import { runHistory } from './history/run-history.js'
 import type { HistoryResult } from './history/result.js'
@@ -79,21 +79,61 @@ export function unitOf(path: string): Unit {
   return { kind: kind === 's' ? 'rehearsal' : 'history', number: Number(digits) }
 }
 
-/** Creates an examiner that works in this process. @throws TypeError that names the methods whose arguments the author has to provide */
-export function createExaminer(init: ExaminerInit): Examiner {
-  const { lineage, reference = lineage, arguments: given, seed, folder } = init
-  const source = createHistorySource(reference, given, seed)
-  const samples = samplesOf(reference, source)
-  let runs = 0
+export class LocalExaminer implements Examiner {
+  readonly #init: ExaminerInit
+  readonly #source: HistorySource
+  readonly #samples: EquivalentSource
+  #runs = 0
 
-  const historyOf = async ({ kind, number }: Unit): Promise<History> =>
-    kind === 'rehearsal' ? source.shortHistory(number) : source.history(number)
+  /** Creates an examiner that works in this process. @throws TypeError that names the methods whose arguments the author has to provide */
+  constructor(init: ExaminerInit) {
+    this.#init = init
+    const { reference = init.lineage, arguments: given, seed } = init
+    this.#source = new HistorySource(reference, given, seed)
+    this.#samples = samplesOf(reference, this.#source)
+  }
 
-  function look(unit: Unit, history: History, showsStates = false): Promise<HistoryResult> {
-    const run = { history, pools: source.pools, samples, showsStates }
-    const reload = unit.number % reloadedEvery === reloadedEvery - 1 ? init.reload : undefined
+  async examine(unit: Unit): Promise<Examined> {
+    const result = await this.#run(unit, await this.#historyOf(unit))
+    const { calls, events, coverage } = result
+    return { calls, events, coverage, failure: this.#failureOf(unit, result) }
+  }
+
+  async explain(unit: Unit): Promise<CheckFailure | undefined> {
+    const first = await this.#run(unit, await this.#historyOf(unit), true)
+    if (first.flaw === undefined) return undefined
+    let shortest = first
+    const endMs = performance.now() + shrinkMs
+    await shrink(first.ran, {
+      isOver: () => performance.now() > endMs,
+      fails: async smaller => {
+        const result = await this.#run(unit, smaller, true)
+        if (result.flaw?.kind !== first.flaw?.kind) return undefined
+        shortest = result
+        return result.ran
+      }
+    })
+    return this.#failureOf(unit, shortest)
+  }
+
+  attempts(): readonly string[] {
+    return []
+  }
+
+  close(): Promise<void> {
+    return Promise.resolve()
+  }
+
+  async #historyOf({ kind, number }: Unit): Promise<History> {
+    return kind === 'rehearsal' ? this.#source.shortHistory(number) : this.#source.history(number)
+  }
+
+  #run(unit: Unit, history: History, showsStates = false): Promise<HistoryResult> {
+    const { lineage, reference = lineage, folder } = this.#init
+    const run = { history, pools: this.#source.pools, samples: this.#samples, showsStates }
+    const reload = unit.number % reloadedEvery === reloadedEvery - 1 ? this.#init.reload : undefined
     const once = (): Promise<HistoryResult> =>
-      runHistory({ ...run, lineage, reference, reload, directory: join(folder, String(++runs)) })
+      runHistory({ ...run, lineage, reference, reload, directory: join(folder, String(++this.#runs)) })
     return inTimeZone(history.zone, async () => {
       if (unit.kind === 'rehearsal') return rehearse({ ...run, lineage: reference })
       const result = await once()
@@ -102,34 +142,9 @@ export function createExaminer(init: ExaminerInit): Examiner {
     })
   }
 
-  function failureOf(unit: Unit, result: HistoryResult): CheckFailure | undefined {
+  #failureOf(unit: Unit, result: HistoryResult): CheckFailure | undefined {
     if (result.flaw === undefined) return undefined
-    return { ...result.flaw, transcript: transcriptOf(result), seed, path: pathOf(unit) }
-  }
-
-  return {
-    examine: async unit => {
-      const result = await look(unit, await historyOf(unit))
-      return { calls: result.calls, events: result.events, coverage: result.coverage, failure: failureOf(unit, result) }
-    },
-    explain: async unit => {
-      const first = await look(unit, await historyOf(unit), true)
-      if (first.flaw === undefined) return undefined
-      let shortest = first
-      const endMs = performance.now() + shrinkMs
-      await shrink(first.ran, {
-        isOver: () => performance.now() > endMs,
-        fails: async smaller => {
-          const result = await look(unit, smaller, true)
-          if (result.flaw?.kind !== first.flaw?.kind) return undefined
-          shortest = result
-          return result.ran
-        }
-      })
-      return failureOf(unit, shortest)
-    },
-    attempts: () => [],
-    close: () => Promise.resolve()
+    return { ...result.flaw, transcript: transcriptOf(result), seed: this.#init.seed, path: pathOf(unit) }
   }
 }
 

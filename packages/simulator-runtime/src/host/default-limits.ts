@@ -1,4 +1,4 @@
-import type { HostRuntimeLimits } from './host-runtime.js'
+import type { HostRuntimeLimits } from './host-types.js'
 
 export const defaultLimits: HostRuntimeLimits = {
   lockedMsMax: 10_000,

@@ -1,232 +1,116 @@
-import type { CausedBy, CodeRef, ErrorCode, HostPlan, InstarError, OldState, StateMeta } from '@instar/core'
-import type { Method, MethodKind } from '../contract/contract.js'
-import type { HttpExchange } from './call/http-answer.js'
+import {
+  codeOfPlan,
+  InstarError,
+  invariant,
+  messageOf,
+  type HostPlan,
+  type OldState,
+  type StateMeta
+} from '@instar/core'
 import type { ConfigValues } from '../definition/config.js'
-import type { BuildState } from './build/build-gauge.js'
-import type { ProgramControl } from './program/program-request.js'
+import { CallRunner } from './call/call-runner.js'
+import { Deadlines } from './call/deadlines.js'
+import { describeFacade } from './call/dispatch.js'
+import { upgrading } from './call/failures.js'
+import { Lane } from './call/lane.js'
+import { Requests, type Serving } from './call/requests.js'
+import { Sessions } from './call/sessions.js'
+import { Simulations, type Served } from './call/simulations.js'
+import { Configs } from './config/configs.js'
+import { defaultLimits } from './default-limits.js'
+import type {
+  CallRequest,
+  FacadeDescription,
+  HostRuntimeInit,
+  HostRuntimeLimits,
+  HostStats,
+  SimulationFailed,
+  TakenOver
+} from './host-types.js'
+import { bringToPlan } from './open/bring-to-plan.js'
+import { openDatabase, stateError, unbuildable, unwritable, writeTables } from './open/database.js'
+import { loadCode, loadStep, type LoadedCode } from './open/load-code.js'
+import { LeftOvers } from './open/left-overs.js'
+import { machineFaultIn } from './open/machine-fault.js'
+import { putMeta } from './open/meta.js'
+import { ModuleCache } from './open/module-cache.js'
+import { prefixOf } from './open/spaces.js'
+import { readForWayBack } from './open/way-back-reader.js'
+import { oldStates } from './open/size-of-state.js'
+import { Preparation } from './build/preparation.js'
+import { ProgramClient } from './program/program-client.js'
+import { copyState, type CopiedState, type CopyProgress } from './rehearse/copy-state.js'
+import { Layer } from './state/layer.js'
 import type { Database } from './state/merged-entries.js'
-import type { CopiedState, CopyProgress } from './rehearse/copy-state.js'
-import type { TimerControl } from './timers/timers.js'
-
-/** Everything that a host runtime gets from the process that contains it. */
-export interface HostRuntimeInit {
-  readonly plan: HostPlan
-  /** The id of the network. The state of another network is refused. */
-  readonly network: string
-  /** The operator's configuration values. Default: none. */
-  readonly config?: ConfigValues
-  /** Imports a module of a bundle and returns its default export, unchecked. */
-  readonly load: (ref: CodeRef) => Promise<unknown>
-  /** The directory of the state database (LevelDB). It is created if it is missing. No other process can open it at the same time. */
-  readonly stateDirectory: string
-  /** Replaces the function that opens the database. Tests use it to simulate disk failures. */
-  readonly openState?: (directory: string) => Promise<Database>
-  /** Starts and stops programs. Without it, the host runs no program and no migration. */
-  readonly programs?: ProgramControl | undefined
-  /** Calls another peer and returns the encoded result, or throws a CallError. */
-  readonly outgoing: (call: OutgoingCall) => Promise<Uint8Array>
-  /** The system time, in milliseconds since 1970. */
-  readonly now: () => number
-  /** Returns a random number from 0 to 1. It is the seed for `ctx.random()`, and part of the names of new states. */
-  readonly random: () => number
-  readonly log: HostLog
-  /** Called at every step of opening the state, in order. */
-  readonly onProgress: (progress: StateProgress) => void
-  /**
-   * Called once if the state can no longer be written, for example because the disk is full. From then on commands are refused, but queries
-   * still work.
-   */
-  readonly onBroken?: (error: InstarError) => void
-  /**
-   * Called when a simulation object fails and is withdrawn (§7). If it serves the old version during a trial, the peer must roll back
-   * instead. The host reports these failures again each time it starts.
-   */
-  readonly onSimulationFailed?: (failed: SimulationFailed) => void
-  /**
-   * Called if the version on trial writes an entry that the old class could not read after a rollback (§8). `cause` is a sentence without a
-   * full stop.
-   */
-  readonly onUnreadable?: (cause: string) => void
-  /** Called when the state of a twin is complete and its version is served (§8). */
-  readonly onBuilt?: (revision: number) => void
-  /** Called repeatedly while the state of a twin is being built. */
-  readonly onBuilding?: (progress: BuildProgress) => void
-  /**
-   * Reports which contract revisions have timers. Called during `open`, whenever the list changes, and whenever a new timer becomes the
-   * earliest timer.
-   */
-  readonly onTimers?: (revisions: readonly number[]) => void
-  readonly limits?: Partial<HostRuntimeLimits>
-}
-
-/** Progress of a new state that is built while the object serves calls. */
-export interface BuildProgress extends BuildState {
-  readonly revision: number
-}
-
-/** The result of switching a running host to another plan. */
-export interface TakenOver {
-  readonly meta: StateMeta
-  /** How long commands had to wait for the switch. Queries do not wait. */
-  readonly pauseMs: number
-}
-
-/** Describes why a simulation object has failed (§7). */
-export interface SimulationFailed {
-  readonly revision: number
-  readonly role: 'past' | 'future'
-  /** A one-sentence description of the failure, including class, version and method. */
-  readonly cause: string
-  /** The call that caused the failure. Absent if there was no call, for example if the code failed while its state was built. */
-  readonly by?: CausedBy
-  /**
-   * Present if the disk or the machine failed while the state was built. In this case the code is not to blame, and the running object is
-   * not affected.
-   */
-  readonly machine?: ErrorCode
-}
-
-/** The part of pino's Logger that the runtime uses. */
-export interface HostLog {
-  /** Logs a normal event. */
-  info(detail: object, message: string): void
-  /** Logs a problem that an operator should look at. */
-  warn(detail: object, message: string): void
-}
-
-/** Limits of one host, so that no queue grows without bound. Calls beyond the limits are refused. */
-export interface HostRuntimeLimits {
-  /** How long to wait for another process to release the state database. The host of a killed peer exits well within this time. */
-  readonly lockedMsMax: number
-  /** The maximum number of idle sessions. Above this limit, the caller with the most sessions loses its least recently used session. */
-  readonly sessionsMax: number
-  /**
-   * The maximum number of outcomes stored for idle sessions. Above this limit, the caller with the most outcomes loses its least recently
-   * used session.
-   */
-  readonly outcomesMax: number
-  /** The maximum gap in sequence numbers between a session's oldest unconfirmed request and its newest request. */
-  readonly sessionWindow: number
-  /** The maximum size of a stored answer. Retrying a call whose answer was larger fails with `AnswerTooOld` (§12). */
-  readonly keptAnswerBytesMax: number
-  /** The maximum number of queued commands. Further commands get `Busy`. */
-  readonly commandsWaitingMax: number
-  /** The maximum number of concurrent queries. Further queries get `Busy`. */
-  readonly queriesMax: number
-  /** The maximum number of concurrent flows. Further flows get `Busy`. */
-  readonly flowsMax: number
-  /** Time limit for a simulation object that takes part in a call to another version. Capped at half of the caller's remaining time (P2). */
-  readonly simulationMsMax: number
-  /**
-   * Time limit for a command at a version that the peer has not upgraded to yet. Callers cannot extend the limit, because such a command
-   * blocks the running version's commands (P2).
-   */
-  readonly futureCommandMsMax: number
-  /** The length of one time slice when building a twin's state. Commands are blocked during each slice (§8). */
-  readonly buildSliceMs: number
-  /** When at most this many changed entries remain, a state build blocks commands and converts those entries in one final round. */
-  readonly buildLastRoundMax: number
-  /** The longest timeout that a caller can request. */
-  readonly remainingMsMax: number
-  /** How many calls to other peers can wait in the outbox. A command that would send more gets `Busy`. */
-  readonly outboxCallsMax: number
-  /** The maximum number of queued calls per receiver, so that calls to one unreachable peer cannot fill the outbox. */
-  readonly outboxCallsPerPeerMax: number
-  /** The maximum total size of all calls in the outbox. */
-  readonly outboxBytesMax: number
-  /** How long the host tries to deliver a call before dropping it. Dropped calls are logged and counted. */
-  readonly outboxAgeMsMax: number
-  /** The minimum number of delivery attempts for an outbox call, even if they take longer than `outboxAgeMsMax`. */
-  readonly outboxAttemptsMin: number
-  /** The timeout for one attempt to deliver an outbox call. */
-  readonly outboxAttemptMs: number
-  /** The delay before the first retry of an outbox call. It doubles after each further attempt. */
-  readonly outboxRetryMsMin: number
-  readonly outboxRetryMsMax: number
-}
-
-/** A call from this object to the object of another peer. */
-export interface OutgoingCall {
-  readonly peer: string
-  readonly className: string
-  /** The version of the code that makes the call (R2). This can be an older or newer version than the one that the peer runs. */
-  readonly version: number
-  readonly method: string
-  readonly args: Uint8Array
-  /**
-   * The method's kind, according to the caller's contract. Commands need a session sequence number, and queries do not (§12). If a command
-   * has no `request`, the sender must assign that number.
-   */
-  readonly kind: MethodKind
-  /** Present if the call already has a session sequence number. Such a call must be sent exactly once, without retries. */
-  readonly request?: {
-    readonly session: string
-    readonly seq: number
-    readonly doneBelow: number
-    readonly isRepeat: boolean
-  }
-  readonly remainingMs: number
-  /** How many peers the call has passed through, including this peer. 0 for a call that an operator starts at this peer. */
-  readonly hops: number
-  /** The methods that led to the call, for error messages: `Class.method at …peer → Class.method`. */
-  readonly trail: string
-  readonly signal: AbortSignal
-}
-
-/** Reported while a host opens its state. */
-export type StateProgress =
-  | { readonly stage: 'opened' }
-  | { readonly stage: 'transforming'; readonly to: number; readonly done: number; readonly total?: number }
-  | { readonly stage: 'transformed'; readonly to: number }
-
-/** The part of `AbortSignal` that the runtime uses. Creating a real one would cost as much as a short call. */
-interface CallerSignal {
-  readonly aborted: boolean
-  addEventListener(type: 'abort', listener: () => void): void
-  removeEventListener(type: 'abort', listener: () => void): void
-}
-
-/** A call for this host. */
-export interface CallRequest {
-  /** The version in which the called contract last changed (§6). It is derived from `version`. */
-  readonly revision: number
-  /** The version that the caller requested. Used in error messages. */
-  readonly version: number
-  readonly className?: string
-  readonly method: string
-  /** The array of arguments, encoded by `encodeValue`. */
-  readonly args: Uint8Array
-  /** The name of the session: 16 bytes in hexadecimal. Only commands and flows use it, because queries can simply run again. */
-  readonly session?: string | undefined
-  /** Counts the requests of a session from 1. Together with `session` it identifies the request (§12). */
-  readonly seq: number
-  /** The caller has received the answers to all its requests below this sequence number. */
-  readonly doneBelow: number
-  /** True if the caller has sent this request before, which means that it may already have run. */
-  readonly isRepeat?: boolean | undefined
-  readonly remainingMs: number
-  /** `hops` and `trail` are present only if another object makes the call. See `OutgoingCall`. */
-  readonly hops?: number
-  readonly trail?: string
-  readonly caller: string
-  readonly http?: HttpExchange | undefined
-  /** Aborted when the caller stops waiting. */
-  readonly signal: CallerSignal
-}
+import { Outbox } from './outbox/outbox.js'
+import { Store } from './state/store.js'
+import { Timers, type TimerControl } from './timers/timers.js'
+import { takenOver } from './twin/take-over.js'
+import { TwinBuilds, type TwinBuildsInit } from './twin/twin-builds.js'
 
 /**
  * Runs the object and its simulation objects. It contains no sockets and no code for talking to the parent process. Call `load`, then
  * `open`, any number of `call`s, `drain`, and `close`.
  */
-export interface HostRuntime {
+export class HostRuntime {
+  readonly #init: HostRuntimeInit
+  readonly #limits: HostRuntimeLimits
+  readonly #configs: Configs
+  readonly #program: ProgramClient
+  readonly #modules: ModuleCache
+  readonly #calls: CallRunner
+  readonly #deadlines = new Deadlines(() => performance.now())
+  readonly #lane = new Lane()
+  /** Background state builds run between commands, never concurrently with a command. */
+  readonly #building: Pick<TwinBuildsInit, 'lane' | 'deadlines' | 'limits' | 'calls' | 'onProgress'>
+  #plan: HostPlan
+  #code: LoadedCode | undefined
+  #serving: OpenState | undefined
+  #preparation: Preparation | undefined
+  #stopReading: (() => void) | undefined
+  readonly #copies = new Set<{ readonly stop: () => void; readonly done: Promise<unknown> }>()
+  #draining = false
+  #closed = false
+
+  /** Creates the runtime of one host process for one plan. It does no I/O before `load` and `open`. */
+  constructor(init: HostRuntimeInit) {
+    const limits = { ...defaultLimits, ...init.limits }
+    const deadlines = this.#deadlines
+    this.#init = init
+    this.#plan = init.plan
+    this.#limits = limits
+    this.#configs = new Configs(init.config)
+    this.#program = new ProgramClient(init.programs)
+    this.#modules = new ModuleCache(init.load)
+    const requests = new Requests({ ...init, program: this.#program, configs: this.#configs, limits, deadlines })
+    this.#calls = new CallRunner(requests, this.#lane, init.log)
+    this.#building = {
+      lane: this.#lane,
+      deadlines,
+      limits,
+      calls: () => this.#calls.begun,
+      onProgress: progress => init.onBuilding?.(progress)
+    }
+  }
+
   /** Imports and checks all code of the plan. @throws InstarError BundleLoadFailed, which names class, version and cause; ConfigNeeded */
-  load(): Promise<void>
+  async load(): Promise<void> {
+    this.#code = await loadCode(this.#plan, this.#modules.importOnce)
+    this.#configs.assertFits(this.#code)
+  }
+
   /**
    * Describes the configuration values that are missing or invalid for the loaded code. Returns `undefined` if the configuration is valid.
    */
-  checkConfig(values: ConfigValues): string | undefined
+  checkConfig(values: ConfigValues): string | undefined {
+    return this.#code && new Configs(values).flawIn(this.#code)
+  }
+
   /** Lists the keys of this configuration that no validator of the loaded code reads. */
-  unreadConfig(values: ConfigValues): readonly string[]
+  unreadConfig(values: ConfigValues): readonly string[] {
+    return this.#code === undefined ? [] : new Configs(values).unreadBy(this.#code)
+  }
+
   /**
    * Opens the state and upgrades it to the version in the plan. If the process is killed, the next call continues from the state that it
    * finds (R13). If another process still has the state open, this waits some seconds for it. That process can be the previous host, or the
@@ -234,24 +118,105 @@ export interface HostRuntime {
    *
    * @throws InstarError StateDamaged, WrongNetwork, DataDirectoryInUse, DiskFull, TransformFailed, TransformTimeout, Stopped
    */
-  open(signal: AbortSignal): Promise<StateMeta>
+  async open(signal: AbortSignal): Promise<StateMeta> {
+    const { stateDirectory: directory, openState, now, onProgress } = this.#init
+    const code = this.#code
+    invariant(code !== undefined, 'a host loads its code before it opens its state')
+    invariant(this.#serving === undefined && !this.#closed, 'a host opens its state once')
+    const patience = { ms: this.#limits.lockedMsMax, signal }
+    const db = await (openState?.(directory) ?? openDatabase(directory, { patience }))
+    try {
+      onProgress({ stage: 'opened' })
+      const meta = await bringToPlan({ ...this.#init, db, directory, plan: this.#plan, code, signal, nowMs: now() })
+      await this.#program.connect(this.#plan.object, meta)
+      await this.#startServing(db, code, meta)
+      return meta
+    } catch (error) {
+      await db.close()
+      if (signal.aborted)
+        throw new InstarError('Stopped', 'The host was stopped while it opened its state.', { cause: error })
+      throw stateError(error, directory)
+    }
+  }
+
   /** Runs a call and returns the encoded result. @throws CallError */
-  call(request: CallRequest): Promise<Uint8Array>
+  call(request: CallRequest): Promise<Uint8Array> {
+    const serving = this.#accepting()
+    if (serving === undefined) return Promise.reject(upgrading('this host does not accept calls now'))
+    return this.#calls.run(serving, request)
+  }
+
   /**
    * Switches to another plan within this process, pausing commands for one disk write. The switch must need no new code and no new state.
    * That is the case when a twin and the object swap roles, and when a trial ends (§8). Returns `undefined` if the plan needs a new process
    * (§10).
    */
-  takeOver(plan: HostPlan): Promise<TakenOver | undefined>
+  async takeOver(next: HostPlan): Promise<TakenOver | undefined> {
+    const serving = this.#accepting()
+    if (serving === undefined || !codeOfPlan(next).every(ref => this.#modules.has(ref))) return undefined
+    const { simulations, store, leftOvers, builds } = serving
+    // This process can no longer write the state, so a new process has to open it.
+    if (store.broken) return undefined
+    // A configuration change needs a new process, because modules may hold connections that were opened with the old configuration.
+    if (next.configChanges !== this.#plan.configChanges) return undefined
+    const loaded = await loadCode(next, this.#modules.importOnce)
+    if (this.#configs.flawIn(loaded) !== undefined) return undefined
+    const taken = await this.#lane.alone(async () => {
+      const begunMs = performance.now()
+      // Give up if draining began while this job was queued. The peer may have stopped waiting and started another host process.
+      if (this.#draining) return undefined
+      // Require a new process if the plan drops a version whose state is still being built. Otherwise the background build would keep
+      // running the dropped version's code (P1).
+      if (builds.underWay.some(revision => !next.future.some(each => each.revision === revision))) return undefined
+      const moved = takenOver(next, simulations.meta, simulations.chain.building, this.#init.now())
+      if (moved === undefined) return undefined
+      const layer = new Layer()
+      putMeta(layer, { className: next.className, meta: moved })
+      await store.commitDurably(layer)
+      simulations.serve(served(next, loaded, moved))
+      return { meta: moved, pauseMs: performance.now() - begunMs }
+    })
+    if (taken === undefined) return undefined
+    this.#plan = next
+    this.#code = loaded
+    this.#checkOldClassCanRead(serving, loaded)
+    builds.start()
+    leftOvers.clean()
+    return taken
+  }
+
   /**
    * Deletes the retained states of earlier versions in the background, except for the generations in `stay`. Returns the remaining states,
    * or `undefined` if the database is not open.
    */
-  keepStates(stay: readonly number[] | 'all'): Promise<readonly OldState[] | undefined>
+  async keepStates(stay: readonly number[] | 'all'): Promise<readonly OldState[] | undefined> {
+    const serving = this.#accepting()
+    if (serving === undefined) return undefined
+    const { db, store, simulations, leftOvers } = serving
+    await this.#lane.alone(async () => {
+      const { meta, className } = simulations
+      const kept = meta.kept?.filter(each => stay === 'all' || stay.includes(each.generation))
+      // Do not change the `meta` record while this host drains, because the next process is about to read it.
+      if (this.#draining || kept === undefined || kept.length === meta.kept?.length) return
+      const layer = new Layer()
+      putMeta(layer, { className, meta: { ...meta, kept } })
+      await store.commitDurably(layer)
+      simulations.complete({ ...meta, kept })
+      leftOvers.clean()
+    })
+    return oldStates(db, this.#init.stateDirectory, simulations.meta)
+  }
+
   /** Returns the timers of the object, or `undefined` if the host accepts no calls. The host runs no timer by itself. */
-  timers(): TimerControl | undefined
+  timers(): TimerControl | undefined {
+    return this.#accepting()?.timers
+  }
+
   /** Resolves when all twins in the plan are being served, or when any twin has failed. */
-  built(): Promise<void>
+  built(): Promise<void> {
+    return this.#serving?.builds.settled ?? Promise.resolve()
+  }
+
   /**
    * Builds an upgrade's new state in advance while calls continue, which shortens the pause during the upgrade (§8). This works only for
    * entry-by-entry transforms whose code is already loaded. `close` converts the last changes. Resolves immediately if there is nothing to
@@ -260,36 +225,211 @@ export interface HostRuntime {
    * @param signal discards the new state when it aborts
    * @throws InstarError TransformFailed
    */
-  prepare(plan: HostPlan, signal: AbortSignal): Promise<void>
+  async prepare(next: HostPlan, signal: AbortSignal): Promise<void> {
+    const serving = this.#serving
+    const step = next.steps.find(each => each.from === serving?.simulations.meta.current)
+    if (serving === undefined || this.#draining || step?.transform !== 'entries' || !this.#modules.has(step)) return
+    const code = await loadStep(step, this.#modules.importOnce)
+    if (this.#preparation?.isFor(step) !== true) {
+      await this.#preparation?.abandon()
+      this.#preparation = new Preparation({ ...this.#init, ...this.#building, ...serving, step, code })
+    }
+    const begun = this.#preparation
+    const giveUp = (): void => void begun.abandon()
+    signal.addEventListener('abort', giveUp, { once: true })
+    if (signal.aborted) giveUp()
+    try {
+      await begun.ready
+    } catch (error) {
+      await begun.abandon()
+      signal.throwIfAborted()
+      const fault = machineFaultIn(error)
+      if (fault !== undefined) throw unbuildable(fault, this.#init.stateDirectory)
+      const what = `The transform to version ${step.to} of ${next.className} failed: ${messageOf(error)}.`
+      throw new InstarError('TransformFailed', what, { cause: error })
+    }
+  }
+
   /**
    * Copies the current state into a new directory. Calls continue, because the copy works in small parts with pauses. `drain` and `close`
    * stop the copy and leave an incomplete directory.
    *
    * @throws InstarError Stopped, DiskFull, StateDamaged
    */
-  copyState(to: string, options: CopyOptions): Promise<CopiedState>
+  async copyState(to: string, options: CopyOptions): Promise<CopiedState> {
+    const { stateDirectory: from, programs } = this.#init
+    if (this.#serving === undefined || this.#draining)
+      throw new InstarError('Stopped', 'The host does not serve calls now, so it cannot copy its state.')
+    const stopping = new AbortController()
+    const copying = copyState({
+      ...{ ...this.#serving, lane: this.#lane, calls: this.#building.calls, from, to, programs },
+      onProgress: options.onProgress,
+      signal: AbortSignal.any([stopping.signal, options.signal])
+    }).catch((error: unknown) => {
+      options.signal.throwIfAborted()
+      throw stopping.signal.aborted
+        ? new InstarError('Stopped', 'The host was stopped while it copied its state.', { cause: error })
+        : stateError(error, to)
+    })
+    const copy = { stop: () => stopping.abort(), done: copying.catch(() => undefined) }
+    this.#copies.add(copy)
+    return copying.finally(() => this.#copies.delete(copy))
+  }
+
   /**
    * Lets the next process open the state faster: moves all entries from the database's log into its tables, while calls continue. A failure
    * does no harm except that the next start is slower.
    */
-  settle(): Promise<void>
+  async settle(): Promise<void> {
+    try {
+      if (this.#serving !== undefined && !this.#closed) await writeTables(this.#serving.db)
+    } catch (error) {
+      this.#init.log.warn(
+        { err: error },
+        'the log of the state could not be written to tables; the next host replays it'
+      )
+    }
+  }
+
   /**
    * Prepares this host for shutdown. New calls fail with `Upgrading`. Running calls may finish until the deadline, after which they also
    * fail with `Upgrading`. Calls that are waiting for other peers are warned through `ctx.signal`. The next host sends any calls left in
    * the outbox.
    */
-  drain(deadlineMs: number): Promise<{ readonly cut: number }>
+  async drain(deadlineMs: number): Promise<{ readonly cut: number }> {
+    this.#draining = true
+    for (const copy of this.#copies) copy.stop()
+    // The next host sends the calls that are still in the outbox.
+    this.#serving?.outbox.stop()
+    this.#calls.notifyStop()
+    const built = this.#serving?.builds.stop()
+    let cut = 0
+    const deadline = this.#deadlines.add(deadlineMs, () => {
+      cut += this.#calls.cutAll()
+    })
+    await this.#calls.settled(this.#serving)
+    await built
+    deadline.cancel()
+    return { cut }
+  }
+
   /**
    * Aborts all running calls and closes the state.
    *
    * @param onWritten called after the last write. The next process can then start trying to open the database, without waiting for the
    * close to finish (0.1 seconds per gigabyte).
    */
-  close(onWritten?: () => void): Promise<void>
+  async close(onWritten?: () => void): Promise<void> {
+    if (this.#closed) return
+    this.#closed = true
+    this.#stopReading?.()
+    this.#serving?.outbox.stop()
+    const built = this.#serving?.builds.stop()
+    const cleaned = this.#serving?.leftOvers.stop()
+    this.#calls.cutAll()
+    await this.#calls.settled(this.#serving)
+    await built
+    await cleaned
+    for (const copy of this.#copies) {
+      copy.stop()
+      await copy.done
+    }
+    await this.#preparation?.finish()
+    this.#deadlines.stop()
+    this.#program.close()
+    onWritten?.()
+    await this.#serving?.db.close()
+  }
+
   /** Describes which versions this host serves, and how. */
-  describe(): readonly FacadeDescription[]
+  describe(): readonly FacadeDescription[] {
+    const code = this.#code
+    return code === undefined ? [] : [code.object, ...code.past, ...code.future].map(describeFacade)
+  }
+
   /** Returns counts since the start, and the current load. */
-  stats(): HostStats
+  stats(): HostStats {
+    return {
+      ...this.#calls.stats(),
+      withdrawn: this.#serving?.simulations.chain.withdrawn.size ?? 0,
+      building: this.#serving?.builds.building ?? [],
+      cleaning: this.#serving?.leftOvers.underWay ?? false,
+      sessions: this.#serving?.sessions.size ?? 0,
+      commits: this.#serving?.store.commits ?? 0,
+      outbox: this.#serving?.outbox.stats ?? { waiting: 0, delivered: 0, refused: 0, givenUp: 0 }
+    }
+  }
+
+  /** Returns the open state, unless this host accepts no calls. */
+  #accepting(): OpenState | undefined {
+    return this.#draining || this.#closed ? undefined : this.#serving
+  }
+
+  /** Creates the parts that use the open state, and starts their background work. */
+  async #startServing(db: Database, code: LoadedCode, meta: StateMeta): Promise<void> {
+    const { stateDirectory: directory, plan, random, log, onBuilt } = this.#init
+    const store = new Store(db, { sync: plan.durability === 'disk', onBroken: error => this.#onBroken(error) })
+    const simulations = new Simulations({
+      ...served(this.#plan, code, meta),
+      onFailed: failed => this.#onFailed(failed),
+      onChange: () => leftOvers.changed()
+    })
+    const builds = new TwinBuilds({
+      ...{ ...this.#building, store, simulations, directory, random },
+      onFailed: failed => {
+        this.#onFailed(failed)
+        // Delete the incomplete state, because the next attempt may need the disk space.
+        leftOvers.clean()
+      },
+      onBuilt: revision => {
+        onBuilt?.(revision)
+        leftOvers.clean()
+      }
+    })
+    const leftOvers = new LeftOvers({
+      ...{ store, directory, log },
+      meta: () => simulations.meta,
+      isBuilding: space => builds.isBuilding(space) || this.#preparation?.isBuilding(space) === true
+    })
+    const outbox = await Outbox.read({ ...this.#init, store, limits: this.#limits, deadlines: this.#deadlines })
+    const sessions = await Sessions.read(db, this.#limits, meta.current)
+    const timers = new Timers({ ...this.#init, store, lane: this.#lane, meta: () => simulations.meta })
+    this.#serving = { db, store, sessions, simulations, builds, outbox, timers, leftOvers }
+    this.#checkOldClassCanRead(this.#serving, code)
+    builds.start()
+    outbox.start()
+    timers.start()
+    leftOvers.clean()
+  }
+
+  /** During the trial of a patch, checks that the old class can still read the entries that the new class writes (§8). */
+  #checkOldClassCanRead({ store, simulations: { meta } }: OpenState, { readByOld }: LoadedCode): void {
+    this.#stopReading?.()
+    this.#stopReading = undefined
+    const { object, wayBack } = this.#plan
+    if (readByOld === undefined || wayBack?.by !== 'exact') return
+    this.#stopReading = readForWayBack({
+      store,
+      prefix: prefixOf(meta.spaces.object),
+      readEntry: readByOld,
+      onUnreadable: (entry, error) => {
+        const cause = `version ${object.version} has written the entry ${entry}, which version ${wayBack.object.version} cannot read: ${error}`
+        this.#init.log.warn({ class: this.#plan.className, version: object.version }, cause)
+        this.#init.onUnreadable?.(cause)
+      }
+    })
+  }
+
+  #onBroken(error: unknown): void {
+    const explained = unwritable(error, this.#init.stateDirectory)
+    this.#init.log.warn({ err: explained }, 'the state can no longer be written')
+    this.#init.onBroken?.(explained)
+  }
+
+  #onFailed(failed: SimulationFailed): void {
+    this.#init.log.warn(failed, failed.cause)
+    this.#init.onSimulationFailed?.(failed)
+  }
 }
 
 interface CopyOptions {
@@ -298,46 +438,13 @@ interface CopyOptions {
   readonly onProgress: (progress: CopyProgress) => void
 }
 
-/** Describes how this host serves one version: by which class, with which methods, and which of them it always refuses. */
-export interface FacadeDescription {
-  readonly revision: number
-  readonly role: 'object' | 'past' | 'future'
-  readonly className: string
-  /** The name of the implementing class as it appears in stack traces. Empty for an anonymous class. */
-  readonly implementation: string
-  readonly methods: ReadonlyArray<
-    { readonly name: string; readonly kind: MethodKind; readonly disallowed?: string } & Pick<Method, 'http'>
-  >
+interface OpenState extends Serving {
+  readonly db: Database
+  readonly builds: TwinBuilds
+  readonly leftOvers: LeftOvers
 }
 
-/** Counts of one host since its start. `running`, `waiting` and `sessions` are current values. */
-export interface HostStats {
-  readonly commands: number
-  readonly queries: number
-  readonly flows: number
-  readonly disallowed: number
-  /** Calls that failed because of the author's code: an unexpected error, an answer that breaks the contract, or a timeout. */
-  readonly faults: number
-  readonly repeats: number
-  /** The number of simulation objects that were withdrawn after a failure. */
-  readonly withdrawn: number
-  /** Revisions of twins whose state is still being built. */
-  readonly building: readonly number[]
-  /** True while unused states are being deleted. */
-  readonly cleaning: boolean
-  readonly running: number
-  readonly waiting: number
-  readonly sessions: number
-  readonly commits: number
-  readonly outbox: OutboxStats
-}
-
-/** Counts the calls that commands have sent to other peers after their commit (§9), since the start of this host. */
-export interface OutboxStats {
-  readonly waiting: number
-  readonly delivered: number
-  /** The number of calls that the receiver refused with a permanent error. */
-  readonly refused: number
-  /** The number of calls that expired before delivery, or whose outcome cannot be determined. */
-  readonly givenUp: number
+/** Describes what this host serves. The object is on trial if the plan allows a rollback to the old version. */
+function served(plan: HostPlan, code: LoadedCode, meta: StateMeta): Served {
+  return { code, className: plan.className, meta, onTrial: plan.wayBack !== undefined }
 }

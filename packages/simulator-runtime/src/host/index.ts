@@ -3,7 +3,6 @@ export type {
   CallRequest,
   FacadeDescription,
   HostLog,
-  HostRuntime,
   HostRuntimeInit,
   HostRuntimeLimits,
   HostStats,
@@ -12,15 +11,10 @@ export type {
   SimulationFailed,
   StateProgress,
   TakenOver
-} from './host-runtime.js'
-export { createHostRuntime } from './create-host-runtime.js'
+} from './host-types.js'
+export { HostRuntime } from './host-runtime.js'
 export type { CopiedState, CopyProgress } from './rehearse/copy-state.js'
-export {
-  createTransformRehearsal,
-  type RehearsalRun,
-  type TransformRehearsal,
-  type TransformRehearsalInit
-} from './rehearse/transform-rehearsal.js'
+export { TransformRehearsal, type RehearsalRun, type TransformRehearsalInit } from './rehearse/transform-rehearsal.js'
 export { anyRevision } from './timers/timer.js'
 export type { DueTimers, TimerControl, TimerInfo, TimerSelection } from './timers/timers.js'
 export { rest, restFactor } from './build/rest.js'

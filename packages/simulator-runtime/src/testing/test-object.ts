@@ -4,13 +4,13 @@ import { join } from 'node:path'
 import { decodeValue, encodeValue, openSessionMethod, parseSessionName } from '../codec/index.js'
 import type { Contract, StubOf } from '../contract/contract.js'
 import type { ConfigValues } from '../definition/config.js'
-import { createHostRuntime } from '../host/create-host-runtime.js'
+import { HostRuntime } from '../host/host-runtime.js'
 import type { CopiedState } from '../host/rehearse/copy-state.js'
-import { createTransformRehearsal, type TransformRehearsal } from '../host/rehearse/transform-rehearsal.js'
-import type { CallRequest, HostRuntime, HostRuntimeInit, StateProgress } from '../host/host-runtime.js'
+import { TransformRehearsal } from '../host/rehearse/transform-rehearsal.js'
+import type { CallRequest, HostRuntimeInit, StateProgress } from '../host/host-types.js'
 import { exampleConfigOf } from './example-config.js'
 import { runTimers } from './run-timers.js'
-import { afterUpgrade, createTestPlans, type ServedVersions, type TestVersions } from './test-plans.js'
+import { afterUpgrade, TestPlans, type ServedVersions, type TestVersions } from './test-plans.js'
 import { testProgram } from './test-program.js'
 
 const network = '0'.repeat(64)
@@ -69,135 +69,72 @@ export interface TestCall {
   readonly signal?: AbortSignal
 }
 
-/** An object that runs inside the test process. The test can call it, upgrade it, roll it back, restart it and crash it. */
-export interface TestObject {
-  readonly current: number
-  /** Returns the methods of one version, as a caller sees them. */
-  at<C extends Contract>(version: number, contract: C): StubOf<C>
-  /** Makes a call with full control over its options. @throws CallError */
-  call(version: number, method: string, args: readonly unknown[], options?: TestCall): Promise<unknown>
-  /**
-   * Runs all timers that are due according to `overrides.now`. A test object never runs timers by itself.
-   *
-   * @throws CallError the first error that would make a peer retry
-   */
-  runTimers(): Promise<void>
-  /** Opens a session. The commands of a session are numbered from 1 (§12). */
-  openSession(caller?: string): Promise<string>
-  /** Serves all versions up to `version`, without upgrading to them. Resolves when the new versions can be called. */
-  introduce(version: number): Promise<StateMeta>
-  /** Like {@link introduce}, but does not wait until the states of twins are built. `host.built()` waits for them. */
-  beginToIntroduce(version: number): Promise<StateMeta>
-  /** Stops serving a version to which the object has not upgraded. */
-  withdraw(version: number): Promise<StateMeta>
-  /** Builds as much as possible of the state for the upgrade to this version, while calls continue. {@link upgrade} uses the result. */
-  prepare(version: number, signal?: AbortSignal): Promise<void>
-  /** Copies the current state, and prepares a test of the upgrade on this copy. */
-  rehearse(version: number): Promise<{ readonly copied: CopiedState; readonly rehearsal: TransformRehearsal }>
-  /** Upgrades through all versions up to `version` in one operation. */
-  upgrade(version?: number): Promise<StateMeta>
-  /**
-   * Rolls back to the version before the upgrade. This needs `keepBefore`, unless the upgrade is a twin or a patch. Pass `transform` to use
-   * the upgrade's reverse transform instead.
-   */
-  goBack(version: number, by?: 'transform'): Promise<StateMeta>
-  /** Ends the trial. After that, the upgrade cannot be rolled back. */
-  commit(): Promise<StateMeta>
-  /** Stops serving this version and all older ones. */
-  retire(version: number): Promise<StateMeta>
-  /** Closes the host normally and starts a new one. */
-  restart(): Promise<StateMeta>
-  /** Simulates SIGKILL: leaves the host as it is, and starts a new one on a copy of the current files. */
-  crash(): Promise<StateMeta>
-  /** Closes the current host and any hosts that `crash` left behind. */
-  close(): Promise<void>
-  readonly host: HostRuntime
-  readonly progress: readonly StateProgress[]
+/** Creates an object that runs the version `start` and serves no newer version. */
+export function createTestObject(init: TestObjectInit): Promise<TestObject> {
+  return TestObject.open(init)
 }
 
-/** Creates an object that runs the version `start` and serves no newer version. */
-export async function createTestObject(init: TestObjectInit): Promise<TestObject> {
-  assertNodeVersion(process.versions.node)
-  const plans = createTestPlans({
-    versions: init.versions,
-    durability: init.durability ?? 'os',
-    transformMs: init.transformMs ?? 10_000,
-    keepBefore: init.keepBefore ?? false
-  })
-  const config = init.config ?? exampleConfigOf(init.versions)
-  const first = init.start ?? 1
-  let servedVersions: ServedVersions = {
-    current: first,
-    lowest: init.lowest ?? first,
-    highest: first,
-    onTrial: false,
-    before: first
-  }
-  let directory = join(init.directory, 'state-1')
-  let copies = 0
-  const progress: StateProgress[] = []
-  const dropped: HostRuntime[] = []
-  let meta: StateMeta
-  let host = await start()
+/** An object that runs inside the test process. The test can call it, upgrade it, roll it back, restart it and crash it. */
+export class TestObject {
+  /** The progress reports of all hosts that this object has started. */
+  readonly progress: StateProgress[] = []
+  readonly #init: TestObjectInit
+  readonly #plans: TestPlans
+  readonly #config: ConfigValues
+  #servedVersions: ServedVersions
+  #directory: string
+  #copies = 0
+  readonly #dropped: HostRuntime[] = []
+  #meta!: StateMeta
+  #host!: HostRuntime
 
-  const outgoing = init.overrides?.outgoing ?? (() => Promise.reject(new Error('there is no other peer in this test')))
-
-  async function start(goBack?: WayBack['by']): Promise<HostRuntime> {
-    const next: HostRuntime = createHostRuntime({
-      plan: plans.planOf(servedVersions, goBack),
-      network,
-      load: ref => plans.load(ref),
-      stateDirectory: directory,
-      config,
-      programs: testProgram(init.versions, init.programPort),
-      now: () => Date.now(),
-      random: Math.random,
-      log: { info: () => undefined, warn: () => undefined },
-      onProgress: step => progress.push(step),
-      ...init.overrides,
-      // After a simulated crash the old host still runs, so block its outgoing calls as if it were dead.
-      outgoing: call => (dropped.includes(next) ? new Promise(() => undefined) : outgoing(call))
+  private constructor(init: TestObjectInit) {
+    this.#init = init
+    this.#plans = new TestPlans({
+      versions: init.versions,
+      durability: init.durability ?? 'os',
+      transformMs: init.transformMs ?? 10_000,
+      keepBefore: init.keepBefore ?? false
     })
-    await next.load()
-    meta = await next.open(new AbortController().signal)
-    return next
-  }
-
-  async function switchHost(to: Partial<ServedVersions>, goBack?: WayBack['by']): Promise<StateMeta> {
-    const last = servedVersions
-    servedVersions = { ...last, ...to }
-    const taken = (await host.takeOver(plans.planOf(servedVersions, goBack)))?.meta
-    if (taken !== undefined) return (meta = taken)
-    try {
-      await host.prepare(plans.planOf(servedVersions, goBack), new AbortController().signal)
-    } catch (error) {
-      servedVersions = last
-      throw error
+    this.#config = init.config ?? exampleConfigOf(init.versions)
+    const first = init.start ?? 1
+    this.#servedVersions = {
+      current: first,
+      lowest: init.lowest ?? first,
+      highest: first,
+      onTrial: false,
+      before: first
     }
-    await host.drain(1000)
-    await host.close()
-    try {
-      host = await start(goBack)
-    } catch (error) {
-      // If the new host fails, start the previous version again, as a peer does.
-      servedVersions = last
-      host = await start()
-      throw error
-    }
-    return meta
+    this.#directory = join(init.directory, 'state-1')
   }
 
-  async function served(switched: Promise<StateMeta>): Promise<StateMeta> {
-    await switched
-    await host.built()
-    return meta
+  /** Use {@link createTestObject}. @hidden */
+  static async open(init: TestObjectInit): Promise<TestObject> {
+    assertNodeVersion(process.versions.node)
+    const object = new TestObject(init)
+    object.#host = await object.#start()
+    return object
   }
 
-  const upTo = (version: number): Partial<ServedVersions> => ({ highest: Math.max(servedVersions.highest, version) })
+  get current(): number {
+    return this.#servedVersions.current
+  }
 
-  const call: TestObject['call'] = async (version, method, args, options = {}) => {
+  get host(): HostRuntime {
+    return this.#host
+  }
+
+  /** Returns the methods of one version, as a caller sees them. */
+  at<C extends Contract>(version: number, contract: C): StubOf<C> {
+    return Object.fromEntries(
+      Object.keys(contract.methods).map(name => [name, (...args: unknown[]) => this.call(version, name, args)])
+    ) as unknown as StubOf<C>
+  }
+
+  /** Makes a call with full control over its options. @throws CallError */
+  async call(version: number, method: string, args: readonly unknown[], options: TestCall = {}): Promise<unknown> {
     const request: CallRequest = {
-      revision: plans.revisionOf(version),
+      revision: this.#plans.revisionOf(version),
       version,
       method,
       args: encodeValue(args),
@@ -209,73 +146,167 @@ export async function createTestObject(init: TestObjectInit): Promise<TestObject
       signal: options.signal ?? new AbortController().signal,
       ...defined({ session: options.session })
     }
-    return decodeValue(await host.call(request))
+    return decodeValue(await this.#host.call(request))
   }
 
-  return {
-    get current() {
-      return servedVersions.current
-    },
-    get host() {
-      return host
-    },
-    progress,
-    call,
-    at: <C extends Contract>(version: number, contract: C) =>
-      Object.fromEntries(
-        Object.keys(contract.methods).map(name => [name, (...args: unknown[]) => call(version, name, args)])
-      ) as unknown as StubOf<C>,
-    runTimers: () => runTimers(host, init.overrides?.now ?? (() => Date.now())),
-    openSession: async (caller = defaultCaller) =>
-      parseSessionName(await call(servedVersions.current, openSessionMethod, [], { caller })),
-    introduce: version => served(switchHost(upTo(version))),
-    beginToIntroduce: version => switchHost(upTo(version)),
-    withdraw: version => switchHost({ highest: Math.min(servedVersions.highest, version - 1) }),
-    rehearse: async version => {
-      const to = join(init.directory, `copy-${++copies}`)
-      const { signal } = new AbortController()
-      const copied = await host.copyState(to, { signal, onProgress: () => undefined })
-      const rehearsal = createTransformRehearsal({
-        plan: plans.planOf(afterUpgrade(servedVersions, version)),
-        ...plans.backFrom(version, servedVersions),
-        network,
-        load: ref => plans.load(ref),
-        stateDirectory: to,
-        random: Math.random,
-        onProgress: () => undefined,
-        signal
-      })
-      await rehearsal.load()
-      return { copied, rehearsal }
-    },
-    prepare: (version, signal = new AbortController().signal) =>
-      host.prepare(plans.planOf(afterUpgrade(servedVersions, version)), signal),
-    upgrade: (version = servedVersions.current + 1) => switchHost(afterUpgrade(servedVersions, version)),
-    goBack: (version, by) =>
-      switchHost(
-        // After a rollback with a reverse transform, stop serving the newer version, as a real peer does.
-        { current: version, onTrial: false, ...defined({ highest: by === undefined ? undefined : version }) },
-        by ?? plans.backOf(version + 1)
-      ),
-    commit: () => switchHost({ onTrial: false }),
-    retire: version => switchHost({ lowest: Math.max(servedVersions.lowest, version + 1), onTrial: false }),
-    restart: async () => {
-      await host.drain(1000)
-      await host.close()
-      host = await start()
-      return served(Promise.resolve(meta))
-    },
-    crash: async () => {
-      dropped.push(host)
-      const copy = join(init.directory, `state-${dropped.length + 1}`)
-      await copyAtRest(directory, copy)
-      directory = copy
-      host = await start()
-      return served(Promise.resolve(meta))
-    },
-    close: async () => {
-      for (const each of [host, ...dropped]) await each.close()
+  /**
+   * Runs all timers that are due according to `overrides.now`. A test object never runs timers by itself.
+   *
+   * @throws CallError the first error that would make a peer retry
+   */
+  runTimers(): Promise<void> {
+    return runTimers(this.#host, this.#init.overrides?.now ?? (() => Date.now()))
+  }
+
+  /** Opens a session. The commands of a session are numbered from 1 (§12). */
+  async openSession(caller = defaultCaller): Promise<string> {
+    return parseSessionName(await this.call(this.#servedVersions.current, openSessionMethod, [], { caller }))
+  }
+
+  /** Serves all versions up to `version`, without upgrading to them. Resolves when the new versions can be called. */
+  introduce(version: number): Promise<StateMeta> {
+    return this.#served(this.#switchHost(this.#upTo(version)))
+  }
+
+  /** Like {@link introduce}, but does not wait until the states of twins are built. `host.built()` waits for them. */
+  beginToIntroduce(version: number): Promise<StateMeta> {
+    return this.#switchHost(this.#upTo(version))
+  }
+
+  /** Stops serving a version to which the object has not upgraded. */
+  withdraw(version: number): Promise<StateMeta> {
+    return this.#switchHost({ highest: Math.min(this.#servedVersions.highest, version - 1) })
+  }
+
+  /** Builds as much as possible of the state for the upgrade to this version, while calls continue. {@link upgrade} uses the result. */
+  prepare(version: number, signal: AbortSignal = new AbortController().signal): Promise<void> {
+    return this.#host.prepare(this.#plans.planOf(afterUpgrade(this.#servedVersions, version)), signal)
+  }
+
+  /** Copies the current state, and prepares a test of the upgrade on this copy. */
+  async rehearse(version: number): Promise<{ readonly copied: CopiedState; readonly rehearsal: TransformRehearsal }> {
+    const to = join(this.#init.directory, `copy-${++this.#copies}`)
+    const { signal } = new AbortController()
+    const copied = await this.#host.copyState(to, { signal, onProgress: () => undefined })
+    const rehearsal = new TransformRehearsal({
+      plan: this.#plans.planOf(afterUpgrade(this.#servedVersions, version)),
+      ...this.#plans.backFrom(version, this.#servedVersions),
+      network,
+      load: ref => this.#plans.load(ref),
+      stateDirectory: to,
+      random: Math.random,
+      onProgress: () => undefined,
+      signal
+    })
+    await rehearsal.load()
+    return { copied, rehearsal }
+  }
+
+  /** Upgrades through all versions up to `version` in one operation. */
+  upgrade(version = this.#servedVersions.current + 1): Promise<StateMeta> {
+    return this.#switchHost(afterUpgrade(this.#servedVersions, version))
+  }
+
+  /**
+   * Rolls back to the version before the upgrade. This needs `keepBefore`, unless the upgrade is a twin or a patch. Pass `transform` to use
+   * the upgrade's reverse transform instead.
+   */
+  goBack(version: number, by?: 'transform'): Promise<StateMeta> {
+    return this.#switchHost(
+      // After a rollback with a reverse transform, stop serving the newer version, as a real peer does.
+      { current: version, onTrial: false, ...defined({ highest: by === undefined ? undefined : version }) },
+      by ?? this.#plans.backOf(version + 1)
+    )
+  }
+
+  /** Ends the trial. After that, the upgrade cannot be rolled back. */
+  commit(): Promise<StateMeta> {
+    return this.#switchHost({ onTrial: false })
+  }
+
+  /** Stops serving this version and all older ones. */
+  retire(version: number): Promise<StateMeta> {
+    return this.#switchHost({ lowest: Math.max(this.#servedVersions.lowest, version + 1), onTrial: false })
+  }
+
+  /** Closes the host normally and starts a new one. */
+  async restart(): Promise<StateMeta> {
+    await this.#host.drain(1000)
+    await this.#host.close()
+    this.#host = await this.#start()
+    return this.#served(Promise.resolve(this.#meta))
+  }
+
+  /** Simulates SIGKILL: leaves the host as it is, and starts a new one on a copy of the current files. */
+  async crash(): Promise<StateMeta> {
+    this.#dropped.push(this.#host)
+    const copy = join(this.#init.directory, `state-${this.#dropped.length + 1}`)
+    await copyAtRest(this.#directory, copy)
+    this.#directory = copy
+    this.#host = await this.#start()
+    return this.#served(Promise.resolve(this.#meta))
+  }
+
+  /** Closes the current host and any hosts that `crash` left behind. */
+  async close(): Promise<void> {
+    for (const each of [this.#host, ...this.#dropped]) await each.close()
+  }
+
+  async #start(goBack?: WayBack['by']): Promise<HostRuntime> {
+    const { outgoing = () => Promise.reject(new Error('there is no other peer in this test')) } =
+      this.#init.overrides ?? {}
+    const next: HostRuntime = new HostRuntime({
+      plan: this.#plans.planOf(this.#servedVersions, goBack),
+      network,
+      load: ref => this.#plans.load(ref),
+      stateDirectory: this.#directory,
+      config: this.#config,
+      programs: testProgram(this.#init.versions, this.#init.programPort),
+      now: () => Date.now(),
+      random: Math.random,
+      log: { info: () => undefined, warn: () => undefined },
+      onProgress: step => this.progress.push(step),
+      ...this.#init.overrides,
+      // After a simulated crash the old host still runs, so block its outgoing calls as if it were dead.
+      outgoing: call => (this.#dropped.includes(next) ? new Promise(() => undefined) : outgoing(call))
+    })
+    await next.load()
+    this.#meta = await next.open(new AbortController().signal)
+    return next
+  }
+
+  async #switchHost(to: Partial<ServedVersions>, goBack?: WayBack['by']): Promise<StateMeta> {
+    const last = this.#servedVersions
+    this.#servedVersions = { ...last, ...to }
+    const taken = (await this.#host.takeOver(this.#plans.planOf(this.#servedVersions, goBack)))?.meta
+    if (taken !== undefined) return (this.#meta = taken)
+    try {
+      await this.#host.prepare(this.#plans.planOf(this.#servedVersions, goBack), new AbortController().signal)
+    } catch (error) {
+      this.#servedVersions = last
+      throw error
     }
+    await this.#host.drain(1000)
+    await this.#host.close()
+    try {
+      this.#host = await this.#start(goBack)
+    } catch (error) {
+      // If the new host fails, start the previous version again, as a peer does.
+      this.#servedVersions = last
+      this.#host = await this.#start()
+      throw error
+    }
+    return this.#meta
+  }
+
+  async #served(switched: Promise<StateMeta>): Promise<StateMeta> {
+    await switched
+    await this.#host.built()
+    return this.#meta
+  }
+
+  #upTo(version: number): Partial<ServedVersions> {
+    return { highest: Math.max(this.#servedVersions.highest, version) }
   }
 }
 

@@ -30,122 +30,138 @@ export interface ServedVersions {
   readonly before: number
 }
 
-/** Creates the plans that a peer would give to its host. A plan lists the versions to run and to serve. */
-export interface TestPlans {
-  planOf(served: ServedVersions, goBack?: WayBack['by']): HostPlan
-  /** Returns the plan for rolling back the given version, if the author has written a reverse transform. */
-  backFrom(version: number, served: ServedVersions): { readonly back?: HostPlan }
-  revisionOf(version: number): number
-  /**
-   * Returns how this version is rolled back without a reverse transform: losslessly (`exact`), or by restoring a `copy` of the old state.
-   */
-  backOf(version: number): 'exact' | 'copy'
-  /** Loads the definition that a plan names. */
-  load(ref: CodeRef): Promise<unknown>
-}
-
 /** Returns the served versions after an upgrade. */
 export function afterUpgrade(served: ServedVersions, version: number): ServedVersions {
   const highest = Math.max(served.highest, version)
   return { ...served, current: version, highest, onTrial: true, before: served.current }
 }
 
-export function createTestPlans(init: {
+interface TestPlansInit {
   readonly versions: TestVersions
   readonly durability: HostPlan['durability']
   readonly transformMs: number
   /** See `TestObjectInit`. */
   readonly keepBefore: boolean | 'ifNeeded'
-}): TestPlans {
-  const { versions } = init
-  const revisions = revisionsOf(versions)
-  const brought = [...new Set(revisions)]
-  let plans = 0
+}
 
-  const definitionOf = (version: number) => versions[version - 1]
-  const revisionOf = (version: number): number => revisions[version - 1] ?? 0
-  /** Returns the next higher revision, whose module contains the past simulation object for the given revision. */
-  const nextRevision = (revision: number): number => revisions.find(each => each > revision) ?? revision
-  const backOf = (version: number): 'exact' | 'copy' => {
-    const definition = definitionOf(version)
-    return isOfTwin(definition) || (init.keepBefore !== true && isOnSameState(definition)) ? 'exact' : 'copy'
+/** Creates the plans that a peer would give to its host. A plan lists the versions to run and to serve. */
+export class TestPlans {
+  readonly #init: TestPlansInit
+  readonly #revisions: readonly number[]
+  readonly #distinctRevisions: number[]
+  #plans = 0
+
+  constructor(init: TestPlansInit) {
+    this.#init = init
+    this.#revisions = revisionsOf(init.versions)
+    this.#distinctRevisions = [...new Set(this.#revisions)]
   }
 
-  function objectPlan(version: number): ObjectPlan {
+  planOf(served: ServedVersions, goBack?: WayBack['by']): HostPlan {
+    const { current, lowest, highest } = served
+    const revision = this.revisionOf(current)
+    const past = this.#distinctRevisions.filter(each => each < revision && each >= this.revisionOf(lowest)).reverse()
+    const future = this.#distinctRevisions.filter(each => each > revision && each <= this.revisionOf(highest))
     return {
-      ...ref(version),
-      ...programOf(definitionOf(version)),
-      version,
-      chainId: chainIdOf(version),
-      revision: revisionOf(version)
+      format: 1,
+      plan: ++this.#plans,
+      className: contractOf(this.#definitionOf(current)).name,
+      object: this.#objectPlan(current),
+      past: past.map(each => {
+        const left = this.#nextRevision(each)
+        return { ...ref(left), revision: each, model: this.#modelOf(left, 'past') }
+      }),
+      future: future.map(each => ({ ...ref(each), revision: each, model: this.#modelOf(each, 'future') })),
+      steps: Array.from({ length: current - 1 }, (_, i) => this.#stepTo(i + 2)),
+      goBack,
+      ...defined({ reverse: goBack === 'transform' ? [this.#reverseStep(current + 1)] : undefined }),
+      ...this.#wayBack(served),
+      durability: this.#init.durability,
+      limits: { loadMs: 10_000, drainMs: 1000, transformMs: this.#init.transformMs, heapMiB: 512 }
     }
   }
 
-  function stepTo(version: number): UpgradeStep {
+  /** Returns the plan for rolling back the given version, if the author has written a reverse transform. */
+  backFrom(version: number, served: ServedVersions): { readonly back?: HostPlan } {
+    const definition = this.#definitionOf(version)
+    if (definition?.instar !== 'upgrade' || definition.reverse === undefined) return {}
+    const current = version - 1
+    return { back: this.planOf({ ...served, current, highest: current, onTrial: false }, 'transform') }
+  }
+
+  revisionOf(version: number): number {
+    return this.#revisions[version - 1] ?? 0
+  }
+
+  /**
+   * Returns how this version is rolled back without a reverse transform: losslessly (`exact`), or by restoring a `copy` of the old state.
+   */
+  backOf(version: number): 'exact' | 'copy' {
+    const definition = this.#definitionOf(version)
+    return isOfTwin(definition) || (this.#init.keepBefore !== true && isOnSameState(definition)) ? 'exact' : 'copy'
+  }
+
+  /** Loads the definition that a plan names. */
+  load({ entry }: CodeRef): Promise<unknown> {
+    return Promise.resolve(this.#definitionOf(Number(entry)))
+  }
+
+  #definitionOf(version: number) {
+    return this.#init.versions[version - 1]
+  }
+
+  /** Returns the next higher revision, whose module contains the past simulation object for the given revision. */
+  #nextRevision(revision: number): number {
+    return this.#revisions.find(each => each > revision) ?? revision
+  }
+
+  #objectPlan(version: number): ObjectPlan {
+    return {
+      ...ref(version),
+      ...programOf(this.#definitionOf(version)),
+      version,
+      chainId: chainIdOf(version),
+      revision: this.revisionOf(version)
+    }
+  }
+
+  #stepTo(version: number): UpgradeStep {
     const before = version - 1
     return {
       ...ref(version),
       from: before,
       to: version,
       chainId: chainIdOf(version),
-      transform: transformOf(definitionOf(version)),
-      fromRevision: revisionOf(before),
-      toRevision: revisionOf(version)
+      transform: transformOf(this.#definitionOf(version)),
+      fromRevision: this.revisionOf(before),
+      toRevision: this.revisionOf(version)
     }
   }
 
-  function reverseStep(from: number): ReverseStep {
-    const { transform: _, ...step } = stepTo(from)
+  #reverseStep(from: number): ReverseStep {
+    const { transform: _, ...step } = this.#stepTo(from)
     const to = from - 1
-    return { ...step, from, to, chainId: chainIdOf(to), fromRevision: revisionOf(from), toRevision: revisionOf(to) }
+    return {
+      ...step,
+      from,
+      to,
+      chainId: chainIdOf(to),
+      fromRevision: this.revisionOf(from),
+      toRevision: this.revisionOf(to)
+    }
   }
 
-  function wayBack({ current, onTrial, before }: ServedVersions): { wayBack?: WayBack } {
-    const definition = definitionOf(current)
+  #wayBack({ current, onTrial, before }: ServedVersions): { wayBack?: WayBack } {
+    const definition = this.#definitionOf(current)
     if (!onTrial) return {}
     if (definition?.instar === 'upgrade' && definition.reverse !== undefined) return { wayBack: { by: 'transform' } }
-    if (backOf(current) === 'exact') return { wayBack: { by: 'exact', object: objectPlan(before) } }
-    return init.keepBefore !== false ? { wayBack: { by: 'copy', to: before } } : {}
+    if (this.backOf(current) === 'exact') return { wayBack: { by: 'exact', object: this.#objectPlan(before) } }
+    return this.#init.keepBefore !== false ? { wayBack: { by: 'copy', to: before } } : {}
   }
 
-  function modelOf(version: number, role: 'past' | 'future'): SimulationModel {
-    const definition = definitionOf(version)
+  #modelOf(version: number, role: 'past' | 'future'): SimulationModel {
+    const definition = this.#definitionOf(version)
     return (definition?.instar === 'upgrade' ? definition[role]?.model : undefined) ?? 'direct'
-  }
-
-  return {
-    backFrom(version, served) {
-      const definition = definitionOf(version)
-      if (definition?.instar !== 'upgrade' || definition.reverse === undefined) return {}
-      const current = version - 1
-      return { back: this.planOf({ ...served, current, highest: current, onTrial: false }, 'transform') }
-    },
-    revisionOf,
-    backOf,
-    load: ({ entry }) => Promise.resolve(definitionOf(Number(entry))),
-    planOf(served, goBack) {
-      const { current, lowest, highest } = served
-      const revision = revisionOf(current)
-      const past = brought.filter(each => each < revision && each >= revisionOf(lowest)).reverse()
-      const future = brought.filter(each => each > revision && each <= revisionOf(highest))
-      return {
-        format: 1,
-        plan: ++plans,
-        className: contractOf(definitionOf(current)).name,
-        object: objectPlan(current),
-        past: past.map(each => {
-          const left = nextRevision(each)
-          return { ...ref(left), revision: each, model: modelOf(left, 'past') }
-        }),
-        future: future.map(each => ({ ...ref(each), revision: each, model: modelOf(each, 'future') })),
-        steps: Array.from({ length: current - 1 }, (_, i) => stepTo(i + 2)),
-        goBack,
-        ...defined({ reverse: goBack === 'transform' ? [reverseStep(current + 1)] : undefined }),
-        ...wayBack(served),
-        durability: init.durability,
-        limits: { loadMs: 10_000, drainMs: 1000, transformMs: init.transformMs, heapMiB: 512 }
-      }
-    }
   }
 }
 

@@ -1,7 +1,7 @@
 import { fork } from 'node:child_process'
 import type { Socket } from 'node:net'
 import { connect } from '@instar/client'
-import { createChannel, fromLibp2pStream, fromSocket, greet, rpcProtocol, type Hello } from '@instar/rpc'
+import { Channel, Libp2pTransport, SocketTransport, greet, rpcProtocol, type Hello } from '@instar/rpc'
 import { bench } from '../../fixtures/contract.js'
 import type { Echo } from '../driver/drive.js'
 import { bareChannelLimits, bareDescriptor } from './bare-host-socket.js'
@@ -19,8 +19,8 @@ export async function serveBare(): Promise<Target> {
   const child = fork(new URL('../server/bare-host.js', import.meta.url), {
     stdio: ['ignore', 'ignore', 'inherit', 'ipc', 'pipe']
   })
-  const host = createChannel({
-    transport: fromSocket(child.stdio[bareDescriptor] as Socket),
+  const host = new Channel({
+    transport: new SocketTransport(child.stdio[bareDescriptor] as Socket),
     limits: bareChannelLimits
   })
   const hello: Hello = {
@@ -35,7 +35,7 @@ export async function serveBare(): Promise<Target> {
   }
   const address = await listenFor('instar', rpcProtocol, stream => {
     void greet({
-      transport: fromLibp2pStream(stream),
+      transport: new Libp2pTransport(stream),
       hello,
       onCall: (header, body, { cancellation }) => host.request(header, body, { signal: cancellation })
     })

@@ -1,4 +1,4 @@
-import { createChannel, fromLibp2pStream } from '@instar/rpc'
+import { Channel, Libp2pTransport } from '@instar/rpc'
 import type { Echo } from '../driver/drive.js'
 import { listenFor, openStream } from './libp2p-node.js'
 import type { Target } from './target.js'
@@ -10,13 +10,13 @@ const header = { version: 1, className: 'Bench', method: 'echo', seq: 0, doneBel
 
 export async function serveChannel(): Promise<Target> {
   const address = await listenFor('instar', protocol, stream => {
-    createChannel({ transport: fromLibp2pStream(stream), onCall: (_header, body) => Promise.resolve(body) })
+    new Channel({ transport: new Libp2pTransport(stream), onCall: (_header, body) => Promise.resolve(body) })
   })
   return { kind: 'channel', address }
 }
 
 export async function connectChannel(address: string): Promise<Echo> {
   const stream = await openStream('instar', address, protocol)
-  const channel = createChannel({ transport: fromLibp2pStream(stream) })
+  const channel = new Channel({ transport: new Libp2pTransport(stream) })
   return bytes => channel.request(header, bytes)
 }

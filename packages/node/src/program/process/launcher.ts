@@ -5,7 +5,7 @@ import { defined, InstarError, messageOf } from '@instar/core'
 import { hideDescriptors } from '@instar/simulator-runtime/confinement'
 import type { Logger } from 'pino'
 import type { ProgramLimitsStatus } from '../../control/schema/program-limits.js'
-import { followOutput } from '../../host/host-output.js'
+import { HostOutput } from '../../host/host-output.js'
 import { Cgroups } from './cgroups.js'
 import { CommandRecord } from './command-record.js'
 import type { ProgramLimits } from './limits.js'
@@ -123,7 +123,7 @@ export class Launcher {
     cgroups.limit(id, () => tree.members())
     this.#tolerate('record the process id', () => this.#record.started(root))
     const log = this.#log.child({ version, source })
-    const output = followOutput(child, log, () => performance.now(), redact ?? (text => text), linesPerSecondMax)
+    const output = new HostOutput(child, log, () => performance.now(), redact ?? (text => text), linesPerSecondMax)
     const onGone = (): string | undefined => {
       const isOutOfMemory = this.#tolerate('read the cgroup', () => cgroups.ranOutOfMemory(id)) === true
       this.#cleanUp(id)

@@ -1,4 +1,4 @@
-import type { SimulationFailed } from '../../host/host-runtime.js'
+import type { SimulationFailed } from '../../host/host-types.js'
 import { createTestObject, type TestObject } from '../../testing/test-object.js'
 import { flawed } from '../flaw.js'
 import { answerOf, isError, type Answer, type RequestMoment } from '../reference/lone-object.js'

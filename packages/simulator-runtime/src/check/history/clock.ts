@@ -2,11 +2,22 @@ import { isMainThread } from 'node:worker_threads'
 import { pick, type Random } from '../random.js'
 
 /** The time zone of a history, and the times of its calls in milliseconds since 1970. */
-export interface Clock {
+export class Clock {
   readonly zone: string
   readonly firstMs: number
+  readonly #pauseMs: () => number
+  #nowMs: number
+
+  constructor(zone: string, firstMs: number, pauseMs: () => number) {
+    this.zone = zone
+    this.firstMs = this.#nowMs = firstMs
+    this.#pauseMs = pauseMs
+  }
+
   /** Returns the time of the next call. */
-  next(): number
+  next(): number {
+    return (this.#nowMs += this.#pauseMs())
+  }
 }
 
 export const ordinaryZone = 'UTC'
@@ -27,7 +38,7 @@ const longPausesMs = [minuteMs, 15 * minuteMs, hourMs, 7 * hourMs, dayMs, 31 * d
 
 /** Creates a clock in UTC with one second between two calls. */
 export function createOrdinaryClock(): Clock {
-  return clockOf(ordinaryZone, Date.UTC(2026, 0, 1), () => 1000)
+  return new Clock(ordinaryZone, Date.UTC(2026, 0, 1), () => 1000)
 }
 
 /** Creates a clock in a time zone other than UTC. The gap between two calls ranges from zero to a month. */
@@ -35,14 +46,9 @@ export function createUnusualClock(random: Random): Clock {
   const [zone, start] = pick(unusualStarts, random)
   const longShare = pick([0.05, 0.4], random)
   // A worker thread of a test runner cannot change its time zone.
-  return clockOf(isMainThread ? zone : ordinaryZone, Date.parse(start), () =>
+  return new Clock(isMainThread ? zone : ordinaryZone, Date.parse(start), () =>
     pick(random() < longShare ? longPausesMs : shortPausesMs, random)
   )
-}
-
-function clockOf(zone: string, firstMs: number, pauseMs: () => number): Clock {
-  let nowMs = firstMs
-  return { zone, firstMs, next: () => (nowMs += pauseMs()) }
 }
 
 let lastRun: Promise<unknown> = Promise.resolve()

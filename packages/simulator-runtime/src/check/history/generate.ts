@@ -1,7 +1,7 @@
 import { seededRandom } from '../../host/call/seeded-random.js'
 import type { ArgumentsByMethod } from '../arguments/arguments-of.js'
 import { createEdgeCases, type EdgeCases } from '../arguments/edge-cases.js'
-import { limitsOf } from '../arguments/limits.js'
+import { limitsOf, type Limits } from '../arguments/limits.js'
 import { methodsOf, poolsOf, type MethodPool, type Pool } from '../arguments/pools.js'
 import { show } from '../plain-values.js'
 import { between, pick, pickWeighted, type Random } from '../random.js'
@@ -11,14 +11,6 @@ import { createOrdinaryClock, createUnusualClock, inTimeZone, type Clock } from 
 import { commandsOfLargeState, type LargeState } from './large-state.js'
 import { Life, type Call, type CallStep, type History, type LifeEvent, type Step } from './steps.js'
 import { keyOf } from './words.js'
-
-/** Generates sequences of calls and events for the checked versions. The same seed always gives the same sequence. */
-export interface HistorySource {
-  readonly pools: readonly Pool[]
-  history(number: number): Promise<History>
-  /** Like {@link history}, but never long and never with a large state. */
-  shortHistory(number: number): History
-}
 
 /** The range for the number of steps, and the range for the percentage of events among them. */
 const sizes = {
@@ -32,43 +24,54 @@ const largeStateCommands = [130, 130, 300, 130, 1200]
 const probesPerQuery = 6
 const callers = ['checker', 'second-caller', 'third-caller'] as const
 
-/**
- * Creates the history generator. A history's index determines its kind, so the mix of kinds does not depend on the seed or the budget.
- *
- * @throws TypeError that names the methods whose arguments the author has to provide
- */
-export function createHistorySource(lineage: Lineage, given: ArgumentsByMethod, seed: number): HistorySource {
-  const pools = poolsOf(lineage, given, seed)
-  const limits = limitsOf(
-    methodsOf(pools).flatMap(({ calls, accepts }) => calls.slice(0, 6).map(({ args }) => ({ args, accepts })))
-  )
+/** Generates sequences of calls and events for the checked versions. The same seed always gives the same sequence. */
+export class HistorySource {
+  readonly pools: readonly Pool[]
+  readonly #lineage: Lineage
+  readonly #seed: number
+  readonly #limits: Limits
 
-  function historyOf(number: number, size: keyof typeof sizes): History {
-    const random = seededRandom(mix(seed, number))
-    return generate(lineage, pools, size, {
+  /**
+   * Creates the history generator. A history's index determines its kind, so the mix of kinds does not depend on the seed or the budget.
+   *
+   * @throws TypeError that names the methods whose arguments the author has to provide
+   */
+  constructor(lineage: Lineage, given: ArgumentsByMethod, seed: number) {
+    this.#lineage = lineage
+    this.#seed = seed
+    this.pools = poolsOf(lineage, given, seed)
+    this.#limits = limitsOf(
+      methodsOf(this.pools).flatMap(({ calls, accepts }) => calls.slice(0, 6).map(({ args }) => ({ args, accepts })))
+    )
+  }
+
+  async history(number: number): Promise<History> {
+    if (number % 20 !== 14) return this.#historyOf(number, number % 40 === 26 ? 'long' : 'ordinary')
+    const turn = Math.floor(number / 20)
+    const commands = largeStateCommands[turn % largeStateCommands.length] as number
+    const large: LargeState = { commands, shape: turn % 2 === 0 ? 'wide' : 'deep' }
+    const history = this.#historyOf(number, 'large')
+    const setup = await inTimeZone(history.zone, async () => {
+      const object = await LoneObject.create(classOf(this.#lineage, 1), 1)
+      return commandsOfLargeState(large, object, this.pools[0] as Pool, history, seededRandom(mix(~this.#seed, number)))
+    })
+    return { ...history, setup }
+  }
+
+  /** Like {@link history}, but never long and never with a large state. */
+  shortHistory(number: number): History {
+    return this.#historyOf(number, 'ordinary')
+  }
+
+  #historyOf(number: number, size: keyof typeof sizes): History {
+    const random = seededRandom(mix(this.#seed, number))
+    return generate(this.#lineage, this.pools, size, {
       random,
-      edgeCases: number % 2 === 1 ? createEdgeCases((number - 1) / 2, limits, random) : args => args,
+      edgeCases: number % 2 === 1 ? createEdgeCases((number - 1) / 2, this.#limits, random) : args => args,
       clock: number % 3 === 2 ? createUnusualClock(random) : createOrdinaryClock(),
       hasManyCallers: number % 7 >= 5,
       focus: undefined
     })
-  }
-
-  return {
-    pools,
-    shortHistory: number => historyOf(number, 'ordinary'),
-    history: async number => {
-      if (number % 20 !== 14) return historyOf(number, number % 40 === 26 ? 'long' : 'ordinary')
-      const turn = Math.floor(number / 20)
-      const commands = largeStateCommands[turn % largeStateCommands.length] as number
-      const large: LargeState = { commands, shape: turn % 2 === 0 ? 'wide' : 'deep' }
-      const history = historyOf(number, 'large')
-      const setup = await inTimeZone(history.zone, async () => {
-        const object = await LoneObject.create(classOf(lineage, 1), 1)
-        return commandsOfLargeState(large, object, pools[0] as Pool, history, seededRandom(mix(~seed, number)))
-      })
-      return { ...history, setup }
-    }
   }
 }
 

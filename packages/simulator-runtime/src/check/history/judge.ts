@@ -1,4 +1,4 @@
-import type { SimulationFailed } from '../../host/host-runtime.js'
+import type { SimulationFailed } from '../../host/host-types.js'
 import { flawed } from '../flaw.js'
 import type { Equivalent } from '../reference/equivalents.js'
 import { isError, type Answer } from '../reference/lone-object.js'

@@ -76,15 +76,13 @@ function observeReverse({ transform, entries, ...rest }: ReverseDefinition, reco
   const { entries: ofObject, pastEntries } = entries ?? {}
   return {
     ...rest,
-    ...(transform === undefined
-      ? {}
-      : {
-          transform: async states => {
-            await noteFlaw(recorder, () => examineReverse(transform, states))
-            return transform(states)
-          }
-        }),
     ...defined({
+      transform:
+        transform &&
+        (async (states: Parameters<typeof transform>[0]) => {
+          await noteFlaw(recorder, () => examineReverse(transform, states))
+          return transform(states)
+        }),
       entries: ofObject && {
         entries: observed(ofObject),
         ...defined({ pastEntries: pastEntries && observed(pastEntries) })

@@ -30,62 +30,78 @@ function readableFor({ versions, specifications }: Modules): readonly string[] {
   return [...folders].flatMap(folder => [folder, ...dependenciesAbove(folder)])
 }
 
-/**
- * Starts a restricted process that checks modules. If their code ends the process or hangs, the examiner's methods throw InstarError
- * `HostFailed`.
- *
- * @throws TypeError if the modules cannot be checked
- */
-export async function createWorkerExaminer(
-  data: WorkerData
-): Promise<{ readonly examiner: Examiner; readonly unspecified: readonly number[] }> {
-  const waiting = new Map<number, (reply: Reply | Error) => void>()
-  const { promise: ready, resolve: isReady, reject: isUnusable } = Promise.withResolvers<readonly number[]>()
-  let ids = 0
-  let isClosed = false
-  let attempts: readonly string[] = []
+export class WorkerExaminer implements Examiner {
+  /** The versions that have no specification. */
+  unspecified: readonly number[] = []
+  readonly #worker: ReturnType<typeof forkConfined>
+  readonly #waiting = new Map<number, (reply: Reply | Error) => void>()
+  readonly #ready = Promise.withResolvers<readonly number[]>()
+  #lastId = 0
+  #isClosed = false
+  #attempts: readonly string[] = []
 
-  const giveUp = (sentence: string): void => {
-    const error = new InstarError('HostFailed', sentence)
-    isUnusable(error)
-    for (const settle of waiting.values()) settle(error)
-    waiting.clear()
+  private constructor(data: WorkerData) {
+    this.#worker = forkConfined({
+      module: workerModule,
+      package: ownPackage,
+      read: readableFor(data.modules),
+      write: data.folder,
+      onMessage: message => this.#onMessage(message as FromWorker)
+    })
+    void this.#worker.ended.then(how => this.#failAll(`The code under check cannot be run: ${how}.`))
+    this.#worker.process.send(data)
   }
-  const onMessage = (message: unknown): void => {
-    const { reply, attempts: tried } = message as FromWorker
-    attempts = tried
-    if ('ready' in reply) isReady(reply.ready.unspecified)
-    else if ('unusable' in reply) isUnusable(new TypeError(reply.unusable))
-    else if ('uncaught' in reply) giveUp(`The code under check threw outside of a call: ${reply.uncaught}.`)
-    else {
-      waiting.get(reply.id)?.(reply)
-      waiting.delete(reply.id)
+
+  /**
+   * Starts a restricted process that checks modules. If their code ends the process or hangs, the examiner's methods throw InstarError
+   * `HostFailed`.
+   *
+   * @throws TypeError if the modules cannot be checked
+   */
+  static async start(data: WorkerData): Promise<WorkerExaminer> {
+    // Create the folder first, because Node grants access only to an existing folder.
+    await mkdir(data.folder, { recursive: true })
+    const examiner = new WorkerExaminer(data)
+    try {
+      examiner.unspecified = await examiner.#ready.promise
+      return examiner
+    } catch (error) {
+      await examiner.close()
+      throw error
     }
   }
-  // Create the folder first, because Node grants access only to an existing folder.
-  await mkdir(data.folder, { recursive: true })
-  const worker = forkConfined({
-    module: workerModule,
-    package: ownPackage,
-    read: readableFor(data.modules),
-    write: data.folder,
-    onMessage
-  })
-  void worker.ended.then(how => giveUp(`The code under check cannot be run: ${how}.`))
-  worker.process.send(data)
 
-  async function ask(what: 'examine' | 'explain', unit: Unit): Promise<Reply> {
-    if (isClosed) throw new Error('The check was stopped.')
-    const id = ++ids
+  async examine(unit: Unit): Promise<Examined> {
+    return ((await this.#ask('examine', unit)) as { readonly examined: Examined }).examined
+  }
+
+  async explain(unit: Unit): Promise<CheckFailure | undefined> {
+    return ((await this.#ask('explain', unit)) as { readonly failure?: CheckFailure }).failure
+  }
+
+  attempts(): readonly string[] {
+    return this.#attempts
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true
+    // Kill the process without closing its states, because they are deleted anyway.
+    this.#worker.process.kill('SIGKILL')
+    await this.#worker.ended
+  }
+
+  async #ask(what: 'examine' | 'explain', unit: Unit): Promise<Reply> {
+    if (this.#isClosed) throw new Error('The check was stopped.')
+    const id = ++this.#lastId
     const { promise, resolve } = Promise.withResolvers<Reply | Error>()
-    waiting.set(id, resolve)
+    this.#waiting.set(id, resolve)
     const timer = setTimeout(() => {
-      giveUp(
+      this.#failAll(
         `The code under check did not finish history ${pathOf(unit)} within ${unitMsMax} ms. If a method cannot handle large numbers, limit them in its validator, or with assume in the specification.`
       )
-      worker.process.kill('SIGKILL')
+      this.#worker.process.kill('SIGKILL')
     }, unitMsMax)
-    worker.process.send({ id, what, unit } satisfies Request)
+    this.#worker.process.send({ id, what, unit } satisfies Request)
     const reply = await promise
     clearTimeout(timer)
     if (reply instanceof Error) throw reply
@@ -93,26 +109,21 @@ export async function createWorkerExaminer(
     return reply
   }
 
-  const close = async (): Promise<void> => {
-    isClosed = true
-    // Kill the process without closing its states, because they are deleted anyway.
-    worker.process.kill('SIGKILL')
-    await worker.ended
+  #onMessage({ reply, attempts }: FromWorker): void {
+    this.#attempts = attempts
+    if ('ready' in reply) this.#ready.resolve(reply.ready.unspecified)
+    else if ('unusable' in reply) this.#ready.reject(new TypeError(reply.unusable))
+    else if ('uncaught' in reply) this.#failAll(`The code under check threw outside of a call: ${reply.uncaught}.`)
+    else {
+      this.#waiting.get(reply.id)?.(reply)
+      this.#waiting.delete(reply.id)
+    }
   }
 
-  try {
-    const unspecified = await ready
-    return {
-      unspecified,
-      examiner: {
-        examine: async unit => ((await ask('examine', unit)) as { readonly examined: Examined }).examined,
-        explain: async unit => ((await ask('explain', unit)) as { readonly failure?: CheckFailure }).failure,
-        attempts: () => attempts,
-        close
-      }
-    }
-  } catch (error) {
-    await close()
-    throw error
+  #failAll(message: string): void {
+    const error = new InstarError('HostFailed', message)
+    this.#ready.reject(error)
+    for (const settle of this.#waiting.values()) settle(error)
+    this.#waiting.clear()
   }
 }

@@ -2,13 +2,13 @@ import { once } from 'node:events'
 import { messageOf } from '@instar/core'
 import { describeFailure } from '../../confinement/attempt.js'
 import { lockDown } from '../../confinement/lock-down.js'
-import { createExaminer, type Examiner } from '../examiner.js'
+import { LocalExaminer, type Examiner } from '../examiner.js'
 import type { Specification } from '../specification.js'
 import { lineageOf, type Lineage, type Versions } from '../versions.js'
 import type { FromWorker, Modules, Reply, Request, WorkerData } from './messages.js'
 
 /**
- * Restricts this process before it loads the modules of the author. {@link createWorkerExaminer} starts this file as the main module of the
+ * Restricts this process before it loads the modules of the author. {@link WorkerExaminer} starts this file as the main module of the
  * process.
  */
 const attempts = lockDown()
@@ -50,7 +50,7 @@ try {
   const reference = await load(modules, 'reference')
   let starts = 0
   const reload = (): Promise<Lineage> => load(modules, `start-${++starts}`)
-  const examiner = createExaminer({ lineage, reference, reload, arguments: {}, seed, folder })
+  const examiner = new LocalExaminer({ lineage, reference, reload, arguments: {}, seed, folder })
   process.on('message', (request: Request) => void answer(examiner, request).then(reply => send(reply)))
   send({ ready: { unspecified: lineage.unspecified } })
 } catch (error) {

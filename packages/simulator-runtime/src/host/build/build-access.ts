@@ -1,6 +1,6 @@
 import type { Access, EntrySource } from '../state/access.js'
 import { entriesOf, Layer, toBytes, type ByteKey, type KeyRange } from '../state/layer.js'
-import { mergedEntries, storedEntries, type Database } from '../state/merged-entries.js'
+import { MergedEntries, storedEntries, type Database } from '../state/merged-entries.js'
 import { toOperations } from '../state/store.js'
 
 /** Flush to disk when this many bytes are buffered, so that a large state never has to fit into memory. */
@@ -119,7 +119,7 @@ export class BuildAccess implements Access {
     const layers = this.#writing === undefined ? [this.#gathered] : [this.#writing.layer, this.#gathered]
     const writes = entriesOf(layers, range, reverse)
     const stored = storedEntries(this.#db, range, { reverse, limit: writes.length === 0 ? limit : -1 })
-    return writes.length === 0 ? stored : mergedEntries(stored, writes, reverse)
+    return writes.length === 0 ? stored : new MergedEntries(stored, writes, reverse)
   }
 
   begin(): void {

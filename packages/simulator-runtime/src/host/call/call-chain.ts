@@ -1,5 +1,5 @@
 import { extendTrail } from '@instar/core'
-import type { CallRequest, OutgoingCall } from '../host-runtime.js'
+import type { CallRequest, OutgoingCall } from '../host-types.js'
 
 export type ChainedRequest = Pick<CallRequest, 'className' | 'revision' | 'method' | 'hops' | 'trail' | 'http'>
 

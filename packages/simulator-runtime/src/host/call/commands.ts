@@ -1,6 +1,6 @@
 import { CallError, InFlightMap } from '@instar/core'
 import { decodeValue } from '../../codec/codec.js'
-import type { CallRequest } from '../host-runtime.js'
+import type { CallRequest } from '../host-types.js'
 import type { Timer } from '../timers/timer.js'
 import { Command } from './command.js'
 import { argumentsOf, type Arguments } from './dispatch.js'

@@ -1,7 +1,7 @@
 import { defined, CallError } from '@instar/core'
 import { decodeValue, InvalidInput } from '../../codec/codec.js'
 import type { ServedContract } from '../../codec/served-contract.js'
-import type { CallRequest, FacadeDescription } from '../host-runtime.js'
+import type { CallRequest, FacadeDescription } from '../host-types.js'
 import type { Chain } from './chain.js'
 import type { Facade, FacadeCode, FacadeMethod } from './facade.js'
 import { toCallError } from './failures.js'

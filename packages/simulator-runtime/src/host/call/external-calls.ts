@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Contract } from '../../contract/contract.js'
-import type { OutgoingCall } from '../host-runtime.js'
+import type { OutgoingCall } from '../host-types.js'
 import type { Outbox } from '../outbox/outbox.js'
 import { StagedSends } from '../outbox/staged-sends.js'
 import type { CommandAccess } from '../state/request-access.js'

@@ -1,6 +1,6 @@
 import type { CallError } from '@instar/core'
 import { decodeValue, encodeValue } from '../../codec/codec.js'
-import type { CallRequest } from '../host-runtime.js'
+import type { CallRequest } from '../host-types.js'
 import type { Commands } from './commands.js'
 import { argumentsOf, currentFacade, withdrawn } from './dispatch.js'
 import { nameOf, type Facade, type FacadeMethod } from './facade.js'

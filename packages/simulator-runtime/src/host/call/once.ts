@@ -1,6 +1,6 @@
 import { CallError } from '@instar/core'
 import { encodeValue } from '../../codec/codec.js'
-import type { CallRequest } from '../host-runtime.js'
+import type { CallRequest } from '../host-types.js'
 import { Layer } from '../state/layer.js'
 import type { Deadlines } from './deadlines.js'
 import type { FacadeMethod } from './facade.js'

@@ -1,7 +1,7 @@
 import { CallError } from '@instar/core'
 import { decodeValue, encodeValue } from '../../codec/codec.js'
 import type { Contract, Method, MethodKind } from '../../contract/contract.js'
-import type { OutgoingCall } from '../host-runtime.js'
+import type { OutgoingCall } from '../host-types.js'
 import type { Send } from '../outbox/send.js'
 import { onward, type ChainedRequest } from './call-chain.js'
 import { nameOf, type Facade } from './facade.js'

@@ -1,5 +1,5 @@
 import { type CallError, InFlightMap } from '@instar/core'
-import type { CallRequest } from '../host-runtime.js'
+import type { CallRequest } from '../host-types.js'
 import { argumentsOf } from './dispatch.js'
 import { nameOf, type Facade, type FacadeMethod } from './facade.js'
 import { busy, deadlineExceeded, disallowed } from './failures.js'

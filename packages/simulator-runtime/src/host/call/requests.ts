@@ -1,5 +1,5 @@
 import type { Configs } from '../config/configs.js'
-import type { CallRequest, HostRuntimeInit, HostRuntimeLimits } from '../host-runtime.js'
+import type { CallRequest, HostRuntimeInit, HostRuntimeLimits } from '../host-types.js'
 import type { Outbox } from '../outbox/outbox.js'
 import type { ProgramClient } from '../program/program-client.js'
 import type { Store } from '../state/store.js'

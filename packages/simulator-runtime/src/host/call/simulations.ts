@@ -1,5 +1,5 @@
 import { defined, type StateMeta } from '@instar/core'
-import type { SimulationFailed } from '../host-runtime.js'
+import type { SimulationFailed } from '../host-types.js'
 import type { LoadedCode } from '../open/load-code.js'
 import { putMeta } from '../open/meta.js'
 import type { Layer } from '../state/layer.js'

@@ -1,5 +1,5 @@
 import type { HostPlan, StateMeta, UpgradeStep } from '@instar/core'
-import type { StateProgress } from '../host-runtime.js'
+import type { StateProgress } from '../host-types.js'
 import type { ProgramControl } from '../program/program-request.js'
 import type { Database } from '../state/merged-entries.js'
 import type { LoadedCode } from './load-code.js'

@@ -1,6 +1,6 @@
 import type { StateMeta } from '@instar/core'
 import { deleteOtherDirectories } from '../directory/directories.js'
-import type { HostLog } from '../host-runtime.js'
+import type { HostLog } from '../host-types.js'
 import { Layer } from '../state/layer.js'
 import type { Store } from '../state/store.js'
 import { deleteOtherSpaces, spacesOf } from './spaces.js'

@@ -1,5 +1,5 @@
 import type { Agent, IncomingMessage } from 'node:http'
-import { CallError, messageOf, type ObjectPlan, type StateMeta } from '@instar/core'
+import { defined, CallError, messageOf, type ObjectPlan, type StateMeta } from '@instar/core'
 import { toHttpRequest, type HttpRoute } from '../../contract/route-url.js'
 import { HttpFailed } from '../../definition/call-refusal.js'
 import { upgrading } from '../call/failures.js'
@@ -44,7 +44,7 @@ export class ProgramClient {
       ...http?.headers,
       accept: 'application/json',
       'accept-encoding': 'identity',
-      ...(body === undefined ? {} : { 'content-type': 'application/json' })
+      ...defined({ 'content-type': body === undefined ? undefined : 'application/json' })
     }
     const request = nodeHttp().request({ ...this.#target, host: '127.0.0.1', method: verb, path: url, headers, signal })
     let response: IncomingMessage

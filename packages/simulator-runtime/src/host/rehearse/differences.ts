@@ -4,6 +4,7 @@ import type { StateSpaces } from '@instar/core'
 import { shown } from '../build/mapping-run.js'
 import { findDirectory } from '../directory/directories.js'
 import { prefixOf } from '../open/spaces.js'
+import type { EntrySource } from '../state/access.js'
 import { storedEntries, type Database } from '../state/merged-entries.js'
 import { afterPrefix } from '../state/view.js'
 import type { Place } from './examine-state.js'
@@ -66,8 +67,8 @@ async function compareEntries(
   report: Report,
   signal: AbortSignal
 ): Promise<void> {
-  const a = entriesIn(db, one)
-  const b = entriesIn(db, other)
+  const a = new EntryCursor(db, one)
+  const b = new EntryCursor(db, other)
   try {
     let [left, right] = [await a.next(), await b.next()]
     while (left !== undefined || right !== undefined) {
@@ -87,22 +88,29 @@ async function compareEntries(
   }
 }
 
-function entriesIn(db: Database, space: string) {
-  const prefix = prefixOf(space)
-  const range = { lower: prefix, lowerInside: true, upper: afterPrefix(prefix), upperInside: false }
-  const source = storedEntries(db, range, { reverse: false, limit: -1 })
-  let part: Array<[string, Buffer]> = []
-  let at = 0
-  return {
-    async next(): Promise<{ readonly key: string; readonly value: Buffer } | undefined> {
-      if (at === part.length) {
-        part = await source.next(500)
-        at = 0
-      }
-      const entry = part[at++]
-      return entry === undefined ? undefined : { key: entry[0].slice(prefix.length), value: entry[1] }
-    },
-    close: () => source.close()
+class EntryCursor {
+  readonly #prefix: string
+  readonly #source: EntrySource
+  #part: Array<[string, Buffer]> = []
+  #at = 0
+
+  constructor(db: Database, space: string) {
+    this.#prefix = prefixOf(space)
+    const range = { lower: this.#prefix, lowerInside: true, upper: afterPrefix(this.#prefix), upperInside: false }
+    this.#source = storedEntries(db, range, { reverse: false, limit: -1 })
+  }
+
+  async next(): Promise<{ readonly key: string; readonly value: Buffer } | undefined> {
+    if (this.#at === this.#part.length) {
+      this.#part = await this.#source.next(500)
+      this.#at = 0
+    }
+    const entry = this.#part[this.#at++]
+    return entry === undefined ? undefined : { key: entry[0].slice(this.#prefix.length), value: entry[1] }
+  }
+
+  close(): Promise<void> {
+    return this.#source.close()
   }
 }
 

@@ -1,5 +1,5 @@
 import { InstarError, messageOf, type HostPlan, type StateMeta } from '@instar/core'
-import type { HostRuntimeInit } from '../host-runtime.js'
+import type { HostRuntimeInit } from '../host-types.js'
 import { bringToPlan } from '../open/bring-to-plan.js'
 import type { LoadedCode } from '../open/load-code.js'
 import { spacesOf } from '../open/spaces.js'

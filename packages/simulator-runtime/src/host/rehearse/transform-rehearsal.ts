@@ -1,6 +1,6 @@
 import { defined, invariant, type HostPlan, type StateMeta, type StateSpaces } from '@instar/core'
 import { defaultLimits } from '../default-limits.js'
-import type { HostRuntimeInit } from '../host-runtime.js'
+import type { HostRuntimeInit } from '../host-types.js'
 import { bringToPlan } from '../open/bring-to-plan.js'
 import { openDatabase, stateError } from '../open/database.js'
 import { loadCode, type LoadedCode } from '../open/load-code.js'
@@ -47,27 +47,68 @@ export interface RehearsalRun {
  * Tests an upgrade on a copy of the state, with exactly the same steps as the real upgrade. After each run, the copy is ready for the next
  * one. This also works if the process was killed in the middle of a run (R13). Use it in a separate process.
  */
-export interface TransformRehearsal {
+export class TransformRehearsal {
+  readonly #init: TransformRehearsalInit
+  #code: LoadedCode | undefined
+  #backCode: LoadedCode | undefined
+
+  /** Creates the rehearsal of an upgrade on a copy of the state (R13). */
+  constructor(init: TransformRehearsalInit) {
+    this.#init = init
+  }
+
   /** @throws InstarError BundleLoadFailed */
-  load(): Promise<void>
+  async load(): Promise<void> {
+    this.#code = await loadCode(this.#init.plan, this.#init.load)
+    if (this.#init.back !== undefined) this.#backCode = await loadCode(this.#init.back, this.#init.load)
+  }
+
   /**
    * Makes one complete run. It includes the author's function `verify` and a check of every new entry.
    *
    * @param first the states of an earlier run. They are kept, and the result is compared with them.
    * @throws InstarError TransformFailed, TransformTimeout, DiskFull, StateDamaged, Stopped
    */
-  run(first?: StateSpaces): Promise<RehearsalRun>
+  run(first?: StateSpaces): Promise<RehearsalRun> {
+    const begun = performance.now()
+    return this.#onCopy(async (db, before) => {
+      const watch = new Watch()
+      const meta = await this.#bringToPlan(db, watch, first)
+      const tookMs = performance.now() - begun - watch.besideMs
+      const place = { db, directory: this.#init.stateDirectory }
+      const examined = await this.#examine(place, meta)
+      const differences =
+        first === undefined ? undefined : await differencesOf(place, first, meta.spaces, this.#init.signal)
+      const pauseMs = tookMs - this.#beforeThePause(watch, before.meta)
+      // Test the rollback only in the first run, because the result is the same in every run.
+      const back = first === undefined ? await this.#goBack(place, before.meta, meta) : undefined
+      const record = new Layer()
+      putMeta(record, before)
+      await db.batch(toOperations(record), { sync: true })
+      return {
+        spaces: meta.spaces,
+        tookMs,
+        transformMs: watch.transformMs,
+        pauseMs,
+        operations: watch.operations,
+        ...examined,
+        ...defined({ back, differences })
+      }
+    })
+  }
+
   /** Starts a run, and calls `die` when the count of reads and writes reaches `operations`. */
-  begin(first: StateSpaces, operations: number, die: () => void): Promise<void>
-}
+  begin(first: StateSpaces, operations: number, die: () => void): Promise<void> {
+    return this.#onCopy(async db => {
+      const watch = new Watch(count => {
+        if (count === operations) die()
+      })
+      await this.#bringToPlan(db, watch, first)
+    })
+  }
 
-/** Creates the rehearsal of an upgrade on a copy of the state (R13). */
-export function createTransformRehearsal(init: TransformRehearsalInit): TransformRehearsal {
-  const { plan, stateDirectory: directory, signal } = init
-  let code: LoadedCode | undefined
-  let backCode: LoadedCode | undefined
-
-  async function onCopy<T>(work: (db: Database, before: StoredMeta) => Promise<T>): Promise<T> {
+  async #onCopy<T>(work: (db: Database, before: StoredMeta) => Promise<T>): Promise<T> {
+    const { stateDirectory: directory, signal } = this.#init
     const db = await openDatabase(directory)
     try {
       const before = await readMeta(db, directory)
@@ -81,20 +122,20 @@ export function createTransformRehearsal(init: TransformRehearsalInit): Transfor
     }
   }
 
-  function bring(db: Database, watch: Watch, first: StateSpaces | undefined): Promise<StateMeta> {
-    invariant(code !== undefined, 'a rehearsal loads its code before it runs it')
-    const { steps } = code
+  #bringToPlan(db: Database, watch: Watch, first: StateSpaces | undefined): Promise<StateMeta> {
+    invariant(this.#code !== undefined, 'a rehearsal loads its code before it runs it')
+    const { steps } = this.#code
     const kept = first === undefined ? [] : spacesIn(first)
     return bringToPlan({
-      ...init,
+      ...this.#init,
       db,
-      directory,
-      code,
+      directory: this.#init.stateDirectory,
+      code: this.#code,
       // `nowMs` only timestamps retained old states, and a rehearsal retains none.
       nowMs: 0,
       onProgress: progress => {
         watch.onProgress(progress)
-        init.onProgress(progress)
+        this.#init.onProgress(progress)
       },
       rehearsal: {
         keeps: space => kept.includes(space),
@@ -103,71 +144,35 @@ export function createTransformRehearsal(init: TransformRehearsalInit): Transfor
           const stepCode = steps.get(step.to)
           if (stepCode === undefined) return
           const begun = performance.now()
-          await verifyStep({ db, directory }, stepCode, { step, from, to })
+          await verifyStep({ db, directory: this.#init.stateDirectory }, stepCode, { step, from, to })
           watch.besideMs += performance.now() - begun
         }
       }
     })
   }
 
-  return {
-    load: async () => {
-      code = await loadCode(plan, init.load)
-      if (init.back !== undefined) backCode = await loadCode(init.back, init.load)
-    },
-
-    run: first => {
-      const begun = performance.now()
-      return onCopy(async (db, before) => {
-        const watch = new Watch()
-        const meta = await bring(db, watch, first)
-        const tookMs = performance.now() - begun - watch.besideMs
-        const place = { db, directory }
-        const examined = await examine(place, meta)
-        const differences = first === undefined ? undefined : await differencesOf(place, first, meta.spaces, signal)
-        const pauseMs = tookMs - beforeThePause(watch, before.meta)
-        // Test the rollback only in the first run, because the result is the same in every run.
-        const back = first === undefined ? await goBack(place, before.meta, meta) : undefined
-        const record = new Layer()
-        putMeta(record, before)
-        await db.batch(toOperations(record), { sync: true })
-        return {
-          spaces: meta.spaces,
-          tookMs,
-          transformMs: watch.transformMs,
-          pauseMs,
-          operations: watch.operations,
-          ...examined,
-          ...defined({ back, differences })
-        }
-      })
-    },
-
-    begin: (first, operations, die) =>
-      onCopy(async db => {
-        const watch = new Watch(count => {
-          if (count === operations) die()
-        })
-        await bring(db, watch, first)
-      })
-  }
-
   /** Rolls back immediately after the upgrade, as if the trial had failed. */
-  async function goBack(place: Place, before: StateMeta, { spaces }: StateMeta): Promise<BackRun | undefined> {
-    if (init.back === undefined || backCode === undefined) return undefined
-    return runBack({ ...init, plan: init.back, code: backCode, place, stay: spacesIn(spaces), before })
+  async #goBack(place: Place, before: StateMeta, { spaces }: StateMeta): Promise<BackRun | undefined> {
+    if (this.#init.back === undefined || this.#backCode === undefined) return undefined
+    return runBack({
+      ...this.#init,
+      plan: this.#init.back,
+      code: this.#backCode,
+      place,
+      stay: spacesIn(spaces),
+      before
+    })
   }
 
   /** Checks the states of all versions that the peer will serve. */
-  async function examine(
-    place: Place,
-    { spaces }: StateMeta
-  ): Promise<Pick<RehearsalRun, 'entries' | 'bytes' | 'unread'>> {
+  async #examine(place: Place, { spaces }: StateMeta): Promise<Pick<RehearsalRun, 'entries' | 'bytes' | 'unread'>> {
     const found = { entries: 0, bytes: 0, unread: [] as string[] }
-    for (const facade of code === undefined ? [] : [code.object, ...code.past, ...code.future]) {
+    for (const facade of this.#code === undefined
+      ? []
+      : [this.#code.object, ...this.#code.past, ...this.#code.future]) {
       const space = facade.role === 'object' ? spaces.object : spaces[facade.role][facade.revision]
       if (space === undefined) continue
-      const { entries, bytes, isRead } = await examineSpace(place, space, facade, signal)
+      const { entries, bytes, isRead } = await examineSpace(place, space, facade, this.#init.signal)
       found.entries += entries
       found.bytes += bytes
       if (entries > 0 && !isRead) found.unread.push(`${facade.className} (${facade.role} ${facade.revision})`)
@@ -179,9 +184,9 @@ export function createTransformRehearsal(init: TransformRehearsalInit): Transfor
    * Returns how much of the transform's time would be spent before calls are paused (§8). An entry-by-entry transform does most of its work
    * in advance.
    */
-  function beforeThePause({ transformMs, readOf }: Watch, { current }: StateMeta): number {
-    const [step] = plan.steps.filter(each => each.from >= current)
-    if (step?.transform !== 'entries' || plan.steps.filter(each => each.from >= current).length > 1) return 0
+  #beforeThePause({ transformMs, readOf }: Watch, { current }: StateMeta): number {
+    const [step] = this.#init.plan.steps.filter(each => each.from >= current)
+    if (step?.transform !== 'entries' || this.#init.plan.steps.filter(each => each.from >= current).length > 1) return 0
     const left = Math.min(1, defaultLimits.buildLastRoundMax / Math.max(1, readOf(step.to)))
     return transformMs * (1 - left)
   }

@@ -5,6 +5,7 @@ import { toBytes, type ByteKey, type KeyRange } from './layer.js'
 
 export type Database = Level<Buffer, Buffer>
 export type Snapshot = ReturnType<Database['snapshot']>
+type Writes = ReadonlyArray<[key: ByteKey, value: Buffer | null]>
 
 export function storedEntries(
   db: Database,
@@ -31,38 +32,43 @@ export function storedEntries(
  * Merges stored entries with writes that are not stored yet. Both must have the same order. A write replaces the stored entry with the same
  * key.
  */
-export function mergedEntries(
-  stored: EntrySource,
-  writes: ReadonlyArray<[key: ByteKey, value: Buffer | null]>,
-  reverse: boolean
-): EntrySource {
-  let at = 0
-  let ahead: Array<[ByteKey, Buffer]> = []
-  let ended = false
-  const before = (a: ByteKey, b: ByteKey): boolean => (reverse ? a > b : a < b)
+export class MergedEntries implements EntrySource {
+  readonly #stored: EntrySource
+  readonly #writes: Writes
+  readonly #reverse: boolean
+  #at = 0
+  #ahead: Array<[ByteKey, Buffer]> = []
+  #ended = false
 
-  return {
-    next: async count => {
-      const merged: Array<[ByteKey, Buffer]> = []
-      while (merged.length < count) {
-        if (ahead.length === 0 && !ended) {
-          ahead = (await stored.next(count)).reverse()
-          ended = ahead.length === 0
-        }
-        const old = ahead.at(-1)
-        const write = writes[at]
-        if (old === undefined && write === undefined) break
-        if (write === undefined || (old !== undefined && before(old[0], write[0]))) {
-          merged.push(old as [ByteKey, Buffer])
-          ahead.pop()
-          continue
-        }
-        if (old !== undefined && old[0] === write[0]) ahead.pop()
-        if (write[1] !== null) merged.push([write[0], write[1]])
-        at++
+  constructor(stored: EntrySource, writes: Writes, reverse: boolean) {
+    this.#stored = stored
+    this.#writes = writes
+    this.#reverse = reverse
+  }
+
+  async next(count: number): Promise<Array<[ByteKey, Buffer]>> {
+    const merged: Array<[ByteKey, Buffer]> = []
+    while (merged.length < count) {
+      if (this.#ahead.length === 0 && !this.#ended) {
+        this.#ahead = (await this.#stored.next(count)).reverse()
+        this.#ended = this.#ahead.length === 0
       }
-      return merged
-    },
-    close: () => stored.close()
+      const old = this.#ahead.at(-1)
+      const write = this.#writes[this.#at]
+      if (old === undefined && write === undefined) break
+      if (write === undefined || (old !== undefined && (this.#reverse ? old[0] > write[0] : old[0] < write[0]))) {
+        merged.push(old as [ByteKey, Buffer])
+        this.#ahead.pop()
+        continue
+      }
+      if (old !== undefined && old[0] === write[0]) this.#ahead.pop()
+      if (write[1] !== null) merged.push([write[0], write[1]])
+      this.#at++
+    }
+    return merged
+  }
+
+  close(): Promise<void> {
+    return this.#stored.close()
   }
 }

@@ -1,6 +1,6 @@
 import type { Access, EntrySource } from './access.js'
 import { entriesOf, Layer, toBytes, type ByteKey, type KeyRange } from './layer.js'
-import { mergedEntries, storedEntries } from './merged-entries.js'
+import { MergedEntries, storedEntries } from './merged-entries.js'
 import type { Epoch, Store } from './store.js'
 
 /** Access to the database that ends with its request. After `revoke`, every read and write throws the given error. */
@@ -139,7 +139,7 @@ export class CommandAccess extends Revocable implements Access {
     this.assertOpen()
     const writes = entriesOf([...this.#store.layers(), this.layer, top], range, reverse)
     const stored = storedEntries(this.#store.db, range, { reverse, limit: writes.length === 0 ? limit : -1 })
-    return this.guarded(writes.length === 0 ? stored : mergedEntries(stored, writes, reverse))
+    return this.guarded(writes.length === 0 ? stored : new MergedEntries(stored, writes, reverse))
   }
 }
 

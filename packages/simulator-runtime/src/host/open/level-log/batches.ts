@@ -14,7 +14,7 @@ const headerBytes = 12
 export function parseBatch(record: Buffer): LoggedBatch {
   const sequence = Number(record.readBigUInt64LE(0))
   const count = record.readUInt32LE(8)
-  const reader = readerOf(record, headerBytes)
+  const reader = new ByteReader(record, headerBytes)
   const operations = Array.from({ length: count }, (): LoggedOperation => {
     const isPut = reader.byte() === 1
     const key = reader.bytes()
@@ -24,13 +24,27 @@ export function parseBatch(record: Buffer): LoggedBatch {
 }
 
 /** Reads LevelDB's encodings: bytes, varints and length-prefixed strings. */
-export function readerOf(record: Buffer, from: number) {
-  let at = from
-  const byte = (): number => record.readUInt8(at++)
-  const number = (): number => {
+export class ByteReader {
+  readonly #record: Buffer
+  #at: number
+
+  constructor(record: Buffer, from: number) {
+    this.#record = record
+    this.#at = from
+  }
+
+  get ended(): boolean {
+    return this.#at >= this.#record.length
+  }
+
+  byte(): number {
+    return this.#record.readUInt8(this.#at++)
+  }
+
+  number(): number {
     let value = 0
     for (let factor = 1; ; factor *= 128) {
-      const next = byte()
+      const next = this.byte()
       value += (next & 127) * factor
       if (next < 128) {
         // LevelDB always writes the shortest varint, so a trailing zero byte means corruption.
@@ -39,19 +53,15 @@ export function readerOf(record: Buffer, from: number) {
       }
     }
   }
-  const take = (length: number): Buffer => {
-    if (at + length > record.length) throw new RangeError('a string that is longer than its record')
-    const found = record.subarray(at, at + length)
-    at += length
+
+  take(length: number): Buffer {
+    if (this.#at + length > this.#record.length) throw new RangeError('a string that is longer than its record')
+    const found = this.#record.subarray(this.#at, this.#at + length)
+    this.#at += length
     return found
   }
-  return {
-    byte,
-    number,
-    take,
-    bytes: (): Buffer => take(number()),
-    get ended(): boolean {
-      return at >= record.length
-    }
+
+  bytes(): Buffer {
+    return this.take(this.number())
   }
 }

@@ -1,4 +1,4 @@
-import { readerOf } from './batches.js'
+import { ByteReader } from './batches.js'
 import { readLogRecords } from './log-records.js'
 
 export interface Manifest {
@@ -21,7 +21,7 @@ const lastSequence = 4
 const deletedFile = 6
 const newFile = 7
 const previousLogNumber = 9
-const skip: Readonly<Record<number, (reader: ReturnType<typeof readerOf>) => readonly unknown[]>> = {
+const skip: Readonly<Record<number, (reader: ByteReader) => readonly unknown[]>> = {
   1: reader => [reader.bytes()],
   3: reader => [reader.number()],
   5: reader => [reader.number(), reader.bytes()]
@@ -36,7 +36,7 @@ export function parseManifest(bytes: Buffer): Manifest | undefined {
   const found = { logsFrom: 0, previousLog: 0, lastSequence: 0, tables }
   const { records, end, endsAt } = readLogRecords(bytes)
   for (const record of records) {
-    const reader = readerOf(record, 0)
+    const reader = new ByteReader(record, 0)
     while (!reader.ended) {
       const field = reader.number()
       if (field === logNumber) found.logsFrom = reader.number()

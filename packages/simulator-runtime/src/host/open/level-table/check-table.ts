@@ -1,5 +1,5 @@
 import { crc32c } from '@instar/core'
-import { readerOf } from '../level-log/batches.js'
+import { ByteReader } from '../level-log/batches.js'
 import { unmask } from '../level-log/checksum.js'
 import { decompressSnappy } from './snappy.js'
 
@@ -59,7 +59,7 @@ function footerOf(bytes: Buffer): { readonly metaIndex: Handle; readonly index: 
   const footer = bytes.subarray(-footerBytes)
   if (footer.readBigUInt64LE(footerBytes - magicBytes) !== magic)
     throw new Flaw('its last bytes are not those of a table')
-  const reader = readerOf(footer.subarray(0, -magicBytes), 0)
+  const reader = new ByteReader(footer.subarray(0, -magicBytes), 0)
   const metaIndex = handleOf(reader)
   const index = handleOf(reader)
   while (!reader.ended) if (reader.byte() !== 0) throw new Flaw('its footer is damaged')
@@ -82,17 +82,17 @@ function* handlesIn(bytes: Buffer, index: Handle): Generator<Handle> {
   // An index block ends with a list of restart points (offsets where a search can begin), followed by their count.
   const restarts = block.readUInt32LE(block.length - 4)
   const entries = block.subarray(0, Math.max(0, block.length - 4 * (restarts + 1)))
-  const reader = readerOf(entries, 0)
+  const reader = new ByteReader(entries, 0)
   while (!reader.ended) {
     reader.number()
     const keyBytes = reader.number()
     const valueBytes = reader.number()
     reader.take(keyBytes)
-    yield handleOf(readerOf(reader.take(valueBytes), 0))
+    yield handleOf(new ByteReader(reader.take(valueBytes), 0))
   }
 }
 
-function handleOf(reader: ReturnType<typeof readerOf>): Handle {
+function handleOf(reader: ByteReader): Handle {
   return { offset: reader.number(), size: reader.number() }
 }
 

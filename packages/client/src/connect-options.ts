@@ -1,0 +1,51 @@
+import { InstarError, parseTicket } from '@instar/core'
+import type { ChannelLimits } from '@instar/rpc'
+import type { PrivateKey } from '@libp2p/interface'
+import type { Dialler } from './dialler.js'
+
+/** The network to connect to, and settings of the client. Give either `ticket`, or `network` and `addresses`. */
+export interface ConnectOptions {
+  /** A ticket that `instar ticket` printed. */
+  readonly ticket?: string
+  readonly network?: string
+  /** Addresses of peers to connect to, as multiaddrs that end in `/p2p/<peer id>`. */
+  readonly addresses?: readonly string[]
+  /** The client's private key. Objects see the peer id of this key as `ctx.caller`. Default: a new key for each client. */
+  readonly identity?: PrivateKey
+  /** Cancels `connect`. It has no effect on a connected client. */
+  readonly signal?: AbortSignal
+  readonly log?: ClientLog
+  readonly timeouts?: Partial<ClientTimeouts>
+  readonly limits?: Partial<ChannelLimits>
+  /** Replaces libp2p, for tests. */
+  readonly dialler?: Dialler
+}
+
+/** The client's timeouts, in milliseconds. */
+export interface ClientTimeouts {
+  /** How long `connect` waits for the first peer to answer. Default 10 s. */
+  readonly connectMs: number
+  /** Default deadline of a call, including retries. Default 10 s. */
+  readonly callMs: number
+  /** Interval between attempts to connect to disconnected peers. Default 2 s. */
+  readonly reconnectMs: number
+}
+
+/** The logger that the client uses, for example a pino logger. */
+export interface ClientLog {
+  /** Logs a debug message. */
+  debug(detail: object, message: string): void
+}
+
+export const defaultTimeouts: ClientTimeouts = { connectMs: 10_000, callMs: 10_000, reconnectMs: 2_000 }
+
+export function whereTo({ ticket, network, addresses }: ConnectOptions): {
+  network: string
+  addresses: readonly string[]
+} {
+  if (ticket !== undefined) return parseTicket(ticket)
+  if (network === undefined || addresses === undefined || addresses.length === 0) {
+    throw new InstarError('BadInput', 'A client needs a ticket, or a network id and at least one address.')
+  }
+  return { network, addresses }
+}

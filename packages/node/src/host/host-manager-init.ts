@@ -1,0 +1,75 @@
+import type { CallError, InstarError, CodeRef, HostPlan } from '@instar/core'
+import type { ConfigValues } from '@instar/simulator-runtime'
+import type { OutgoingCall, SimulationFailed } from '@instar/simulator-runtime/host'
+import type { Logger } from 'pino'
+import type { HealthWatch } from '../health/health-watch.js'
+import type { ProgramRunner } from '../program/program-runner.js'
+import type { HoldLimits } from './call-queue.js'
+import type { Fault } from './fault-record.js'
+import type { HostEnding } from './host-ending.js'
+import type { HostRecord } from './host-record.js'
+import type { ProcessExit } from './process-exit.js'
+import type { WatchLimits } from './watch-report.js'
+
+export interface HostManagerInit {
+  /** The directory of the state database. Only host processes open the database. */
+  readonly stateDirectory: string
+  /** Returns the absolute path of a verified module. If it throws an InstarError, the switch fails with that error. */
+  readonly modulePath: (ref: CodeRef) => string | Promise<string>
+  /** The id of the network. The host refuses a state that belongs to another network. */
+  readonly network: string
+  /** Returns the operator's configuration values for a new host. Default: none. */
+  readonly config?: () => ConfigValues
+  /** Checks the table files of the state for damage; see `StateTables.look`. Default: no check. @throws InstarError StateDamaged */
+  readonly checkTables?: (signal: AbortSignal, restFactor: number) => Promise<void>
+  /** Sends a call from the service to another peer, at the version that the call names (R2). @throws CallError */
+  readonly outgoing: (call: OutgoingCall) => Promise<Uint8Array>
+  readonly log: Logger
+  /** Returns monotonic milliseconds. */
+  readonly now: () => number
+  /**
+   * Runs when the host exits unexpectedly. The engine, not the host manager, decides whether to restart the host. A running switch
+   * continues.
+   */
+  readonly onExit: (exit: HostExit) => void
+  readonly onBroken?: (error: InstarError) => void
+  /**
+   * Runs when a simulation object has failed (§7). The host stops serving its version. During a trial, the peer may have to roll back
+   * instead.
+   */
+  readonly onSimulationFailed?: (plan: HostPlan, failed: SimulationFailed) => void
+  /** Runs when the version on trial has written an entry that the old class cannot read; see `HostRuntimeInit`. */
+  readonly onUnreadable?: (plan: HostPlan, cause: string) => void
+  /** Runs when a method has violated its contract or crashed the host. */
+  readonly onFault?: (fault: Omit<Fault, 'count' | 'lastWallMs'>) => void
+  /** How long a host's event loop may be blocked, and how much memory the process may use. Default: 10 s and 1.5 GiB. */
+  readonly watch?: WatchLimits
+  /** Runs when a simulation object has finished building its state and starts serving its version. */
+  readonly onBuilt?: (plan: HostPlan, revision: number) => void
+  /** Reports which contract revisions have timers; see `HostRuntimeInit.onTimers`. */
+  readonly onTimers?: (revisions: readonly number[]) => void
+  /** Whether a caller is exempt from the general bans that apply to all callers without a certificate; see `MethodBans`. Default: false. */
+  readonly isVouched?: (caller: string) => boolean
+  /** Returns an error if the peer refuses commands and flows at the moment. Queries are always answered. */
+  readonly refuseCommands?: () => CallError | undefined
+  readonly queue?: Partial<HoldLimits>
+  readonly health?: Pick<HealthWatch, 'accountOf' | 'answered'>
+  /** Callers are asked to retry after this time if no host is running. */
+  readonly retryAfterMs?: number
+  /** How long a process is allowed to take to open its state, not counting transforms. Default 30 s. */
+  readonly openMs?: number
+  /**
+   * If set, hosts can access only their code and their state, through Node's permission model. Default: all files that the user can access.
+   */
+  readonly confined?: { readonly bundles: string; readonly copies: string }
+  /** Runs the object if it is a program. */
+  readonly programs?: ProgramRunner
+  readonly record?: HostRecord
+  /** For tests: kills one host after this many commands; see `parseFaults`. */
+  readonly dieAfterCommand?: number | undefined
+}
+
+export interface HostExit extends ProcessExit {
+  readonly plan: HostPlan
+  readonly ending: HostEnding
+}

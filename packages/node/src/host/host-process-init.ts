@@ -1,0 +1,46 @@
+import type { InstarError, CodeRef, HostPlan } from '@instar/core'
+import type { CallHandler } from '@instar/rpc'
+import type { ConfigValues } from '@instar/simulator-runtime'
+import type { SimulationFailed } from '@instar/simulator-runtime/host'
+import type { Logger } from 'pino'
+import type { ProgramRunner } from '../program/program-runner.js'
+import type { HostRecord } from './host-record.js'
+import type { WatchLimits } from './watch-report.js'
+
+export interface HostProcessInit {
+  readonly plan: HostPlan
+  readonly network: string
+  /** The operator's configuration values. Default: none. */
+  readonly config?: ConfigValues
+  readonly stateDirectory: string
+  readonly modulePath: (ref: CodeRef) => string | Promise<string>
+  /** Runs the programs of the plan on `stateDirectory`. Without it, the host starts no program and no migration. */
+  readonly programs?: ProgramRunner | undefined
+  readonly onCall?: CallHandler
+  readonly onBroken?: (error: InstarError) => void
+  readonly onSimulationFailed?: (failed: SimulationFailed) => void
+  readonly onUnreadable?: (cause: string) => void
+  readonly onTimers?: (revisions: readonly number[]) => void
+  readonly onBuilt?: (revision: number) => void
+  readonly openMs?: number
+  readonly log: Logger
+  readonly now: () => number
+  readonly watch?: WatchLimits
+  readonly confined?: readonly string[]
+  /**
+   * Whether to restrict the process with `lockHost`. Rehearsals must be restricted whenever the serving host is. Default: true if
+   * `confined` is set.
+   */
+  readonly locked?: boolean
+  /** Records the host process on disk, so that a peer restarting after a crash can find and kill the orphaned host. */
+  readonly record?: HostRecord
+  /** If set, the process is a rehearsal: it has no network and can access only some folders. */
+  readonly scratch?: {
+    readonly execArgv: readonly string[]
+    readonly isCopy?: boolean
+    readonly back?: HostPlan
+    readonly callsProgram?: boolean
+  }
+  /** For tests: kills the process after this many commands; see `parseFaults`. */
+  readonly dieAfterCommand?: number | undefined
+}
