@@ -3,17 +3,17 @@ import { join } from 'node:path'
 import { defaultExclude, defineConfig } from 'vitest/config'
 import { skippedIn } from './test/parts.ts'
 
-// INSTAR_LONG=1 lengthens property tests (see test/property-budget.ts), so that their time limits grow with them.
+// INSTAR_LONG=1 makes property tests try more cases (see test/property-budget.ts), so their time limits grow by the same factor.
 const long = process.env['INSTAR_LONG'] === '1'
 const patience = long ? 20 : 1
 
 // The processes of all tests load the same modules, so Node caches their compiled code.
 const env = { NODE_COMPILE_CACHE: join(import.meta.dirname, 'node_modules/.cache/compiled') }
 
-// Node loads the built packages itself. Vitest would transform them first, and their code would run more slowly.
+// Let Node load the built packages directly. Vitest would transform them first, which makes their code slower.
 const server = { deps: { external: [/packages\/[\w-]+\/dist\//] } }
 
-// Real processes and sockets, each in a temporary folder and on ports of its own.
+// These tests use real processes and sockets. Each has a temporary folder and ports of its own.
 const realProcesses = {
   setupFiles: ['test/property-budget.ts'],
   env,
@@ -38,7 +38,8 @@ export default defineConfig(({ mode }) => ({
           testTimeout: 15_000 * patience,
           hookTimeout: 15_000 * patience,
           maxWorkers: '100%',
-          // No test mocks modules, so the files can share them. Loading them for each file would take longer than most tests.
+          // No test mocks modules, so test files can share the loaded modules. Loading them again for each file would take longer than most
+          // tests.
           isolate: false,
           server,
           sequence: { groupOrder: 1 }

@@ -1,4 +1,4 @@
-// Tests of admission with real peers: only admitted peers can delay upgrades and influence other decisions (R21).
+// Tests of admission with real peers. Only admitted peers can delay upgrades or influence other decisions (R21).
 import { join } from 'node:path'
 import { intSet } from '@instar/examples'
 import {

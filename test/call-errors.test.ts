@@ -7,7 +7,7 @@ import { intSetModule } from './fixtures/modules.js'
 
 let network: LocalNetwork
 let client: Client
-/** A peer that has served version 1, and has retired it. */
+/** A peer that once served version 1, and no longer does. */
 let veteran: LocalPeer
 /** A peer that joined at version 2, and has never served version 1. */
 let newcomer: LocalPeer

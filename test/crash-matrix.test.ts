@@ -97,8 +97,8 @@ for (const side of ['before', 'after'] as const) {
         const publish = async (): Promise<void> => {
           const upgrade = { modules: [modules.slowTransform], stable: '300ms', retireAfter: '0s' }
           await network.publish(author, await network.buildUpgrade(author, upgrade))
-          // Hold the author's peer at version 1, so that no peer retires version 1 yet. The test can then kill the other peer between its
-          // commit and the retirement.
+          // Keep the author's peer at version 1, so that the other peer must keep serving that version. The test can then kill the other
+          // peer after its commit, but before it retires version 1.
           await author.control.hold(2)
         }
         await Promise.all([dead, i === 0 ? publish() : undefined])
@@ -137,7 +137,7 @@ describe('a peer whose processes are killed', () => {
   })
   afterAll(() => network.stop())
 
-  /** Resolves when version 2 reaches this phase. Also holds the version, so that the peer does not try the upgrade a second time. */
+  /** Resolves when version 2 reaches this phase. Also puts the version on hold, so that the peer does not try the upgrade a second time. */
   async function reached(phase: string): Promise<void> {
     for await (const event of peer.control.events()) {
       if (event.type !== 'phase' || event.version !== 2) continue

@@ -66,11 +66,12 @@ describe.runIf(runsEverything)(
       await client.untilMoreWrites()
 
       await instarAt(first, 'upgrade', 'resume', '2')
-      // The first peer's earlier approval still holds.
+      // The first peer needs no new approval, because its earlier one is still valid.
       await untilRuns(first, '3.5', '3.4')
       for (const peer of peers.slice(1)) await approve(peer, 2)
       for (const peer of peers) await untilRuns(peer, '3.5', '3.5')
-      // etcd 3.4 now refuses the files, as its manual says, although no peer has committed the version yet.
+      // The rollback fails although no peer has committed the version yet. As its manual says, etcd 3.4 refuses the files once all members
+      // have upgraded.
       await instarAt(last, 'upgrade', 'back', '2')
       await last.until('reports the refusal', ({ problems }) => problems.join().includes('cannot be downgraded'))
       await untilRuns(last, '3.5', '3.5')

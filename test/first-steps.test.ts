@@ -31,7 +31,7 @@ test('the chat tutorial works as written, with the packed library and the packed
   await terminal.run('cd ../users')
   await expect(call('@instar/client', 'connect')).rejects.toThrow(tooOld)
 
-  // The packed client has types.
+  // Check that the packed client includes type declarations.
   await terminal.run(
     '../chat/node_modules/.bin/tsc talk.ts --noEmit --strict --skipLibCheck --module nodenext --lib es2023 --types node --typeRoots ../chat/node_modules/@types'
   )

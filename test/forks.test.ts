@@ -69,7 +69,7 @@ describe.runIf(runsEverything)('two versions 2', () => {
       peers.some(each => each.peer === first.id && each.versions.some(({ phase }) => phase === 'diverged'))
     )
 
-    // The peer stays diverged after a restart, until its operator resets it.
+    // The peer still reports that it runs the rejected variant (`diverged`) after a restart. Only a reset by its operator ends this.
     await first.kill()
     await first.start({ words: ['--bootstrap', second.addresses[0]!] })
     await first.until('is diverged still', status => status.diverged === 2)

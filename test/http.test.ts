@@ -87,7 +87,8 @@ test('a program answers both versions during its upgrade, and goes back when two
   expect((await ask('POST /posts', key('before'))).body).toEqual(before.body)
   expect((await ask('POST /posts', key('on trial'))).body).toMatchObject({ posts: posts + 1 })
 
-  // One caller is piped and the other is translated. A single caller cannot fail a trial, so both kinds must count.
+  // One caller's requests reach the program unchanged, and the other's are translated. The errors of a single caller cannot fail a trial,
+  // so this trial fails only if both kinds are counted.
   const other = { 'instar-token': (await peer.control.createToken({ name: 'other' })).secret }
   const fail = () => Promise.all([ask('GET /new/1?status=500'), ask('GET /old/1?status=500', other)])
   await expect.poll(async () => (await fail())[1].body['version'], { interval: 1, timeout: 60_000 }).toBe('one')

@@ -1,6 +1,6 @@
 // These tests check that a faulty version stops an upgrade, but a single hostile caller does not (§2c, decision 59):
 // - A caller that blocks the host process is banned from the method. The upgrade still reaches all peers.
-// - A version that fails without being called is withdrawn. Once it has failed at two peers, no other peer starts serving it.
+// - If a version fails without being called, the peer stops serving it. Once it has failed at two peers, no other peer starts serving it.
 
 import { CallError } from '@instar/core'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'

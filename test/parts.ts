@@ -11,7 +11,7 @@ const slow = [
   'packages/simulator-runtime/test/{check,check-modules,corpus/*}.test.ts'
 ]
 
-/** Exceptions to `slow`. They show that real peers upgrade a class and a program on this machine. */
+/** Files that run in `npm test` even if they match `slow`. They show that real peers can upgrade a class and a program on this machine. */
 const quick = ['test/{demo,docs,http,programs}.test.ts']
 
 /** Returns the test files that vitest skips with `--mode quick` or `--mode slow`. Each file runs in exactly one of these two modes. */

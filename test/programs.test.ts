@@ -46,7 +46,7 @@ test('a program is adopted, upgraded and taken back while both versions are call
 
   await network.upgrade(peer, { modules: [exampleModule('notes/v2')], schedule: 'manual', stable: '1h' })
   await peer.until('serves version 2', status => status.served?.[1] === 2)
-  // The introduction replaces the host, but not the program.
+  // Starting to serve version 2 replaces the host process, but not the program.
   expect(await processesOf(peer, 'notes.mjs')).toContain(program)
   await expect(next.move({ id: 1, body: 'doing' })).rejects.toMatchObject({ code: 'Disallowed' })
   await expect(next.move({ id: 0, body: 'done' })).rejects.toThrow('HTTP status 404')

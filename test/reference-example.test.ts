@@ -40,7 +40,8 @@ describe('reference example A', () => {
     await introduceVersion2([peer!, behind!])
     const { o, so } = await callersOf(peer!)
 
-    // A1: version 1 stores no colours, so the peer must refuse to insert a red element. It gives the reason, and changes nothing (R8).
+    // Example A1: version 1 stores no colours, so the peer must refuse to insert a red element. It gives the reason, and changes nothing
+    // (R8).
     await expect(so.insertColor(1, 'red')).rejects.toMatchObject({
       code: 'Disallowed',
       detail: { executed: 'no', reason: expect.stringContaining('only blue can be kept') as string }
@@ -49,15 +50,15 @@ describe('reference example A', () => {
     await so.insertColor(1, 'blue')
     expect(await o.contains(1)).toBe(true)
 
-    // A2: version 2 sees what version 1 deletes.
+    // Example A2: an element that is deleted at version 1 is also gone at version 2.
     await o.delete(1)
     expect(await so.contains(1)).toBe(false)
 
-    // A3, A4: an element that version 1 inserts is blue.
+    // Examples A3 and A4: an element that is inserted at version 1 is blue.
     await o.insert(1)
     expect(await so.getColor(1)).toBe('blue')
 
-    // A5: the upgrade changes no answer (R10).
+    // Example A5: the upgrade changes no answer (R10).
     await o.insert(5)
     await o.delete(5)
     const answers = async () => ({
@@ -77,11 +78,11 @@ describe('reference example A', () => {
       absent: ['Failed', '5 is not in the set']
     })
 
-    // A6: after the upgrade, an element that version 1 inserts is still blue.
+    // Example A6: after the upgrade, an element that is inserted at version 1 is still blue.
     await o.insert(2)
     expect(await so.getColor(2)).toBe('blue')
 
-    // A7: if version 1 deletes a red element and inserts it again, it is blue.
+    // Example A7: if a red element is deleted and inserted again at version 1, it is blue.
     await so.insertColor(3, 'red')
     expect(await so.getColor(3)).toBe('red')
     await o.delete(3)
@@ -108,7 +109,7 @@ describe('reference example A', () => {
   test.runIf(runsEverything)(
     'allows the reference run of the papers: O1.m; O1.m; [introduce 2]; O1.m; O2.p; [upgrade]; O1.m; O2.p; [retire 1]; O2.p; O2.p',
     async () => {
-      // No peer retires version 1 until the second peer has also upgraded (§14), which lets the test control the time of retirement.
+      // Peers keep serving version 1 until the second peer has also upgraded (§14). This lets the test control when version 1 is retired.
       const [peer, behind] = await startPeers(['calls', 'holds-version-1-back'])
       const { o, so } = await callersOf(peer!)
 

@@ -1,4 +1,5 @@
-// A peer tests `back: exact` for state in files by running old → new → old on a copy. If that fails, a rollback restores a copy instead.
+// For state in files, a peer tests a lossless rollback (`back: exact`) by running the old, the new and again the old version on a copy. If
+// that test fails, a rollback restores a copy of the old state instead.
 
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, describe, expect, test } from 'vitest'
@@ -19,7 +20,7 @@ async function start(module: string, words: readonly string[] = []): Promise<voi
   await peer.start({ words })
 }
 
-/** Publishes version 2, and returns the result of the peer's round trip. */
+/** Publishes version 2, and returns the result of the peer's test of upgrade and rollback. */
 async function publish(module: string) {
   const modules = [fixtureModule(`shelf/${module}`)]
   await network.upgrade(peer, { modules, compatible: true, back: 'exact', schedule: 'manual', stable: '1h' })

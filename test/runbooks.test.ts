@@ -1,5 +1,5 @@
 // These tests run every command of docs/runbooks.md. Before each chapter, the test causes the incident that the chapter describes. The
-// commands must repair the damage. Clients that have read a mirror of the network before must still be able to read it.
+// commands must repair the damage. Clients that read the network's mirror before the incident must still be able to read it afterwards.
 import { mkdir, mkdtemp, readFile, rm, symlink } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -60,9 +60,9 @@ interface Case {
   /** Causes the incident. Returns values for the shell variables that the runbook's commands use. */
   readonly before: (world: World) => Promise<Record<string, string>>
   readonly after: (state: TrustState, names: Record<string, string>, peer: FakePeer) => void
-  /** Whether the user lacks the snapshot and timestamp keys, so that a peer with those keys must sign both documents afterwards. */
+  /** Whether the user lacks the snapshot and timestamp keys. If so, a peer with those keys must sign both documents afterwards. */
   readonly leavesJoin?: true
-  /** The error that exporting a mirror must fail with until the runbook's commands have repaired the network. */
+  /** The expected error of a mirror export, until the runbook's commands have repaired the network. */
   readonly noMirrorBefore?: RegExp
 }
 
@@ -393,8 +393,8 @@ async function createWorld(who: Readonly<Record<string, Partial<Record<MetadataR
 }
 
 /**
- * Uses stolen keys to sign a document with the highest version number that peers accept. A genuine document could then no longer have a
- * higher number. Returns the id of the first key.
+ * Uses stolen keys to sign a document with the highest version number that peers accept, so that no genuine document can have a higher one.
+ * Returns the id of the first key.
  */
 async function driveUp(at: World, role: Exclude<MetadataRole, 'root'>, stolen: readonly string[]): Promise<string> {
   const trusted = await at.state()

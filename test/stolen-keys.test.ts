@@ -64,7 +64,7 @@ async function driveUp(
   const keystores = await Promise.all(from.map(name => loadKeystore(join(network.directory, name))))
   const authorized = authorizedKeys(trusted, role)
   const signers = keystores.flatMap(each => each.keysFor(role).filter(({ key }) => authorized.includes(key.keyId)))
-  // The document is valid for longer than the genuine ones, but short enough for peers to accept it.
+  // The document expires later than the genuine ones, but early enough for peers to accept it.
   const expires = new Date(Date.now() + 7.5 * 86_400_000).toISOString().replace(/\.\d+Z$/, 'Z')
   const document = await signDocument({ ...held.signed, version, expires }, signers)
   for (const peer of peers) {

@@ -1,5 +1,5 @@
-// Upgrades with twins (§8): the peer builds the new state while it serves the old version. It then upgrades or rolls back with a single
-// write to its database. No acknowledged call may be lost, whichever process is killed.
+// Tests of twin upgrades (§8), in which the peer builds the new state while it serves the old version. It then upgrades or rolls back with
+// a single write to its database. No acknowledged call may be lost, whichever process is killed.
 
 import { colorSet, intSet } from '@instar/examples'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'

@@ -92,7 +92,8 @@ describe.runIf(lacks === undefined)('a clock that jumps a day', () => {
           const took = await recover(peer, hasCommitted, where)
           await load.stop()
           await callers.check(peer, where)
-          // A day ago, the peer's new certificate was not valid yet. The peer rightly blames the clock for that.
+          // With the clock set back by a day, the peer's new certificate is not valid yet. The peer correctly reports this as a clock
+          // problem.
           await peer.until('reports no other problem', ({ problems }) =>
             problems.every(each => direction === 'back' && each.includes('check the clocks'))
           )

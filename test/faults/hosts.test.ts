@@ -121,7 +121,7 @@ describe.runIf(runsEverything)('version 2, at its introduction,', () => {
     cell('exits in import for real', /^introduceFailed$/, /code 9/),
     cell('loops in import for real', /^introduceFailed$/, /did not load its code within 10000 ms/),
     cell('fills the heap in import for real', /^introduceFailed$/, /memory|heap|SIG/),
-    // This code exits shortly after loading, so the fault may appear only once version 2 is on probation.
+    // This code exits shortly after loading, so the fault may appear only in the phase `probation`, when the peer already serves version 2.
     cell('exits later in import for real', /^introduceFailed$/, /code 9/),
     // This code fails only after the new host has taken over the state from the running host.
     cell('throws in initialize for real', /^introduceFailed$/, /it stumbles/),
@@ -146,7 +146,7 @@ describe.runIf(runsEverything)('version 2, at its introduction,', () => {
     const callers = await suite.begin(each)
     const { peer } = suite
     await suite.stage.publish()
-    // A call can trigger the fault only after version 2 is introduced.
+    // A call can trigger the fault only once the peer serves version 2.
     await peer.until('is introduced', status => status.served?.[1] === 2, patienceMs)
     const isGivenUp = (status: PeerStatus): boolean => phaseOf(status) === 'introduceFailed'
     for (let times = 0; times < 4 && !isGivenUp(await peer.status()); times++) {

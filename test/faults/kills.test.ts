@@ -19,7 +19,7 @@ const sides = ['before', 'after'] as const
 const randomKills = Number(process.env['INSTAR_KILLS'] ?? '6')
 const randomMsMax = 2000
 const strikeMs = 60_000
-/** Only every n-th test case runs, where n is this value. The subset still covers every kill point and every kind of kill. */
+/** If this value is n, only every n-th test case runs. The subset still covers every kill point and every kind of kill. */
 const every = Number(process.env['INSTAR_KILLS_EVERY'] ?? '1')
 
 const everyWindow = { ...windows, ...waysBack }

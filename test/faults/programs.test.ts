@@ -141,7 +141,7 @@ it.runIf(runsEverything).each(languages)('a late peer takes two versions of the 
   await callers.round(1)
   await peer.stop()
 
-  // Version 3 is a patch that runs release 2 again.
+  // Version 3 is a patch that runs the same release of the program as version 2.
   const first = await readFile(join(source, 'v1.ts'), 'utf8')
   await writeFile(join(source, 'v3.ts'), first.replace(/\bv1\b/g, 'v2').replace("'1'", "'2'"))
   for (const version of [2, 3]) {

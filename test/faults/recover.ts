@@ -20,7 +20,7 @@ const roundsMax = 8
  * version. Fails if the peer needs any other help.
  *
  * @returns the steps that were necessary
- * @throws Error if the peer does not reach the goal, or if its state is damaged
+ * @throws Error if the peer does not reach the expected condition, or if its state is damaged
  */
 export async function recover(peer: LocalPeer, goal: Goal, where: string): Promise<readonly string[]> {
   const took: string[] = []

@@ -77,8 +77,8 @@ const poison = { isPoison: true, timeoutMs: 60_000 } as const
 const over = /took longer than 1000 ms/
 
 /**
- * Faults in the code that repeats version 1 commands on version 2's state. `reason` is what the peer must report when it withdraws version
- * 2.
+ * Faults in the code that repeats version 1 commands on version 2's state. `reason` is what the peer must report when it stops serving
+ * version 2.
  */
 const before = [
   { what: 'throws', reason: /failed in \$add: planted: it stumbles/ },
@@ -141,7 +141,7 @@ describe.runIf(runsEverything).each([
   it.each(cells)('makes the peer go back if its shadow %s, and every acknowledged call is kept', async what => {
     const planted = `${what} in $enter`
     const callers = await suite.begin(planted)
-    // This call can fail. It can also succeed later, because the client repeats it until the peer introduces version 2 again.
+    // This call can fail. It can also succeed later, because the client retries it until the peer serves version 2 again.
     await callers.add(suite.peer, 2, { isPoison: true, timeoutMs: 6000 })
     await suite.expectEnd(planted, /^wentBack$/, reasons[what] ?? /^$/)
     await suite.expectRecovery(callers, planted)

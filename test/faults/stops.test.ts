@@ -31,7 +31,7 @@ const phases = {
   rehearsing: /^halted$/,
   introducing: /^halted$/,
   probation: /^halted$/,
-  // After a halt, the peer keeps serving a version that it has already introduced.
+  // After a halt, the peer keeps serving a version that it already serves.
   waiting: /^waiting$/,
   preparing: /^(waiting|wentBack)$/,
   // The test pauses the peer process but not the host, so the upgrade may finish before the halt arrives. If so, the peer rolls back
@@ -105,8 +105,7 @@ describe.runIf(runsEverything)('version 2,', () => {
   async function holdIn(phase: Phase): Promise<Callers> {
     tried++
     const held = planFault(peer, `hold:${phase}@2`)
-    // Any new trust document ends the injected pause. Publishing version 2 is still safe, because its documents arrive before the pause
-    // begins.
+    // Any new trust document ends the injected pause. The documents of version 2 do not, because they arrive before the pause begins.
     await startAgain(held.options)
     await rm(network.keysDirectory, { recursive: true })
     await cp(keys, network.keysDirectory, { recursive: true })

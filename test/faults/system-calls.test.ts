@@ -47,7 +47,7 @@ const ofProcesses = new Set(['socketpair', 'pipe2', 'eventfd2', 'epoll_create1',
 const nthMax = 4
 
 /**
- * The number of failing system calls for each part of the upgrade. The seed selects them. `INSTAR_FAULTS_PER_WINDOW=all` selects all of
+ * The number of system calls to fail in each part of the upgrade. The seed selects them. `INSTAR_FAULTS_PER_WINDOW=all` selects all of
  * them.
  */
 const perWindow = process.env['INSTAR_FAULTS_PER_WINDOW'] ?? '40'

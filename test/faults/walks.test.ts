@@ -33,7 +33,7 @@ const moments = [
 /** The steps that are tested for a peer without neighbours. */
 const momentsAlone = ['rehearse@3', 'walk', 'preparing@3', 'switchHost@3', 'transforming@3', 'running@3', 'committed@3']
 const strikeMs = 60_000
-/** Only every n-th test case runs, where n is this value. The subset still covers every kill point and every kind of kill. */
+/** If this value is n, only every n-th test case runs. The subset still covers every kill point and every kind of kill. */
 const every = Number(process.env['INSTAR_KILLS_EVERY'] ?? '1')
 
 const cellsOf = (names: readonly string[]) =>

@@ -10,10 +10,7 @@ export interface SuiteOptions {
   readonly peers?: readonly number[] | undefined
 }
 
-/**
- * Options and callbacks of a suite. Before `run` settles, the suite must stop everything that it has started, even if the signal has
- * aborted it.
- */
+/** Options and callbacks of a suite. The suite must stop everything that it has started before `run` settles, even after an abort. */
 interface SuiteContext extends SuiteOptions {
   readonly signal: AbortSignal
   readonly report: (measurement: Measurement) => void

@@ -3,7 +3,10 @@ import { InstarError } from '@instar/core'
 import { transform } from 'esbuild'
 import { bundleOf, compile, importsOf, type BuiltBundle } from './build-bundle.js'
 
-/** This package is left out of a scheduling function's bundle. Peers provide it, so the bundle contains only the author's own code. */
+/**
+ * The package that is left out of a scheduling function's bundle. Peers provide this package, so the bundle contains only the author's own
+ * code.
+ */
 const library = '@instar/scheduler'
 /** Maximum size of a scheduling function. It is small because signers read all the code, and peers load it for each evaluation. */
 const bytesMax = 64 * 1024
@@ -25,7 +28,8 @@ export async function buildScheduleBundle(module: string): Promise<BuiltBundle &
   // Refuse CommonJS modules, because the compiler would write their paths into the bundle.
   const [commonJs] = Object.entries(built.metafile.inputs).find(([, { format }]) => format === 'cjs') ?? []
   if (commonJs !== undefined) throw refused(`uses the CommonJS module ${commonJs}: use only ES modules`)
-  // The first pass has removed the white space and the comments, which contain paths. This pass formats the code again.
+  // The first compiler pass removed all white space, along with the comments, which contain local paths. This second pass makes the code
+  // readable again.
   const { code } = await transform(built.outputFiles[0]?.text ?? '')
   const bytes = Buffer.from(code)
   if (bytes.byteLength > bytesMax)

@@ -99,7 +99,7 @@ function unique(texts: readonly string[]): readonly string[] {
   return [...new Set(texts)]
 }
 
-/** Returns the name and version of the package to which a module belongs. Returns undefined if the source belongs to the same package. */
+/** Returns the name and version of the npm package that contains a module. Returns undefined if that is the author's own package. */
 function foreignPackageOf(module: string, source: string): string | undefined {
   const found = packageOf(dirname(module))
   return found === packageOf(dirname(source)) ? undefined : found

@@ -40,7 +40,7 @@ export function contractFacts({ name, methods }: Contract): ContractFacts {
 export interface ContractComparison {
   /** A phrase that describes the first difference, for error messages. Absent if no difference was found. */
   readonly difference?: string
-  /** The methods whose arguments or results could not be compared. The author must check that these have not changed. */
+  /** The methods whose arguments or results could not be compared. The author must check by hand that they have not changed. */
   readonly uncompared: readonly string[]
 }
 
@@ -103,7 +103,8 @@ function stableText(value: unknown): string {
   if (Array.isArray(value)) return `[${value.map(stableText).join(',')}]`
   if (typeof value !== 'object' || value === null) return JSON.stringify(value)
   const entries = Object.entries(value)
-    // Remove only annotations, whose values are strings. A data property that happens to be named `title` must stay.
+    // Remove a keyword only if its value is a string. A data property that happens to be named `title` has a schema as its value, and must
+    // stay.
     .filter(([key, each]) => each !== undefined && !(annotations.has(key) && typeof each === 'string'))
     .sort(([a], [b]) => (a < b ? -1 : 1))
   // The order of required properties has no meaning.

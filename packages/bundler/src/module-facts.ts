@@ -128,8 +128,8 @@ function stateOf({ directory }: Partial<ClassDefinition>): StateKind {
 }
 
 /**
- * Rejects shadow methods (twins and shadowed past simulation objects) if the class stores its state in files. A shadow method repeats a
- * command in the other version's state. Both writes must be atomic together, which files do not support (§8).
+ * Rejects shadow methods if the class stores its state in files. Twins and shadowed past simulation objects use such methods to repeat a
+ * command in the other version's state. Both writes must happen in one transaction, which files do not support (§8).
  */
 function assertNoShadows(map: unknown, past: SimulationDefinition | undefined): void {
   if (map !== undefined) throw new TypeError('a twin needs managed state, and the new class has files for its state')
@@ -171,8 +171,8 @@ function modelOf(simulation: SimulationDefinition, serves: Contract, delegate: C
 }
 
 /**
- * Checks that a simulation object has exactly one shadow method (`$<command>`) per command of its delegate (§7). TypeScript reports this
- * too, but the author may not have run the compiler.
+ * Checks that a simulation object has exactly one `$<command>` method for each command of the version that it mirrors (§7). TypeScript
+ * reports this mistake too, but the author may not have run the compiler.
  */
 function assertShadows(delegate: Contract, prototype: Record<string, unknown>): void {
   const commands = Object.keys(delegate.methods).filter(name => delegate.methods[name]?.kind === 'command')

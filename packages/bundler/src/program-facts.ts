@@ -26,7 +26,7 @@ export function programFacts(
   const folders = { ...files }
   if (Object.values<unknown>(folders).some(folder => typeof folder !== 'string'))
     throw new TypeError('the `files` of its program must be the path of a folder, or one such path for each platform')
-  // The bundles are not built yet, so the check uses a placeholder for their ids.
+  // The program's bundles are not built yet, so validate the settings with a placeholder bundle id.
   const ids = Object.fromEntries(Object.keys(folders).map(platform => [platform, '0'.repeat(64)]))
   const flaw = flawOfProgram({ ...commands, files: ids })
   if (flaw !== undefined) throw new TypeError(`its program is not valid: ${flaw}`)

@@ -56,8 +56,8 @@ function foldersFrom(folder: string): readonly string[] {
 
 function projectOf(folder: string): string {
   const home = realpathSync(homedir())
-  // The home directory and the folders above it are never a project. Some users have a Git repository there,
-  // for example for their settings.
+  // Never treat the home directory or a folder above it as the project, even if it is a Git repository. Some users keep their settings in
+  // such a repository.
   const candidates = foldersFrom(folder).filter(each => !isWithin(each, home))
   const marked = (name: string): string | undefined => candidates.find(each => existsSync(join(each, name)))
   return marked('.git') ?? marked('package.json') ?? folder

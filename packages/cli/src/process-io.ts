@@ -58,7 +58,7 @@ function onInterrupt(listener: () => void): () => void {
 }
 
 /**
- * Whether npx started this command, in which case this process must exit when npx does. False if npx ran another program that started
+ * Whether npx started this command directly. If so, this process must exit when npx does. False if npx ran another program that started
  * Instar.
  */
 function isRunByNpx(): boolean {

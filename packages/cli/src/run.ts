@@ -50,8 +50,8 @@ function report(thrown: unknown, asJson: boolean, io: Io): void {
 }
 
 /**
- * Formats an unexpected error with its stack. The message can contain text of another peer. So it is printed as one line, and cannot look
- * like several messages.
+ * Formats an unexpected error with its stack. The message can contain text from another peer, so it is printed as one line and cannot pose
+ * as several messages.
  */
 function stackOf(thrown: unknown): Lines {
   const frames = thrown instanceof Error ? (thrown.stack ?? '').split('\n').filter(line => /^ +at /.test(line)) : []

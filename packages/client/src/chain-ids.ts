@@ -5,7 +5,7 @@ const chainIdsMax = 1024
 
 /**
  * Lets the client detect forks (R1, R20). A chain id is a hash of a version's upgrade history (§6). The client caches the first chain id
- * that a peer reports and sends it with later calls. If the peer has switched to another history, it refuses those calls.
+ * that a peer reports, and sends it with later calls. If the peer has since switched to another history, it refuses those calls.
  */
 export function createChainIds(pool: Pick<ChannelPool, 'peek'>): (peer: string, version: number) => string | undefined {
   const chainIds = new Map<string, Map<number, string>>()

@@ -33,7 +33,7 @@ export interface ObjectOptions {
 export interface UntypedCall extends CallOptions {
   /** The name of the class. Default: the class that the peer runs. */
   readonly className?: string
-  /** The version to describe. Default: the version that the peer runs. */
+  /** The version that is called. Default: the version that the peer runs. */
   readonly version?: number
   readonly method: string
   readonly args: readonly unknown[]
@@ -47,7 +47,7 @@ export interface UntypedCall extends CallOptions {
 export interface DescribeOptions extends CallOptions {
   /** The name of the class. Default: the class that the peer runs. */
   readonly className?: string
-  /** The version to call. Default: the version that the peer runs. */
+  /** The version whose contract is described. Default: the version that the peer runs. */
   readonly version?: number
 }
 
@@ -134,7 +134,7 @@ export class Client {
    * Returns a typed stub that sends each call to any live peer that serves the version. If that peer fails, the client tries another peer,
    * unless the call is a command that may already have run.
    *
-   * Because each peer has its own state, the stub offers only queries and the commands and flows that are marked `anyPeer`. Calling any
+   * Each peer has its own state. So the stub offers all queries, but only those commands and flows that are marked `anyPeer`. Calling any
    * other method fails locally with `InvalidInput`.
    */
   any<C extends Contract>(contract: C, options: ObjectOptions): StubOf<AnyPeerOf<C>> {

@@ -229,8 +229,8 @@ it.each([
             expect(times, `${id} was ${said}`).toBeLessThanOrEqual(1)
             if (outcome === 'answered' && !mayBeUndone) expect(times, `${id} was ${said}`).toBe(1)
             if (outcome !== 'answered' && outcome.detail.executed === 'no') expect(times, `${id} was ${said}`).toBe(0)
-            // Calls must still succeed when a single other caller opens many sessions. `relay` is exempt, because it can fail between its
-            // steps.
+            // Calls must still succeed when a single other caller opens many sessions. The method `relay` is exempt, because it has several
+            // steps and can fail between them.
             if (!world.hadCrowd && !mayBeUndone && method !== 'relay') expect(said, id).toBe('answered')
           }
         } finally {

@@ -3,10 +3,10 @@ const deletionsPerMap = 256
 /**
  * A map for short-lived entries, such as running calls.
  *
- * A long-lived `Map` makes such entries expensive to collect. After some deletions, V8 replaces the map's hash table, but the discarded
- * table still refers to its entries. Once one table reaches the heap's old generation, V8 allocates all later tables in the old generation
- * too. Every finished call would then survive until a full garbage collection. This class avoids the problem by regularly copying its
- * entries to a new `Map`.
+ * A long-lived `Map` makes such entries expensive to garbage-collect. After some deletions, V8 replaces the map's hash table, but the
+ * discarded table still refers to its entries. Once one table reaches the heap's old generation, V8 allocates all later tables in the old
+ * generation too. Every finished call would then survive until a full garbage collection. This class avoids the problem by regularly
+ * copying its entries to a new `Map`.
  */
 export class InFlightMap<Key, Value> {
   #map = new Map<Key, Value>()

@@ -17,8 +17,8 @@ import { classUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
 
-// These tests check the two promises of docs/protocol/claims.md, which limit what dishonest peers can achieve. Honest peers run the real
-// code. Dishonest peers only send announcements, which can contain anything.
+// These tests check that dishonest peers can neither speed up an upgrade nor, in small numbers, stop it (docs/protocol/claims.md). Honest
+// peers run the real code. Dishonest peers only send announcements, which can contain anything.
 
 const minute = 60_000
 const manual: Partial<ClassUpgrade> = {
@@ -133,8 +133,8 @@ describe('peers without a certificate in an open network', () => {
           lies.map(lie => ({ ...lie, liar: lie.liar % liars }))
         )
         for (const [what, atMs] of lied) {
-          // Allow a few seconds of tolerance, because extra messages shift the timing slightly. A skipped wait would save at least a
-          // minute.
+          // Allow a few seconds of tolerance, because the extra messages shift the timing slightly. If a lie made a peer skip a wait, the
+          // difference would be at least a minute.
           expect(atMs, what).toBeGreaterThanOrEqual((alone.get(what) ?? Infinity) - 5_000)
         }
       }),

@@ -41,7 +41,7 @@ function world(seed: number): Simulation {
 const pace: Partial<ClassUpgrade> = {
   probationMs: 10,
   stableMs: 200,
-  // This date is in the past. So peers retire a version even if other peers still run it.
+  // The retirement date is in the past, so peers retire a version even if other peers still run it.
   retirement: { quietMs: 0, notAfter: '2026-01-01T00:00:00.000Z' }
 }
 
@@ -194,7 +194,7 @@ test('a peer without contact keeps all bundles at first, and then decides by the
   })
   expect(unanswered(26 * minuteMs, []).from).toBe(2)
   expect(unanswered(26 * minuteMs, [{ floor: 1, admission: stranger }]).from).toBe(2)
-  // If another peer is known, bundles are kept for a day. That peer may reconnect and reveal further peers that still need them.
+  // A peer that knows another peer keeps all bundles for a day. The other peer may reconnect and report further peers that still need them.
   for (const admission of [openAdmission, certified]) {
     expect(unanswered(26 * minuteMs, [{ floor: 3, admission }]).from).toBe('all')
     expect(unanswered(1441 * minuteMs, [{ floor: 3, admission }]).from).toBe(2)

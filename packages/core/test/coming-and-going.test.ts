@@ -10,7 +10,7 @@ const minute = 60_000
 // version, so there is never a moment at which all peers serve that version.
 it.each([
   ['an open network', openAdmission, 10],
-  // With certificates, newcomers delay the upgrade only while they make up 5 % of the peers, so there is no minimum wait.
+  // With certificates, a few newcomers (under 5 % of the peers) do not delay the upgrade, so the expected minimum wait is 0.
   ['a network with certificates', certificate, 0]
 ])('an upgrade begins in %s although peers start all the time', (_, admission, leastMinutes) => {
   const simulation = new Simulation({ peers: 1, seed: 1, open: admission === openAdmission })
@@ -35,7 +35,7 @@ it.each([
     announce(3 * minute, () => ({ versions: [] }))
   }
   simulation.run(() => peer.state.running === 2, 30 * minute)
-  // The peer also waits a while for newcomers, because they can make up a large share of a small network.
+  // In an open network, the peer first waits a while for newcomers, because they may be a large share of the network.
   expect(simulation.nowMs - readyMs).toBeGreaterThan(leastMinutes * minute)
   expect(simulation.nowMs - readyMs).toBeLessThan(15 * minute)
 })

@@ -215,14 +215,17 @@ function go(
   return { met: at !== '', at }
 }
 
-/** The main CI job tests only every seventh crash point. Points before and after an effect alternate, so an odd stride covers both kinds. */
+/**
+ * The main CI job tests only every seventh crash point. Crash points alternate between before and after an effect, so an odd step covers
+ * both kinds.
+ */
 const stride = runsEverything ? 1 : 7
 
 describe('a process that crashes at any moment', () => {
   it.each(Object.entries(journeys))('of %s reaches the same end', (_, journey) => {
     let moment = 0
     while (go(journey, moment, { dies: true, jumpMs: 0 }).met) moment += stride
-    // A scenario with fewer crash points than this must have ended prematurely.
+    // The minimum number of crash points in a scenario. A lower count means that the scenario ended too early.
     expect(moment).toBeGreaterThan(40)
   })
 })

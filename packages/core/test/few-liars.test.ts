@@ -8,8 +8,8 @@ import { Simulation, type SimulatedPeer } from './simulation.js'
 
 const minute = 60_000
 
-// False announcements of admitted peers. An upgrade stops only if 5 % of the admitted peers report failures, so 4 dishonest peers of 100
-// cannot stop it.
+// Generates a false announcement of an admitted peer. An upgrade stops only if 5 % of the admitted peers report failures, so 4 dishonest
+// peers of 100 cannot stop it.
 const lie = fc.record({
   phase: fc.oneof(fc.constantFrom(...phases), fc.constantFrom<Phase>('failed', 'introducing', 'known')),
   class: fc.constantFrom('Counter1', 'Counter2', 'Nonsense'),

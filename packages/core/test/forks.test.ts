@@ -71,7 +71,8 @@ describe.each([
       peer.trust({ fact: 'forked', version: 2 })
       happens(peer)
       settle(simulation)
-      // A fork cannot stop a peer that is already activating the new version. The version runs on trial, but is not committed (R20).
+      // The fork arrives too late to stop a peer that is already activating the new version. The version runs on trial, but is not
+      // committed (R20).
       const went = phase === 'activating'
       expect(phaseOf(peer, 2)).toBe(went ? 'trial' : 'forked')
       expect(peer.state.running).toBe(went ? 2 : 1)
@@ -199,8 +200,8 @@ describe('a peer on another history', () => {
     expect([1, 2, 3].map(counts)).toEqual([true, true, true])
     say(theirs, 2)
     expect([1, 2, 3].map(counts)).toEqual([true, false, false])
-    // This announcement mentions only version 3. Since version 2 is known to be forked, the receiver infers that the sender's version 2
-    // differs too.
+    // This announcement mentions only version 3, with a different history hash. The receiver knows that version 2 is forked, so it infers
+    // that the sender's version 2 differs too.
     const third = appendVersion(theirs, descriptor(theirs))
     peer.learn(descriptor(ours), 0)
     peer.simulation.run(() => peer.state.log.length === 3)
@@ -287,8 +288,8 @@ describe('halts, forks and decisions in any order', () => {
   })
 
   /**
-   * Returns `halted` if the peer may load the version despite a halt. A halt without `unload` allows this for versions that are already
-   * introduced.
+   * Returns `halted` if the peer may load the version despite a halt, and undefined if not. A halt without `unload` allows loading a
+   * version that the peer already serves.
    */
   function stays(peer: SimulatedPeer, version: number, purpose: string): string | undefined {
     const phase = phaseOf(peer, version)

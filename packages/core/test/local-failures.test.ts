@@ -4,7 +4,8 @@ import { classUpgrade, twinUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
-// Unknown callers can make a version fail at the peers that they call. These tests check what that causes at other peers (decision 103).
+// Untrusted callers can make a version fail at the peers that they call. These tests check how such failures affect the other peers
+// (decision 103).
 
 const cause = 'an entry took too long'
 type Attack = (victim: SimulatedPeer) => void
@@ -14,7 +15,7 @@ function wait(simulation: Simulation): void {
   simulation.run(() => simulation.nowMs >= untilMs, 600_000)
 }
 
-/** Attacks two of three peers and restarts them. Then lets the third peer upgrade, and returns it. */
+/** Makes version 2 fail at two of three peers, and restarts those two. Then lets the third peer upgrade, and returns it. */
 function afterAttack(attack: Attack, upgrade: (version: number) => ClassUpgrade, compact = false): SimulatedPeer {
   const config = () => ({ programs: { platform: 'linux-x64' } })
   const faults = { roundTrip: () => ['an answer differs'] }
@@ -176,7 +177,7 @@ function crashOnTrial(suspect: number, by?: CausedBy): Attack {
   }
 }
 
-/** Fails a starting host at the stage at which it starts its program. */
+/** Makes a starting host process fail at the moment when it starts its external program. */
 function failStart(victim: SimulatedPeer, purpose: 'start' | 'introduce' | 'upgrade'): void {
   const { switching } = victim.state.host
   if (switching?.purpose !== purpose) return

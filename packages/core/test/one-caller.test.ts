@@ -157,7 +157,7 @@ describe('a version that fails for callers', () => {
     const [peer, ...others] = simulation.peers as [SimulatedPeer, ...SimulatedPeer[]]
     simulation.run(() => phaseOf(peer, 2) === 'probation' && peer.state.roster.size === 3)
     for (const { id } of others.slice(0, callers)) {
-      // Set the admission each time, because announcements of these peers reset it.
+      // Set the admission status of the callers before each crash, because their announcements reset it.
       peer.input({ fact: 'admissions', admissions: new Map(others.map(each => [each.id, admission])) })
       crashHost(peer, { suspect: 2, by: { caller: id, revision: 2, ...over } })
       simulation.run(() => peer.state.host.status === 'up')

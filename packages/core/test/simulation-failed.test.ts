@@ -71,7 +71,7 @@ describe('a simulation object that fails', () => {
       phase: 'rehearsing',
       reason: expect.stringContaining('free') as string
     })
-    // The host process that found the disk full is replaced. The next one runs without the new simulation object.
+    // The host process that ran out of disk space is replaced by one without the new simulation object.
     peer.input({ fact: 'hostSpent', plan: planOf(peer) })
     simulation.run(() => peer.state.host.switching === undefined)
     expect(futures(peer)).toEqual([])

@@ -45,7 +45,7 @@ interface Disk {
   futures: Map<number, string>
   /** The last completed version of an interrupted multi-version upgrade. `meta` still holds the original version. */
   walkedTo: number | undefined
-  /** The revisions of future twins whose state is complete. */
+  /** The contract revisions of the future simulation objects (twins) that have finished building their own state. */
   twins: Set<number>
   /** The states that the peer keeps after an upgrade, so that an operator can restore them. */
   old: OldState[]
@@ -68,7 +68,7 @@ interface Pending {
   atMs: number
   order: number
   peer: number
-  /** The boot number of the peer process that scheduled this event. A restart cancels the event, unless this field is undefined. */
+  /** Which start of the peer process scheduled this event. A restart cancels the event. If undefined, the event survives restarts. */
   boot: number | undefined
   run: () => void
 }
@@ -87,7 +87,7 @@ export interface SimulationOptions {
     /** Makes the rehearsal of a multi-version upgrade fail. `step` is the version that caused the failure, if the peer can know it. */
     readonly walk?: (plan: HostPlan) => { readonly cause: string; readonly step: number | undefined } | undefined
     readonly rehearseState?: (plan: HostPlan, back?: HostPlan) => { cause: string; transient: boolean } | undefined
-    /** Returns the failures of a round trip. Default: none. */
+    /** Returns the failures that the test of a lossless rollback (old, new, then old version) finds. Default: none. */
     readonly roundTrip?: () => readonly string[]
     readonly switch?: (
       plan: HostPlan,
@@ -546,7 +546,8 @@ export class SimulatedPeer {
         stateVersion: this.disk.meta?.current
       })
     }
-    // Rolling back a twin upgrade reuses the host process. Rolling back a patch, which keeps the contract revision, starts a new process.
+    // A rollback from a twin upgrade reuses the host process. A rollback from a patch starts a new process. Only the twin upgrade has
+    // changed the contract revision.
     const isBackFromTwin = plan.goBack === 'exact' && plan.object.revision !== this.disk.meta?.revision
     const isTakenOver = purpose === 'commit' || isBackFromTwin || plan.steps.some(step => step.transform === 'mapping')
     const stages: SwitchStage[] = isTakenOver

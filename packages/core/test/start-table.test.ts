@@ -88,7 +88,7 @@ const table: ReadonlyArray<[journal: Phase | undefined, running: number, old: st
   ['introduceFailed', 1, 'runs 1, 2 is introduceFailed', 'damaged'],
   ['failed', 1, 'runs 1, 2 is failed', 'damaged'],
   ['withdrawn', 1, 'runs 1, 2 is withdrawn', 'damaged'],
-  // Only trust documents keep a version stopped after a restart, and this test provides no such documents.
+  // These stopped versions start again, because a restart takes halts and forks only from trust documents, and this test provides none.
   ['halted', 1, 'runs 1, 2 is rehearsing', 'damaged'],
   ['forked', 1, 'runs 1, 2 is rehearsing', 'damaged'],
   ['superseded', 1, 'runs 1, 2 is rehearsing', 'damaged'],
@@ -114,8 +114,8 @@ describe.each(table)('a start whose journal ends with version 2 %s (running %i)'
 // Repeats the restart cases with a journal that ends in a `restore` record (§8).
 //
 // - If the stored state is at the restored version, the restore has happened. Upgrades are then on hold until the operator resumes them.
-// - Otherwise, the record has no effect.
-// - Restoring an older state of the running version leaves the version number unchanged. The peer then assumes that the restore happened.
+// - If the stored state is at another version, the record has no effect.
+// - If the backup has the same version as the running object, the peer cannot tell whether the restore happened, and assumes that it did.
 describe.each(table)(
   'a restore that was written to the journal when version 2 was %s (running %i)',
   (phase, running, old, moved) => {

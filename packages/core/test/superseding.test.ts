@@ -6,12 +6,12 @@ import { classUpgrade, repair, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
-// Version 2 is faulty, and version 3 repairs it (§4). When version 3 arrives, each peer has a different relation to version 2: it has never
-// run it, has committed it, has it on trial, or has rolled back from it.
+// Version 2 is faulty, and version 3 repairs it (§4). When version 3 arrives, each peer is in one of four situations. It has never run
+// version 2, has committed it, has it on trial, or has rolled back from it.
 
 /**
- * Each peer's history with version 2, in setup order. `wentBack` comes last, because its failure reports would stop the other peers from
- * upgrading to version 2.
+ * What each peer does with version 2, in the order in which the test sets the peers up. The rollback (`wentBack`) comes last, because its
+ * failure reports would stop the other peers from upgrading to version 2.
  */
 const places = ['below', 'committed', 'trial', 'wentBack'] as const
 type Place = (typeof places)[number]

@@ -39,7 +39,10 @@ const log = versions(4, version => ({
   ]
 }))
 
-/** Creates a peer that runs version 2, still serves version 1, and waits to upgrade to version 3. Its operator vouches for two other peers. */
+/**
+ * Creates a peer that runs version 2, still serves version 1, and waits to upgrade to version 3. Its operator has listed two other peers as
+ * trusted.
+ */
 function waitingPeer(seed: number): SimulatedPeer {
   const simulation = new Simulation({ peers: 1, seed, asksOperators: true, timing: { departedAfterMs: 40 * minute } })
   const peer = simulation.peers[0]!

@@ -52,8 +52,8 @@ describe('a version that fails on trial', () => {
     const [simulation, peer] = onTrial()
     reportCalls(peer, bad)
     simulation.run(() => phaseOf(peer, 2) === 'wentBack')
-    // The peer stops serving the version immediately, although the version's code stays loaded until the next host starts. So callers
-    // cannot write data that would be lost (R22).
+    // The peer stops accepting calls to the version at once, so that callers cannot write data that would be lost (R22). The version's code
+    // stays loaded until the next host process starts.
     expect(peer.served()).toEqual([1, 1])
     const [announced] = peer.announced!.versions
     expect(announced).toMatchObject({

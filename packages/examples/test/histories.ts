@@ -11,7 +11,10 @@ export type Versions = readonly [ClassDefinition, ...UpgradeDefinition[]]
 export interface Reference {
   /** Returns the right answer, or `'Failed'` if the call must fail with that error. */
   call(version: number, method: string, args: readonly unknown[]): unknown
-  /** Removes the data that exists only at this version, as a peer does when it withdraws the version before upgrading (R22). */
+  /**
+   * Removes the data that exists only at this version. A peer loses that data when it stops serving the version without having upgraded to
+   * it (R22).
+   */
   withdraw(version: number): void
 }
 
@@ -28,8 +31,8 @@ export type Call = readonly [method: string, ...args: unknown[]]
 const events = ['introduce', 'withdraw', 'upgrade', 'retire', 'restart', 'crash'] as const
 export type Event = (typeof events)[number]
 /**
- * One step of a random history: an event or a call. A call step holds one candidate call per version, because the generator cannot know
- * which versions the peer will be serving.
+ * One step of a random history: an event or a call. A call step contains one call for each version, because the generator cannot know which
+ * versions the peer will be serving.
  */
 export type Step = { readonly event: Event } | { readonly at: number; readonly calls: readonly Call[] }
 

@@ -40,7 +40,7 @@ export interface PublishInit {
   readonly retireAfter?: string
   readonly retireBy?: string
   readonly compatible?: boolean
-  /** The first faulty version that peers should skip. This upgrade replaces that version and all versions published since. */
+  /** The first faulty version that peers should skip. This upgrade replaces that version and all later ones. */
   readonly supersedes?: number
   /** Modules for peers that upgrade from a version other than the previous one, keyed by the version that they upgrade from. */
   readonly from?: Readonly<Record<number, string>>

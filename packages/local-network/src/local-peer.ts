@@ -65,7 +65,7 @@ export class LocalPeer {
     return this.#statusAtStart?.addresses ?? []
   }
 
-  /** The URL of the HTTP listener, after a start with the words `--http 0`. It changes at each start. @throws Error without a listener */
+  /** The URL of the HTTP listener, if the peer was started with `--http 0`. It changes at each start. @throws Error without a listener */
   get httpUrl(): string {
     const { http } = JSON.parse(this.output.findLast(line => line.includes('"ticket"')) ?? '{}') as { http?: string }
     if (http === undefined) throw new Error(`${this.name} has no HTTP listener: start it with --http`)

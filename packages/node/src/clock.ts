@@ -1,4 +1,4 @@
 // A peer uses two clocks (§11). The wall clock is for dates. The monotonic clock is for durations: it starts at 0 with the process and
-// never rolls back.
+// never runs backwards.
 export const wallMs = (): number => Date.now()
 export const monoMs = (): number => performance.now()

@@ -42,7 +42,7 @@ export interface TestPeer {
   readonly heads: HeadTopic
   readonly facts: TrustFact[]
   readonly statements: Map<string, Announcement>
-  /** For each peer that has announced itself: whether it is admitted now, and why. */
+  /** For each peer that has sent an announcement: whether it is admitted now, and why. */
   readonly admissions: Map<string, Admission>
   readonly admission: AdmissionService
   readonly refusals: Refusals

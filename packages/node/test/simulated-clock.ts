@@ -49,7 +49,7 @@ export function simulatedClock(startMs: number): SimulatedClock {
   }
 }
 
-/** Waits until short work is finished, such as promises and signatures. */
+/** Waits for short asynchronous work to finish, such as pending promises and signing. */
 async function settled(): Promise<void> {
   for (let i = 0; i < 10; i++) await new Promise(resolve => setImmediate(resolve))
 }

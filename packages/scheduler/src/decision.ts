@@ -12,7 +12,7 @@ export interface WaitOptions {
   readonly lookAgainMs?: number
 }
 
-/** The peer may upgrade now. The core still checks the other gates. */
+/** Tells the peer that the schedule allows the upgrade now. The core still checks its other conditions. */
 export function go(reason = 'its schedule lets it upgrade'): ScheduleDecision {
   return { decision: 'upgrade', reason }
 }

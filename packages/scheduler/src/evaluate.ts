@@ -19,8 +19,8 @@ import { window } from './strategies/window.js'
 export type AnswerOf = (part: FunctionStrategy) => ScheduleDecision
 
 /**
- * Decides by a strategy whether this peer should upgrade now. Reads only its arguments, so the same inputs give the same decision
- * on every peer (R15). The core checks the deadline (R16), the operator's holds and the other gates.
+ * Evaluates a strategy to decide whether this peer should upgrade now. Reads only its arguments, so the same inputs give the same decision
+ * on every peer (R15). The core separately checks the deadline (R16), the operator's holds and all other conditions.
  *
  * @throws Error if the strategy contains an author's function, and `answerOf` is missing
  */

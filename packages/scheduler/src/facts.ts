@@ -15,7 +15,10 @@ export interface ScheduleFacts {
   readonly timeIn: (zone: string) => LocalTime
   /** The schedule's inputs as plain data, including an entry for each member of this peer's groups. */
   readonly inputs: ScheduleInputs
-  /** The stages of the surrounding strategy. `all` and `firstThen` set them, so that `rolling` lets earlier stages go first. */
+  /**
+   * The roll-out stages of the enclosing strategy. `all` and `firstThen` set this field, so that a nested `rolling` lets peers in earlier
+   * stages go first.
+   */
   readonly stages?: readonly Stage[]
 }
 

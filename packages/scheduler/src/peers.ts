@@ -1,15 +1,15 @@
 import type { Labels, PeerCount, ScheduleInputs } from '@instar/core'
 import { standingOf, type Standing } from './standing.js'
 
-// Peers can lie in announcements (docs/protocol/claims.md). These counts let untrusted peers delay an upgrade but never speed it up. To
-// keep that guarantee, a schedule must use the `ready` and `committed` counts only as reasons to upgrade, and all other counts only as
-// reasons to wait.
+// Peers can lie in announcements (docs/protocol/claims.md). The counts in this file let untrusted peers delay an upgrade but never speed it
+// up. To keep that guarantee, a schedule must use the `ready` and `committed` counts only as reasons to upgrade. It must use all other
+// counts only as reasons to wait.
 
 /**
  * The other peers that a schedule can count: by default, all peers with this peer's class.
  *
- * Counts of `ready` and `committed` include only trusted (vouched) peers. Other counts include all admitted peers. A silent peer is
- * included only if it was upgrading when it became silent.
+ * Counts of `ready` and `committed` include only trusted peers (see `vouched`). Other counts include all admitted peers. An unreachable
+ * peer is included only if it was upgrading when it was last heard from.
  */
 export interface Peers {
   /** Counts the peers with this upgrade status. If `labels` is given, counts only peers that have all those labels. */
@@ -77,7 +77,7 @@ function peersOf(all: readonly Row[], matches: (peer: PeerRow) => boolean): Peer
   }
 }
 
-/** Whether this status counts only for trusted peers, because a false claim could make other peers upgrade early. */
+/** Whether only trusted peers are counted for this status. That is the case if a false claim could make other peers upgrade early. */
 function needsVouched(standing: Standing): boolean {
   return standing === 'ready' || standing === 'committed'
 }

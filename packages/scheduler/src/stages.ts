@@ -14,10 +14,16 @@ const doneShare = 0.9
 /** The roll-out pauses if the version has failed at more than this share of the peers whose stage has begun. */
 const failedShare = 0.05
 
-/** This many commits in the earlier stages outvote a single peer. Peers choose their own labels, so a liar can join any labelled stage. */
+/**
+ * Once this many peers in earlier stages have committed, one peer alone cannot block the roll-out. Peers choose their own labels, so a
+ * malicious peer can join any stage that is defined by labels.
+ */
 const outvotingCount = 2
 
-/** For each earlier stage, an outvoted peer gets this much time to begin its upgrade, in addition to the time of two trials. */
+/**
+ * How long a stage waits for the last peer of the earlier stages to begin its upgrade. The wait is this time plus two trials, for each
+ * earlier stage.
+ */
 const beginMs = 10 * 60_000
 
 /** Returns a decision to wait, or undefined if this peer's stage has begun. Peers that match no stage upgrade last. */
@@ -62,8 +68,8 @@ export function waitUntilCommitted(words: string, peers: Peers, share: number): 
 }
 
 /**
- * Whether another peer upgrades before this peer, ordered by stage and then by id. Ordering by id alone could deadlock: the first stage and
- * later stages would wait for each other.
+ * Whether another peer upgrades before this peer. The order is by stage and then by id. Ordering by id alone could deadlock, because the
+ * first stage and later stages would wait for each other.
  */
 export function comesBefore(other: PeerFacts, { self, stages = [] }: ScheduleFacts): boolean {
   const difference = stageOf(stages, other) - stageOf(stages, self)

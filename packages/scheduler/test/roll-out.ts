@@ -3,7 +3,7 @@ import { factsOf, type ScheduleFunction } from '../src/index.js'
 import { version } from './facts.js'
 
 // Simulates the roll-out of a version over many peers. Only schedules are evaluated: all peers know the same announcements, and an upgrade
-// always takes the same time. Peers join and get lost all the time, and two of them lie.
+// always takes the same time. Peers join and disappear all the time, and two of them lie.
 
 /** One peer of the simulation. */
 export interface Member {
@@ -43,9 +43,7 @@ export interface RollOutInit {
   readonly callsPerSecond?: (peer: Member, nowMs: number) => number
   /** Whether the operator of a peer has approved the version. Default: never. */
   readonly isApproved?: (peer: Member, nowMs: number) => boolean
-  /**
-   * A peer that joined within this period need not have upgraded for the roll-out to count as done. Default: two hours plus four trials.
-   */
+  /** The roll-out can count as done even if peers that joined within this period have not upgraded. Default: two hours plus four trials. */
   readonly patienceMs?: number
   /** Whether the upgrade fails at a peer. */
   readonly fails?: (peer: Member) => boolean

@@ -51,7 +51,7 @@ type Step =
    */
   | { readonly do: 'rotate'; readonly role: MetadataRole; readonly adds: boolean; readonly after: boolean }
   | { readonly do: 'renew'; readonly role: Renewed; readonly after: boolean }
-  /** Publishes this many of the newest proposals, in the order in which they were written or in reverse. */
+  /** Publishes the newest `count` proposals, in the order in which they were written or in reverse. */
   | { readonly do: 'publish'; readonly count: number; readonly reversed: boolean; readonly joined: boolean }
   /** A peer signs a new snapshot and timestamp, if they are due. */
   | { readonly do: 'join' }

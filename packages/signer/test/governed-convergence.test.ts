@@ -42,7 +42,9 @@ import {
 } from './network-kit.js'
 
 let net: TestNetwork
-/** Documents in order: halts, admission, new halt keys, a fork, and the root's decision. */
+/**
+ * The network's documents, in order: halts, admission, new halt keys, two conflicting descriptors, and the root's decision between them.
+ */
 let life: Uint8Array[]
 let final: TrustState
 const count = 26
@@ -84,8 +86,8 @@ beforeAll(async () => {
 })
 
 /**
- * Returns the parts of a trust state that must be equal once two peers have converged. Stored descriptors are excluded, because they depend
- * on when a peer learned how the fork was resolved.
+ * Returns the parts of a trust state that must be equal once two peers have converged. Stored descriptors are left out, because they depend
+ * on when a peer learned which of two conflicting descriptors won.
  */
 function essence(state: TrustState) {
   const metadata = documentsOf(state).filter(each => each.info.role !== 'descriptor')
@@ -116,7 +118,7 @@ describe('halt, admission and decisions', () => {
       admission: { policy: 'certificate' }
     })
     expect(trustedUpgrades(final)).toHaveLength(3)
-    // A halt no longer applies if it refers to the losing side of a resolved fork.
+    // A halt no longer applies if it refers to a descriptor that the root key holders rejected.
     expect([...haltsOf(final).values()].map(each => `${each.order} ${each.version}`)).toEqual(['halt 1', 'resume 2'])
     fc.assert(
       fc.property(shuffled(count), order => {
@@ -176,8 +178,8 @@ describe('halt, admission and decisions', () => {
     let behind = emptyTrust(net.network)
     for (const document of life) {
       expect(isBehind(behind, headsOf(final), nowMs)).toBe(true)
-      // Sync twice. The first sync delivers the root that resolves the fork. Only then can the peer see that it lacks the winning
-      // descriptor.
+      // Sync twice. The first sync delivers the root that picks one of the conflicting descriptors. Only then can the peer see that it
+      // lacks the winner.
       let state = feed(behind, documentsAhead(final, headsOf(behind), nowMs))
       state = feed(state, documentsAhead(final, headsOf(state), nowMs))
       expect(essence(state)).toEqual(essence(final))

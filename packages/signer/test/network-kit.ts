@@ -223,7 +223,9 @@ export function delegationsOf(
   return delegationsJson({ halt: of('halt'), admission: of('admission') })
 }
 
-/** Creates a halt or resume order for a version. If the version is unknown, the order gets the chain id of an unrelated history. */
+/**
+ * Creates a halt or resume order for a version. If the version is unknown, the order refers to the hash of an unrelated upgrade history.
+ */
 export function orderAt(state: TrustState, version: number, more: Partial<HaltOrder> = {}): HaltOrder {
   const chainId = state.named.run[version - 1]?.chainId ?? 'ab'.repeat(32)
   const at = '2030-01-01T00:00:00Z'
@@ -279,7 +281,7 @@ export function settled(state: TrustState, documents: readonly Uint8Array[]): Tr
   throw new Error('it does not settle')
 }
 
-/** Generates all indices below the length, in any order and with repetitions. */
+/** Generates a list that contains every index below `length`, in random order and with repetitions. */
 export const shuffled = (length: number) => {
   const indices = Array.from({ length }, (_, i) => i)
   const duplicates = fc.array(fc.nat(length - 1), { maxLength: 5 })

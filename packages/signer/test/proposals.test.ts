@@ -390,7 +390,7 @@ it('a fork ends with the decision of a root, and later roots repeat it', async (
     const proposal = propose('root', { roles: {}, decisions: [{ version: 2, keep }] }, init(state))
     expect(describeProposal(proposal, state)[0]).toMatch(/^decides: version 2 /)
     const decided = await finishProposals([await signAll(proposal, signersOf.root(), state)], state, online, nowMs)
-    // Offer the descriptors again, because the winning descriptor was not trusted before the root decided the fork.
+    // Offer the descriptors again. The winning descriptor was not trusted until the root key holders chose it.
     return feed(decided.state, [one, two])
   }
   const kept = await decide(forked, target(two).hash)

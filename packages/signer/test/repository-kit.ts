@@ -36,7 +36,7 @@ export class ScriptedRepository {
   snapshotMeta: Record<string, Json> = {}
   timestampMeta: Json = { version: 1 }
   readonly roles: Record<TopRole, RoleState>
-  /** Additional entries in the root's `keys`, and additional key ids of roles. */
+  /** Extra keys to list in the root's `keys`, and extra key ids to list for each role. */
   moreKeys: Record<string, Json> = {}
   moreKeyIds: Partial<Record<TopRole, readonly string[]>> = {}
 
@@ -170,7 +170,7 @@ export class TestClient {
     }
   }
 
-  /** The trusted documents as a text, such as `root 2, timestamp 3`. */
+  /** The numbers of the trusted documents as text, such as `root 2, timestamp 3`. */
   trusted(): string {
     const versions = topRoles.flatMap(role => {
       const bytes = this.stored.get(`${role}.json`)

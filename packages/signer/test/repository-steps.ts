@@ -73,7 +73,8 @@ const wrong = {
 }
 
 /**
- * The steps below build rollback attacks. A client can detect a rollback only if it saw the earlier state, so it refreshes after each step.
+ * The steps below build rollback attacks. The client refreshes after each step, because it can detect a rollback only if it saw the earlier
+ * state.
  */
 const publishAll: Step = { do: 'publish', roles: ['targets', 'snapshot', 'timestamp'] }
 const seen = (step: Step): readonly Step[] => [step, publishAll, { do: 'refresh' }]

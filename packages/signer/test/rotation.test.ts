@@ -268,8 +268,8 @@ describe('one stolen key of an author, below the threshold', () => {
     const rotation = await rotate(before, 'targets', stolen, fresh)
     const { state: rotated } = await publish(before, [rotation], undefined)
     const again = propose('targets', { roles: {} }, { trusted: rotated, nowMs })
-    // After the key rotation, numbering jumps past the old keys' range, so the new document cannot conflict with any document signed
-    // before.
+    // After the key rotation, document numbers continue above all numbers that the old keys could sign. So the new document cannot conflict
+    // with an earlier one.
     expect(again.body['version']).toBe(highest('targets') + 1)
     const signed = await signAll(again, [net.key('targets', 1), fresh], rotated)
     const all = await publish(before, [rotation, signed])

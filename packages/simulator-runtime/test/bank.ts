@@ -42,7 +42,7 @@ const methods = {
 export const bank = defineContract('Bank', methods)
 export const bank2 = defineContract('Bank', {
   ...methods,
-  /** Calls a method of the delegate that pays and then fails. Ignores this error, and sends a deposit itself. */
+  /** Calls a version 1 method that pays and then fails. Ignores this error, and sends a deposit itself. */
   payBySelf: command(z.tuple([z.string(), amount]), z.void()),
   payTwice: flow(z.tuple([z.string(), amount]), amount)
 })
@@ -140,7 +140,7 @@ for (const name of Object.keys(methods) as Array<keyof typeof methods>) {
   })
 }
 
-/** Counts the version 1 commands that it has shadowed. `balance` returns the count. */
+/** Counts the version 1 commands that it has mirrored. `balance` returns the count. */
 class ShadowedBank2 extends Forwarder {
   async payBySelf(peer: string, x: number): Promise<void> {
     await this.ctx.delegate.payAndFail(peer, x).catch(() => undefined)
@@ -194,7 +194,7 @@ export const bankV2 = defineUpgrade({
   // The cast is needed because the compiler cannot see the forwarded methods.
 } as never)
 
-/** Gets the calls for version 1 instead of the object, and counts the deposits. In version 2, `balance` returns this number. */
+/** Intercepts the calls to version 1, and counts the deposits. In version 2, `balance` returns this number. */
 class Counting extends Forwarder {
   async deposit(x: number): Promise<number> {
     await this.ctx.state.put('shadowed', ((await this.ctx.state.get<string, number>('shadowed')) ?? 0) + 1)
@@ -214,7 +214,10 @@ export const bankV2Intercepted = defineUpgrade({
   future: { model: 'interceptor', implementation: Intercepting, instead: Counting }
 } as never)
 
-/** Serves as both classes of a twin. It mirrors the other version's state changes, but does not resend that version's outgoing calls (R14). */
+/**
+ * Serves as both classes of a twin upgrade. It mirrors the other version's state changes, but does not resend that version's outgoing calls
+ * (R14).
+ */
 class Twin extends Bank2 {
   async $deposit({ args: [x] }: Shadowed<typeof bank, 'deposit'>) {
     return [

@@ -81,7 +81,7 @@ describe('a flow', () => {
   it('has no shadow itself, but each of its commands has one', async () => {
     await object.introduce(2)
     await object.at(1, bank).transfer('other', 7)
-    // The simulation object has shadowed one command of the flow.
+    // The simulation object has mirrored one command of the flow.
     expect(await object.at(2, bank2).balance()).toBe(1)
   })
 
@@ -104,7 +104,7 @@ describe('a flow', () => {
     await object.introduce(2)
     expect(await object.at(1, bank).transfer('other', 7)).toEqual({ here: -7, there: 7 })
     expect(await object.at(2, bank2).balance()).toBe(1)
-    // The interceptor's own flow calls the delegate directly.
+    // The interceptor's own flow calls the intercepted version directly.
     expect(await object.at(2, bank2).payTwice('other', 1)).toBe(-9)
     expect(object.host.stats().withdrawn).toBe(0)
   })

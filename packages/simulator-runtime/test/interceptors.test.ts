@@ -31,8 +31,8 @@ const put = (version: number, key: string, value = [version]): Promise<unknown> 
 const code = (code: string): unknown => expect.objectContaining({ code })
 
 /**
- * Creates an object that runs version 2. It serves version 3 by an interceptor, which also gets the calls for version 2. It serves versions
- * 1 and 4 by direct simulation objects.
+ * Creates an object that runs version 2. An interceptor serves version 3, and also intercepts the calls to version 2. Direct simulation
+ * objects serve versions 1 and 4.
  */
 async function intercepted(keepBefore = false): Promise<void> {
   const direct = { future: 'direct', past: 'direct' } as const

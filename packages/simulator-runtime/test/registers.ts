@@ -16,7 +16,7 @@ import {
 
 /**
  * Creates any number of versions of a simple class. Version n has the command `putN`. The simulation objects record each command that they
- * shadow. Special keys trigger failures: for example, `throw@4` makes version 4 throw.
+ * mirror. Special keys trigger failures: for example, `throw@4` makes version 4 throw.
  */
 export function registers(count: number, models: Partial<Record<number, Models>> = {}): Versions {
   const upgrades: UpgradeDefinition[] = []
@@ -54,7 +54,7 @@ function contractOf(version: number): Contract {
   return made
 }
 
-/** Lets a test release a hanging shadow and inspect the reads and writes that the shadow attempts after its timeout. */
+/** Lets a test release a hanging shadow method, and inspect the reads and writes that the method attempts after its timeout. */
 export const hanging: {
   release: () => void
   write: Promise<unknown> | undefined

@@ -58,7 +58,8 @@ describe('a session', () => {
   })
 
   it('keeps the answers of one batch across a kill, until the caller has confirmed the last of them', async () => {
-    // These commands fail without waiting, so they share a batch. A second run would fail with the code `Failed`.
+    // These commands fail without waiting, so they share a batch. If a retry below ran the command again, it would fail with `Failed`
+    // instead of the stored error.
     const run = (seq: number, how: string, doneBelow = 1): Promise<unknown> =>
       object.call(1, 'failAfterWriting', [how], { session, seq, doneBelow }).catch((error: unknown) => error)
     const { commits } = object.host.stats()

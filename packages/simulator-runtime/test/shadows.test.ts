@@ -21,7 +21,7 @@ afterEach(async () => {
   await rm(directory, { recursive: true })
 })
 
-/** Creates an object that runs version 3. It serves versions 1, 2, 4 and 5 by simulation objects. */
+/** Creates an object that runs version 3. Simulation objects serve versions 1, 2, 4 and 5. */
 async function middle(keepBefore = false): Promise<void> {
   object = await createTestObject({
     versions: registers(5),
@@ -35,7 +35,7 @@ async function middle(keepBefore = false): Promise<void> {
 
 const put = (version: number, key: string, value = [version]): Promise<unknown> =>
   object.call(version, `put${version}`, [key, value])
-/** Returns the commands that each simulation object has shadowed, keyed by version. */
+/** Returns the commands that each simulation object has mirrored, keyed by version. */
 async function recorded(): Promise<Record<number, string[]>> {
   const by: Record<number, string[]> = {}
   for (const version of [1, 2, 4, 5]) {
@@ -160,7 +160,7 @@ describe('a shadow that fails', () => {
           by: { caller: 'test', revision: 3 }
         }
       ])
-      // If the shadow continues after its time limit, it can neither read nor write.
+      // If the shadow method continues after its time limit, it can neither read nor write.
       if (how === 'hang') {
         await expect(hanging.write).rejects.toMatchObject({ name: 'RequestOver' })
         expect(await hanging.view).toMatchObject({ name: 'RequestOver' })
@@ -231,7 +231,7 @@ describe('a shadow that fails', () => {
     const session = await object.openSession()
     await expect(object.call(3, 'put3', ['throw@2', [1]], { session })).rejects.toEqual(code('Upgrading'))
     await expect(object.call(3, 'put3', ['throw@2', [1]], { session })).rejects.toEqual(code('Upgrading'))
-    // If a newer version fails, it is withdrawn. This is also true during a trial.
+    // If a newer version fails, the host stops serving it, even during a trial.
     await put(3, 'throw@5')
     expect((await recorded())[5]).toEqual(['NotYet'])
   })

@@ -13,8 +13,8 @@ import {
 } from '../src/index.js'
 
 /**
- * A set in three versions, for tests of twins. Version 1 stores numbers. Version 2 adds a colour to each number, and an index of colours.
- * Version 3 uses other keys. So one entry can become several new ones, and several entries can become one.
+ * A set in three versions, for tests of twin upgrades. Version 1 stores numbers. Version 2 adds a colour to each number, and an index of
+ * colours. Version 3 uses other keys. So one entry can become several new ones, and several entries can become one.
  */
 const number = z.int()
 const colour = z.string()
@@ -99,7 +99,9 @@ class Things {
   }
 }
 
-/** Special numbers that make one version's shadows fail. The number `opaque` makes shadows report that they cannot describe the change. */
+/**
+ * Special numbers that make one version's shadow methods fail. The number `opaque` makes them report that they cannot describe the change.
+ */
 export const failing = { v1: 1404, v2: 2404, v3: 3404, opaque: 5555 }
 
 class TwinNumbers extends Numbers {

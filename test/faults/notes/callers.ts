@@ -11,7 +11,7 @@ export class NotesCallers {
   longestMs = 0
   errors = 0
   readonly notes = new Map<string, Note>([['adopted', { id: 1, text: 'adopted', done: true }]])
-  /** The texts of POST requests with an unknown outcome. Each may exist once. */
+  /** The texts of POST requests with an unknown outcome. The service may contain each of them at most once. */
   readonly #unknown = new Set<string>()
   readonly #peer: LocalPeer
   #sent = 0

@@ -10,7 +10,10 @@ import { isServing } from '../recover.js'
 import { situations } from '../stage.js'
 import { keepTemplate } from '../template.js'
 
-/** Starts each command. Outside rehearsals, it first runs the shell code that a test has injected for that command. */
+/**
+ * A wrapper that starts each of the program's commands. Outside rehearsals, it first runs the shell code that a test has injected for that
+ * command.
+ */
 const wrapper = `fault=$1; shift; export NOTES_COMMAND=$fault
 if [ -z "$INSTAR_REHEARSAL" ] && [ -f "$fault" ]; then . "$fault"; fi
 exec "$@"`
@@ -33,7 +36,7 @@ async function copyExample(source: string, faults: string, language: string): Pr
   }
 }
 
-/** Starts a peer that has adopted a database with one note. */
+/** Starts a peer that has taken over an existing database with one note. */
 export async function adoptNotes(language: string) {
   const directory = await mkdtemp(join(tmpdir(), 'instar-'))
   const source = join(directory, 'source')
@@ -52,7 +55,7 @@ export async function adoptNotes(language: string) {
   return { network, peer, source, faults, adopt }
 }
 
-/** Creates a peer that has adopted one note, and waits for the approval of version 2. */
+/** Creates a peer that has taken over a database with one note. The peer waits for the approval of version 2. */
 export async function createNotesStage(language: string) {
   const { network, peer, source, faults } = await adoptNotes(language)
   await network.upgrade(peer, {
@@ -66,7 +69,7 @@ export async function createNotesStage(language: string) {
     network,
     peer,
     restore: await keepTemplate(peer),
-    /** Makes a command run shell code, once. The code calls `struck` when the fault has taken effect. */
+    /** Injects shell code that runs once, at the command's next start. The code must call `struck` when its fault has taken effect. */
     async inject(command: string, code: string) {
       await rm(faults, { recursive: true, force: true })
       await mkdir(faults)

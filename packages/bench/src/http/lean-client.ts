@@ -1,6 +1,9 @@
 import { connect, type Socket } from 'node:net'
 
-/** Sends one fixed request again and again. Node's own HTTP client costs about as much as a proxy, which would hide the differences. */
+/**
+ * A minimal HTTP client that repeats one fixed request. Node's own client uses about as much processor time as a proxy, which would hide
+ * the differences between the proxies.
+ */
 export class LeanClient {
   readonly #socket: Socket
   readonly #request: Buffer

@@ -24,7 +24,7 @@ const loads = [
   { line: 'POST /notes', body: JSON.stringify('x'.repeat(bytes - 2)) }
 ].flatMap(request => [64, 1].map(inFlight => ({ ...request, inFlight })))
 
-/** Compares a peer's HTTP listener with a plain reverse proxy. Both stand in front of the same process of a program. */
+/** Compares a peer's HTTP listener with a plain reverse proxy. Both forward requests to the same server process. */
 export const httpSuite: Suite = {
   name: 'http',
   summary: 'requests that a peer pipes to a program, compared with http-proxy-3',

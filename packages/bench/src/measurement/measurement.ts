@@ -53,7 +53,7 @@ function valueOf(sample: Sample, metric: string): number {
   return value
 }
 
-/** Rounds to four digits, because further digits differ from run to run. */
+/** Rounds to four significant digits, because further digits differ from run to run. */
 function round(value: number): number {
   return Number(value.toPrecision(4))
 }

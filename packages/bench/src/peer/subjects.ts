@@ -14,7 +14,7 @@ export interface Build {
 }
 
 export interface Rest {
-  /** How long a process idles before it is measured. The measurement then lasts for the same duration. */
+  /** How long a process is left idle before the measurement starts. The measurement then takes the same time again. */
   readonly restMs: number
   readonly signal: AbortSignal
 }
@@ -38,7 +38,7 @@ export async function measureProgram(args: readonly string[], rest: Rest): Promi
   }
 }
 
-/** A peer has written its code cache after this time. */
+/** How long to wait after a peer's first start, so that the peer has written its code cache. */
 const codeCachedAfterMs = 3500
 
 /** Measures a restarted peer and its host process. The peer's first start is not measured, because it also creates the data directory. */

@@ -17,7 +17,10 @@ export function endedChildrenMs(): number {
   return timeMs(process.pid, 13)
 }
 
-/** Returns the proportional set size of a process and its child processes. A shared page is divided among its users. Linux only. */
+/**
+ * Returns the memory use (proportional set size) of a process and its children. Each shared page is split evenly among the processes that
+ * use it. Linux only.
+ */
 export function memoryMB(pid: number): number {
   const kibibytes = treeOf(pid).map(
     each => /^Pss:\s+(\d+)/m.exec(readFileSync(`/proc/${each}/smaps_rollup`, 'utf8'))?.[1]

@@ -30,7 +30,7 @@ export function announcementOf({ network, className, from, to, peers, phases }: 
   const peer = peers[member] ?? ''
   const phase = phases[(member + round) % phases.length] ?? 'known'
   const isServed = wholeUpgrade.indexOf(phase) >= wholeUpgrade.indexOf('probation')
-  // A real peer's reason for waiting mentions other peers and so varies. Simulate that by making each such reason unique.
+  // Make each reason for waiting unique, as with real peers, whose reasons name other peers.
   const reason =
     phase === 'waiting'
       ? `canary: stage 4 of 4 waits for …a1b2c3d4, …e5f6g7h8, …i9j1k2m3 and ${index} more`

@@ -17,14 +17,14 @@ export interface Situation {
 export type CoreSample = Record<'cpu' | 'strategy' | 'memory', number>
 
 /**
- * The interval between two announcements of one peer, as in an idle network. During a real upgrade, each announcement costs less, because
- * more announcements share one evaluation of the schedule.
+ * The interval between two announcements of one peer, as in an idle network. This is the worst case: during a real upgrade, announcements
+ * arrive faster, so more of them share one evaluation of the schedule.
  */
 const roundMs = 600_000
 
 /**
- * Measures the cost of handling one announcement in three modes: normally, with the schedule's rate limit disabled, and with all peers
- * recounted each time as well. Each mode uses about `budgetMicros` of processor time.
+ * Measures the cost of handling one announcement in three modes. The first is normal operation. The second removes the rate limit on
+ * schedule evaluations. The third also recounts all peers for each announcement. Each mode uses about `budgetMicros` of processor time.
  */
 export function measureCore(
   { strategy, phases, waitsIn }: Situation,
@@ -60,7 +60,7 @@ export function measureCore(
 
   while (index < size) hear(factOf(crowd, index++))
   core.trust(2)
-  // The first measurement only lets the compiler optimise the code.
+  // The first measurement is a warm-up, which lets V8 optimize the code.
   measure()
   const kept = measure()
   const withoutRest = measure(() => (core.state.schedulesRestMonoMs = -Infinity))

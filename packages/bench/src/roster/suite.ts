@@ -9,7 +9,7 @@ import { measurePeer } from './measure-peer.js'
 const sizes = { full: [1000, 10_000, 100_000], quick: [1000] }
 const canary: Strategy = { type: 'canary', stages: [{ percent: 1 }, { percent: 10 }, { percent: 50 }] }
 const notUpgrading = wholeUpgrade.filter(phase => phase !== 'preparing' && phase !== 'trial')
-/** A cycle of phases that is padded so that only about 1% of the peers are upgrading at any time. */
+/** The phases that the simulated peers cycle through. The list is padded so that only about 1% of the peers are upgrading at any time. */
 const fewAtOnce = [...wholeUpgrade, ...Array.from({ length: 32 }, () => notUpgrading).flat()]
 const situations: Readonly<Record<string, Situation>> = {
   canary: { strategy: canary, phases: wholeUpgrade, waitsIn: 'waiting' },

@@ -4,7 +4,7 @@ import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/l
 /**
  * The kinds of peers that are measured.
  * - `chain` has eight simulation objects that pass calls on.
- * - `twin` has a twin, which repeats every command.
+ * - `twin` keeps a second complete state for another version, and runs every command on both states.
  * - `disk` writes every command to the disk before it answers. The other kinds do not wait for the disk.
  */
 export type PeerKind = 'chain' | 'twin' | 'disk'

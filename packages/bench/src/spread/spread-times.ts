@@ -1,8 +1,8 @@
 import { phases, type Phase } from '@instar/core'
 
 /**
- * The unit of each metric. A metric is the time from when the publishing peer trusts the upgrade until all other peers have reached a given
- * phase.
+ * The unit of each metric. Each metric is a duration that starts when the publishing peer accepts the upgrade. It ends when all other peers
+ * have reached a given phase.
  */
 export const spreadUnits = { known: 'ms', 'bundle complete': 'ms', introduced: 'ms' } as const
 
@@ -26,7 +26,7 @@ export function spreadTimes(
   return { known: last('known'), 'bundle complete': last('bundle complete'), introduced: last('introduced') }
 }
 
-/** Returns the time at which a peer entered a phase or, if the peer skipped the phase, the next phase that it did enter. */
+/** Returns when a peer entered a phase. If the peer skipped that phase, returns when it entered the next one. */
 function reached(began: ReadonlyMap<Phase, number>, phase: Phase): number {
   const at = Math.min(
     ...[...began].filter(([each]) => phases.indexOf(each) >= phases.indexOf(phase)).map(([, at]) => at)

@@ -2,7 +2,7 @@ import type { Phase } from '@instar/core'
 import type { LocalPeer } from '@instar/local-network'
 
 export interface PhaseWatch {
-  /** Resolves when the first event of the peer has arrived. From then on, no event is missed. */
+  /** Resolves when the first event of the peer has arrived. All later events are sure to be received. */
   readonly listening: Promise<unknown>
   /**
    * Resolves when the version is committed. The result has the start of each phase, in milliseconds since 1970.

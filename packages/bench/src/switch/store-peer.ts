@@ -130,7 +130,7 @@ export class StorePeer {
     const from = this.#caller.mark()
     const over = new AbortController()
     const watching = watchBuilding(this.#peer, () => this.#caller.mark(), over.signal)
-    // Avoid an unhandled rejection if the measured event fails before `watching` is awaited below.
+    // Avoid an unhandled rejection: if the measured event throws, the code below never awaits `watching`.
     watching.catch(() => {})
     await event().finally(() => over.abort())
     const ended = this.#caller.mark()

@@ -63,7 +63,8 @@ function add(samples: Map<Shape, SwitchSample[]>, shape: Shape, sample: SwitchSa
 }
 
 /**
- * Computes the results for each measured event, such as an upgrade or a rollback. The baseline pauses calls for the whole state conversion.
+ * Computes the results for each measured event, such as an upgrade or a rollback. The baseline is the upgrade kind `whole`, which pauses
+ * calls until the entire state is converted.
  */
 function figures(place: string, samples: Samples): readonly Measurement[] {
   return events.flatMap(event =>

@@ -108,8 +108,8 @@ export function forge(document: Uint8Array): Uint8Array {
 }
 
 /**
- * Creates a document of this size with an invalid signature. The signature names a valid key, so a peer must verify it before it can refuse
- * the document.
+ * Creates a document of this size with an invalid signature. The signature has the id of a valid key, so a peer must do the full
+ * verification before it can refuse the document.
  */
 export function forgeLarge(document: Uint8Array, bytes: number): Uint8Array {
   const { signatures, signed } = parse(document)

@@ -7,7 +7,7 @@ import { openKeystore } from './open-keystore.js'
 
 /** A keystore's keys for signing peer certificates, and its ledger of issued certificates. */
 export interface AdmissionKeys {
-  /** Up to `threshold` signing keys. If this keystore has too few keys, holders of other keystores must sign as well. */
+  /** The available signing keys, at most `threshold` of them. If there are fewer, the holders of other keystores must sign as well. */
   readonly signers: readonly Signer[]
   readonly threshold: number
   readonly ledger: AdmissionLedger

@@ -57,8 +57,8 @@ export interface Renewals {
 }
 
 /**
- * Returns the admitted peers that need a new certificate: their current certificate expires within `withinMs`, came from an invitation, or
- * is unknown. Under the `open` admission policy, peers often have no known certificate.
+ * Returns the admitted peers that need a new certificate, because their current one expires within `withinMs`, came from an invitation, or
+ * is unknown. In an open network, peers often have no known certificate.
  */
 export function dueAdmittees(status: PeerStatus, withinMs: number, nowMs: number): Renewals {
   const counted: readonly Counted[] = [

@@ -8,8 +8,8 @@ import { Refused } from '../refused.js'
 const toleranceMs = 5 * 60_000
 
 /**
- * Refuses to sign if the clock of this machine is wrong, because the signed document would expire too late or too early. The function
- * compares the clock with that of the local peer, which also knows the clocks of its neighbours.
+ * Refuses to sign if this machine's clock is wrong, because the signed document would expire too late or too early. The reference is the
+ * local peer, which knows its own clock and those of its neighbours.
  *
  * @throws Refused if the clock differs by more than 5 minutes, unless `trustClock` is set
  */

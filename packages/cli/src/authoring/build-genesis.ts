@@ -63,7 +63,8 @@ export async function buildGenesis(init: GenesisInit): Promise<Genesis> {
         supersedes: [],
         classes: classes.map(each => genesisClass(each, init))
       })
-      // Create the data directory first. A failure after the keys are written would block a retry, because keys are never overwritten.
+      // Create the data directory before the keys. Keys are never overwritten, so a failure after writing them would make a retry
+      // impossible.
       await mkdir(dataDirectory, { recursive: true, mode: 0o700 })
       for (const files of classes.flatMap(each => each.builtProgram?.bundles ?? []))
         await storeProgramFiles(dataDirectory, files)

@@ -30,7 +30,10 @@ export async function buildProgram({ folders, ...commands }: ProgramFacts, modul
   return { program: { ...commands, files }, bundles: [...bundles.values()], hints: dataHints(commands.run, module) }
 }
 
-/** A program learns its directory only from `{data}`. Leaving it out is no error, because a program may store nothing. */
+/**
+ * Returns a warning if the `run` command lacks `{data}`, the only way for a program to learn its data directory. This is not an error,
+ * because a program may store nothing.
+ */
 function dataHints(run: readonly string[], module: string): string[] {
   if (run.some(word => word.includes('{data}'))) return []
   return [
@@ -38,7 +41,10 @@ function dataHints(run: readonly string[], module: string): string[] {
   ]
 }
 
-/** The platforms that Node reports. Go, Docker and `uname` have other names, such as `amd64` and `aarch64`, which no peer would match. */
+/**
+ * Matches the platform names that Node reports. Go, Docker and `uname` use other names, such as `amd64` and `aarch64`, which would match no
+ * peer.
+ */
 const knownPlatform =
   /^(any|(aix|android|darwin|freebsd|linux|netbsd|openbsd|sunos|win32)-(arm|arm64|ia32|loong64|mips|mipsel|ppc64|riscv64|s390x|x64))$/
 

@@ -151,8 +151,8 @@ function isCompatible(init: UpgradeInit, { facts }: BuiltClass): boolean {
 }
 
 /**
- * Reuses a patch as the upgrade from each older version, down to `lowest`. Skips versions that have a different contract or their own
- * upgrade module.
+ * Reuses a patch as the upgrade from each older version, down to `lowest`. Skips a version if its contract differs, or if the author gave a
+ * separate module for it.
  */
 function patchedBelow(
   patch: BuiltStart,

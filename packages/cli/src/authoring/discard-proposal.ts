@@ -20,8 +20,8 @@ type UpgradeProposal = Extract<Proposal, { kind: 'upgrade' }>
 /**
  * Discards an unpublished upgrade that this keystore has signed, so that its keys can sign another upgrade for the same version.
  *
- * @param file the signed proposal or its replacement
- * @throws InstarError BadInput if the version is published, or if the keys have signed nothing for it
+ * @param file the signed proposal, or the proposal that replaces it
+ * @throws InstarError BadInput if the version is published, or if the keys have not signed any upgrade for it
  */
 export async function discardProposal(file: string, options: DiscardOptions, io: Io): Promise<void> {
   const { openLedger, thresholdOf } = await import('@instar/signer')

@@ -7,7 +7,10 @@ import { createOutput } from '../output/output.js'
 import { writeProposal } from './proposal-file.js'
 import { readTrustAfter } from './trust-after.js'
 
-/** Creates a proposal that builds on the documents of the local peer. Shows what it changes, and writes it to a file for the signers. */
+/**
+ * Creates a proposal based on the local peer's current trust documents. Shows what the proposal changes, and writes it to a file for the
+ * signers.
+ */
 export async function offerProposal(
   make: (trusted: TrustState) => Promise<Proposal>,
   options: OfferOptions,

@@ -146,7 +146,7 @@ interface Place {
 
 /**
  * Returns the highest version that a peer can serve before it upgrades. Each newer contract needs a future simulation object that calls the
- * previous version. The search therefore stops at the first version without a usable simulation object (§7).
+ * previous version. So the result is just below the first version that lacks a usable simulation object (§7).
  */
 function servedBefore(log: VersionLog, lineage: Lineage, { version, running, low, first }: Place): number {
   const across = [...rangeOf(low + 1, running)]

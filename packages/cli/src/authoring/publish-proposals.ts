@@ -32,10 +32,10 @@ export interface ReadyProposal {
 }
 
 /**
- * Publishes completely signed proposals, in the given order, after uploading their bundles.
- * 1. Fetch the newest documents from all reachable peers. This finds a conflicting document with the same number.
+ * Publishes fully signed proposals, in the given order, after uploading their bundles.
+ * 1. Fetch the newest documents from all reachable peers, to detect a conflicting document with the same number.
  * 2. Give the signed documents to the local peer.
- * 3. Sign a new snapshot and timestamp with the online keys of the keystore. If it has none, wait until a peer with online keys does it.
+ * 3. Sign a new snapshot and timestamp, if the keystore has the keys for them (the online keys). If not, wait until a peer signs them.
  *
  * @throws InstarError ProposalOutdated, ProposalConflict, NotTrusted, or Timeout if no peer signs a new timestamp in time
  */
@@ -84,7 +84,7 @@ async function finish(
   const proposals = ready.map(each => each.proposal)
   const trusted = await readTrustState(client)
   const signed = await finishProposals(proposals, trusted, undefined, io.now())
-  // A proposal can change the online keys, so apply all proposals before looking for these keys in the keystore.
+  // A proposal can replace the snapshot and timestamp keys, so apply all proposals before looking for those keys in the keystore.
   const onlineKeys = await onlineKeysAt(options, signed, io)
   if (onlineKeys === undefined) return { ...signed, joined: false }
   const joined = await finishProposals(proposals, trusted, onlineKeys, io.now())

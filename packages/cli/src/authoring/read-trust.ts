@@ -18,7 +18,8 @@ interface ReadUpgrade {
 }
 
 /**
- * Reads and verifies a peer's trust documents. The result may list no versions, because a key rotation can invalidate the targets document.
+ * Reads and verifies a peer's trust documents. The result may list no versions, because a key rotation can invalidate the document that
+ * lists them (`targets`).
  */
 export async function readTrustState(client: ControlClient): Promise<TrustState> {
   const { restoreTrust } = await import('@instar/signer')

@@ -23,7 +23,7 @@ export async function roleChangesOf(words: RotationOptions, trusted: TrustState,
   const add = new Map<MetadataRole, PublicKey[]>()
   for (const { role: madeFor, key } of added) {
     const role = words.role ?? madeFor
-    // The file can also contain keys that the role already has.
+    // Skip keys that the role already has.
     if (authorizedKeys(trusted, role).includes(key.keyId)) continue
     add.set(role, [...(add.get(role) ?? []), key])
   }

@@ -13,13 +13,18 @@ import { readTrustAfter } from './trust-after.js'
 
 export interface SignAndPublishOptions extends OfferOptions, SigningOptions, SpreadingOptions {}
 
-/** Creates a proposal. `number` overrides the default document number, for when the keystore has already signed that number. */
+/**
+ * Creates a proposal. `number` overrides the default document number, which is needed if the keystore has already signed a document with
+ * that number.
+ */
 export type MakeProposal = (trusted: TrustState, number?: number) => Promise<Proposal>
 
 /**
- * Shows a proposal, asks for confirmation and signs it. Publishes the proposal if it then has enough signatures, and otherwise leaves it in
- * a file for the other signers.
- * The file is saved before publishing, because the keystore would refuse to sign a replacement with the same document number.
+ * Shows a proposal, asks for confirmation and signs it. If the proposal then has enough signatures, it is published. If not, it stays in a
+ * file for the other signers.
+ *
+ * The file is always saved before publishing, so that a failed attempt can be repeated. The keystore would refuse to sign the same document
+ * number again.
  */
 export async function signAndPublish(make: MakeProposal, options: SignAndPublishOptions, io: Io): Promise<void> {
   const output = createOutput(io, options)
@@ -73,8 +78,8 @@ async function sign(
 }
 
 /**
- * Signs with the next free document number. The keystore never signs one number twice, so numbers taken by unpublished proposals are
- * skipped. Otherwise an old proposal could block an urgent halt.
+ * Signs with the next document number that the keystore has not signed yet. The keystore never signs a number twice, so without this an
+ * unpublished proposal could block an urgent halt.
  */
 async function signOnFreeNumber(
   make: MakeProposal,

@@ -22,7 +22,7 @@ export interface SignProposalOptions extends WriteOptions, SigningOptions, Irrev
   readonly keys: string
   readonly rebase?: true
   readonly after?: readonly string[]
-  /** The document number for the rebased proposal. Requires `rebase`. */
+  /** The document number to use when `rebase` rebuilds the proposal on the newest documents. Requires `rebase`. */
   readonly number?: number
 }
 
@@ -84,7 +84,10 @@ export async function signProposalFile(file: string, options: SignProposalOption
   )
 }
 
-/** Verifies the bundles stored beside the proposal. The folder may be missing, because a signer may receive only the proposal file. */
+/**
+ * Verifies the bundles stored beside the proposal. A missing bundle folder is not an error, because a signer may receive only the proposal
+ * file.
+ */
 async function assertBundles({ classes }: Descriptor, folder: string): Promise<void> {
   if (!existsSync(folder)) return
   for (const id of new Set(classes.flatMap(bundlesOfUpgrade))) await verifyNamedBundle(id, join(folder, id))

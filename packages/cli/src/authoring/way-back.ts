@@ -16,7 +16,7 @@ export const waysBack = ['exact', 'transform', 'copy', 'none'] as const satisfie
 /**
  * Chooses the rollback mode of a class upgrade. The default is:
  * - `copy` for a program that is not replicated and has no reverse transform, because many programs convert their files when they start
- * - `exact` for a twin, or a compatible upgrade without a transform
+ * - `exact` for an upgrade that keeps both states up to date (a twin), or a compatible upgrade without a transform
  * - `transform` for an upgrade with a reverse transform
  * - `none` otherwise
  *
@@ -33,7 +33,8 @@ export function wayBackOf(
     throw new InstarError('BadInput', `The upgrade to ${fields.newClass} does not support --back ${back}: ${flaw}.`)
   if (back === 'transform') return { back, ...reverse }
   if (fields.program === undefined) return { back }
-  // This rollback mode never runs the reverse migration. Remove the migration, so that it does not mislead signers.
+  // Only the rollback mode `transform` runs a program's reverse migration. For other modes, remove the command, so that it does not mislead
+  // signers.
   const { reverse: _unused, ...program } = fields.program
   return { back, program }
 }

@@ -23,7 +23,7 @@ interface Options extends WriteOptions, KeystoreOptions {
   readonly expires: number
   readonly keys: string
   readonly out?: string
-  /** Files of signed key rotations that will be published before the new certificates. */
+  /** Files with signed key rotations that will be published before the new certificates. */
   readonly after?: readonly string[]
   readonly yes?: true
 }

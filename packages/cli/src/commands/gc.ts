@@ -22,7 +22,8 @@ export function addGc(program: Command, io: Io): void {
     )
     .action(async (options: Options) => {
       const dryRun = options.dryRun === true
-      // A slow disk can take long, so the command has no timeout. Ctrl-C ends the command, but the peer continues to delete.
+      // The command has no timeout, because deleting can take long on a slow disk. Ctrl-C ends the command, but the peer continues to
+      // delete.
       const report = await withPeer(options, io, client => client.collectGarbage({ dryRun }), 'endless')
       createOutput(io, options).result(report, () => garbageText(report))
       const { length } = report.failed

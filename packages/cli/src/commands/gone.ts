@@ -34,8 +34,8 @@ export function addGone(program: Command, io: Io): void {
 }
 
 /**
- * Builds the admission entry that marks a peer as gone. The entry is tied to the peer's current start count, so it expires if the peer
- * restarts.
+ * Builds the admission entry that marks a peer as gone. The entry records how often the peer has started, and stops applying if the peer
+ * starts again.
  *
  * @throws InstarError BadInput if the peer cannot be declared gone
  */

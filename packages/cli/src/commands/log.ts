@@ -42,8 +42,8 @@ function addVerify(log: Command, io: Io): void {
     )
     .addHelpText('after', '\nExample:\n  $ instar log verify --data ./one')
     .action(async () => {
-      // The parent command `log` has options with the same names. Commander assigns their values to the parent,
-      // even if they stand after `verify`.
+      // Read the options of the parent command `log` too. It has options with the same names, and Commander assigns their values to the
+      // parent even if they come after `verify`.
       const options = command.optsWithGlobals<PeerOptions>()
       const { checkAudit } = await import('@instar/node/control')
       const output = createOutput(io, options)

@@ -81,7 +81,7 @@ In a script, where you cannot type a passphrase:
       const network = await maybeAdopt(options, directory, io)
         .then(() => genesis.write(directory, resolve(io.cwd, options.keys), protection))
         .catch(async (thrown: unknown) => {
-          // The next attempt needs an empty folder.
+          // Remove the data that `--adopt` copied, because the next attempt needs an empty folder.
           if (options.adopt !== undefined) await rm(stateFolderOf(directory), { recursive: true, force: true })
           throw thrown
         })

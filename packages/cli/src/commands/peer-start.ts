@@ -127,8 +127,8 @@ function onlineKeysOf(options: Options, io: Io): Pick<NodeOptions, 'onlineKeys'>
 }
 
 /**
- * Parses a value such as `2/3`: this peer is the second of three timestamp signers. A signer uses the document numbers for which `number %
- * signers === index`, so `3/3` becomes index 0.
+ * Parses a value such as `2/3`, which means that this peer is the second of three timestamp signers. Each signer uses only the document
+ * numbers that leave the remainder `index` when divided by `signers`. So `3/3` becomes index 0.
  *
  * @throws InvalidArgumentError
  */

@@ -123,7 +123,7 @@ function undone(
 
 const dayMs = 86_400_000
 
-/** Returns the serials of this keystore's expired certificates and invitations, which can be dropped from the revocation list. */
+/** Returns the serial numbers of this keystore's expired certificates and invitations. They can be dropped from the revocation list. */
 async function expiredSerials({ keys }: Options, network: string, io: Io): Promise<ReadonlySet<string>> {
   if (keys === undefined) return new Set()
   const { openAdmissionLedger } = await import('@instar/signer')

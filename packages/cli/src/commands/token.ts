@@ -59,7 +59,7 @@ export function addTokenRevoke(token: Command, io: Io): void {
   addPeerOptions(command)
 }
 
-/** The error omits an invalid name, because it may be the secret. */
+/** Keep an invalid name out of the error message, because the user may have typed the secret in its place. */
 function assertName(name: string): void {
   if (!tokenNamePattern.test(name))
     throw new InstarError(

@@ -58,7 +58,7 @@ function parseTarget(text: string): HoldTarget {
   try {
     return parseVersion(text)
   } catch {
-    // The error of `parseVersion` does not mention `all`, which is allowed here too.
+    // Replace the error of `parseVersion`, because it does not mention that `all` is allowed here too.
     throw new InvalidArgumentError('Give a version (a positive whole number) or all.')
   }
 }

@@ -89,7 +89,7 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
   const open = (method: string, path: string, body?: Body) => send({ ...access, method, path, signal }, body)
   const ask = async <T>(method: string, path: string, body?: Body): Promise<T> => {
     const answer = (await json(await open(method, path, body))) as T
-    // If the signal ends the connection too early, a truncated answer can look complete. So check the signal before using the answer.
+    // An abort can cut the answer short without an error. So check the signal before using the answer.
     signal?.throwIfAborted()
     return answer
   }

@@ -45,14 +45,14 @@ export const policyRules: Readonly<Record<string, RuleWords>> = {
   }
 }
 
-/** Returns the rule with this name. @throws InstarError BadInput */
+/** Returns the policy setting with this name. @throws InstarError BadInput */
 export function ruleNamed(name: string): RuleWords {
   const found = Object.hasOwn(policyRules, name) ? policyRules[name] : undefined
   if (found !== undefined) return found
   throw new InstarError('BadInput', `There is no rule ${name}. The rules are ${Object.keys(policyRules).join(', ')}.`)
 }
 
-/** Parses a value for a rule. @throws InstarError BadInput */
+/** Parses the value of a policy setting. @throws InstarError BadInput */
 export function parseRule(name: string, words: readonly string[]): PolicyOverrides {
   const rule = ruleNamed(name)
   try {

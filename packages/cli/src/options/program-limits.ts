@@ -1,6 +1,6 @@
 import { InvalidArgumentError, type Command } from 'commander'
 
-/** A limit is `false` if the operator removes it. */
+/** The resource limits for external programs. A limit is `false` if the operator removes it. */
 export interface ProgramLimitOptions {
   readonly programMemory?: number | false
   readonly programCpus?: number | false

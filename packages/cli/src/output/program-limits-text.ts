@@ -1,7 +1,7 @@
 import type { PeerStatus } from '@instar/node/control'
 import type { Output } from './output.js'
 
-/** Says which restrictions of programs the kernel enforces. */
+/** Describes which restrictions the kernel enforces on external programs. */
 export function programLimitsLines({ programLimits }: PeerStatus, output: Output): readonly string[] {
   if (programLimits === undefined) return []
   const { memoryMiB, cpus, noNewPrivileges } = programLimits

@@ -36,7 +36,7 @@ export async function watchHeard(
   return heard
 }
 
-/** Whether a neighbour is up to date on all manually signed trust documents. */
+/** Whether a neighbour has the newest `root`, `targets`, `halt` and `admission` documents. */
 export function isHeard({ heads }: NeighbourHeads, state: TrustState): boolean {
   const newest = { root: state.roots.at(-1), targets: state.targets, halt: state.halt, admission: state.admission }
   return Object.entries(newest).every(

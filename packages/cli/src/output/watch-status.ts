@@ -32,7 +32,10 @@ export async function watchStatus(client: ControlClient, output: Output, io: Io)
   output.line('The peer has stopped.')
 }
 
-/** Converts a status to a phase event for the newest version. Otherwise a script could wait forever for a phase that has already begun. */
+/**
+ * Converts a status to a phase event for the newest version. Without this event, a script could wait forever for a phase that began before
+ * it started watching.
+ */
 function toNewestPhase(event: ControlEvent): ControlEvent {
   const newest = event.type === 'status' ? event.status.versions.at(-1) : undefined
   if (newest === undefined) return event

@@ -111,8 +111,8 @@ async function follow(dataDirectory: string, output: Output): Promise<void> {
 const summaryEveryMs = 60_000
 
 /**
- * Prints the peer counts when they change, at most once a minute. Large networks need this summary, because not every peer gets its own
- * events.
+ * Prints the peer counts when they change, at most once a minute. A large network needs this summary, because events report only some of
+ * its peers.
  */
 function createPeerSummary(output: Output): (event: Extract<ControlEvent, { type: 'status' }>) => void {
   let last = ''

@@ -1,7 +1,7 @@
-// Version 2: the counter also stores each amount with a note.
-// Peers upgrade one after the other, so for a while callers use both versions. A twin is the simplest way to serve both: each peer keeps
-// one complete state per version. After each command of one version, Instar calls a method named `$<command>`, which makes the same change
-// in the state of the other version. Such a method is called a shadow.
+// Version 2: the counter also stores each amount with a note. Peers upgrade one after the other, so for a while callers use both versions.
+//
+// The simplest way to serve both is a *twin*: each peer keeps one complete state per version. After each command of one version, Instar
+// calls a *shadow method* named `$<command>`. This method makes the same change in the other version's state.
 import {
   callsOf,
   command,

@@ -15,8 +15,8 @@ export interface Situation extends Partial<Pick<ScheduleInputs, 'version' | 'app
   /** The current time, as an ISO string or milliseconds since 1970. Default: `2030-01-01T00:00:00Z`. */
   readonly now?: string | number
   /**
-   * The peer that evaluates the schedule. By default it is idle, has just become ready, has no labels or groups, and is halfway through the
-   * roll-out order.
+   * The peer that evaluates the schedule. By default, it is idle, has just become ready and has no labels or groups. Its default position
+   * is in the middle of the roll-out order.
    */
   readonly self?: Partial<SelfFacts>
   /** The other peers. They get ascending ids, all lower than this peer's default id. */

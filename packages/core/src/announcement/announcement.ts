@@ -43,8 +43,8 @@ const announcementSchema = z.strictObject({
   /** The approximate number of calls to the object per second. Absent if the rate is below one call per second. */
   load: z.int().min(1).max(loadMax).optional(),
   /**
-   * Counts the starts of the peer. Of two announcements, the one with the higher epoch is newer. If the epochs are equal, the one with the
-   * higher `seq` is newer (§13).
+   * Counts how often the peer has started. Of two announcements, the one with the higher epoch is newer. If the epochs are equal, the one
+   * with the higher `seq` is newer (§13).
    */
   epoch: z.int().min(1).max(epochMax),
   seq: z.int().min(1),
@@ -63,7 +63,10 @@ const announcementSchema = z.strictObject({
         chainId: chainIdPrefix,
         phase: z.enum(phases),
         reason: z.string().max(300).optional(),
-        /** Set if the peer's own data or unknown callers can have caused the failure. Other peers then try the version themselves. */
+        /**
+         * Set if the failure may come from the peer's own data or from untrusted callers. Such a failure does not stop other peers from
+         * trying the version.
+         */
         isLocal: z.literal(true).optional(),
         /** The machine-readable reason why the upgrade is delayed. */
         wait: waitSchema.optional()

@@ -1,8 +1,8 @@
 // Each start of a peer is a *run* with a random id. If a data directory is copied and both copies are started, two runs share one key but
 // change separate states. Once the runs receive each other's announcements, only one run continues to accept commands.
 //
-// An announcement from another run does not prove that a copy exists: this peer may have sent it before being restored from a backup. An
-// announcement that mentions the current run's id does prove it, because no earlier process could know that id.
+// An announcement from another run does not prove that a copy is running. This peer may have sent the announcement itself, before it was
+// restored from a backup. The proof is an announcement that mentions the current run's id, which no earlier process could know.
 
 import * as z from 'zod'
 
@@ -12,8 +12,8 @@ export const runSchema = z.strictObject({
   /** A random id that is new at each start. */
   id: runId,
   /**
-   * When the run began, in milliseconds since 1970. If this machine's clock is wrong, the time is corrected by the clocks of the
-   * neighbours.
+   * When the process started, in milliseconds since 1970. If this machine's clock is wrong, the peer corrects the time using its
+   * neighbours' clocks.
    */
   startedMs: z.int().min(0),
   /** Increases when an operator picks this process among duplicates of a peer. The process with the highest value accepts commands. */

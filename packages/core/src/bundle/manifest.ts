@@ -18,7 +18,10 @@ export const bundlePathLengthMax = 500
 const bundlePath = z.string().max(bundlePathLengthMax)
 
 const manifestSchema = z.strictObject({
-  /** Format 1 contains modules, with names that every file system can store. Format 2 contains the files of a program. */
+  /**
+   * The kind of bundle. Format 1 contains JavaScript modules, whose names must be valid on every file system. Format 2 contains a program's
+   * files.
+   */
   format: z.literal([1, 2]),
   files: z
     .array(
@@ -102,8 +105,8 @@ function flawOfModules({ format, files, links }: Manifest): string | undefined {
 const unsafePath = /(^|\/)\.{0,2}(\/|$)|^[A-Za-z]:|[\\\p{Cc}\p{Cs}]/u
 
 /**
- * Checks that all paths are safe, and that each path is only one of a file, a folder and a link. Modules must also fit on file systems that
- * do not distinguish upper and lower case.
+ * Checks that all paths are safe, and that no path is used twice, for example as both a file and a folder. The paths of modules must also
+ * stay distinct on case-insensitive file systems.
  */
 function flawOfNames({ format, files, links = [] }: Manifest): string | undefined {
   const known = new Map<string, { readonly name: string; readonly isFolder: boolean }>()

@@ -7,7 +7,7 @@ export const callErrorCodes = [
   'Disallowed',
   /** The peer has not introduced the version yet (R3). Not executed. Retry after `retryAfterMs`. */
   'NotYet',
-  /** The peer is switching versions, or its host is restarting. `executed` shows whether the call may have run. */
+  /** The peer is switching versions, or its host process is restarting. `executed` shows whether the call may have run. */
   'Upgrading',
   /** The peer no longer serves the version (R3). Not executed. */
   'Retired',
@@ -42,8 +42,8 @@ export const callErrorCodes = [
   /** The call was forwarded too many times, probably in a loop. The last peer did not execute it. */
   'TooManyHops',
   /**
-   * The caller and the peer are on different forks of this version, or the root key holders have rejected the peer's fork (§6). Not
-   * executed.
+   * The caller and the peer follow conflicting histories (forks) of this version, or the root key holders have rejected the peer's history
+   * (§6). Not executed.
    */
   'Diverged',
   /** The host of the peer has crashed too often, and stays down until the operator resumes it. Not executed. Try another peer. */
@@ -66,7 +66,10 @@ export interface CallErrorDetail {
   readonly message: string
   /** `no`: the call was not executed. `unknown`: it was possibly executed, so a retry must use the same request id. */
   readonly executed: 'no' | 'unknown'
-  /** True if the peer is replaying the stored error of an earlier attempt. `executed` then applies to all attempts of the request (§12). */
+  /**
+   * True if the peer is returning the stored error of an earlier attempt. `executed` then covers all attempts of the request, not just this
+   * one (§12).
+   */
   readonly isStored?: true
   readonly retryAfterMs?: number
   readonly served?: readonly [low: number, high: number]
@@ -75,14 +78,16 @@ export interface CallErrorDetail {
   /** The later version that replaces the one in the call. */
   readonly by?: number
   readonly reason?: string
-  /** The HTTP answer with which a route has refused the call. The status is 502 if a program closed the connection instead. */
+  /**
+   * The HTTP error response, if an HTTP route refused the call. The status is 502 if the program closed the connection without responding.
+   */
   readonly http?: HttpAnswer
 }
 
 /** An HTTP answer whose status is not 2xx. */
 export interface HttpAnswer {
   readonly status: number
-  /** Each name is followed by its value. */
+  /** The headers as a flat list, in which each name is followed by its value. */
   readonly headers: readonly string[]
   /** Absent if the body was too large. */
   readonly body?: string

@@ -1,8 +1,9 @@
-// The peer calls a timer's command in the name of the caller that set the timer. So a timer that crashes the host does not get the timers
-// of other callers banned. No identity contains a space, so no remote caller can have such a name.
+// A timer's command runs under a caller name that is derived from the caller that set the timer. If the timer crashes the host process,
+// only that caller's timers are banned. The prefix contains a space, which no real identity does, so a remote caller cannot fake such a
+// name.
 const prefix = 'timer of '
 
-/** Returns the caller name for the timers that this caller sets. A timer that sets another timer passes its own name on. */
+/** Returns the caller name under which this caller's timers run. A timer that is set by another timer keeps the same name. */
 export function toTimerCaller(caller: string): string {
   return prefix + originalCaller(caller)
 }
@@ -12,7 +13,10 @@ export function isTimerCaller(caller: string): boolean {
   return caller.startsWith(prefix)
 }
 
-/** Returns the caller that set a timer, and any other caller unchanged. Rules that count callers use it, so that none counts twice. */
+/**
+ * Returns the caller that set a timer. Any other caller name is returned unchanged. Use this when counting callers, so that a caller and
+ * its timers count as one.
+ */
 export function originalCaller(caller: string): string {
   return isTimerCaller(caller) ? caller.slice(prefix.length) : caller
 }

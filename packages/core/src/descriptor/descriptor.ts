@@ -20,8 +20,8 @@ export const losesLengthMax = 300
 /** How an upgrade changes one class: its code, the transform of the state, the simulation objects and the schedule. */
 const classUpgradeSchema = z.strictObject({
   /**
-   * The version from which the class upgrade starts. Defaults to the previous version. A descriptor that supersedes other versions needs
-   * this field, because it has one class upgrade per starting version (§4).
+   * The version from which the class upgrade starts. Defaults to the previous version. A descriptor that replaces bad versions needs this
+   * field, because it has one class upgrade for each version that peers may still run (§4).
    */
   from: versionNumber.optional(),
   /** The class before the upgrade. Absent if the class is new at this version. In the first descriptor, all classes are new. */
@@ -37,8 +37,8 @@ const classUpgradeSchema = z.strictObject({
    */
   compatible: z.boolean(),
   /**
-   * Which kind of simulation object serves the new version before the upgrade (`future`) and the old version after it (`past`) (R11). If
-   * both are omitted, a peer serves only the version that it runs.
+   * `future` is the kind of simulation object that serves the new version before the upgrade. `past` is the kind that serves the old
+   * version afterwards (R11). If both are omitted, a peer serves only the version that it runs.
    */
   future: z.enum(simulationModels).optional(),
   past: z.enum(simulationModels).optional(),
@@ -49,16 +49,20 @@ const classUpgradeSchema = z.strictObject({
    * atomic (§8).
    */
   state: z.enum(stateKinds),
-  /** Present if the new class is a program that the peer starts. The module in `bundle` then has only the contract and the translators. */
+  /**
+   * Present if the new class is an external program that the peer starts. The module in `bundle` then contains only the contract and the
+   * code that translates calls between versions.
+   */
   program: programSchema.optional(),
   /** `os`: acknowledged changes survive a killed process. `disk`: they also survive a power failure. */
   durability: z.enum(['os', 'disk']),
   /**
    * How a peer can roll back from a trial, and what it loses (§8):
    *
-   * - `exact`: nothing is lost. Possible for twins, and for compatible upgrades without a transform.
-   * - `transform`: the reverse transform of the upgrade creates the old state. `loses` names what is lost.
-   * - `copy`: the state before the upgrade is restored. Changes during the trial are lost.
+   * - `exact`: nothing is lost. This needs an upgrade that keeps both states up to date (a twin), or a compatible upgrade without a
+   *   transform.
+   * - `transform`: the upgrade's reverse transform rebuilds the old state. `loses` describes the lost data.
+   * - `copy`: the state from before the upgrade is restored. Changes during the trial are lost.
    * - `none`: the peer cannot roll back.
    */
   back: z.enum(['exact', 'transform', 'copy', 'none']),
@@ -95,7 +99,9 @@ const descriptorSchema = z.strictObject({
   format: z.literal(1),
   network: hexDigest,
   version: versionNumber,
-  /** The complete chain id of the previous version. In the first descriptor, this is the network id. */
+  /**
+   * The complete hash of the version history up to the previous version (its chain id). In the first descriptor, this is the network id.
+   */
   previous: hexDigest,
   title: z.string().min(1).max(200),
   notes: z.string().max(4000),
@@ -170,14 +176,20 @@ function flawOf(descriptor: Descriptor): string | undefined {
   return flawOfStarts(descriptor) ?? classFlaw
 }
 
-/** Checks that trials last as long as the schedule's `soakMs`, because each roll-out stage relies on the trials of earlier stages. */
+/**
+ * Checks that trials last at least as long as the schedule's `soakMs`. The next roll-out stage begins when the trials end, so shorter
+ * trials would cut the soak time short.
+ */
 function flawOfSoak({ newClass, schedule, stableMs }: ClassUpgrade): string | undefined {
   return stableMs < soakMsOf(schedule.strategy)
     ? `the trials of ${newClass} end before the soak time of its schedule: \`stableMs\` must be at least as long`
     : undefined
 }
 
-/** Checks that a program keeps its state in a directory, and that the upgrade has a step for each of the program's commands. */
+/**
+ * Checks that the upgrade's settings suit an external program. The state must be a directory, and a migration command needs the matching
+ * `transform` or `back` setting.
+ */
 function flawOfProgramUpgrade({ newClass, program, state, transform, past, back }: ClassUpgrade): string | undefined {
   if (program === undefined) return undefined
   if (state !== 'directory') return `${newClass} is a program, so its state must be a directory`
@@ -201,8 +213,8 @@ function flawOfTwin({ newClass, future, past, transform, back }: ClassUpgrade): 
 }
 
 /**
- * Checks that `back: 'exact'` is possible. Only a twin, or a compatible upgrade without a transform, keeps the old version's state up to
- * date (§8).
+ * Checks that a lossless rollback (`back: 'exact'`) is possible. The old version's state must stay up to date, which needs a twin or a
+ * compatible upgrade without a transform (§8).
  */
 function flawOfExact({ oldClass, newClass, back, ...upgrade }: ClassUpgrade): string | undefined {
   const isPossible = upgrade.transform === 'mapping' || (oldClass !== undefined && isOnSameState(upgrade))
@@ -215,7 +227,7 @@ export function isOnSameState({ compatible, transform }: Pick<ClassUpgrade, 'com
   return compatible && transform === 'none'
 }
 
-/** Checks that every upgrade with a reverse transform, and no other upgrade, describes its data loss in `loses` (R22). */
+/** Checks that `loses` is set if the upgrade rolls back by a reverse transform, and absent otherwise (R22). */
 function flawOfBack({ oldClass, newClass, back, loses }: ClassUpgrade): string | undefined {
   if (back === 'transform' && oldClass === undefined)
     return `the class ${newClass} is new: there is nothing to go back to`

@@ -32,8 +32,8 @@ export const healthSchema = z.strictObject({
   /** The pause before an automatic retry. Default: 10 min. */
   retryAfterMs: milliseconds.optional(),
   /**
-   * The trial fails if it is not committed within this time, unless the commit is only waiting for fresh trust metadata. If omitted or 0,
-   * there is no limit.
+   * The trial fails if the version is not committed within this time. The limit does not apply while the commit waits only for fresh trust
+   * metadata. If omitted or 0, there is no limit.
    */
   timeoutMs: milliseconds.optional(),
   /**
@@ -53,8 +53,8 @@ export const healthSchema = z.strictObject({
   /** The health probe. If omitted, the peer sends no probes. */
   probe: probeSchema.optional(),
   /**
-   * The roll-out stops once the version has failed at this percentage of the peers that tried it, and at two or more peers (§1). Default:
-   * 20.
+   * The roll-out stops once the version has failed at this percentage of the peers that tried it. At least two peers must have failed (§1).
+   * Default: 20.
    */
   abortPercent: percent.optional()
 })

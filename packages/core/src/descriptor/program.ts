@@ -33,7 +33,10 @@ export const programSchema = z.strictObject({
   config: z.array(z.string().regex(/^[A-Za-z_]\w{0,127}$/, 'must be a name such as SMTP_URL')).max(100),
   /** The port of a program that always listens on the same port. */
   port: z.int().min(1).max(65535).optional(),
-  /** Whether a rehearsal starts the program, or the command with which it does. Default: only without `config` and `port`. */
+  /**
+   * Whether the dry run before an upgrade (the rehearsal) starts the program, or a separate command to start it with. By default, the
+   * rehearsal starts only programs that have neither `config` nor `port`.
+   */
   rehearse: z.union([z.boolean(), command]).optional(),
   /** Whether the program is a member of a cluster. Such a program never runs on a copy of its directory (decision 110). */
   replicated: z.boolean().optional(),
@@ -65,8 +68,9 @@ export function flawOfProgram(program: unknown): string | undefined {
 }
 
 /**
- * Returns the command with which a rehearsal starts a program, or undefined if it must not start the program. A second instance with the
- * same configuration or port could disturb the real one or its cluster, so the author must ask for that explicitly.
+ * Returns the command that starts a program during a rehearsal, or undefined if the rehearsal must not start the program. A second instance
+ * with the same configuration could disturb the real one, so a program with `config` needs the author's explicit `rehearse`. Replicated
+ * programs are never started.
  */
 export function rehearsalCommandOf({
   rehearse,
@@ -80,7 +84,10 @@ export function rehearsalCommandOf({
   return port === undefined && (rehearse ?? config.length === 0) ? run : undefined
 }
 
-/** Says why an upgrade would run a replicated program on a copy of its directory. Returns undefined if it would not. */
+/**
+ * Checks that an upgrade never runs a replicated program on a copy of its directory. Returns the problem in words, or undefined if there is
+ * none.
+ */
 export function flawOfReplicated(upgrade: {
   readonly program?: Program | undefined
   readonly transform: string

@@ -16,7 +16,7 @@ const stageSchema = z.union([
 ])
 
 const simpleStrategySchema = z.discriminatedUnion('type', [
-  /** Upgrade as soon as the other gates are open. */
+  /** Upgrade as soon as the trust, health and limit checks allow it. */
   z.strictObject({ type: z.literal('eager') }),
   /** Peers upgrade in id order, at most `maxUnavailable` at a time. The limit applies to `group`, or by default to the whole class. */
   z.strictObject({
@@ -84,7 +84,7 @@ const strategySchema = z.discriminatedUnion('type', [
 /** When peers upgrade. After the deadline, they no longer wait for the strategy (R16). */
 export const scheduleSchema = z.strictObject({
   strategy: strategySchema,
-  /** After this time, a peer upgrades even if the strategy does not agree. The other gates must still be open (§1). */
+  /** After this time, a peer upgrades even if the strategy says to wait. The trust, health and limit checks still apply (§1). */
   deadline: isoTime,
   /** The period after the deadline over which late peers spread their upgrades (R16). */
   deadlineSpreadMs: z
@@ -123,8 +123,8 @@ export function functionsOf(strategy: Strategy): readonly FunctionStrategy[] {
 }
 
 /**
- * Whether a peer needs its operator's approval even after the deadline (R16). If either stage of a two-stage strategy is `manual`, both
- * stages need approval, so that the second stage cannot overtake an unapproved first stage.
+ * Whether a peer needs its operator's approval even after the deadline (R16). In a two-stage strategy, one `manual` stage makes both stages
+ * need approval. This keeps the second stage from upgrading before an unapproved first stage.
  */
 export function needsApproval(strategy: Strategy): boolean {
   if (strategy.type === 'any') return strategy.of.every(needsApproval)
@@ -137,8 +137,8 @@ export function soakMsOf(strategy: Strategy): number {
 }
 
 /**
- * Whether the strategy needs details of every peer of the class. Other strategies read only the members of this peer's groups, which is
- * much cheaper in a large network.
+ * Whether the strategy needs details of every peer of the class. If not, it gets details only of the members of this peer's groups, which
+ * is much cheaper in a large network.
  */
 export function readsWholeClass(strategy: Strategy): boolean {
   if (strategy.type === 'firstThen' && 'peers' in strategy.peers) return true

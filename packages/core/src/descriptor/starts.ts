@@ -15,8 +15,8 @@ export function startOf({ from }: { readonly from?: number | undefined }, versio
 }
 
 /**
- * Returns the starting versions that a descriptor's class upgrades must cover, in descending order (§4). Only a descriptor that supersedes
- * other versions has more than one.
+ * Returns the versions that peers may upgrade from to reach this descriptor, in descending order (§4). There are several only if the
+ * descriptor supersedes other versions.
  */
 export function startsOf({ version, supersedes }: Pick<Starting, 'version' | 'supersedes'>): readonly number[] {
   return [version - 1, ...supersedes.map(each => each - 1)]

@@ -6,7 +6,7 @@ import { limitGate } from './limit-gate.js'
 import { scheduleGate } from './schedule-gate.js'
 import { trustGate } from './trust-gate.js'
 
-/** Returns the four gates of a version at this peer (§1), which `instar why` shows. */
+/** Returns the state of the four checks (gates) that must pass before this peer upgrades to a version (§1). `instar why` shows them. */
 export function gatesOf(
   state: PeerState,
   progress: VersionProgress,

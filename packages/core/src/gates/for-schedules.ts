@@ -1,4 +1,5 @@
-// The entry `@instar/core/for-schedules`. Peers load it into the sandbox of scheduling functions, so its modules must import no package.
+// The entry point `@instar/core/for-schedules`. Peers load it into the sandbox that runs scheduling functions, so its modules must not
+// import any package.
 
 export { defined } from '../defined.js'
 export { namePeers } from './gate.js'

@@ -1,7 +1,7 @@
 import { firstOf, type Sequence } from '../roster/sorted-list.js'
 import type { WaitKind } from './schedule-inputs.js'
 
-/** An upgrade can begin only while all four gates are open (§1). */
+/** A gate is a check that can block an upgrade. An upgrade can begin only while all four gates are open (§1). */
 export const gates = ['trust', 'health', 'limit', 'schedule'] as const
 /** The name of a gate. */
 export type GateName = (typeof gates)[number]
@@ -14,7 +14,10 @@ export type GateState =
       readonly gate: GateName
       readonly rule: string
       readonly reason: string
-      /** The peers that this peer waits for. The list can be huge, so it is a live view: read it before the core's next step. */
+      /**
+       * The peers that this peer waits for. The list can be huge, so it is not copied. Read it before the core's next step, which may
+       * change it.
+       */
       readonly waitsFor: Sequence<string>
       readonly cause: WaitCause
     }

@@ -91,7 +91,7 @@ function rollbackLosesWrites(state: PeerState, { version, rehearsal }: VersionPr
   return (rehearsal.passed === undefined ? upgrade.back : effectiveBack(state, version, upgrade)) === 'copy'
 }
 
-/** Selects the failures that count. */
+/** The parameters that determine which failures of other peers the health gate takes into account. */
 interface Counted {
   readonly version: number
   readonly resumedMonoMs: number
@@ -111,8 +111,8 @@ function whoFailed(counted: Counted): Question<string> {
 }
 
 /**
- * Selects the peers that tried the version. Any admitted peer's failure counts, but only a trusted peer's success does. Otherwise fake
- * successes could dilute the failure rate.
+ * Selects the peers that tried the version. Failures are accepted from any admitted peer, but successes only from trusted peers, because
+ * fake successes would lower the failure rate.
  */
 function whoTried(counted: Counted): Question<string> {
   const { version, resumedMonoMs, withLocal } = counted

@@ -29,8 +29,8 @@ export function isInWindow(windows: readonly MaintenanceWindow[], wallMs: number
 }
 
 /**
- * Returns when the next window opens, or undefined if no window ever opens. The result can be wrong by an hour if the clocks change before
- * that time. So use it to show the time or to check again, but not for decisions.
+ * Returns when the next window opens, or undefined if no window ever opens. A daylight saving change can make the result wrong by an hour.
+ * Use it for display or to schedule the next check, but not to decide whether a window is open.
  */
 export function nextOpeningMs(windows: readonly MaintenanceWindow[], wallMs: number): number | undefined {
   const opens = windows.map(window => nextOpeningOf(window, wallMs)).filter(each => each !== undefined)

@@ -12,7 +12,9 @@ export interface Overdue {
   readonly reason: string
 }
 
-/** Returns the versions that a closed gate delays beyond their deadline. The peer reports them to its operator (R16). */
+/**
+ * Returns the versions whose deadline has passed while something still blocks their upgrade. The peer reports them to its operator (R16).
+ */
 export function overdueVersions(state: Readonly<PeerState>, now: Now): readonly Overdue[] {
   return [...state.versions.values()].flatMap(progress => {
     const { version, phase } = progress
@@ -42,7 +44,7 @@ export function deadlineOf(state: Readonly<PeerState>, progress: VersionProgress
   const schedule = scheduleOf(state, version)
   if (version <= state.running || schedule === undefined || comparePhases(phase, 'waiting') > 0) return undefined
   const atMs = overdueFromMs(state, schedule, version)
-  // Maintenance windows are ignored here, because one of them will open later anyway.
+  // `goNow` makes this check skip the maintenance windows. A closed window only postpones the upgrade until the next window opens.
   const policy = policyGate(state, { ...progress, goNow: true }, schedule, now)
   if (!policy.open) return { version, atMs, then: `nothing changes: ${policy.reason}`, needsApproval: false }
   if (lacksApproval(state, progress, schedule))

@@ -49,7 +49,8 @@ function waitOf(state: Readonly<PeerState>, progress: VersionProgress, now: Now)
     ahead: gate.waitsFor,
     untilMs({ announcement, heardMonoMs }) {
       const there = phaseAt(announcement, version)
-      // If the other peer became silent during its upgrade, this peer still waits for it (R18).
+      // Normally, this peer stops waiting for a silent peer. But if that peer went silent during its upgrade, the wait lasts until the
+      // deadline (R18).
       const keepsPlace = there !== undefined && occupiesLimit(there)
       return keepsPlace ? deadlineMs : Math.min(deadlineMs, wallMsOf(heardMonoMs + patienceMs))
     }

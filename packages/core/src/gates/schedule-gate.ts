@@ -17,15 +17,15 @@ import { placeOf } from './place.js'
 
 /**
  * Whether the schedule lets this peer upgrade now (§1). The operator's policy always applies. Normally, all other peers must also serve the
- * version, and the strategy must allow the upgrade. After `goNow` or the deadline, those two checks are skipped, but a `manual` schedule
- * still needs approval.
+ * version, and the strategy must allow the upgrade. Those two checks are skipped once the operator forces the upgrade (`goNow`) or the
+ * deadline passes. The deadline does not replace the approval that a `manual` schedule needs.
  */
 export function scheduleGate(state: PeerState, progress: VersionProgress, now: Now): GateState {
   const schedule = scheduleOf(state, progress.version)
   const policy = policyGate(state, progress, schedule, now)
   if (!policy.open) return policy
   if (schedule === undefined || isPastStrategy(state, progress, schedule, now)) return open
-  // After the deadline, this peer waits for no other peer, only for an approval if the schedule is `manual`.
+  // After the deadline, this peer no longer waits for other peers. It still waits for an approval if the schedule is `manual`.
   const others = isPastDeadline(state, schedule, progress.version, now) ? open : othersServe(state, progress, now)
   return others.open ? strategyGate(state, progress, now) : others
 }
@@ -50,8 +50,8 @@ function isPastDeadline(state: PeerState, schedule: Schedule, version: number, n
 }
 
 /**
- * Checks the operator's policy: a hold, a version cap or a closed maintenance window blocks the upgrade. Forcing this version with `goNow`
- * bypasses only the maintenance window.
+ * Checks the operator's policy, which can block an upgrade by a hold, a version cap or a closed maintenance window. Forcing the upgrade
+ * (`goNow`) bypasses only the maintenance window.
  */
 export function policyGate(
   state: PeerState,
@@ -93,8 +93,8 @@ export function scheduleOf(state: PeerState, version: number): Schedule | undefi
 }
 
 /**
- * Returns when the peer stops waiting for any strategy other than `manual` (R16). The result is the deadline plus a hash-based delay, so
- * that late peers do not all upgrade at the same moment.
+ * Returns the time from which this peer upgrades regardless of the strategy, unless that is `manual` (R16). The time is the deadline plus a
+ * hash-based delay, so that late peers do not all upgrade at the same moment.
  */
 export function overdueFromMs(state: PeerState, schedule: Schedule, version: number): number {
   const place = placeOf(state.config.peer, entryOf(state.log, version).chainId)
@@ -102,12 +102,12 @@ export function overdueFromMs(state: PeerState, schedule: Schedule, version: num
 }
 
 /**
- * Checks that the other peers serve the new version before this peer upgrades (§1). Otherwise this peer would call neighbours that are
- * still fetching the code. The check ignores:
+ * Checks that the other peers serve the new version before this peer upgrades (§1). After its upgrade, this peer calls them at the new
+ * version, so they must be able to answer. The check ignores:
  *
  * - peers that have been silent for `introduceGraceMs`, or whose host keeps crashing;
  * - peers at which the version has failed or is stopped;
- * - peers that are too small a share of their class to block an upgrade;
+ * - late peers, if they are too small a share of their class to block an upgrade;
  * - peers that started more than `introduceGraceMs` after this peer became ready, because a large network always has a newcomer.
  */
 export function othersServe(state: PeerState, { version, readyMs }: VersionProgress, now: Now): GateState {

@@ -30,8 +30,8 @@ interface CommonFacts {
   /** The phase of the version at the described peer. Absent if that peer has not announced a phase. */
   readonly phase?: Phase
   /**
-   * The peer's position in the roll-out order, from 0 to 1, evenly distributed by a hash. The first reachable peer of a class always gets
-   * position 0. So does the first trusted (`vouched`) peer, if it comes before the local peer.
+   * The peer's position in the roll-out order, from 0 to 1, evenly distributed by a hash. The first reachable peer of each class gets
+   * position 0. The first trusted (`vouched`) peer also gets position 0, unless the local peer comes before it.
    */
   readonly place: number
 }
@@ -43,7 +43,10 @@ export interface SelfFacts extends CommonFacts {
   readonly callsPerSecond: number
   /** The size of the stored state. Absent if it could not be measured yet. */
   readonly stateBytes?: number
-  /** The wall clock time at which this peer became ready to upgrade, plus the time for which a halt or the like has delayed all peers. */
+  /**
+   * The wall clock time at which this peer became ready to upgrade. It is moved later by the time for which the whole roll-out was paused,
+   * for example by a halt.
+   */
   readonly readyMs: number
 }
 
@@ -54,7 +57,10 @@ export interface PeerFacts extends CommonFacts {
   readonly load: number
   /** Whether the peer has announced itself recently enough. */
   readonly reachable: boolean
-  /** Whether a trusted party vouches for the peer (docs/protocol/claims.md). Only claims by vouched peers may speed up an upgrade. */
+  /**
+   * Whether the peer is trusted, because it has a certificate or the operator has listed it (docs/protocol/claims.md). Only announcements
+   * of trusted peers may speed up an upgrade.
+   */
   readonly vouched: boolean
   /** Whether the other peer has kept this peer waiting for longer than a normal upgrade takes. */
   readonly overstays: boolean

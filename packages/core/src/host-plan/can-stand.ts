@@ -1,7 +1,8 @@
 import type { SimulationModel } from './host-plan.js'
 
 /**
- * Whether a simulation object of this model can be added at the outer end of a chain of simulation objects (R7, §7).
+ * Whether a simulation object of this model can be added to a host's chain of simulation objects, at the end farthest from the object (R7,
+ * §7).
  *
  * - A `direct` simulation object can always be added. Any other model needs a delegate (its inner neighbour) that reports every change.
  * - The object, shadowed simulation objects and twins report their changes. The models `direct` and `interceptor` do not.
@@ -23,8 +24,8 @@ export function canStand(
     case 'twin':
       return inner.every(each => each === 'twin') && !across.includes('interceptor')
     case 'interceptor':
-      // An interceptor receives all calls meant for the object, so a host can have only one interceptor. A shadowed simulation object
-      // behind the interceptor would miss calls.
+      // An interceptor takes over all calls meant for the object, so it must be next to the object. The other side of the object can have
+      // only `direct` simulation objects: a second interceptor or a shadowed one would miss calls.
       return inner.length === 0 && across.every(each => each === 'direct')
   }
 }

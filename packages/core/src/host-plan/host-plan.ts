@@ -4,8 +4,8 @@ import type { ProgramPlan } from '../descriptor/program.js'
  * The versions and the code that a host process runs (§10). A running host never loads more code, so a change usually needs a new process
  * with a new plan.
  *
- * A plan identifies contracts by their *revision*, which is the version that introduced the contract (§6). The peer translates the version
- * of each call to a revision. So a version that does not change the class does not change the plan.
+ * A plan identifies each contract by its *revision*: the version in which that contract first appeared (§6). The peer translates the
+ * version of each call to a revision. So a version that does not change the class does not change the plan.
  */
 export interface HostPlan {
   readonly format: 1
@@ -22,7 +22,10 @@ export interface HostPlan {
    * through. A step without a transform keeps the state unchanged.
    */
   readonly steps: readonly UpgradeStep[]
-  /** How the host restores the state before the upgrade. Set if the object of this plan is older than the stored state. */
+  /**
+   * The rollback method with which the host returns to the state from before the upgrade. Set if this plan runs an older version than the
+   * one that wrote the stored state.
+   */
   readonly goBack: WayBack['by'] | undefined
   /**
    * The rollback steps, newest first. Set only with `goBack: 'transform'`. The host skips steps that are already undone in the stored
@@ -41,7 +44,8 @@ export interface HostPlan {
  * How an object can roll back.
  *
  * - `copy`: the host restores the saved state of version `to` (`StateMeta.before`).
- * - `exact`: the old class stays loaded and resumes without loss. It uses its twin state or, after a compatible upgrade, the current state.
+ * - `exact`: the old class stays loaded and takes over without loss. After a twin upgrade it uses its own state, and after a compatible
+ *   upgrade the shared state.
  * - `transform`: the host runs the reverse transform in the object's module.
  */
 export type WayBack =
@@ -67,13 +71,14 @@ export interface SimulationPlan extends CodeRef {
 }
 
 /**
- * Which calls a simulation object receives (R11). Its *delegate* is the next façade in the chain towards the running object.
+ * Which calls a simulation object receives (R11). Its *delegate* is the object that it calls: the running object, or the next simulation
+ * object on the way there.
  *
  * - `direct`: it receives only calls to its own version.
  * - `interceptor`: it also receives all calls that are meant for its delegate.
  * - `shadowed`: it is notified of each command that its delegate runs.
  * - `twin`: it is the class of the other version, with a complete state of its own. The twin and its delegate notify each other of their
- * commands.
+ *   commands.
  */
 export const simulationModels = ['direct', 'interceptor', 'shadowed', 'twin'] as const
 /** One of {@link simulationModels}. */
@@ -111,8 +116,9 @@ export interface ReverseStep extends CodeRef {
  *
  * - `none`: the new class reads the old state without a change.
  * - `whole`: the new state is built from the complete old state while calls wait.
- * - `entries`: the new state is built entry by entry while the old version serves. Calls wait only while the last changes are added.
- * - `mapping`: the state of a twin is built at its introduction, while the old version serves.
+ * - `entries`: the new state is built entry by entry while the old version answers calls. Calls wait only while the last changes are added.
+ * - `mapping`: the new state is built before the upgrade, while the old version answers calls. Both states are then kept up to date (a
+ *   twin).
  */
 export const transformKinds = ['none', 'whole', 'entries', 'mapping'] as const
 /** One of {@link transformKinds}. */
@@ -126,7 +132,7 @@ export const stateKinds = ['managed', 'directory'] as const
 /** One of {@link stateKinds}. */
 export type StateKind = (typeof stateKinds)[number]
 
-/** A module in a bundle. The process that starts the host translates this to a path. */
+/** A reference to a module in a bundle. The process that starts the host converts the reference to a file path. */
 export interface CodeRef {
   readonly bundle: string
   readonly entry: string
@@ -155,7 +161,7 @@ export interface HostLimits {
 
 /**
  * The record in the state database that determines which version runs (§10). The host writes it atomically with the changes that it
- * describes, and syncs it to disk. Data under any key prefix that this record does not list is deleted.
+ * describes, and syncs it to disk. The record lists all key prefixes that are in use, and data under other prefixes is deleted.
  */
 export interface StateMeta {
   readonly format: 1
@@ -168,19 +174,21 @@ export interface StateMeta {
   /** Increases each time a new state is built. The number is part of the state's key prefixes. */
   readonly generation: number
   readonly spaces: StateSpaces
-  /** Why each withdrawn simulation object failed, keyed by the revision of its contract (§7). */
+  /**
+   * For each simulation object that was removed after a failure, the cause of that failure (§7). The key is the revision of its contract.
+   */
   readonly withdrawn?: {
     readonly past: Readonly<Record<string, string>>
     readonly future: Readonly<Record<string, string>>
   }
   /**
-   * The key prefixes of a state that an incremental transform has built in advance for the version `chainId`. That state becomes stale as
-   * soon as a host serves another call (§8).
+   * The key prefixes of a new state that was built entry by entry, ahead of the upgrade to the version `chainId`. That state is out of date
+   * as soon as a host answers another call (§8).
    */
   readonly prepared?: { readonly chainId: string; readonly object: string; readonly past: string }
   /**
-   * A checkpoint after the last completed step of a multi-version upgrade (§14). Until the upgrade completes, the enclosing record still
-   * describes the original state. The checkpoint becomes invalid as soon as a process serves more calls.
+   * A checkpoint of an upgrade through several versions, written after each completed step (§14). The rest of this record describes the
+   * original state until the whole upgrade is done. The checkpoint is out of date as soon as a host answers another call.
    */
   readonly walked?: { readonly className: string; readonly meta: Omit<StateMeta, 'walked'> }
   /** The state before the upgrade, if the upgrade can roll back by `copy`. It is kept until the commit. */
@@ -191,8 +199,8 @@ export interface StateMeta {
     readonly spaces: StateSpaces
   }
   /**
-   * After a twin upgrade, the old class keeps running on its old state. This field records which version wrote that state, keyed by the old
-   * class's contract revision.
+   * After a twin upgrade, the old class keeps running on its own state. This field records which version wrote each such state. The key is
+   * the revision of the old class's contract.
    */
   readonly outgrown?: Readonly<Record<string, { readonly current: number; readonly chainId: string }>>
   /** The states of earlier versions that the operator can restore, oldest first. The peer's policy limits how long they are kept. */
@@ -201,7 +209,7 @@ export interface StateMeta {
 
 /** A backup of the state of an earlier version, which the operator can restore. */
 export interface KeptState {
-  /** Identifies the kept state: the generation of the first `StateMeta` record that listed it. */
+  /** The id of this backup. It is the `generation` number of the first `StateMeta` record that listed the backup. */
   readonly generation: number
   readonly current: number
   readonly chainId: string

@@ -5,8 +5,8 @@ import type { PolicyOverrides } from '../lifecycle/policy/local-policy.js'
 import type { Lineage } from '../version-log/version-log.js'
 
 /**
- * An entry of the journal, which the peer writes to disk before it acts (§11). A restart rebuilds the peer's state from these entries. An
- * entry about a version also contains its chain id if there could be two versions with the same number (R1).
+ * An entry of the journal, which the peer writes to disk before it acts (§11). A restart rebuilds the peer's state from these entries. A
+ * fork can give two versions the same number, so entries also contain the version's history hash (`chainId`) where that matters (R1).
  */
 export type JournalEntry =
   /** The peer has joined the network. Its object begins at `version` and has never run a lower version. */
@@ -29,7 +29,10 @@ export type JournalEntry =
       readonly readyMs?: number
       readonly isLocal?: true
     }
-  /** A dry run of the upgrade's transform succeeded on a copy of the state. The result stays valid while the state is at `stateVersion`. */
+  /**
+   * A dry run of the upgrade's transform succeeded on a copy of the state. The result is valid as long as the state is still at version
+   * `stateVersion`.
+   */
   | ({ readonly type: 'rehearsed'; readonly version: number; readonly chainId: string } & RehearsedState)
   /**
    * The data needed to continue a trial after a restart (§15). An entry with `beganAtMs` begins a new trial. Any other entry updates only
@@ -42,11 +45,14 @@ export type JournalEntry =
       readonly chainId: string
       readonly beganAtMs?: number
       readonly lastedMs?: number
-      /** Whether the host crashed repeatedly even before the upgrade. `missedBefore` means that the old version missed the health probe. */
+      /**
+       * `crashedBefore` is set if the host crashed repeatedly even before the upgrade. `missedBefore` is set if the old version already
+       * failed to answer the health probe.
+       */
       readonly crashedBefore?: true
       readonly missedBefore?: true
       readonly before?: Before
-      /** Why the trial failed, if the peer still runs the version. An empty string clears the failure. */
+      /** Why the trial failed. Used when the peer keeps running the failed version. An empty string clears the failure. */
       readonly failure?: string
       /** Why the previous version cannot use the current state (§8). */
       readonly unreadable?: string
@@ -67,7 +73,7 @@ export type JournalEntry =
   | { readonly type: 'operator'; readonly word: OperatorWord; readonly version: number; readonly chainId?: string }
   /** All policy settings that the operator has made at run time. The entry replaces the previous one of this type. */
   | { readonly type: 'policy'; readonly set: PolicyOverrides }
-  /** The host has crashed too often and stays down until `hostReleased`. */
+  /** The host process has crashed too often. It is not restarted until a `hostReleased` entry follows. */
   | { readonly type: 'hostKeptDown'; readonly crashes: number; readonly cause: string; readonly atMs: number }
   | { readonly type: 'hostReleased' }
   /**
@@ -82,8 +88,8 @@ export type JournalEntry =
       readonly usedAtMs?: number
     }
   /**
-   * An operator restores the state of this version. The entry is written before the state changes, so that a restart can find out whether
-   * the restore succeeded. The next `running` entry ends the restore.
+   * An operator is restoring the state of this version from a backup. The entry is written before the state changes, so that the next start
+   * knows to check whether the restore succeeded. The next `running` entry marks the end of the restore.
    */
   | { readonly type: 'restore'; readonly version: number; readonly chainId: string; readonly atMs: number }
   /** An operator has reset this peer. It joins the network like a new peer, even if it once created the network (§6). */

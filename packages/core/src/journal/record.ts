@@ -2,8 +2,8 @@
 //
 //   u32 payload length | u32 CRC-32C of the payload | u64 seq | u16 format | u16 type length | u32 CRC-32C of all that | type, body
 //
-// All numbers are big-endian, and the body is canonical JSON. The header has a checksum of its own, because a damaged payload length could
-// point past the end of the file. The record would then look like an unfinished write, and all records after it would be deleted.
+// All numbers are big-endian, and the body is canonical JSON. The header has its own checksum to protect the payload length. Without it, a
+// damaged length could make the record look like an unfinished last write, and all later records would be deleted.
 
 import { concat, fromString, toString } from 'uint8arrays'
 import { crc32c } from '../codec/crc32c.js'
@@ -106,7 +106,10 @@ function readRecord(
   }
 }
 
-/** Whether the file ends with unwritten sectors. Such sectors contain zeros, whereas a complete record never ends with a zero. */
+/**
+ * Whether the file ends with sectors that an interrupted write never reached. Such sectors contain zeros, and a complete record never ends
+ * with a zero.
+ */
 function isUnwritten(bytes: Uint8Array, offset: number): boolean {
   let zerosFrom = bytes.length
   while (zerosFrom > offset && bytes[zerosFrom - 1] === 0) zerosFrom--

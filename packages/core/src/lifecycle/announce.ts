@@ -49,8 +49,8 @@ function contentOf(state: PeerState, lineage: Lineage, monoMs: number): Announce
 }
 
 /**
- * Rounds the load to 1, 3, 10, 30 and so on, so that announcements seldom change. The announced value changes only when the load is 20 %
- * outside that value's range.
+ * Rounds the load to 1, 3, 10, 30 and so on, so that announcements seldom change. The announced value stays the same until the load leaves
+ * that value's range by more than 20 %.
  */
 function loadOf({ callsPerSecond, announced }: PeerState): Pick<AnnouncementContent, 'load'> {
   const load = stepOfLoad(callsPerSecond)
@@ -75,7 +75,10 @@ function isSettled(phase: Phase): boolean {
   return phase === 'committed' || phase === 'retired' || phase === 'superseded'
 }
 
-/** Reports the running version if its host is in a crash loop. Otherwise announcements do not list committed versions. */
+/**
+ * Returns an announcement entry for the running version if its host process keeps crashing. This is the only case in which an announcement
+ * lists a committed version.
+ */
 function inTrouble(state: PeerState, monoMs: number): Announcement['versions'] {
   const loop = crashLoopOf(state, monoMs)
   if (loop === undefined) return []
@@ -89,7 +92,7 @@ function unsettled(state: PeerState): Announcement['versions'] {
   return (
     [...state.versions.values()]
       .filter(({ version, phase }) => version >= state.lowest && !(isSettled(phase) && version <= state.running))
-      // During a multi-version upgrade, the peer announces only the final version.
+      // During an upgrade through several versions, the peer announces only the last of them.
       .filter(({ version }) => !(walk?.isBegun === true && version > walk.from && version < walk.to))
       .sort((a, b) => a.version - b.version)
       .slice(0, versionsMax)

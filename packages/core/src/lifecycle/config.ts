@@ -14,7 +14,7 @@ export interface PeerConfig {
   readonly labels: Labels
   /** The release of Instar, for announcements. */
   readonly instar: string
-  /** Whether the peer runs without neighbours. If so, it first starts at version 1 without waiting for announcements. */
+  /** Whether the peer runs without neighbours. If so, a new peer begins at version 1 without waiting for announcements. */
   readonly alone: boolean
   /**
    * The peers listed in the operator's ticket or configuration. In an open network, only these peers are trusted to speed up this peer's
@@ -36,11 +36,14 @@ export interface Timing {
    * Schedules treat a peer as unreachable if it is silent for longer than this. With a higher value, roll-outs wait longer for dead peers.
    */
   readonly unreachableAfterMs: number
-  /** A peer is shown as silent if its connection is broken and it cannot be dialled for this long. No decision depends on this. */
+  /**
+   * The status shows another peer as silent once it has been disconnected and impossible to dial for this long. This affects only the
+   * display.
+   */
   readonly lostAfterMs: number
   /**
-   * Under the policy `open`, a peer that is silent for longer than this counts as departed and no longer delays retirement. Under the
-   * policy `certificate`, the certificate of the peer decides.
+   * In an open network, a peer that is silent for longer than this is treated as gone, so old versions can be retired without it. In a
+   * network with certificates, a silent peer is gone only when its certificate expires.
    */
   readonly departedAfterMs: number
   /** An upgrade waits until the other peers serve the new version, but ignores peers that have been silent for longer than this (§1). */
@@ -59,14 +62,14 @@ export interface Timing {
    * version with a fix.
    */
   readonly upgradeAttemptsMax: number
-  /** When a switch begins, running calls get this much time to finish. */
+  /** When a switch to a new host process begins, running calls get this much time to finish. */
   readonly drainMs: number
   readonly loadMs: number
   readonly transformMs: number
   readonly heapMiB: number
   /**
-   * A host whose event loop is blocked for this long is killed and restarted. Below one second, a busy machine can be mistaken for a
-   * blocked host.
+   * A host process whose event loop is blocked for this long is killed and restarted. With a value below one second, a busy machine can be
+   * mistaken for a blocked host.
    */
   readonly stallMs: number
   /** A host process that uses more memory than this, buffers included, is killed and restarted. */

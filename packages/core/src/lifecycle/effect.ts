@@ -28,7 +28,7 @@ export type Effect =
       readonly purpose: SwitchPurpose
       readonly version: number | undefined
     }
-  /** Stop the switch at its next safe point. Its result still follows as `done`. */
+  /** Stop the switch to a new host process at its next safe point. The switch still reports its result with a `done` event. */
   | { readonly effect: 'cancelSwitch'; readonly id: number }
   /** Run the transform to this version on a copy of the real state, while the host continues to serve (R13). */
   | {
@@ -60,14 +60,14 @@ export type Effect =
       readonly timeoutMs: number
     }
   /**
-   * In the background, remove all bundles and old states that are not listed, and all left-over files. Keep everything that a later effect
-   * requests. Report `done` even if something could not be removed.
+   * In the background, remove all left-over files, and all bundles and old states that this effect does not list. Do not remove anything
+   * that a later effect asks for. Report `done` even if something could not be removed.
    */
   | {
       readonly effect: 'clean'
       readonly id: number
       readonly bundles: readonly string[] | 'all'
-      /** The states to keep, by generation. */
+      /** The generation numbers of the old states to keep. */
       readonly states: readonly number[] | 'all'
       /** True if the operator requested this cleanup. Unneeded files are then removed without the usual delay. */
       readonly isAsked: boolean

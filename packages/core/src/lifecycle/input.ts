@@ -20,14 +20,14 @@ export interface Now {
 }
 
 /**
- * The version in the stored state's `meta` record (§10). If a multi-version upgrade was interrupted, `walkedTo` is the last intermediate
- * version whose state was stored (§14).
+ * The version of the stored state, from its `meta` record (§10). If an upgrade through several versions was interrupted, `walkedTo` is the
+ * last version whose state was completed (§14).
  */
 export type FoundState = VersionRef & { readonly walkedTo?: number }
 
 /**
- * The call during which code failed. Absent if no call was running. It is `unknown` if the failed call could not be identified, or if the
- * process was ended from outside.
+ * The call that was running when the code failed. Absent if no call was running. It is `unknown` if the call could not be identified, or if
+ * the process was killed externally.
  */
 export type CausedBy =
   | 'unknown'
@@ -50,12 +50,15 @@ export type Fact =
       readonly entries: readonly JournalEntry[]
       readonly found: FoundState | undefined
       readonly bundles: readonly string[]
-      /** Stored descriptors that are not part of the network's chosen history. The running version may still depend on one of them (§6). */
+      /**
+       * Stored descriptors that the network no longer accepts, for example after a fork. The running version may still depend on one of
+       * them (§6).
+       */
       readonly others?: readonly Descriptor[]
     }
   /**
-   * The trust documents contain this version. Versions arrive in order. A new descriptor for a known version replaces that version and all
-   * later ones.
+   * The trust documents now contain this version. Versions arrive in order. A different descriptor for a known version replaces that
+   * version and all later ones.
    */
   | { readonly fact: 'versionTrusted'; readonly descriptor: Descriptor }
   | { readonly fact: 'freshUntil'; readonly untilMs: number }
@@ -98,7 +101,10 @@ export type Fact =
   | { readonly fact: 'configChanged' }
   /** The operator restarts a host that stays down after too many crashes. */
   | { readonly fact: 'restartHost' }
-  /** The object has timers that will call these contract revisions. Each host reports this before its switch ends, and after changes. */
+  /**
+   * The contract revisions that the object's pending timers will call. A new host process reports them before the switch to it ends, and
+   * again after each change.
+   */
   | { readonly fact: 'timers'; readonly revisions: readonly number[] }
   /** This peer has just run a call at this version. */
   | { readonly fact: 'used'; readonly version: number }
@@ -122,7 +128,8 @@ export type Fact =
    * arrive more than once.
    *
    * - `revision` identifies the simulation object's contract.
-   * - `transient` means that a full or failing disk kept its state from being built. The code is not at fault, so a retry can help.
+   * - `transient` means that its state could not be built because the disk is full or failing. The code is not at fault, so a retry can
+   *   help.
    */
   | {
       readonly fact: 'simulationFailed'
@@ -132,9 +139,9 @@ export type Fact =
       readonly transient?: boolean
       readonly by?: CausedBy
     }
-  /** The version on trial has written an entry that the previous version could not read after a rollback (§8). */
+  /** The version on trial has written a state entry that the previous version would be unable to read after a rollback (§8). */
   | { readonly fact: 'unreadable'; readonly plan: number; readonly cause: string }
-  /** The state of a twin is complete, so its version can be served (§8). */
+  /** A simulation object with its own complete state (a twin) has finished building that state, so its version can be served (§8). */
   | { readonly fact: 'simulationBuilt'; readonly plan: number; readonly revision: number }
   /**
    * Call statistics for the object on trial (§15), sent about once a second while they change.
@@ -194,7 +201,7 @@ interface PreflightOutcome {
 }
 
 export type SwitchOutcome =
-  /** `building` lists the revisions of twins whose state is still being built. */
+  /** `building` lists the contract revisions of the simulation objects (twins) that are still building their state. */
   | {
       readonly of: 'switchHost'
       readonly ok: true

@@ -25,12 +25,15 @@ export const phases = [
   'diverged'
 ] as const
 
-/** The phase of one version at one peer. `diverged` means that the peer committed a fork that the root key holders later rejected (§6). */
+/**
+ * The phase of one version at one peer. `diverged` means that the peer committed a descriptor for the version that the root key holders
+ * later rejected (§6).
+ */
 export type Phase = (typeof phases)[number]
 
 const rank: Readonly<Record<string, number>> = Object.fromEntries(phases.map((phase, i) => [phase, i]))
 
-/** Whether the peer is switching versions and therefore cannot serve. Other peers must not treat it as failed (R18). */
+/** Whether the peer is switching versions and therefore cannot answer calls. Other peers must not treat it as failed (R18). */
 export function isSwitching(phase: Phase): boolean {
   return (
     phase === 'preparing' ||
@@ -41,7 +44,7 @@ export function isSwitching(phase: Phase): boolean {
   )
 }
 
-/** Whether a peer in this phase counts towards the limit of peers that are down or on trial (§3.6). */
+/** Whether a peer in this phase is switching versions or on trial. Such a peer counts towards the limit on simultaneous upgrades (§3.6). */
 export function occupiesLimit(phase: Phase): boolean {
   return isSwitching(phase) || phase === 'trial'
 }

@@ -26,7 +26,8 @@ export interface PeerState {
 
   // Knowledge about the network
   /**
-   * The version history that this peer follows. It contains the running version, even if the network has since chosen another history (§6).
+   * The version history that this peer follows. It always contains the running version, even if the network has since rejected that version
+   * (§6).
    */
   log: VersionLog
   /** The version history of the network, according to the trust documents. */
@@ -40,12 +41,12 @@ export interface PeerState {
   halted: Map<number, Halt>
   /** For each resumed version, the id of the newest signed order that ended its halt. */
   resumed: Map<number, string>
-  /** The most recent `resume` that this peer has applied to each version. */
+  /** For each version, the last time that this peer resumed it, by a signed order or an operator's command. */
   resumedHere: Map<number, ResumedHere>
   roster: Roster
   /** A counter that grows with each change to the data that schedules read. Schedules are then evaluated again. */
   rosterRevision: number
-  /** Throttles schedule evaluation: changes at other peers trigger no evaluation before this monotonic time. */
+  /** Changes at other peers trigger no schedule evaluation before this monotonic time. This limits the rate of evaluations. */
   schedulesRestMonoMs: number
   /** The monotonic time of the next check for departed peers. */
   forgetMonoMs: number
@@ -72,8 +73,8 @@ export interface PeerState {
   policy: PolicyOverrides
 
   /**
-   * The versions whose stored simulation object may be left over from an abandoned fork (§6). A version leaves this set once a host has
-   * started without it.
+   * The versions for which the disk may still hold a simulation object's state from a rejected fork (§6). A version leaves this set once a
+   * host has started without that version.
    */
   foreign: Set<number>
 
@@ -109,7 +110,7 @@ export interface PeerState {
 
 /** A signed order that stops the roll-out of one version (§4). */
 export interface Halt {
-  /** Whether peers must also stop serving the simulation objects of the version. */
+  /** Whether peers must also unload the version's simulation objects, and so stop serving the version. */
   readonly unload: boolean
   readonly reason: string
 }
@@ -146,9 +147,12 @@ export interface VersionProgress {
   sinceWallMs: number
   /** The wall clock time at which this peer had introduced the version and became ready to upgrade. */
   readyMs: number | undefined
-  /** How long the roll-out has stood still since `readyMs`; see `countStandstill`. */
+  /** How long the whole roll-out has been paused since `readyMs`, for example by a halt; see `countStandstill`. */
   standstill: { readonly endedMs: number; readonly sinceMonoMs: number | undefined } | undefined
-  /** Set if this peer's data or unknown callers can have caused the failure that led to the current phase (decision 103). */
+  /**
+   * Set if the last failure may come from this peer's own data or from untrusted callers. Such a failure does not stop other peers from
+   * trying the version (decision 103).
+   */
   isLocal: true | undefined
   /** Why the version is still in its current phase, worded so that it can be embedded in a sentence (R18). */
   reason: string | undefined
@@ -183,7 +187,7 @@ export interface VersionProgress {
   lack: Lack | undefined
   /** A message that lists the configuration values that the rehearsal lacked. The upgrade is paused until the operator changes a value. */
   neededConfig: string | undefined
-  /** The monotonic time at which the probation, or the trial's `stableMs` period, began. */
+  /** The monotonic time since which the version has been monitored: the start of its probation, or of its trial's `stableMs` period. */
   watchedMonoMs: number
   rehearsal: StateRehearsal
   /** The evidence on which the trial is judged (§15). Set only during the trial. */
@@ -202,7 +206,7 @@ export interface LeftOut {
   readonly cause: string
   /**
    * The monotonic time at which the host may reload the simulation object. Infinity means never, so the version is served only after the
-   * upgrade. Undefined means that the simulation object is already back.
+   * upgrade. Undefined means that the simulation object has already been reloaded.
    */
   readonly untilMonoMs: number | undefined
 }
@@ -210,7 +214,7 @@ export interface LeftOut {
 interface ScheduleAnswer {
   readonly decision: 'upgrade' | 'wait'
   readonly reason: string
-  /** When to evaluate the schedule again. If the wall clock is set back, the monotonic time applies. */
+  /** When to evaluate the schedule again. The monotonic time is a fallback in case the wall clock is set back. */
   readonly lookAgainAtMs: number
   readonly lookAgainMonoMs: number
   /** The schedule's decision stays cached until this time, even if the status of other peers changes. */
@@ -251,7 +255,9 @@ interface ProbeState {
 interface Ramp {
   /** The monotonic time at which the version became ready to be introduced. */
   readonly sinceMonoMs: number
-  /** Since when no unvouched peer has delayed this peer. Undefined while one does. Monotonic clock. */
+  /**
+   * The monotonic time since which this peer has been waiting only for trusted peers, if any. Undefined while an untrusted peer delays it.
+   */
   vouchedSinceMonoMs?: number | undefined
   /** When this peer may introduce the version. Set once enough other peers have passed their probation. `wallMs` is for display only. */
   turn: { readonly monoMs: number; readonly wallMs: number } | undefined

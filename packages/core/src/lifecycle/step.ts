@@ -62,7 +62,8 @@ export function step(state: PeerState, input: Input): Step {
   else if (state.started) {
     tallies.watchReads(input.now)
     runRules(turn)
-    // Progress in one rule can unblock an earlier rule. So after any progress, the next input always runs the rules again.
+    // Progress in one rule can unblock a rule that has already run in this step. So after any progress, the next input always runs the
+    // rules again.
     state.idleUntilMonoMs = turn.entries.length === 0 ? turn.wakeMonoMs : -Infinity
   }
   const persist: Effect[] = turn.entries.length === 0 ? [] : [{ effect: 'persist', entries: turn.entries }]
@@ -72,7 +73,7 @@ export function step(state: PeerState, input: Input): Step {
   return { state, effects: [...persist, ...turn.effects, ...wake] }
 }
 
-/** Whether this step has made a schedule's last decision stale by changing its inputs. */
+/** Whether this step has changed the inputs of a schedule, so that the schedule's last decision is out of date. */
 function outdatesSchedule({ versions, rosterRevision }: PeerState, revisionBefore: number): boolean {
   if (rosterRevision === revisionBefore) return false
   for (const { evaluating } of versions.values()) if (evaluating === revisionBefore) return true
@@ -130,7 +131,7 @@ function applyFact(turn: Turn, fact: Fact): void {
       state.freshUntilMs = fact.untilMs
       return
     case 'forked':
-      // A resolved fork can reopen, because a later root document can withdraw the resolution.
+      // Forget any earlier resolution of this fork, because a later root document can revoke the resolution.
       state.decided.delete(fact.version)
       state.forked.add(fact.version)
       return
@@ -235,7 +236,8 @@ function done(turn: Turn, id: number, outcome: Outcome): void {
   if (outcome.of === 'preflight') {
     if (state.machine.measuring !== id) return
     measured(turn, outcome.facts)
-    // Re-evaluate schedules without delay, because an upgrade needs both a fresh resource measurement and a fresh schedule decision.
+    // Re-evaluate the schedules without the usual pause. An upgrade needs the resource measurement and the schedule's decision to be up to
+    // date at the same moment.
     state.schedulesRestMonoMs = -Infinity
     return
   }

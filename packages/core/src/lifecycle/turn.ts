@@ -33,7 +33,10 @@ export function wakeAtMono(turn: Turn, monoMs: number): void {
   turn.wakeMonoMs = Math.min(turn.wakeMonoMs, monoMs)
 }
 
-/** Requests that the rules run again at this time of the wall clock. Each run repeats the request, so a clock that jumps does no harm. */
+/**
+ * Requests that the rules run again at this time of the wall clock. The rules repeat the request each time they run, which corrects for
+ * clock jumps.
+ */
 export function wakeAtWall(turn: Turn, wallMs: number): void {
   wakeAtMono(turn, turn.now.monoMs + Math.max(0, wallMs - turn.now.wallMs))
 }
@@ -91,7 +94,7 @@ export function newRehearsal(): StateRehearsal {
 /** Phases that the journal does not contain, because a restart can derive them from other records. */
 const transientPhases: ReadonlySet<Phase> = new Set<Phase>(['fetching', 'rehearsing', 'probation', 'waiting'])
 
-/** Ends a multi-version upgrade when its last version is committed, has failed or was stopped. */
+/** Clears the record of an upgrade through several versions, once its last version is committed, has failed or was stopped. */
 export function endWalk(state: PeerState, version: number, phase: Phase): void {
   if (state.walk?.isBegun === true && state.walk.to === version && !occupiesLimit(phase)) state.walk = undefined
 }

@@ -13,7 +13,7 @@ export type Admission =
       readonly class: string
       readonly groups: readonly string[]
       readonly serial: string
-      /** The serial number of the invitation that led to the certificate. */
+      /** The serial number of the invitation with which the peer obtained its certificate. */
       readonly invitation?: string
     }
   /** The peer is not admitted. It can connect, sync and call, but its announcements have no effect on decisions. */

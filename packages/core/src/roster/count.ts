@@ -10,10 +10,11 @@ import { byId, type Question } from './tally.js'
 import { stoppingShare } from './vouched.js'
 
 /**
- * Runs a cached query that groups the admitted peers into one list per key. Only the first call scans all peers. The lists are live views
- * of the roster, so do not keep them.
+ * Groups the admitted peers into one list per key, using a cached query. Only the first call scans all peers. The lists are updated in
+ * place as peers change, so do not keep them.
  *
- * Lifecycle rules must read other peers through this function, because an announcement reruns the rules only if a query result changes.
+ * Lifecycle rules must read other peers only through this function. An announcement makes the rules run again only if it changes the result
+ * of such a query.
  */
 export function countPeers<Item>(
   state: Readonly<PeerState>,
@@ -42,8 +43,9 @@ export function talliesOf(state: Readonly<PeerState>, now: Now): Tallies {
 }
 
 /**
- * Returns the classes that have enough objecting peers to block an upgrade, each with those peers, sorted by class. The threshold is a
- * share of the class's trusted peers, including this peer. Counting per class keeps a large class from outvoting a small class.
+ * Returns the classes in which enough peers object to block an upgrade, sorted by class and each with its objecting peers. The threshold is
+ * a share of the class's trusted peers, including this peer. Each class is counted separately, so that a large class cannot outvote a small
+ * one.
  *
  * @param objections a query for the objecting peers, keyed by `objectsIn`
  */

@@ -82,14 +82,20 @@ export function byPeer(a: RosterEntry, b: RosterEntry): number {
   return a.announcement.peer < b.announcement.peer ? -1 : a.announcement.peer > b.announcement.peer ? 1 : 0
 }
 
-/** Returns a version's phase at another peer, or undefined if unannounced. Versions up to that peer's `floor` are committed. */
+/**
+ * Returns a version's phase at another peer, or undefined if that peer has not announced one. Versions up to the lowest one that the peer
+ * can still run (`floor`) count as committed.
+ */
 export function phaseAt(announcement: Announcement, version: number): Phase | undefined {
   const spoken = announcement.versions.find(each => each.version === version)
   if (spoken !== undefined) return spoken.phase
   return version <= announcement.floor ? 'committed' : undefined
 }
 
-/** Whether a peer's host keeps crashing. A peer signals this by listing its committed version in its announcement's `versions`. */
+/**
+ * Whether a peer's host process keeps crashing. A peer signals this by announcing its running version with the phase `committed`, which it
+ * never does otherwise.
+ */
 export function isBroughtDown({ running, versions }: Announcement): boolean {
   return versions.some(({ version, phase }) => version === running.version && phase === 'committed')
 }

@@ -8,8 +8,8 @@ import { SharedParts } from './shared-parts.js'
 import { SortedList } from './sorted-list.js'
 import { Tallies } from './tallies.js'
 
-// Lifecycle rules do not scan all known peers. They run queries (count.ts), whose results the roster caches and updates incrementally
-// (decision 81). Three things can change a result:
+// The roster holds what this peer knows about all other peers. Lifecycle rules do not scan it. They run queries (count.ts), whose results
+// the roster caches and updates incrementally (decision 81). Three things can change a result:
 //
 // - A peer's entry changes. The roster recounts only that peer.
 // - Time passes. The roster recounts the peers that have gone silent, or whose certificate has become valid or expired.
@@ -126,8 +126,8 @@ export class Roster {
   }
 
   /**
-   * Refreshes a peer in all cached query results marked `isVolatile`. Call this when they depend on data outside the roster that has
-   * changed.
+   * Updates one peer's item in all cached query results that are marked `isVolatile`. Call this after a change to data that those queries
+   * read from outside the roster.
    */
   recount(peer: string): void {
     this.#tallies?.update(this.get(peer), this.#now, this.get(peer), this.#now)

@@ -34,7 +34,10 @@ export class SharedParts {
     return admission.by === 'certificate' ? { ...admission, groups: this.#share(admission.groups) } : admission
   }
 
-  /** Deduplicate field by field, because the version entries of waiting peers often differ only by a number in `reason`. */
+  /**
+   * Deduplicate each field separately. Whole version entries are seldom equal, because the `reason` of waiting peers often contains a
+   * different number.
+   */
   #versionOf(version: Announcement['versions'][number]): Announcement['versions'][number] {
     const copy = { ...version }
     copy.chainId = this.#share(copy.chainId)

@@ -5,7 +5,8 @@ import type { SortedList } from './sorted-list.js'
 import { Tally, type Question } from './tally.js'
 
 /**
- * A cached query result is dropped after going unread for this long. A shorter period would let other peers trigger frequent full scans.
+ * A cached query result is dropped if it is not read for this long. Rebuilding it scans all peers, and with a shorter period other peers
+ * could trigger that often.
  */
 const unreadMsMax = 15 * 60_000
 
@@ -60,7 +61,8 @@ export class Tallies {
   }
 
   /**
-   * Updates all cached query results after one peer has changed. `before` and `then` are the entry and the time of that peer's last update.
+   * Updates all cached query results after one peer has changed. `before` is that peer's previous entry, and `then` is the time of the
+   * previous update.
    */
   update(before: RosterEntry | undefined, then: Now, after: RosterEntry | undefined, now: Now): void {
     if (this.#kept.size === 0) return

@@ -4,9 +4,8 @@ import type { RosterEntry } from './entry.js'
 // Anyone can create identities, so another peer is trusted only if a certificate or the operator *vouches* for it. All rules that use other
 // peers' announcements follow two principles (docs/protocol/claims.md):
 //
-// - Starting: only vouched peers can make this peer load or run a version earlier than it would alone.
-// - Stopping: every admitted peer can object to an upgrade, but the number of objections needed to stop it grows with the number of vouched
-// peers.
+// - Starting: only trusted peers can make this peer load or run a version earlier than it would alone.
+// - Stopping: every admitted peer can object to an upgrade. The more trusted peers there are, the more objections are needed to stop it.
 
 /** How many peers must report a problem to stop an upgrade, as a fraction of the trusted peers. Each class is counted separately. */
 export const stoppingShare = 0.05

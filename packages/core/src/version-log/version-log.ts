@@ -67,15 +67,15 @@ export interface Lineage {
   readonly since: number
   readonly className: string
   /**
-   * The superseded versions that this peer's object has run. They belong to its upgrade path, although other objects skip them (§4). Absent
-   * if there are none.
+   * The superseded versions that this peer's object has run. They are part of its upgrade path, whereas objects that never ran them skip
+   * them (§4). Absent if there are none.
    */
   readonly ran?: readonly number[]
 }
 
-// Objects can take different upgrade paths (§4). A superseding version can be reached from each version that it supersedes, and from the
-// last version before those. So paths are computed backwards: a version's predecessor is the nearest lower version that is either not
-// superseded or was run by this object.
+// Objects can take different upgrade paths (§4). If version 4 supersedes versions 2 and 3, an object can reach it directly from version 1,
+// 2 or 3. So a path is computed backwards from its end. Each step leads to the nearest lower version, skipping superseded versions that
+// this object never ran.
 
 /** Returns the version from which an object reaches the given one, or 0 if there is none. */
 export function versionBefore(log: VersionLog, { ran }: Pick<Lineage, 'ran'>, version: number): number {
@@ -143,8 +143,8 @@ function foundIn(log: VersionLog): Found {
 function searchLineage(log: VersionLog, className: string, version: number): Lineage | undefined {
   for (let v = version; v >= 1; v--) {
     const upgrades = entryOf(log, v).descriptor.classes.filter(each => each.newClass === className)
-    // Prefer the upgrade that has an `oldClass`, because it leads to the class's origin. Another upgrade may create the same class from
-    // scratch, for peers that skipped a superseded version.
+    // Prefer the upgrade that has an `oldClass`, because it leads back to the class's first version. The same descriptor may also create
+    // the class from scratch, for peers that skipped the superseded version that added it.
     const upgrade = upgrades.find(each => each.oldClass !== undefined) ?? upgrades[0]
     if (upgrade !== undefined) return originOf(log, v, upgrade)
   }
@@ -209,7 +209,10 @@ function classAlong(log: VersionLog, lineage: Lineage, way: readonly number[]): 
   return at
 }
 
-/** Returns the class upgrade that creates the class, either in the class's first version or in a version that supersedes the first. */
+/**
+ * Returns the class upgrade in this descriptor that creates the class from scratch. The descriptor is the class's first version, or
+ * supersedes that version.
+ */
 function broughtBy({ version, classes }: Descriptor, { since, className }: Lineage): ClassUpgrade | undefined {
   const names =
     version === since ? [className] : classes.flatMap(each => (each.oldClass === className ? [each.newClass] : []))

@@ -7,7 +7,7 @@ import type { PlainSet } from './plain-set.js'
 interface CalledPeer {
   readonly name: string
   readonly set: PlainSet
-  /** Whether the peer may still be running version 1. After its upgrade, the peer must not refuse calls to version 2. */
+  /** Whether the peer may still be running version 1. Only then is it allowed to refuse calls to version 2. */
   readonly mayRunVersion1: () => boolean
 }
 

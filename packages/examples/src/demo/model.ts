@@ -13,16 +13,16 @@ export type Answer =
   | { readonly ok: false; readonly code: CallErrorCode; readonly message: string }
 
 /**
- * Whether an answer is right. `refused` means that the peer refused the call and was allowed to: a simulation object may refuse calls that
- * it cannot answer correctly (R8). `givenUp` means that there was no answer before the deadline.
+ * The verdict on an answer. `refused` means that a simulation object refused a call that it cannot answer correctly, which is allowed (R8).
+ * `givenUp` means that there was no answer before the deadline.
  */
 export type Judgement =
   | { readonly verdict: 'right' | 'refused'; readonly after: Colour | undefined }
   | { readonly verdict: 'wrong' | 'givenUp'; readonly why: string }
 
 /**
- * Checks one answer against reference example A: an element is either missing (undefined) or has one colour, and elements inserted at
- * version 1 are blue. Calls for the same element never overlap, so exactly one answer is correct.
+ * Checks one answer against the rules of the integer set (reference example A). An element is either missing (undefined) or has one colour,
+ * and elements inserted at version 1 are blue. Calls for the same element never overlap, so exactly one answer is correct.
  *
  * @param before the colour of the element before the call
  * @param mayRefuse whether the peer may still have been running version 1. An upgraded peer must not refuse calls to version 2

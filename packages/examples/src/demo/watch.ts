@@ -20,9 +20,9 @@ export interface WatchedPeer {
 
 const version = 2
 
-/** The phases in which the peer's latest pause in serving calls was caused by introducing version 2. */
+/** In these phases, the pause that the peer last reported comes from loading version 2 before the upgrade. */
 const introducedPhases: ReadonlySet<string> = new Set(['probation', 'introduced', 'waiting'])
-/** The phases in which the peer's latest pause in serving calls was caused by the upgrade to version 2. */
+/** In these phases, the pause that the peer last reported comes from the upgrade to version 2. */
 const upgradedPhases: ReadonlySet<string> = new Set(['trial', 'committed'])
 
 type Writable<T> = { -readonly [K in keyof T]: T[K] }

@@ -6,7 +6,10 @@ export interface Entry {
   value: string
 }
 
-/** A part of etcd's JSON API, which is the same in 3.4 and 3.5. The peer's HTTP listener passes on all other routes too. */
+/**
+ * The contract covers a part of etcd's JSON API that is the same in etcd 3.4 and 3.5. The peer's HTTP listener also forwards requests for
+ * all other routes.
+ */
 export const api = defineContract('Etcd', {
   health: get('/health', json<{ health: string }>()),
   put: post('/v3/kv/put', json<Entry>(), json<object>()),
@@ -21,7 +24,7 @@ export const member = {
     '--listen-client-urls=http://127.0.0.1:{port}',
     '--advertise-client-urls=http://127.0.0.1:{port}'
   ],
-  // This path succeeds only once the member has rejoined its cluster.
+  // The readiness check succeeds only once this etcd member has rejoined its cluster.
   ready: '/health',
   config: ['ETCD_NAME', 'ETCD_INITIAL_CLUSTER', 'ETCD_LISTEN_PEER_URLS', 'ETCD_INITIAL_ADVERTISE_PEER_URLS']
 }

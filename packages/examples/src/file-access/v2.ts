@@ -87,8 +87,8 @@ const v1 = callsOf(filePermissions)
 const v2 = callsOf(fileAccess)
 
 /**
- * Serves version 2 while the peer runs version 1. Permission bits express only the rights of the owner and of `everyone`. So the state of
- * this object contains the entries of all other users, by file.
+ * Serves version 2 while the peer runs version 1. Version 1's permission bits express only the rights of the owner and of `everyone`. So
+ * this simulation object stores the entries of all other users in its own state, by file.
  */
 class FutureFileAccess implements ObjectOf<typeof fileAccess> {
   constructor(private readonly ctx: SimulationContext<typeof filePermissions>) {}

@@ -13,9 +13,9 @@ const v1 = callsOf(intSet)
 const v2 = callsOf(colorSet)
 
 /**
- * Serves version 2 while the peer runs version 1, in the shadowed model. The state stores the colours of the elements, with blue as the
- * default. After each version 1 `insert` or `delete`, Instar calls `$insert` or `$delete` to keep the colours correct, so this class never
- * has to refuse a call.
+ * Serves version 2 while the peer runs version 1. The state stores the colours of the elements, with blue as the default. This simulation
+ * object is *shadowed*: after each version 1 `insert` or `delete`, Instar calls its `$insert` or `$delete`. So its colours are always
+ * correct, and it never has to refuse a call.
  */
 class FutureColorSet implements ObjectOf<typeof colorSet> {
   constructor(private readonly ctx: SimulationContext<typeof intSet>) {}

@@ -40,9 +40,9 @@ export class ColorSet implements ObjectOf<typeof colorSet> {
  * Serves version 2 while the peer runs version 1. As a direct simulation object, it does not see calls to version 1. It therefore accepts
  * only blue elements (R8) and needs no state.
  *
- * Suppose that it stored red for an element x. If a version 1 client deletes x and inserts x again, x must be blue (steps A3 and A4 of the
- * reference example). This object would still answer red (R7). Refusing `getColor` would not help, because the new object would inherit the
- * wrong colour in the upgrade (R10).
+ * To see why, suppose that it stored red for an element x. If a version 1 client deletes x and inserts x again, x must be blue (steps A3
+ * and A4 of the reference example). But this object would miss those calls and still answer red (R7). Refusing `getColor` would not help,
+ * because the upgrade would copy the wrong colour to the new object (R10).
  */
 class FutureColorSet implements ObjectOf<typeof colorSet> {
   constructor(private readonly ctx: SimulationContext<typeof intSet>) {}

@@ -3,8 +3,8 @@ import { colorSet, countingColorSet, type Colour } from './contracts.js'
 import direct from './v3.js'
 
 /**
- * A stateless base class that forwards all calls to the other version. Its subclasses still need shadow methods (`$…`), which pass each
- * command on to any third version that the peer serves.
+ * A stateless base class that forwards all calls to the other version. Its subclasses still need `$…` methods, although they have no state
+ * to update. These methods pass each command on to any third version that the peer serves.
  */
 class Forwarding implements ObjectOf<typeof colorSet> {
   constructor(private readonly ctx: SimulationContext<typeof colorSet>) {}

@@ -4,8 +4,8 @@ import twin from './v2-twin.js'
 import { ColorSet } from './v2.js'
 
 /**
- * The twin variant of version 3, which adds `countByColor`. The state stores no counts, because Instar converts each old entry separately
- * and so cannot compute totals. Instead, `countByColor` reads all elements.
+ * The variant of version 3 in which both versions keep a complete state (a twin). It adds `countByColor`, which reads all elements. The
+ * state stores no counts, because Instar converts each old entry separately and so cannot compute totals.
  */
 class CountingColorSet extends ColorSet {
   async countByColor(): Promise<Partial<Record<Colour, number>>> {
@@ -20,7 +20,9 @@ class CountingColorSet extends ColorSet {
 const v2 = callsOf(colorSet)
 const v3 = callsOf(countingColorSet)
 
-/** Serves version 3 until the upgrade. Both versions have the same commands, so each shadow method simply runs its command. */
+/**
+ * Serves version 3 until the upgrade. Both versions have the same commands, so each `$…` method simply runs the command of the same name.
+ */
 class FutureCountingColorSet extends CountingColorSet {
   async $insertColor({ args }: Shadowed<typeof colorSet, 'insertColor'>) {
     await this.insertColor(...args)

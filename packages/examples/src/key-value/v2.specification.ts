@@ -48,7 +48,8 @@ export default defineSpecification(upgrade, {
     }
   },
   disallow: {
-    // In v2-shadowed.ts, version 1's `list` can scan only 1,000 entries, so allow it to refuse calls once the store is that large.
+    // Allow version 1's `list` to refuse calls once the store has 1,000 entries. Its simulation object in v2-shadowed.ts cannot scan more
+    // than that.
     old: { list: (_, { new: entries }) => (Object.keys(entries).length >= 1000 ? 'too many other entries' : undefined) }
   },
   arguments: {

@@ -106,7 +106,7 @@ class FutureTypedKeyValue extends TypedKeyValue {
   }
 
   async $delete({ args: [key], result: wasThere }: Shadowed<typeof keyValue, 'delete'>) {
-    // The key was invisible to version 1, so a version 1 `delete` must not remove the key's version 2 value.
+    // If version 1 did not see the key, its `delete` did nothing. So keep any value that exists only in version 2.
     if (!wasThere) return []
     await this.delete(key)
     return [v2.delete(key).answering(true)]

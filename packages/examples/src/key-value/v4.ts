@@ -78,7 +78,9 @@ function toValue({ version: _, ...value }: Write): Value {
 const v3 = callsOf(causalKeyValue)
 const v4 = callsOf(reviewedKeyValue)
 
-/** Serves version 4 until the upgrade. Both versions have the same commands, so each shadow method simply runs its command. */
+/**
+ * Serves version 4 until the upgrade. Both versions have the same commands, so each `$…` method simply runs the command of the same name.
+ */
 class FutureReviewedKeyValue extends ReviewedKeyValue {
   async $put({ args }: Shadowed<typeof causalKeyValue, 'put'>) {
     return [v4.put(...args).answering(await this.put(...args))]

@@ -112,7 +112,7 @@ export class AdmissionService {
     return this.#certificates.current()
   }
 
-  /** Returns whether other peers admit this one, and why. */
+  /** Returns whether other peers admit this peer, and why. */
   ownAdmission(): Admission {
     return this.#peers.judge({ peer: this.#init.peer, epoch: this.#connected.epoch(), certificate: this.own()?.text })
   }
@@ -180,8 +180,8 @@ export class AdmissionService {
   }
 
   /**
-   * Handles another peer's announcement. If that peer already has a certificate that lasts as long as the certificate queued for it, the
-   * queued certificate is dropped.
+   * Handles another peer's announcement. Drops the certificate queued for that peer, unless it expires later than the announced
+   * certificate.
    */
   heard({ peer, certificate }: Announcement): void {
     if (certificate === undefined || this.#mailbox.of(peer) === undefined) return

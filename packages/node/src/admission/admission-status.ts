@@ -22,7 +22,7 @@ const membersShownMax = 20
 type OwnAdmission = Pick<AdmissionService, 'own' | 'ownAdmission'>
 type ByCertificate = Extract<Admission, { by: 'certificate' }>
 
-/** Creates the part of the status about admission: whether this peer is admitted, its certificate, and the rules of the network. */
+/** Builds the admission section of the status: whether this peer is admitted, its certificate, and the network's admission rules. */
 export function admissionStatus(
   admission: OwnAdmission,
   trusted: TrustState,
@@ -52,13 +52,13 @@ export function admissionStatus(
   }
 }
 
-/** Whether this peer has yet to sync with a neighbour. Such a peer may lack the document that says which peers are admitted. */
+/** Whether this peer is new and has not synced with a neighbour yet. Such a peer may lack the document that lists the admission rules. */
 export function isNewcomer(state: Readonly<PeerState>): boolean {
   const { lineage, log, synced } = state
   return log.length === 0 || (lineage === undefined && !synced && !isAlone(state))
 }
 
-/** Whether an excluded peer has restarted since it was declared gone. */
+/** Whether a peer that the network has declared permanently gone has restarted since that declaration. */
 function hasReturned(
   { peer, upToEpoch = Infinity }: Exclusion,
   { config, epoch, roster }: Readonly<PeerState>

@@ -58,8 +58,8 @@ export class OwnCertificates {
   }
 
   /**
-   * Verifies and stores a certificate. The result `accept` means that the certificate is on disk. A certificate whose signing keys are not
-   * known yet stays in memory for {@link retry}.
+   * Verifies and stores a certificate. The result `accept` means that the certificate is on disk. If the keys that signed the certificate
+   * are not known yet, it stays in memory for {@link retry}.
    */
   async offer(bytes: Uint8Array): Promise<Verdict<Certificate>> {
     const { trusted, peer, now } = this.#init

@@ -22,13 +22,10 @@ import {
 /** The fields of an announcement from which this peer decides whether the sender is admitted. */
 export type Announcer = Pick<Announcement, 'peer' | 'epoch' | 'certificate'>
 
-/** The number of verified certificates that are remembered. It covers all known peers, also while they renew their certificates. */
+/** How many verified certificates are cached. There is room for two per known peer, because a peer has two during a renewal. */
 const verifiedMax = 2 * (admittedMax + strangersMax)
 
-/**
- * Decides whether a peer is admitted, by the documents of the admission role (R21). Only announcements of admitted peers influence
- * decisions.
- */
+/** Checks a peer against the network's admission documents (R21). Only announcements from admitted peers influence decisions. */
 export class PeerJudge {
   readonly #trusted: () => TrustState
   #verified = new Map<string, Verdict<Certificate>>()
@@ -56,8 +53,8 @@ export class PeerJudge {
   }
 
   /**
-   * Verifies the signature of a certificate, and remembers the result until the admission keys change. Policy and revocations are not part
-   * of the result, and are checked each time.
+   * Verifies the signature of a certificate, and caches the result until the admission keys change. The admission policy and revocations
+   * are checked separately each time.
    */
   #verify(state: TrustState, text: string): Verdict<Certificate> {
     const keys = JSON.stringify([authorizedKeys(state, 'admission'), thresholdOf(state, 'admission')])

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { errorCodeOf } from '../store/disk-errors.js'
 import { claimedHash, noHash, readLine, type AuditLine } from './audit-line.js'
 
-/** One file of the audit log. The number of its first line is in its name. */
+/** One file of the audit log. The file's name contains the number of its first line. */
 export interface AuditFile {
   readonly path: string
   readonly firstSeq: number
@@ -19,7 +19,7 @@ export interface AuditFileContents {
   readonly tornBytes: number
   /** The first invalid line, counted from 1. An incomplete last line does not count as invalid. */
   readonly flaw: { readonly line: number; readonly text: string } | undefined
-  /** The highest `set` (the sequence number of the stored trust documents) in any valid line, including lines after a damaged one. */
+  /** The highest sequence number of trust documents (the field `set`) in any valid line. Valid lines after a damaged line count too. */
   readonly set: number
 }
 

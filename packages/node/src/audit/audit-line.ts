@@ -1,5 +1,5 @@
-// The format of one line of the audit log. Each line ends with a hash of its own text and of the previous line's hash. So a changed,
-// removed, repeated or moved line is detected.
+// The format of one line of the audit log. Each line ends with a hash that covers the line's text and the previous line's hash. This chain
+// reveals any changed, removed, repeated or moved line.
 //
 //   {"seq":7,"at":"2026-01-31T12:00:00.000Z","event":"trusted", … ,"hash":"<sha-256 of the previous hash ‖ the bytes up to here>"}
 
@@ -16,7 +16,10 @@ export const auditEvents = [
   'damaged',
   'started',
   'stopped',
-  /** A trust document or descriptor was stored, as valid or as evidence of a fork. `set` is the new sequence number of the stored documents. */
+  /**
+   * A trust document or descriptor was stored, either as valid or as evidence of a fork. The field `set` is the sequence number of the
+   * stored documents after this change.
+   */
   'trusted',
   /** The peer crashed after it had stored new trust documents and before it wrote them to the log. */
   'recovered',
@@ -30,7 +33,7 @@ export const auditEvents = [
   'halted',
   'resumed',
   'admissionChanged',
-  /** An operator reset this peer, because the peer had committed a version on the losing side of a fork. */
+  /** An operator reset this peer, because it had committed a forked version and the network chose the other side of the fork. */
   'reset',
   /**
    * `policyChanged`: an operator changed the policy while the peer was running. `hostKeptDown`: the host process crashed too often and is

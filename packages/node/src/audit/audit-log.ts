@@ -84,9 +84,12 @@ const detailMax = 300
 /** The permanent record of the documents that this peer trusted, refused and signed, and of halts and forks (R19, R20). */
 export class AuditLog {
   readonly #init: AuditLogInit
-  /** The highest sequence number of trust documents (`set`) in the log at startup. A store with a lower number has lost data. */
+  /**
+   * The highest sequence number of trust documents (`set`) in the log at startup. If the peer's store has a lower number, the store has
+   * lost data.
+   */
   readonly setAtStart: number
-  /** A sentence for the operator about damage found when the log was opened. A damaged log continues in a new file. */
+  /** Describes, for the operator, any damage found when the log was opened. After damage, logging continues in a new file. */
   readonly problem: string | undefined
   #newest: AuditHead
   readonly #file = new AppendOnlyFile('The audit log')
@@ -197,7 +200,10 @@ export class AuditLog {
     return { text, head: { seq, hash } }
   }
 
-  /** Stores the number and hash of the newest line. The line must already be on disk, because the store must never be ahead of the log. */
+  /**
+   * Saves the number and hash of the newest log line in the peer's store. Flush the line to disk first: the store must never refer to a
+   * line that the log lacks.
+   */
   async #remember(): Promise<void> {
     // Ignore errors. After a failed write, the store still points to an older log line, which is harmless.
     await this.#init.store.writeAuditHead(this.#newest).catch(() => undefined)

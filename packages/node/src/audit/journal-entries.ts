@@ -1,7 +1,7 @@
 import type { Json, JournalEntry } from '@instar/core'
 import type { AuditEntry } from './audit-line.js'
 
-/** Selects the journal entries that also go to the audit log. They are about decisions that an operator has made or has to make. */
+/** Selects the journal entries that also go to the audit log: operators' decisions, and events that need an operator's decision. */
 export function auditOfJournal(entries: readonly JournalEntry[]): readonly AuditEntry[] {
   return entries.flatMap((entry): AuditEntry[] => {
     if (entry.type === 'policy') return [{ event: 'policyChanged', set: entry.set as unknown as Json }]

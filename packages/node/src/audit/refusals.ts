@@ -9,8 +9,8 @@ const keysMax = 256
 const codesMax = 16
 
 /**
- * Rate-limits refusals in the audit log: the first few get a line each, and the rest are only counted. Otherwise an attacker could fill the
- * disk or bury other entries by sending millions of invalid documents.
+ * Rate-limits refusals in the audit log: the first few get a line each, and the rest are only counted. The limit stops an attacker from
+ * filling the disk or burying other entries with millions of invalid documents.
  */
 export class Refusals {
   readonly #now: () => number
@@ -25,7 +25,10 @@ export class Refusals {
     this.#filledAtMs = now()
   }
 
-  /** Returns the entries to log for a refusal, including a count of earlier suppressed refusals. Empty if this refusal is suppressed too. */
+  /**
+   * Returns the entries to log for a refusal, including a count of the refusals that the rate limit suppressed earlier. Empty if this
+   * refusal is suppressed too.
+   */
   note(from: string, code: string, detail: string): readonly AuditEntry[] {
     const nowMs = this.#now()
     this.#refill(nowMs)

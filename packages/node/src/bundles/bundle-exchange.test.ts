@@ -256,7 +256,7 @@ describe('fetching a bundle', () => {
     for (const each of crowd) {
       await impostor(each, async ({ method }) => (method === 'manifest' ? manifestBytes : new Uint8Array()))
     }
-    // Each round asks only two peers, and the fixed "random" numbers prefer the dishonest ones.
+    // Each round asks only two peers, and the fixed `random` function makes the fetch try the dishonest peers first.
     const { exchange, store } = await member(me!, undefined, { limits: { ...quick, providersMax: 2 }, random: () => 0 })
     await exchange.fetch(bundle, {
       providers: () => [...crowd.map(each => each.id), honest!.id],

@@ -14,7 +14,7 @@ import { ProviderRecord } from './provider-record.js'
 interface FetchOptions {
   /** Returns the ids of peers that may have the bundle. Called before each round of download attempts. */
   readonly providers: () => readonly string[]
-  /** Asks for more providers. Runs after each round once the known ones have sent nothing for several rounds. */
+  /** Looks for more peers that may have the bundle. Runs after each download round, once several rounds have brought no data. */
   readonly search?: () => void
   readonly signal: AbortSignal
   /** Runs whenever the progress changes. If the fetch is stalled, `reason` says why (R18). */
@@ -177,7 +177,7 @@ async function fetchRounds(fetch: Fetch): Promise<void> {
     }
     const reached = await Promise.all(providers.map(provider => provider.reached()))
     report(0, whyIncomplete(known.length, reached.filter(Boolean).length, liars.size))
-    // All neighbours may run another platform, and then none of them will ever have this bundle.
+    // Look for more peers. If all neighbours run on another platform, none of them will ever have this bundle.
     if (backoffMs === lastMs) options.search?.()
     await wait(backoffMs, undefined, { signal })
     backoffMs = Math.min(lastMs, backoffMs * 2)

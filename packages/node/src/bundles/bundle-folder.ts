@@ -14,7 +14,7 @@ export interface ChunkRef {
   readonly sha256: string
 }
 
-/** The time of the last change (`ctime`) of each file when its bytes were verified, by path. */
+/** Maps the path of each verified file to its change time (`ctime`) at the moment of verification. */
 export type VerifiedFiles = Map<string, number>
 
 export function chunksOf(file: ManifestFile): ChunkRef[] {
@@ -32,7 +32,7 @@ export function linkText({ path, target }: { readonly path: string; readonly tar
   return posix.relative(posix.dirname(`/${path}`), `/${target}`) || '.'
 }
 
-/** Node has four threads for file operations. Work on a bundle leaves one of them to the journal. */
+/** Node has four threads for file operations. Work on a bundle leaves one thread free, so that journal writes are not delayed. */
 const filesAtOnce = 3
 
 /** Works on several files at once. If the work on a file fails, waits for the other work to end and then throws. */
@@ -87,7 +87,7 @@ export function firstFlaw(folder: string, manifest: Manifest): Promise<string | 
   return firstFlawOfFiles(folder, manifest, file => flawOfBytes(folder, file))
 }
 
-/** Verifies the bytes, links and executable bits of a bundle. Skips files that are unchanged since they were entered in `verified`. */
+/** Verifies the bytes, links and executable bits of a bundle. Skips files that `verified` lists and that have not changed since. */
 export async function firstFlawOfProgram(
   folder: string,
   manifest: Manifest,

@@ -31,7 +31,7 @@ export function encodeChunkRequest({ bundle, chunk, path }: BundleRequest): Uint
 
 const manifestRequest = /^([0-9a-f]{64})(?: (\d{1,2}))?$/
 const chunkRequest = /^([0-9a-f]{64}) (\d{1,6}) (.+)$/s
-/** A request has a bundle id, a number and a path. Each character of the path takes up to three bytes. */
+/** The maximum request size. A request contains a bundle id, a number and a path, with up to three bytes for each character of the path. */
 const requestBytesMax = 100 + 3 * bundlePathLengthMax
 
 const { streamsPerPeerMax, servingPerPeerMax, servingMax, waitingBytesPerPeerMax, waitingBytesMax } = bundleLimits

@@ -111,8 +111,8 @@ export class BundleStore {
   }
 
   /**
-   * Starts or continues a download. Verifies the chunks that are already on disk, and keeps the correct ones.
-   * A program's files are copied from `copies` if possible, by default from the stored bundles.
+   * Starts or continues a download. Verifies the chunks that are already on disk, and keeps the correct ones. A program's files are copied
+   * instead of fetched if `copies` lists them. By default, `copies` lists the files of the stored bundles.
    *
    * @throws InstarError BundleInvalid, DiskFull
    */
@@ -189,7 +189,7 @@ export class BundleStore {
     return found
   }
 
-  /** Renames the folder before deleting it. Otherwise a killed process could leave an incomplete bundle that looks complete. */
+  /** Renames the folder before deleting it, so that a crash during the deletion cannot leave a partial bundle that looks complete. */
   async #removeFiles(bundle: string, isComplete: boolean): Promise<void> {
     const partial = join(this.#partials, bundle)
     await rm(partial, { recursive: true, force: true })

@@ -11,7 +11,7 @@ export type LocalCopies = ReadonlyMap<string, string>
 /** The chunks that a download still needs, by path and chunk number. A complete file has no entry. */
 export type MissingChunks = Map<string, Map<number, ChunkRef>>
 
-/** The disk space that a program's download must leave free for the running service. */
+/** The disk space that must stay free for the running service while the peer downloads a program. */
 const spareBytes = 16 * 1024 ** 2
 
 /** Refuses to begin a program's download that would fill the disk. @throws InstarError DiskFull */
@@ -49,7 +49,10 @@ export async function layOutFiles(folder: string, manifest: Manifest, copies: Lo
   return missing
 }
 
-/** Gives a file its mode and its full size, so that chunks can be written in any order. Returns whether it may have content already. */
+/**
+ * Sets a file's mode and extends it to its full size, so that chunks can be written in any order. Returns whether the file may already have
+ * content.
+ */
 async function createFile(
   path: string,
   { bytes, executable }: ManifestFile,
@@ -67,14 +70,17 @@ async function createFile(
   return hasContent
 }
 
-/** Makes a copy and not a hard link, because a program that changes its own file must not damage the version to roll back to. */
+/**
+ * Copies the file instead of hard-linking it. With a link, a program that changed the file would also damage the older version, which a
+ * rollback needs.
+ */
 async function maybeCopy(from: string, to: string): Promise<boolean> {
   try {
     await copyFile(from, to, constants.COPYFILE_FICLONE)
     return true
   } catch (thrown) {
     if (errorCodeOf(thrown) === 'ENOSPC') throw thrown
-    // The other bundle is unreadable or has just been removed, so the file is fetched.
+    // The bundle to copy from is unreadable or has just been removed. The file will be downloaded instead.
     return false
   }
 }

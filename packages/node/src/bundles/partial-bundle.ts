@@ -19,7 +19,10 @@ export interface PartialBundleInit {
   readonly partials: string
   readonly directory: string
   readonly copies: LocalCopies
-  /** Runs when the download ends. If `verified` is given, the bundle is in its final folder. Otherwise it was invalid and has been deleted. */
+  /**
+   * Runs when the download ends. If `verified` is given, the bundle is in its final folder. If not, the bundle was invalid and has been
+   * deleted.
+   */
   readonly onFinished: (bundle: string, verified?: VerifiedFiles) => void
 }
 

@@ -96,7 +96,8 @@ async function joinManifest(
   while (parts.length * manifestPartBytes < manifestBytesMax) {
     const part = await ask(parts.length)
     if (part === undefined) {
-      // Either the manifest ends exactly with a full part, or the transfer was interrupted. An interruption must not count as a lie.
+      // No further part came: either the manifest is complete or the transfer was interrupted. If the hash is wrong, assume an interruption
+      // and do not blame the sender.
       const bytes = Buffer.concat(parts)
       return sha256(bytes) === bundle ? bytes : undefined
     }

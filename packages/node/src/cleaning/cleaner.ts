@@ -28,9 +28,9 @@ export interface LeftOver extends Found {
 
 export interface Cleaning {
   readonly removed: readonly LeftOver[]
-  /** Data that are not needed any more, but are kept until they are old enough. */
+  /** Data that is no longer needed, but is kept until it is old enough. */
   readonly later: readonly LeftOver[]
-  /** Data that are not needed any more, but could not be removed. */
+  /** Data that is no longer needed, but could not be removed. */
   readonly failed: ReadonlyArray<LeftOver & { readonly cause: string }>
 }
 
@@ -53,10 +53,7 @@ export interface CleanerInit {
   readonly onStates: (states: readonly OldState[]) => void
 }
 
-/**
- * An unused bundle is kept for a day (§14). A version that this peer has not seen yet may need the bundle, or a peer that was offline may
- * still request it.
- */
+/** An unused bundle is kept for a day (§14). A new version may need the bundle again, or a peer that was offline may still request it. */
 const retentionMs = 86_400_000
 /** A temporary file older than this is considered abandoned. Such files are normally renamed within seconds. */
 const asideMsMax = 86_400_000

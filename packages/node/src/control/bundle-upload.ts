@@ -4,7 +4,7 @@ import type { PartialBundle } from '../bundles/partial-bundle.js'
 import type { BundleState } from './control-types.js'
 
 const uploadsMax = 16
-/** The answer to each uploaded file names at most this many missing files, because a program can have tens of thousands. */
+/** The response to each file upload lists at most this many missing files, because a program can have tens of thousands of files. */
 const namedPerFileMax = 10
 
 /** The operations of {@link PeerControl} for uploading bundles. Each part of a file is verified before it is stored. */

@@ -91,8 +91,7 @@ function register(
       const { raw } = reply
       untilEnded.add(raw)
       raw.on('close', () => untilEnded.delete(raw))
-      // Without a content length or chunked encoding, the response lasts until the connection closes, which happens when this process
-      // exits.
+      // Send neither a content length nor chunked encoding. The response then lasts until this process exits and the connection closes.
       raw.removeHeader('transfer-encoding')
       raw.writeHead(200, { 'content-type': 'application/json; charset=utf-8', connection: 'close' })
       raw.write(JSON.stringify(given))

@@ -20,8 +20,9 @@ export interface ControlServerInit extends ControlAppInit {
 /**
  * Serves the control API over HTTP, on a unix socket that only the peer's user can open.
  *
- * Each request must contain a secret that the peer regenerates at each start and stores in its data directory. Only programs that can read
- * that directory can control the peer. If the operator confines hosts, the service's code cannot read the secret.
+ * Each request must contain a secret, which the peer regenerates at each start and stores in its data directory. Only programs that can
+ * read that directory can control the peer. If the operator restricts the file access of host processes, the service's code cannot read the
+ * secret.
  */
 export class ControlServer {
   readonly #init: ControlServerInit
@@ -88,7 +89,7 @@ async function endAll(connections: readonly Socket[]): Promise<void> {
   clearTimeout(cut)
 }
 
-/** Opens the socket here instead of in Fastify, so that other users never have access to it, even briefly. */
+/** Opens the socket without Fastify's help, so that other users cannot access the socket even briefly. */
 async function listen(app: FastifyInstance, path: string): Promise<void> {
   const listening = once(app.server, 'listening')
   const before = process.umask(0o177)

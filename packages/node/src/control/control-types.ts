@@ -37,7 +37,7 @@ export interface Submission {
   readonly descriptor?: Uint8Array
 }
 
-/** A signed announcement, with its age (`ageMs`) as reported by the peer that passed it on (§13). */
+/** A signed announcement and its age. The age (`ageMs`) is reported by the peer that relayed the announcement (§13). */
 export interface CarriedAnnouncement {
   readonly envelope: Uint8Array
   readonly ageMs: number

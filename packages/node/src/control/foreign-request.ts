@@ -1,13 +1,13 @@
 import type { IncomingHttpHeaders } from 'node:http'
 
-/** `localhost` or an IP address, with or without a port. No public web site has such a name. */
+/** Matches `localhost` or an IP address, with or without a port. No public web site has such a host name. */
 const ownHost = /^(?:localhost|[\d.]+|\[[\da-f:.]+\])(?::\d+)?$/i
 
 /**
  * Detects cross-site requests from a browser. Returns the reason for refusing the request, or undefined if it is allowed.
  *
- * Browsers name the requesting site in `Origin`, but DNS rebinding defeats a check of that header: the attacker's host name resolves to
- * this machine, so the request looks same-origin. Such a request still has the attacker's host name in `Host`.
+ * Checking `Origin` is not enough. In a DNS rebinding attack, the attacker's host name resolves to this machine, so the request looks
+ * same-origin. The `Host` header is checked too, because it still contains the attacker's host name.
  */
 export function whyForeign({ host = '', origin }: IncomingHttpHeaders): string | undefined {
   if (!ownHost.test(host)) return `the Host "${host.slice(0, 100)}" is neither localhost nor an IP address`

@@ -9,9 +9,8 @@ const unauthorizedMax = 64
 /**
  * Allows only the operator to use the control API. Two kinds of requests are refused before their body is read:
  *
- * - Requests without the secret. Other processes of the same user can open the socket too, for example a host process with an author's
- *   code.
- * - Requests from web pages of other sites, even with the secret, because a proxy may have added it.
+ * - Requests without the secret. Any process of the same user can open the socket, including a host process that runs an author's code.
+ * - Requests from web pages of other sites. These are refused even with the secret, because a proxy may have added the secret.
  */
 export function guardRequests(app: FastifyInstance, authorization: string): void {
   const unauthorized = boundConnections(app.server, unauthorizedMax)

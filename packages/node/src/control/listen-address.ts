@@ -9,7 +9,7 @@ export interface ListenAddress {
   readonly port: number
 }
 
-/** The words for each server in messages, by the name of its command line option. */
+/** How messages refer to each server, and its example port. The key is the server's command line option. */
 const servers = {
   metrics: { subject: 'Metrics', object: 'its metrics', port: 9464 },
   http: { subject: 'HTTP', object: 'HTTP', port: 8080 }

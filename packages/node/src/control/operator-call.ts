@@ -85,7 +85,7 @@ async function classOf(
 /** Encodes a result as JSON. `undefined` becomes null, bytes become base64, and bigints become strings. */
 export function toJsonText(value: unknown): string {
   return JSON.stringify(value ?? null, function (this: Record<string, unknown>, key, converted: unknown) {
-    // A Buffer has already converted itself into an object, so look at the original.
+    // Check the original value, because `Buffer.toJSON` has already turned a Buffer into a plain object.
     const original = this[key]
     if (original instanceof Uint8Array) return Buffer.from(original).toString('base64')
     return typeof converted === 'bigint' ? converted.toString() : converted

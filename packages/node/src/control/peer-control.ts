@@ -75,11 +75,11 @@ export interface PeerControllerInit extends ConfigControlInit {
 export type PeerControl = Pick<PeerController, keyof PeerController>
 
 /**
- * The operations of a peer that other processes can use through its control API. The peer implements them, and {@link ControlServer}
- * offers them.
+ * The operations that other processes can use through a peer's control API. The peer implements them, and {@link ControlServer} serves them
+ * over HTTP.
  *
- * Operations throw `InstarError`. Only `call` and `contract` can also throw `CallError`. The caller receives the same error. Each `signal`
- * aborts when the caller disconnects.
+ * Operations throw `InstarError`. Only `call` and `contract` can also throw `CallError`. The API client receives the thrown error. Each
+ * `signal` aborts when the client disconnects.
  */
 export class PeerController {
   /** The bearer tokens of the HTTP listener. `create` and `revoke` throw InstarError `BadInput` for a name that is taken or unknown. */
@@ -128,7 +128,10 @@ export class PeerController {
     return operate(this.#init.engine, 'hold', target === 'all' ? undefined : target)
   }
 
-  /** Ends a hold, and retries versions that failed at this peer. Also restarts a host that stays down after too many crashes. */
+  /**
+   * Ends an operator's hold on upgrades, and retries versions that failed at this peer. Also restarts a host process that was left stopped
+   * after too many crashes.
+   */
   async resume(target: HoldTarget): Promise<void> {
     const { engine, announcements } = this.#init
     if (target === 'all') await announcements.chooseThisCopy()
@@ -154,7 +157,7 @@ export class PeerController {
   }
 
   /**
-   * Changes the service's configuration, and waits up to 20 seconds for a host to run with the new values.
+   * Changes the service's configuration, and waits up to 20 seconds until a host process runs with the new values.
    *
    * @throws InstarError `BadInput` if the running code refuses the values. The configuration stays unchanged.
    */
@@ -183,7 +186,7 @@ export class PeerController {
   }
 
   /**
-   * Rehearses the upgrade to a version (default: the next) on a copy of the state (R13). The peer treats the result like that of an
+   * Rehearses the upgrade to a version (default: the next) on a copy of the state (R13). The result has the same effect as that of an
    * automatic rehearsal. `signal` cancels the rehearsal, unless the peer itself is waiting for the result.
    *
    * @throws InstarError `BadInput` if no upgrade can be tried now; `Stopped`, `DiskFull`, or the error of the upgrade
@@ -210,8 +213,8 @@ export class PeerController {
   }
 
   /**
-   * Fetches missing trust documents from all connected peers now. Call it before you create or publish a proposal. Otherwise the proposal
-   * may conflict with documents that this peer does not know yet. Returns one entry for each peer.
+   * Fetches missing trust documents from all connected peers now, and returns one entry for each peer. Call it before you create or publish
+   * a proposal, so that the proposal cannot conflict with documents that this peer has missed.
    */
   catchUp(signal: AbortSignal): Promise<readonly NeighbourHeads[]> {
     return catchUp(this.#init, signal)

@@ -127,7 +127,8 @@ export class Engine {
     const entries = result.effects.flatMap(effect => (effect.effect === 'persist' ? effect.entries : []))
     const others = result.effects.filter(effect => effect.effect !== 'persist')
     clearTimeout(this.#wake)
-    // Actions start in the order of the steps. Each starts only when the journal entries of its own step are on disk (§11).
+    // Actions start in the order in which the core requested them. Each action waits until the journal entries from the same input are on
+    // disk (§11).
     this.#last = this.#last.then(async () => {
       if (entries.length > 0) await this.#persist(entries)
       for (const effect of others) this.#start(effect)

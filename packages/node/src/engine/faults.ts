@@ -2,21 +2,20 @@ import { readFileSync, writeSync } from 'node:fs'
 import { InstarError, type Effect, type Fact, type Phase } from '@instar/core'
 
 /**
- * Kills or delays this peer at a chosen moment, for tests of restarts. The environment variable `INSTAR_FAULTS` contains a comma-separated
- * list of these faults:
+ * Kills or delays this peer at a chosen moment, to test restarts. The environment variable `INSTAR_FAULTS` contains a comma-separated list
+ * of these faults:
  *
  * - `kill:before:<moment>` or `kill:after:<moment>` kills the peer. The moment is a phase (`transforming`), another journal entry
- *   (`joined`, `running`), or an action of the core (`switchHost`, `announce`). With `@2` at the end, this happens only for version 2.
+ *   (`joined`, `running`), or an action of the core (`switchHost`, `announce`). Append `@2` to limit the fault to version 2.
  * - `kill:before:stage-<stage>` kills the peer when the switch to another host process reaches this stage.
- * - `kill-all:…` also kills the host processes, like a power cut. Otherwise a host continues for a moment and may finish its transform.
- *   Linux only.
+ * - `kill-all:…` also kills the host processes, like a power cut (Linux only). After a plain `kill`, a host runs on for a moment and may
+ *   finish its transform.
  * - `kill-hosts:…` kills only the host processes, once.
- * - `kill-host:after:command:<n>` kills the host process once: after it has stored its n-th command with a session, and before it
- *   answers.
- * - `hold:<phase>@<version>` delays all facts when the version reaches this phase, once. The delay ends when a version, a halt or the end
- *   of a halt becomes known, and that fact is handled first. So a test can deliver it during a very short phase.
+ * - `kill-host:after:command:<n>` kills the host process once: after it has stored its n-th command with a session, and before it answers.
+ * - `hold:<phase>@<version>` delays all inputs to the core when the version first reaches this phase. The delay ends when the peer learns
+ *   of a version, a halt or the end of a halt. The core handles that news first, so a test can deliver it during a very short phase.
  *
- * Each fault that happens is reported on stderr.
+ * Each triggered fault is reported on stderr.
  */
 export class FaultInjector {
   /** The number of the command (counted from 1) after which the host process is killed. */

@@ -14,7 +14,7 @@ const callsMin = 1000
 interface Half {
   readonly sinceMs: number
   readonly accounts: Map<string, CallerAccount>
-  /** The combined counts of all callers that no longer have their own counters. `shares` is the sum of their error rates. */
+  /** The combined counts of all callers that no longer have their own counters. `shares` is the sum of these callers' error rates. */
   readonly rest: { calls: number; errors: number; callers: number; shares: number }
 }
 

@@ -32,7 +32,9 @@ const errorDelayMs = 100
 /** The error codes that indicate a bug in the class (§15). `Failed` is excluded, because it is a normal answer defined by the contract. */
 const faults: ReadonlySet<CallErrorCode> = new Set(['OutOfContract', 'OutgoingCallInCommand'])
 
-/** Returns the code under which an error counts. An HTTP status from 500 is a fault, although it travels as `Failed`. */
+/**
+ * Returns the error code to use in health statistics. An HTTP status of 500 or above counts as a bug, although the caller gets `Failed`.
+ */
 export function healthCodeOf({ code, detail }: CallError): CallErrorCode {
   return (detail.http?.status ?? 0) >= 500 ? 'OutOfContract' : code
 }

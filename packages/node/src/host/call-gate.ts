@@ -34,7 +34,7 @@ interface Waiting extends PendingCall {
   readonly reject: (error: CallError) => void
 }
 
-/** Calls to one host that cannot be answered until the cause of the host's exit is known. */
+/** The unanswered calls of one host process that has exited. They wait here until the cause of the exit is known. */
 interface UnsettledCalls {
   readonly interrupted: Array<{ readonly call: Waiting; readonly error: CallError }>
   /** Calls that timed out since the host last responded. The host may still be running them. */
@@ -112,7 +112,10 @@ export class CallGate {
     this.#host = undefined
   }
 
-  /** Settles the calls that were running when `host` exited. Calls that caused the exit fail. Other calls are resent if resending is safe. */
+  /**
+   * Decides the outcome of the calls that were running when `host` exited. Calls that caused the exit fail. Other calls are resent if
+   * resending is safe.
+   */
   ended(host: HostChannel, isGuilty: (call: HostCallHeader) => boolean, cause: string): void {
     const unsettled = this.#unsettledOf(host)
     unsettled.ending = { isGuilty, cause }
@@ -120,8 +123,8 @@ export class CallGate {
   }
 
   /**
-   * Returns the calls that may have been running when `host` exited, deduplicated by caller and method. Timed-out calls are included unless
-   * the host has answered another call since.
+   * Returns the calls that may have been running when `host` exited, one per caller and method. A timed-out call is included only if the
+   * host has answered nothing since the timeout.
    */
   underWay(host: HostChannel): readonly HostCallHeader[] {
     const { interrupted, overrun } = this.#unsettledOf(host)
@@ -260,7 +263,7 @@ export class CallGate {
     call.reject(new CallError('OutOfContract', { message, executed: 'unknown' }))
   }
 
-  /** Resends or fails a call that its host either did not run or left unanswered when it exited. */
+  /** Resends or fails a call that a host process returned without running it, or that was unanswered when the host exited. */
   #resendOrFail(call: Waiting, from: HostChannel, error: CallError): void {
     const hostEnded = error.code === 'Unreachable'
     if (error.detail.executed === 'unknown') {

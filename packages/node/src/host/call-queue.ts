@@ -19,7 +19,7 @@ export const defaultHoldLimits: HoldLimits = Object.freeze({
   ageMaxMs: 30_000
 })
 
-/** A call that has not been answered yet. The peer sends each call to at most two hosts. */
+/** A call that has not been answered yet. The peer tries each call on at most two host processes. */
 export interface PendingCall {
   /** The position in the order of arrival. Waiting calls are sent in this order. */
   readonly order: number
@@ -59,7 +59,7 @@ export class CallQueue {
   hold(call: PendingCall): boolean {
     if (this.#held.length >= this.#limits.callsMax || this.#bytes + call.body.byteLength > this.#limits.bytesMax)
       return false
-    // Insert in arrival order. A call that a host handed back may be older than calls already in the queue.
+    // Insert in arrival order. A call that a host returned without running it may be older than the calls in the queue.
     let at = this.#held.length
     while (at > 0 && (this.#held[at - 1] as PendingCall).order > call.order) at--
     this.#held.splice(at, 0, call)

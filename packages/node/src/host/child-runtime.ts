@@ -73,8 +73,8 @@ export function createRuntime(request: LoadRequest, hooks: RuntimeHooks): HostRu
 }
 
 /**
- * Warms up the storage code by opening an empty state twice and listing the real state's files. Warm code makes the pause during a host
- * switch two to five times shorter. Errors are only logged, because the real state may still open.
+ * Warms up the storage code by opening an empty state twice and listing the real state's files. This makes the pause during a host switch
+ * two to five times shorter. Errors are only logged, because opening the real state may still succeed.
  */
 export async function warmUp(request: LoadRequest, outgoing: RuntimeHooks['outgoing']): Promise<void> {
   const aside = `${request.stateDirectory}.warm-up`

@@ -99,8 +99,8 @@ async function open(signal: AbortSignal): Promise<StateMeta> {
 }
 
 /**
- * Waits until the simulation objects have built their states, and throws if a build failed. The rehearsal thus catches these errors before
- * the peer serves the new version (§2).
+ * Waits until the simulation objects have built their states, and throws if a build failed. This lets a rehearsal catch a failing build
+ * before the peer serves the new version (§2).
  */
 async function rehearseBuilds(opened: HostRuntime): Promise<void> {
   await opened.built()

@@ -7,7 +7,7 @@ import type { HostProcess } from './host-process.js'
 
 /**
  * A timeout is blamed on the service if the call ran for at least this fraction of its time limit. The fraction is below 1 because the
- * caller's timer starts, and so expires, earlier than this peer's.
+ * caller starts its timer before this peer does, and so gives up earlier.
  */
 const lateShare = 0.75
 const reportedMax = 100
@@ -23,7 +23,7 @@ export class FaultReporter {
     this.#report = report
   }
 
-  /** Reports the error of a call if the class is to blame for it (§15), or if the call was not answered before its deadline. */
+  /** Reports a call's error if the service's code is at fault (§15), or if the call missed its deadline. */
   callFailed(
     { className, revision, method, remainingMs }: HostCallHeader,
     error: CallError,

@@ -20,7 +20,7 @@ export interface RunningCall extends Running {
 
 /** Why a host process ended. Names the code and the call that caused it, if they are known. */
 export interface HostEnding {
-  /** A human-readable sentence, without a full stop, that says what happened and which class, version and method were running. */
+  /** A human-readable sentence without a full stop. It says what happened, and which class, version and method were running. */
   readonly cause: string
   /** How the process failed. Undefined if it was killed from outside, for example by an operator. */
   readonly kind: 'stalled' | 'memory' | 'crashed' | undefined
@@ -30,8 +30,9 @@ export interface HostEnding {
   /**
    * The call to ban for crashing the host.
    *
-   * Undefined if the crash was in a shadow, the method that replays a call on a simulation object's state. The peer withdraws that
-   * simulation object instead. A past simulation object cannot be withdrawn during a trial (P2), so in that case the call is banned.
+   * Undefined if the crash happened while a simulation object was replaying a call made to another version. The peer then stops that
+   * simulation object and bans no call. One exception: a past simulation object must keep running during a trial (P2), so the call is
+   * banned.
    */
   readonly refused: ServedCall | undefined
 }
@@ -41,13 +42,13 @@ interface Blame {
   readonly revision: number
   readonly role: FacadeDescription['role']
   readonly method: string
-  /** The façade methods on the stack, innermost first. A call to any of these methods may have caused the exit. */
+  /** The service methods that were on the stack, innermost first. A call to any of these methods may have caused the exit. */
   readonly entries: readonly Running[]
 }
 
 /**
  * Determines why a host process exited, preferably from its watchdog's last report. Without a report, the unanswered calls are blamed only
- * if they point to a single method of a single version.
+ * if they all went to the same method of the same version.
  *
  * @param underWay - the calls that the host had not answered
  */
@@ -83,7 +84,7 @@ export function judge(
   }
 }
 
-/** The peer cannot see which request has ended a program, so it blames the version and bans no call. */
+/** Describes the exit of a program. The peer cannot tell which request caused the exit, so it blames the version and bans no call. */
 function programEnding(cause: string, { className, object: { revision } }: HostPlan): HostEnding {
   const blame = { className, revision, role: 'object', method: '', entries: [] } as const
   return { cause, kind: 'crashed', blame, by: 'unknown', refused: undefined }
@@ -134,8 +135,8 @@ function onlyCaller([first, ...others]: readonly RunningCall[], { object }: Host
 }
 
 /**
- * Whether the crash happened while a simulation object was replaying a call made to another version. For the exception during trials, see
- * `HostEnding.refused`.
+ * Whether the crash happened while a simulation object was replaying a call made to another version. Always false for a past simulation
+ * object during a trial; see `HostEnding.refused`.
  */
 function ranAsShadow(call: ServedCall, blame: Blame | undefined, plan: HostPlan): boolean {
   if (blame?.role === 'past') return call.revision > blame.revision && plan.wayBack === undefined
@@ -195,7 +196,7 @@ function fromStack(frames: readonly StackFrame[], facades: readonly FacadeDescri
   return { ...toRunning(innermost), role: innermost.facade.role, entries: found.map(toRunning) }
 }
 
-/** A `$` prefix marks a shadow: `$add` replays calls of `add` on a simulation object's state. */
+/** A `$` prefix marks a shadow method. For example, `$add` replays each call of `add` on a simulation object's state. */
 function isMethod(facade: FacadeDescription, name: string): boolean {
   return facade.methods.some(each => each.name === name) || /^\$./.test(name)
 }
@@ -211,7 +212,8 @@ function fromCalls(
   const facade = facades.find(each => each.revision === only.revision)
   if (facade === undefined) return undefined
   const { role } = facade
-  // Find simulation objects that may also have run during this call. Interceptors see every call, and shadow methods run after commands.
+  // Find simulation objects whose code may also have run during this call. Their interceptors see every call, and their shadow methods
+  // replay commands.
   const isQuery = facade.methods.find(each => each.name === only.method)?.kind === 'query'
   const others = [...plan.past, ...plan.future].filter(
     ({ revision, model }) => revision !== only.revision && (model === 'interceptor' || (model !== 'direct' && !isQuery))

@@ -28,14 +28,14 @@ export interface HostManagerInit {
   /** Returns monotonic milliseconds. */
   readonly now: () => number
   /**
-   * Runs when the host exits unexpectedly. The engine, not the host manager, decides whether to restart the host. A running switch
+   * Runs when the host process exits unexpectedly. The engine, not the host manager, decides whether to restart it. A switch in progress
    * continues.
    */
   readonly onExit: (exit: HostExit) => void
   readonly onBroken?: (error: InstarError) => void
   /**
-   * Runs when a simulation object has failed (§7). The host stops serving its version. During a trial, the peer may have to roll back
-   * instead.
+   * Runs when a simulation object has failed (§7). The host then stops serving that object's version. During a trial, the peer may have to
+   * roll back instead.
    */
   readonly onSimulationFailed?: (plan: HostPlan, failed: SimulationFailed) => void
   /** Runs when the version on trial has written an entry that the old class cannot read; see `HostRuntimeInit`. */
@@ -46,11 +46,11 @@ export interface HostManagerInit {
   readonly watch?: WatchLimits
   /** Runs when a simulation object has finished building its state and starts serving its version. */
   readonly onBuilt?: (plan: HostPlan, revision: number) => void
-  /** Reports which contract revisions have timers; see `HostRuntimeInit.onTimers`. */
+  /** Reports which revisions of the class have pending timers; see `HostRuntimeInit.onTimers`. */
   readonly onTimers?: (revisions: readonly number[]) => void
-  /** Whether a caller is exempt from the general bans that apply to all callers without a certificate; see `MethodBans`. Default: false. */
+  /** Whether a caller is exempt when a method is banned for all callers without a certificate; see `MethodBans`. Default: false. */
   readonly isVouched?: (caller: string) => boolean
-  /** Returns an error if the peer refuses commands and flows at the moment. Queries are always answered. */
+  /** Returns an error if the peer currently refuses calls that can change the state (commands and flows). Queries are always answered. */
   readonly refuseCommands?: () => CallError | undefined
   readonly queue?: Partial<HoldLimits>
   readonly health?: Pick<HealthWatch, 'accountOf' | 'answered'>
@@ -62,7 +62,7 @@ export interface HostManagerInit {
    * If set, hosts can access only their code and their state, through Node's permission model. Default: all files that the user can access.
    */
   readonly confined?: { readonly bundles: string; readonly copies: string }
-  /** Runs the object if it is a program. */
+  /** Starts and stops the service if it is a program, that is, an existing HTTP server. */
   readonly programs?: ProgramRunner
   readonly record?: HostRecord
   /** For tests: kills one host after this many commands; see `parseFaults`. */

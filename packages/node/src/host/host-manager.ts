@@ -106,12 +106,12 @@ export class HostManager implements HostPort {
   }
 
   /**
-   * Changes the versions that the host serves. Normally a new process replaces the running one; see `runSwitch`. After a failure, the
-   * previous versions are served again (P2). Where possible, for example at the end of a trial, the running process is reused and no call
-   * waits (§8).
+   * Changes the versions that the host serves. Only one switch may run at a time.
    *
-   * `signal` can cancel the switch before calls are held, or during a transform. It has no effect once the state has the new version. Only
-   * one switch may run at a time.
+   * Normally a new process replaces the running one; see `runSwitch`. Some changes, such as the end of a trial, reuse the running process
+   * and pause no calls (§8). If the switch fails, the previous versions are served again (P2).
+   *
+   * `signal` can cancel the switch before calls are paused, or during a transform. It has no effect once the state has the new version.
    */
   async switchHost(plan: HostPlan, options: SwitchOptions = {}): Promise<SwitchResult> {
     const { now, log } = this.#init
@@ -122,7 +122,7 @@ export class HostManager implements HostPort {
     const inAnotherProcess = (): Promise<SwitchResult> =>
       runSwitch({
         plan,
-        // After `take` has cleared `serving`, the host's exit is no longer reported as unexpected.
+        // The switch takes the old host by clearing `serving`. From then on, that host's exit is not reported as unexpected.
         serving: () => this.#serving,
         take: () => {
           const taken = this.#serving
@@ -137,13 +137,14 @@ export class HostManager implements HostPort {
         log,
         signal,
         onServing: next => {
-          // Bans guard against bugs in the old code, so lift them if the new host runs different code.
+          // Methods were banned because of bugs in the old code. Lift the bans if the new host runs different code.
           const code = codeOf(next.host.plan)
           if (code !== this.#servingCode) this.#bans.clear()
           this.#servingCode = code
           this.#watch(next)
         },
-        // Only `stop` waits for the old process to exit. Waiting here would take longer than the whole pause in serving calls.
+        // Do not wait here for the old process to exit, because that takes longer than the whole pause of a switch. `stop` waits for it
+        // later.
         onEnding: host => {
           const ended = host.end().finally(() => this.#exiting.delete(ended))
           this.#exiting.add(ended)
@@ -170,7 +171,7 @@ export class HostManager implements HostPort {
   }
 
   /**
-   * Copies the state while the host answers calls. A switch interrupts the copy.
+   * Copies the state while the host keeps answering calls. A switch to another host process interrupts the copy.
    *
    * @throws InstarError Stopped, DiskFull, StateDamaged, HostFailed
    */
@@ -240,7 +241,10 @@ export class HostManager implements HostPort {
     }
   }
 
-  /** Deletes old states except the generations in `stay`. Returns the remaining states, or undefined if no host is running. */
+  /**
+   * Deletes old states, except those whose generation numbers are in `stay`. Returns the remaining states, or undefined if no host is
+   * running.
+   */
   keepStates(stay: readonly number[] | 'all'): Promise<readonly OldState[] | undefined> {
     return this.#serving?.host.keepStates(stay) ?? Promise.resolve(undefined)
   }
@@ -258,7 +262,8 @@ export class HostManager implements HostPort {
       await Promise.all(this.#exiting)
       return
     }
-    // The host answers all running calls, even those it interrupts. The gate answers queued and new calls.
+    // Every call gets an answer. The host process answers running calls, even those it interrupts, and the call gate answers queued and new
+    // calls.
     const drained = last.host.drain().catch((thrown: unknown) => this.#init.log.warn(messageOf(thrown)))
     this.#gate.close()
     await drained
@@ -280,7 +285,7 @@ export class HostManager implements HostPort {
    */
   #handleHostExit(host: HostProcess, exit: ProcessExit): HostEnding {
     const ending = judge(exit, host.plan, host.facades, this.#gate.underWay(host.channel))
-    // A host that was not serving calls was stopped by the peer, so its exit is not a fault in the service's code.
+    // Ignore the exit of a host that was not serving calls. The peer stopped that host, so the service's code is not at fault.
     if (this.#serving?.host === host) {
       this.#faults.hostEnded(ending)
       this.#banCause(ending, host)
@@ -327,7 +332,10 @@ export class HostManager implements HostPort {
     return host
   }
 
-  /** Lets the running process serve the new plan, if it can. This changes only the metadata of the state, and starts no process. */
+  /**
+   * Tries to change the served versions to those of `plan` within the running host process. This changes only the state's metadata, and
+   * starts no new process.
+   */
   async #takeOver(plan: HostPlan): Promise<SwitchResult | undefined> {
     const { now, log } = this.#init
     const before = this.#serving
@@ -343,7 +351,7 @@ export class HostManager implements HostPort {
       const timings = { stagesMs: { activated: elapsedMs }, pauseMs, held: 0, cut: 0 }
       return { ok: true, meta, facades: before.host.facades, building: before.host.building, timings }
     } catch (thrown) {
-      // The running process has ended or hangs. The caller now starts another one.
+      // The running host process has exited or hangs. Returning undefined makes `switchHost` start a new process.
       log.warn({ plan: plan.plan }, `the running host could not take over the new plan: ${messageOf(thrown)}`)
       return undefined
     }
@@ -371,8 +379,8 @@ export class HostManager implements HostPort {
   }
 
   /**
-   * Returns the error from `init.refuseCommands`, unless the call is a query. Only a running host can identify queries, so without a host
-   * they are refused too.
+   * Returns the error from `init.refuseCommands`, unless the call is a query. Only a running host knows which methods are queries, so
+   * queries are refused too while no host runs.
    */
   #refuseCommand({ revision, method }: HostCallHeader): CallError | undefined {
     const refusal = this.#init.refuseCommands?.()
@@ -384,8 +392,8 @@ export class HostManager implements HostPort {
 }
 
 /**
- * Returns the arguments for a host that can access only the bundles, its state, and copies for rehearsals. The pattern `state*` also
- * matches the empty state that `warmUp` creates.
+ * Returns the Node arguments that restrict a host process to the bundles, its state, and state copies for rehearsals. The pattern `state*`
+ * also matches the empty state that `warmUp` creates.
  */
 function confinedTo(
   { bundles, copies }: NonNullable<HostManagerInit['confined']>,

@@ -14,7 +14,7 @@ export interface HostProcessInit {
   readonly config?: ConfigValues
   readonly stateDirectory: string
   readonly modulePath: (ref: CodeRef) => string | Promise<string>
-  /** Runs the programs of the plan on `stateDirectory`. Without it, the host starts no program and no migration. */
+  /** Runs the service's programs, with their data in `stateDirectory`. If absent, the host starts no program and no migration. */
   readonly programs?: ProgramRunner | undefined
   readonly onCall?: CallHandler
   readonly onBroken?: (error: InstarError) => void
@@ -28,8 +28,8 @@ export interface HostProcessInit {
   readonly watch?: WatchLimits
   readonly confined?: readonly string[]
   /**
-   * Whether to restrict the process with `lockHost`. Rehearsals must be restricted whenever the serving host is. Default: true if
-   * `confined` is set.
+   * Whether to restrict the process with `lockHost`. If the serving host is restricted, rehearsal processes must be restricted too.
+   * Default: true if `confined` is set.
    */
   readonly locked?: boolean
   /** Records the host process on disk, so that a peer restarting after a crash can find and kill the orphaned host. */

@@ -61,7 +61,7 @@ const closeMs = 5_000
 const settleMs = 2_000
 /** How long to wait for the last output of an ended process. */
 const lastOutputMs = 100
-/** The extra time that the peer waits for the host's answer, beyond the deadline that the host itself enforces on running calls. */
+/** The host enforces a deadline on running calls. The peer waits this much longer for the host's answer. */
 const answerMs = 1_000
 /** How long to wait for `keepStates`, which makes one durable write and measures the remaining states. */
 const keepMs = 30_000
@@ -70,7 +70,10 @@ const keepMs = 30_000
 export class HostProcess {
   readonly pid: number
   readonly channel: Channel
-  /** The progress of each state that the host is building for a simulation object or for the next host, keyed by class revision. */
+  /**
+   * The progress of each state that the host is building, keyed by class revision. Each state is for a simulation object or for the next
+   * host process.
+   */
   readonly building = new Map<number, BuildProgress>()
   readonly exited: Promise<ProcessExit>
   /** The timers of the object. All methods can throw InstarError Stopped or HostFailed. */
@@ -184,7 +187,7 @@ export class HostProcess {
    */
   open({ signal, onStage }: OpenOptions): Promise<StateMeta> {
     const { steps, reverse, limits } = this.#plan
-    // A reverse transform, which a rollback can need, gets as much time as a transform (§8).
+    // A rollback may run a reverse transform, so it gets the same time limit as an upgrade's transform (§8).
     const transforms = steps.filter(step => step.transform !== 'none').length + (reverse?.length ?? 0)
     const transforming = transforms > 0
     this.building.clear()
@@ -336,7 +339,7 @@ export class HostProcess {
     await this.exited
   }
 
-  /** Kills the process, because its program has ended. The exit then names `cause`. */
+  /** Kills the host process because the program that it serves has exited. `cause` is reported as the reason. */
   endWithProgram(cause: string): void {
     this.#programEnding = cause
     void this.kill()

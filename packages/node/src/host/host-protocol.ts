@@ -28,7 +28,7 @@ interface Request<Argument, Answer, Progress = never> {
 
 /** The requests that a peer sends to its host process. Requests can run concurrently, and each can be cancelled. */
 export interface HostRequests {
-  /** Imports all modules and native code. No code of the service runs before this request. */
+  /** Imports all modules and native code. None of the service's code runs before this request. */
   load: Request<LoadRequest, readonly FacadeDescription[]>
   /**
    * Opens the state, runs the transforms that are due, and then answers calls. A cancelled request fails, unless the state already has the
@@ -58,15 +58,15 @@ export interface HostRequests {
   /** Closes the state, so that another process can open it. The same process can also open it again. */
   close: Request<void, void>
   /**
-   * Deletes old states except the given generations. Answers with the remaining states, or undefined if no state is open or deletion
-   * failed.
+   * Deletes old states, except those with the given generation numbers. Answers with the remaining states, or undefined if no state is open
+   * or deletion failed.
    */
   keepStates: Request<readonly number[] | 'all', readonly OldState[] | undefined>
   /** These three requests are the methods of `TimerControl`. They fail with `Stopped` if the host accepts no calls. */
   takeDueTimers: Request<readonly number[], DueTimers>
   listTimers: Request<number, readonly TimerInfo[]>
   clearTimers: Request<TimerSelection, number>
-  /** Replies to the event `program`. */
+  /** The peer's reply to a `program` event, with which the host asked it to start, stop or migrate the program. */
   programDone: Request<ProgramDone, void>
   stats: Request<void, HostMeasures>
   exit: Request<void, void>
@@ -80,11 +80,11 @@ export interface HostEvents {
   building: BuildProgress
   /** The host can no longer write its state. It refuses commands and still answers queries. */
   broken: HostFailure
-  /** A simulation object failed. The host stops serving its version, or the peer has to roll back (§7). */
+  /** A simulation object failed. Either the host stops serving that object's version, or the peer has to roll back (§7). */
   simulationFailed: SimulationFailed
   /** The version on trial has written an entry that the old class cannot read (§8). The value identifies the entry. */
   unreadable: string
-  /** The contract revisions that have timers; see `HostRuntimeInit.onTimers`. */
+  /** The revisions of the class that have pending timers; see `HostRuntimeInit.onTimers`. */
   timers: readonly number[]
   /** Asks the peer to start, stop or migrate the program. */
   program: ProgramAsked
@@ -115,13 +115,13 @@ export interface LoadRequest {
    * real state.
    */
   readonly scratch: boolean | 'copy'
-  /** Whether the host of a rehearsal keeps the network, because it sends HTTP requests to a program. */
+  /** Whether a rehearsal process keeps its network access. It needs that access to send HTTP requests to a program. */
   readonly callsProgram?: boolean | undefined
   /** Whether the operator limits what hosts can do; see `lockHost`. */
   readonly locked: boolean
   /** Whether the peer runs programs for this host. */
   readonly hasPrograms: boolean
-  /** What the host would serve after a rollback of the upgrade. Only set if `scratch` is `copy`. */
+  /** The versions that the host would serve after a rollback. Set only for a rehearsal on a copy of the state (`scratch: 'copy'`). */
   readonly back?: HostPlan
   /** For tests: the process kills itself after this many commands, before it answers the last one. */
   readonly dieAfterCommand?: number
@@ -162,7 +162,7 @@ export const dataDescriptor = 4
  * Keepalives are off because a process cannot answer them during a long computation.
  */
 export const hostChannelLimits: Partial<ChannelLimits> = Object.freeze({
-  // The call of an HTTP caller has headers in addition to 4 MiB of arguments.
+  // Leave room for the headers of an HTTP call, on top of 4 MiB of arguments.
   frameBytesMax: (4096 + 128) * 1024,
   servingMax: 20_000,
   pendingMax: 20_000,

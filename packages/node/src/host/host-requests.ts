@@ -112,7 +112,10 @@ export class PeerEnd {
 
 const codes: ReadonlySet<string> = new Set(errorCodes)
 
-/** Turns a host's failure into an error. The host can run a later release, whose error codes this release does not know. */
+/**
+ * Converts a failure reported by the host process to an error. The host may run a later release of Instar, with error codes that are
+ * unknown here.
+ */
 export function toError({ code, message, detail }: HostFailure): InstarError {
   return new InstarError(codes.has(code) ? (code as ErrorCode) : 'HostFailed', message, { detail })
 }

@@ -10,10 +10,13 @@ export interface MethodBansInit {
 }
 
 const firstMs = 30_000
-/** The maximum ban duration for one caller or a simulated version. It can be long, because other callers and versions are unaffected. */
+/**
+ * The maximum duration of a ban on one caller, or on a version served by a simulation object. It can be long, because other callers and
+ * versions are unaffected.
+ */
 const longestMs = 6 * 3_600_000
 /**
- * The maximum time for which all callers without a certificate are banned from a method of the running version. It is short, because these
+ * The maximum duration of a ban on a method of the running version for all callers without a certificate. It is short, because these
  * callers have no other version to use.
  */
 const longestForAllMs = 10 * 60_000
@@ -37,8 +40,8 @@ interface GeneralBan {
  * Bans methods whose calls crashed the host process.
  *
  * - At first, only the caller that crashed the host is banned from the method.
- * - After three such callers, the ban covers all callers without a certificate, because new identities are free to create. For a version
- * that is only simulated, this general ban covers all methods.
+ * - After three such callers, the ban covers all callers without a certificate, because an attacker can create new identities at no cost.
+ *   If a simulation object serves the version, this wider ban covers all of the version's methods.
  * - Each repeated ban lasts twice as long as the previous one.
  */
 export class MethodBans {
@@ -54,7 +57,7 @@ export class MethodBans {
 
   refuse({ revision, method, caller, isProbe }: HostCallHeader): CallError | undefined {
     const { now, isVouched } = this.#init
-    // Usually there are no bans. Return early, because building the keys takes time in every call.
+    // Return early in the usual case of no bans, because building the keys would slow down every call.
     if (this.#callerBans.size === 0 && this.#generalBans.size === 0) return undefined
     if (isProbe === true) return undefined
     const own = this.#callerBans.get(keyOf(revision, method, caller))

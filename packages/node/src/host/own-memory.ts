@@ -5,7 +5,7 @@ export const memoryReport = '/proc/self/status'
 
 /**
  * Returns the memory use of this process in bytes. On Linux, memory-mapped files are excluded, because the kernel can reclaim them at any
- * time. LevelDB maps every table that it reads, so a large state would otherwise push the host over its memory limit.
+ * time. LevelDB maps every table that it reads, so counting them would let a large state exceed the host's memory limit.
  */
 export function ownMemory(): number {
   try {

@@ -9,7 +9,10 @@ import type { HostRecord } from './host-record.js'
 import { HostProcess } from './host-process.js'
 
 export interface RehearsalInit {
-  /** The host plan for each rehearsal step, such as the introduction and then the upgrade. All steps share one initially empty state. */
+  /**
+   * The code and versions to run in each rehearsal step: for example, first with the future simulation object and then after the upgrade.
+   * All steps share one initially empty state.
+   */
   readonly plans: readonly HostPlan[]
   readonly modulePath: (ref: CodeRef) => string | Promise<string>
   readonly network: string

@@ -130,7 +130,7 @@ async function roundTripIn(init: StateRehearsalInit, plans: RoundTripPlans, scra
   if (refusal !== undefined) return refusal
   const { signal } = init
   const state = join(scratch, 'state')
-  // The new version has already run on the first copy.
+  // Make a fresh copy, because the new version has already run on the first one.
   await removeDirectory(state)
   await copy(init, state, signal)
   init.onProgress({ stage: 'rehearsing old → new → old' })
@@ -169,12 +169,13 @@ async function runAll(init: StateRehearsalInit, scratch: string, copied: CopiedS
   const whole: RehearsalRun[] = []
   // An empty state needs no interrupted runs. The transform was already tried on an empty state when its code arrived (§2a).
   const isNothing = copied.entries + copied.files === 0 || init.plan.steps.every(each => each.transform === 'none')
-  // A program's migration always begins with a fresh copy, so one interruption is enough.
+  // Interrupt a program's migration only once, because it always restarts from a fresh copy.
   const isProgram = init.plan.object.program !== undefined
   const deaths = isNothing ? [] : isProgram ? [1 / 2] : interruptions
   const count = deaths.length + 1
   const before = await sizeOfFolder(scratch)
-  // A transform function reads a temporary copy of the old files, which is already deleted when the folder is measured.
+  // A transform function also needs disk space for a temporary copy of the old files. Add that size here, because the copy is deleted
+  // before the folder is measured.
   const hasFunction = init.plan.steps.some(each => each.transform === 'whole' && each.program?.migrate === undefined)
   let diskBytes = hasFunction && copied.files > 0 ? copied.bytes : 0
   const started = new Set<HostProcess>()
@@ -284,7 +285,7 @@ async function startConfined(
 }
 
 /**
- * Compares the results of two runs. A transform that was interrupted runs again, so it must build the same state each time (R13). @throws
+ * Checks that two runs built the same state. A transform must be deterministic, because it runs again after an interruption (R13). @throws
  * InstarError TransformFailed
  */
 function assertSame({ className, object }: HostPlan, { differences }: RehearsalRun): void {

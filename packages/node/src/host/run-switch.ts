@@ -23,7 +23,9 @@ export interface Serving {
 export interface SwitchInit {
   readonly plan: HostPlan
   readonly serving: () => Serving | undefined
-  /** Hands the serving host over to the switch. Afterwards, the host manager no longer reports that host's exit. */
+  /**
+   * Hands the serving host process over to the switch. Afterwards, the host manager no longer reports that process's exit as unexpected.
+   */
   readonly take: () => Serving | undefined
   readonly start: (plan: HostPlan) => HostProcess
   /** Checks new table files of the state for damage; see `StateTables.look`. @throws InstarError StateDamaged */
@@ -86,8 +88,8 @@ export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
   if (previous === undefined) hold()
 
   /**
-   * Flushes recent changes to table files and checks the new tables, so that this work does not lengthen the pause in serving calls. Calls
-   * keep writing, so the work repeats until a round finishes quickly. Each round is throttled less than the last, to catch up.
+   * Flushes recent changes to table files and checks the new tables before calls are paused, which keeps the pause short. Calls keep
+   * writing meanwhile, so this repeats until a round finishes quickly. Each round is throttled less than the last, to catch up.
    */
   async function settle(): Promise<void> {
     for (let round = 0; round < settleRoundsMax; round++) {

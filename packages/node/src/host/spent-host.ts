@@ -18,7 +18,7 @@ export interface SpentHostInit {
 const pauseMsMax = 60_000
 
 /**
- * Replaces a host whose disk was full. After a failed write, LevelDB refuses all writes until another process opens the state.
+ * Replaces a host process whose disk was full. After a failed write, LevelDB refuses all writes until another process opens the state.
  *
  * Waits for free disk space and then calls `onRoom` to start a new host, so the operator need not restart the peer. If writes still fail,
  * for example because of a quota, retries with backoff.
@@ -52,8 +52,8 @@ export class SpentHost {
     this.#looking = setTimeout(() => void this.#look(), ms).unref()
   }
 
-  // Whether a new host may succeed. After `DiskFull`, that requires free disk space. After `ProcessNotStarted` (too many open files), the
-  // only way to find out is to retry.
+  // Whether starting a new host process may succeed. After `DiskFull`, this requires free disk space. After `ProcessNotStarted` (too many
+  // open files), it is always true, because only a retry can tell.
   async #mayHelp(code: ErrorCode | undefined): Promise<boolean> {
     return (
       code === 'ProcessNotStarted' ||

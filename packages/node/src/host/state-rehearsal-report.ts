@@ -18,7 +18,10 @@ export interface StateRehearsalReport {
   readonly runs: number
   /** The states whose entries were counted but not validated, because their class has no decoder for single entries. */
   readonly unread: readonly string[]
-  /** The result of rehearsing a rollback with the reverse transform. `differs` counts the entries and files that the round trip changed. */
+  /**
+   * The result of rehearsing a rollback with the reverse transform. `differs` counts the entries and files that differ after upgrading and
+   * rolling back.
+   */
   readonly back?: { readonly pauseMs: number; readonly entries: number; readonly differs: number }
   readonly roundTrip?: RoundTrip
 }
@@ -58,7 +61,10 @@ function toBack({
   return { pauseMs: tookMs, entries, differs: differences.count }
 }
 
-/** Adds the result of a round trip. After a failed round trip, the upgrade also needs time and disk space to copy the state. */
+/**
+ * Adds the result of rehearsing an upgrade followed by a rollback. If that rehearsal failed, the real upgrade must copy the state, which
+ * adds time and disk space.
+ */
 export function withRoundTrip(report: StateRehearsalReport, roundTrip: RoundTrip | undefined): StateRehearsalReport {
   if (roundTrip === undefined) return report
   if (roundTrip.failures.length === 0) return { ...report, roundTrip }

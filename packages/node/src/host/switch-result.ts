@@ -10,8 +10,7 @@ interface SwitchSuccess {
   readonly meta: StateMeta
   readonly facades: readonly FacadeDescription[]
   /**
-   * Simulation objects whose own state is still being built, so that their versions are not served yet. The map changes while the host
-   * runs.
+   * The simulation objects that are still building their own state. Their versions are not served yet. The map changes while the host runs.
    */
   readonly building: ReadonlyMap<number, BuildProgress>
   readonly timings: SwitchTimings
@@ -27,8 +26,8 @@ interface SwitchFailure {
   /** The metadata of the state, if the previous versions are served. */
   readonly meta?: StateMeta
   /**
-   * The last known version of the state. It is the new version if the new process exited after upgrading the state (R13). In that case the
-   * old version can no longer run, and the caller must repeat the switch.
+   * The last known version of the state. If the new process upgraded the state and then exited, this is the new version (R13). The old
+   * version can then no longer run, and the caller must repeat the switch.
    */
   readonly stateVersion?: number
   readonly timings: SwitchTimings

@@ -53,7 +53,7 @@ export const busyCheckMs = 100
 /** The file descriptor of the pipe for reports. The watchdog thread can write to it even if the main thread is blocked. */
 export const reportDescriptor = 5
 
-/** The name of the global function through which the watchdog thread reads `servedCall` while the main thread is paused. */
+/** The name of the global function that returns `servedCall`. The watchdog thread calls it while the main thread is paused. */
 export const servedCallName = 'instar.servedCall'
 
 export function writeReport(report: WatchReport): void {

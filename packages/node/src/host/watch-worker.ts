@@ -73,7 +73,8 @@ function check(): void {
 function isSilent(): boolean {
   const now = Atomics.load(shared, watchIndex.beats)
   const isServing = Atomics.load(shared, watchIndex.serving) === 1
-  // Add up timer intervals instead of reading a clock. A clock keeps running while the machine is suspended, making the host look blocked.
+  // Add up timer intervals instead of reading a clock. A clock keeps running while the machine is suspended, which would make the host look
+  // blocked.
   silentMs = isServing && now === beats ? silentMs + checkEveryMs : 0
   beats = now
   return silentMs >= stallMs

@@ -47,14 +47,14 @@ export class Watch {
   }
 
   /**
-   * Sets whether the host is serving calls. Only then does the watchdog check for a blocked event loop, because transforms have their own
-   * time limit.
+   * Sets whether the host is serving calls. The watchdog checks for a blocked event loop only while calls are served. Transforms have their
+   * own time limit.
    */
   serving(isServing: boolean): void {
     Atomics.store(this.#shared, watchIndex.serving, isServing ? 1 : 0)
   }
 
-  /** Returns the watchdog to its full check rate, which drops while the host is idle. Call it before work begins. */
+  /** Makes the watchdog check at its full rate again. It checks less often while the host is idle, so call this before work begins. */
   wake(): void {
     if (this.#idleBeats >= idleAfterChecks) this.#beatEvery(busyCheckMs)
     this.#idleBeats = 0

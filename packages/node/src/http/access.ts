@@ -8,7 +8,7 @@ import type { Target } from './route-request.js'
 import type { HttpSettings } from './settings.js'
 import type { Tokens } from './tokens.js'
 
-/** Returns the caller's token, or undefined for a caller on this machine that needs none. @throws Refusal */
+/** Returns the caller's token, or undefined for a local caller that needs no token. @throws Refusal */
 export function authenticate(
   { secret, headers }: RequestHead,
   address: string | undefined,
@@ -40,7 +40,10 @@ function unauthorized(reason: string): Refusal {
   return new Refusal('Unauthorized', message, ['www-authenticate', 'Bearer realm="instar"'])
 }
 
-/** A foreign page sends no Origin when it loads an image, a script or a frame. Following a link is allowed. */
+/**
+ * Detects requests for an image, script or frame embedded in another site's page. Browsers send no Origin header with these. Following a
+ * link is allowed.
+ */
 function whyEmbedded(headers: IncomingHttpHeaders): string | undefined {
   const isEmbedded = headers['sec-fetch-site'] === 'cross-site' && headers['sec-fetch-dest'] !== 'document'
   return isEmbedded ? 'a page of another web site has sent it' : undefined
@@ -51,7 +54,7 @@ export function allowedOrigin({ origin }: IncomingHttpHeaders, { origins }: Http
   return origin !== undefined && origins?.includes(origin) === true ? origin : undefined
 }
 
-/** Path spellings that web frameworks read in different ways: dot segments, hidden separators, control characters and double encoding. */
+/** Matches paths that web frameworks interpret differently: dot segments, encoded separators, control characters and double encoding. */
 const ambiguousPath = /\/(\.|%2e){1,2}(\/|$)|[\\;]|%(2f|5c|3b|[01]|25[\da-f]{2})/i
 /** Headers with which some web frameworks let a caller replace the HTTP method or the path. */
 const overridingHeader = /^x.((http.)?method(.override)?|(original|rewrite).ur[il])$/
@@ -63,7 +66,7 @@ export function assertInScope(token: ShownToken, head: RequestHead, { className,
   if (methods === undefined) return
   if (method === undefined || !methods.includes(method.name))
     throw new Refusal('Forbidden', `The token ${name} can only call ${methods.join(', ')}.`)
-  // The program has its own router, which must not find another route than the one that was checked here.
+  // Refuse ambiguous requests. The program has its own router, which could send them to a route that the token does not allow.
   const { verb, url, path, headers } = head
   if (
     ambiguousPath.test(path) ||

@@ -4,7 +4,7 @@ import type { FacadeDescription } from '@instar/simulator-runtime/host'
 
 type DescribedMethod = FacadeDescription['methods'][number]
 
-/** A method of a contract, with the HTTP methods and the path that reach it. */
+/** A method of the service's contract, with its HTTP verbs and path. */
 export interface RoutedMethod extends DescribedMethod {
   readonly verbs: readonly string[]
   readonly path: string
@@ -12,7 +12,7 @@ export interface RoutedMethod extends DescribedMethod {
   readonly anyCase: RegExp
 }
 
-/** The HTTP routes of one contract. A method that declares no route is `POST /name`, and a query also `GET /name`. */
+/** The HTTP routes of one contract. A method without a declared route gets `POST /name`. A query also gets `GET /name`. */
 export class ContractRoutes {
   static readonly #known = new WeakMap<FacadeDescription, ContractRoutes>()
   readonly methods: readonly RoutedMethod[]
@@ -31,7 +31,7 @@ export class ContractRoutes {
     return this.methods.find(each => each.verbs.includes(verb) && each.pattern.test(path))
   }
 
-  /** Finds the method as a tolerant router would: after percent-decoding, and ignoring case. */
+  /** Finds the method that a lenient router would choose: the path is percent-decoded, and case is ignored. */
   findLoosely(verb: string, path: string): RoutedMethod | undefined {
     const decoded = path.includes('%') ? unescape(path) : path
     return this.methods.find(
@@ -51,7 +51,7 @@ function toRouted(method: DescribedMethod): RoutedMethod {
   return { ...method, verbs, path, pattern, anyCase: new RegExp(pattern, 'i') }
 }
 
-/** Returns a sort key that puts `/notes/new` before `/notes/{id}.txt`, and that before `/notes/{id}`. */
+/** Returns a sort key that puts more specific paths first: `/notes/new`, then `/notes/{id}.txt`, then `/notes/{id}`. */
 function vagueness({ path }: RoutedMethod): string {
   return path
     .split('/')

@@ -26,7 +26,7 @@ import type { HttpSettings } from './settings.js'
 export interface DispatcherInit {
   readonly settings: HttpSettings
   readonly limits: HttpLimits
-  /** How long a request waits for a switch or a restart. */
+  /** How long a request may wait while the service is being replaced or restarted. */
   readonly holdMs: number
   readonly served: () => Served
   readonly isProgram: () => boolean
@@ -44,13 +44,16 @@ const safeVerbs = new Set(['GET', 'HEAD', 'OPTIONS'])
 const repeatableVerbs = new Set([...safeVerbs, 'PUT', 'DELETE'])
 
 /**
- * Answers authorized requests. A request for the running version of a program is piped to it. Any other request becomes a call in the host
- * process. A request that meets a switch waits and is routed again, because its version may now need a translator.
+ * Answers authorized HTTP requests. A request for the running version of a program is piped to that program. Any other request becomes a
+ * method call in the host process.
+ *
+ * While the program is being replaced, requests wait. They are then routed again, because their version may now be served by a simulation
+ * object.
  */
 export class Dispatcher {
   readonly #init: DispatcherInit
   readonly #idempotency: Idempotency
-  /** Closes idle connections sooner than common servers do, so that no POST is sent into a connection that the program is closing. */
+  /** Closes idle connections sooner than most servers do. This avoids sending a POST on a connection that the program is just closing. */
   readonly #agent = new Agent({ keepAlive: true, timeout: 1000 })
 
   constructor(init: DispatcherInit) {
@@ -68,7 +71,8 @@ export class Dispatcher {
         openSession: () => this.#openSession(exchange),
         send: keyed => this.#send(exchange, keyed)
       })
-    // Reading a small body first also keeps a slow caller from delaying a switch. A chunked POST may be a stream in both directions.
+    // Read a small body before forwarding it, so that the request can be resent and a slow caller cannot delay an upgrade. Skip a chunked
+    // POST, which may be a two-way stream.
     if (exchange.body === undefined && (exchange.announcedBytes !== undefined || repeatableVerbs.has(verb)))
       await exchange.read(this.#init.limits.repeatableBytesMax)
     await this.#send(exchange, undefined)
@@ -78,7 +82,7 @@ export class Dispatcher {
     this.#agent.destroy()
   }
 
-  /** Sends a request until it is answered. A request that may have run is sent only once more, in case it crashes the service. */
+  /** Sends a request, and retries until it is answered. A request that may have run is resent only once, in case it crashes the service. */
   async #send(exchange: Exchange, keyed: Keyed | undefined): Promise<Answer | undefined> {
     const { now, holdMs, programGate } = this.#init
     const isRepeatable = repeatableVerbs.has(exchange.head.verb) || keyed?.session !== undefined
@@ -105,7 +109,7 @@ export class Dispatcher {
 
   #attempt(exchange: Exchange, keyed: Keyed | undefined): Promise<Answer | undefined> | 'wait' {
     const target = this.#route(exchange)
-    // Only the host knows whether a request in a session has run.
+    // Always send a request with a session to the host process. Only the host knows whether the request has already run.
     if (keyed?.session !== undefined) return this.#callHost(exchange, target, keyed)
     let pipe: Pipe | undefined
     const lease = this.#init.programGate.enter(target.revision, () => pipe?.cut())
@@ -137,7 +141,7 @@ export class Dispatcher {
     const { rpc, health, limits, refuseCommands } = this.#init
     const { caller, head, isWebSocket } = exchange
     const header = callHeader(target, target.method?.name ?? '')
-    // The messages of a WebSocket can be commands.
+    // Treat a WebSocket like a command, because its messages can change the state.
     const refusal = safeVerbs.has(head.verb) && !isWebSocket ? undefined : refuseCommands()
     if (refusal !== undefined) {
       rpc.countCall(caller, header, refusal.code)
@@ -173,7 +177,10 @@ export class Dispatcher {
     return answer
   }
 
-  /** A class stores the answer to a command together with its effects (§12). A program cannot, so a session would not help it. */
+  /**
+   * Opens a session, in which the host stores a command's answer together with its effects (§12). Returns undefined for a program, which
+   * cannot store the two together.
+   */
   async #openSession(exchange: Exchange): Promise<string | undefined> {
     const { rpc, limits, isProgram } = this.#init
     if (isProgram()) return undefined
@@ -200,7 +207,7 @@ export class Dispatcher {
   }
 }
 
-/** Waits until the gate opens, the caller goes away, or the time is over. */
+/** Waits until the program accepts requests again, the caller disconnects, or the timeout expires. */
 async function waitFor(gate: DispatcherInit['programGate'], exchange: Exchange, ms: number): Promise<void> {
   const waiting = new AbortController()
   const stop = (): void => waiting.abort()
@@ -219,14 +226,14 @@ function isTransient(thrown: unknown): thrown is CallError {
   return thrown instanceof CallError && (thrown.code === 'Upgrading' || thrown.code === 'Unreachable')
 }
 
-/** After an attempt that may have run, no error may say that the request has not run. */
+/** Marks an error as "may have run". Use it when an earlier attempt may have run the request, so that the caller is not told otherwise. */
 function toUncertain(thrown: unknown): unknown {
   if (thrown instanceof Refusal) return new CallError('Upgrading', { message: thrown.message, executed: 'unknown' })
   if (!(thrown instanceof CallError) || thrown.detail.isStored === true) return thrown
   return new CallError(thrown.code, { ...thrown.detail, executed: 'unknown' })
 }
 
-/** Returns how a program's answer counts in metrics and trials. A missing answer counts like a server error. */
+/** Returns the error code that metrics and trials record for a program's HTTP status. A missing response counts as a server error. */
 function codeOf(status = 500): CallErrorCode | undefined {
   if (status >= 500) return 'OutOfContract'
   return status >= 400 ? 'Failed' : undefined

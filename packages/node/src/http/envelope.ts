@@ -1,13 +1,13 @@
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import type { HttpExchange } from '@instar/simulator-runtime/host'
 
-// Between a peer and its host, the call of an HTTP caller has an envelope for the headers. The arguments travel as
-// `[verb, headers, arguments]`, and the result as `[status, headers, result]`. The host recognizes such a call by the name of its caller,
-// which only the peer can set.
+// When the peer passes an HTTP call to its host process, it wraps the call in an envelope that carries the HTTP headers. The arguments are
+// sent as `[verb, headers, arguments]`, and the result as `[status, headers, result]`. The host recognizes such a call by the caller's
+// name, which only the peer can set.
 
 const prefix = 'http:'
 
-/** Returns the name of a caller with this token, or without one. No token can have the name `(local)`. */
+/** Returns the caller name for an HTTP token's name. A caller without a token is named `(local)`, which is not a valid token name. */
 export function httpCaller(token = '(local)'): string {
   return `${prefix}${token}`
 }
@@ -28,8 +28,8 @@ export function fromEnvelope(bytes: Uint8Array): Result {
 }
 
 /**
- * Runs a call in the host process. The result gets the status and headers of the program's last answer to the caller's HTTP method, and the
- * cookies of all its answers.
+ * Unwraps an HTTP call in the host process, runs it, and wraps the result. The call may send several requests to the program. The result
+ * carries the cookies from all responses. Its status and other headers come from the last request with the caller's HTTP verb.
  */
 export async function answerInEnvelope(
   envelope: Uint8Array,

@@ -20,7 +20,7 @@ interface ExchangeInit {
 
 const noBytes = Buffer.alloc(0)
 
-/** One authorized request and its answer. As a `Cancellation`, it is aborted when the caller has gone. */
+/** One authorized HTTP request and its response. It is also a `Cancellation`, which aborts when the caller disconnects. */
 export class Exchange implements Cancellation {
   readonly request: IncomingMessage
   readonly response: ServerResponse
@@ -30,7 +30,7 @@ export class Exchange implements Cancellation {
   readonly isWebSocket: boolean
   /** The whole body, once it is in memory. */
   body: Buffer | undefined
-  /** False once a part of the body or of the answer has been passed on, so that the request cannot be sent again. */
+  /** Whether the request can be sent again. Becomes false once part of its body or of the response has been forwarded. */
   canRepeat = true
   readonly #init: ExchangeInit
   #parts: Buffer[] = []
@@ -82,7 +82,7 @@ export class Exchange implements Cancellation {
           else reject(refusal)
         }
         const onData = (part: Buffer): void => {
-          // Each part costs more memory than its bytes, so many tiny parts are joined.
+          // Join the parts if there are many tiny ones, because each buffer has a memory overhead.
           if (this.#parts.push(part) > 1024) this.#parts = [Buffer.concat(this.#parts)]
           this.#hold(part.byteLength)
           const refusal = this.#init.memory.refusal(this.caller)
@@ -102,7 +102,10 @@ export class Exchange implements Cancellation {
     throw new Refusal('TooLarge', `The body of this request can have at most ${bytesMax} bytes.`)
   }
 
-  /** Returns the names and values of the headers for the service, without those in `dropped`. They name the caller and its address. */
+  /**
+   * Returns the headers to send to the service, as alternating names and values. Omits the headers in `dropped`, and adds the caller's name
+   * and address.
+   */
   headersWithout(dropped: ReadonlySet<string>): string[] {
     const { headers } = this.head
     const kept: string[] = []
@@ -127,7 +130,7 @@ export class Exchange implements Cancellation {
     reply(this.response, this.#init.settings, answer)
   }
 
-  /** Gives the memory back to the quota. Call it when the answer is sent, or the caller has gone. */
+  /** Releases this request's share of the memory quota. Call it when the response is sent or the caller has disconnected. */
   release(): void {
     this.#hold(-this.#heldBytes)
   }

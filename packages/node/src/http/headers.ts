@@ -2,18 +2,21 @@
 export const ownHeaders: ReadonlySet<string> = new Set([
   ...['connection', 'keep-alive', 'proxy-connection', 'proxy-authorization', 'te', 'trailer', 'transfer-encoding'],
   ...['upgrade', 'http2-settings', 'expect', 'instar-token', 'instar-version', 'instar-caller'],
-  // CGI and WSGI treat `_` like `-`, so a caller could pose as another with this spelling.
+  // Also drop this spelling. CGI and WSGI treat `_` like `-`, so a caller could use it to forge `instar-caller`.
   'instar_caller'
 ])
 
-/** Headers that describe one request or its exact bytes. A translator makes them wrong, in both directions. */
+/**
+ * Headers that describe one specific message or its exact bytes. They no longer apply once a simulation object has translated the request
+ * or the response.
+ */
 export const bodyHeaders: ReadonlySet<string> = new Set([
   ...ownHeaders,
   ...['content-length', 'content-type', 'content-encoding', 'content-md5', 'content-digest', 'repr-digest', 'digest'],
   ...['accept', 'accept-encoding', 'range', 'if-range', 'accept-ranges', 'content-range', 'idempotency-key']
 ])
 
-/** Returns the headers that are not in `dropped`. In both lists of headers, each name is followed by its value. */
+/** Returns the headers that are not in `dropped`. Both `headers` and the result alternate names and values. */
 export function without(headers: readonly string[], dropped: Pick<ReadonlySet<string>, 'has'>): string[] {
   const kept: string[] = []
   for (let at = 0; at < headers.length; at += 2) {

@@ -12,18 +12,21 @@ import { Refusal, toProblem, type Answer } from './problem.js'
 import type { RequestHead } from './request-head.js'
 
 const never = new AbortController().signal
-/** A translator needs the program's data, so the program must not answer its queries with "304 Not Modified". */
+/**
+ * The headers to drop from queries. Conditional headers are dropped because a simulation object needs the program's data and cannot
+ * translate "304 Not Modified".
+ */
 const droppedFromQueries = new Set([...bodyHeaders, 'if-none-match', 'if-modified-since'])
 const droppedFromRefusals = new Set([...bodyHeaders].filter(name => name !== 'content-type'))
 
 interface HostResult {
   readonly value: unknown
-  /** The status and the headers of the program, if one took part. */
+  /** The status and headers of the program's response, if the call reached a program. */
   readonly status: number | undefined
   readonly headers: readonly string[]
 }
 
-/** Calls a method in the host process. A call in a session continues when its caller has gone. @throws CallError */
+/** Calls a method in the host process. A call with a session keeps running if its caller disconnects. @throws CallError */
 export async function callHost(
   router: Router,
   exchange: Exchange,
@@ -43,7 +46,10 @@ export async function callHost(
   return { value, ...head }
 }
 
-/** Waits for a call, and returns the service's answer. A refusal by the service is an answer too. @throws CallError */
+/**
+ * Waits for a call, and converts its result to an HTTP response. The service's own errors (`Failed`) become responses too. @throws
+ * CallError
+ */
 export async function answerOf(call: Promise<HostResult>, method: RoutedMethod, version: number): Promise<Answer> {
   const { status, headers, body } = await call.then(result => toSuccess(result, method), toFailure)
   return { status, headers: [...headers, 'instar-version', `${version}`], body }
@@ -66,7 +72,7 @@ function toFailure(thrown: unknown): Answer {
   return { status, headers: without(headers, droppedFromRefusals), body: Buffer.from(body) }
 }
 
-/** The author's code can put any text into the headers of an `HttpFailed`. */
+/** Whether all header names and values are valid HTTP. The author's code can put any text into the headers of an `HttpFailed`. */
 function areValid(headers: readonly string[]): boolean {
   try {
     headers.forEach((text, at) => (at % 2 === 0 ? validateHeaderName(text) : validateHeaderValue('value', text)))
@@ -81,7 +87,8 @@ export function argumentsOf({ verb, url, path, headers }: RequestHead, method: R
   const isJson = /^application\/([\w.-]+\+)?json\s*(;|$)/i.test(headers['content-type'] ?? '')
   if ((headers['content-encoding'] ?? 'identity') !== 'identity')
     throw new Refusal('NotJson', 'This route takes JSON without compression: remove Content-Encoding.')
-  // Any web page can submit a form. Many services refuse such a request by its content type, which a translator would replace.
+  // Require JSON from web pages, because any site can submit a form. The service cannot refuse the form itself, because a simulation object
+  // replaces the content type.
   if (!isJson && body.byteLength > 0 && headers.origin !== undefined)
     throw new Refusal('NotJson', 'A web page must send the header "Content-Type: application/json".')
   if (method.http !== undefined) {
@@ -97,7 +104,7 @@ export function argumentsOf({ verb, url, path, headers }: RequestHead, method: R
 
 const utf8 = new TextDecoder('utf-8', { fatal: true })
 
-/** Accepts JSON with any content type, because `curl -d` labels it as a form. */
+/** Parses a body as JSON whatever its content type, because `curl -d` labels JSON as a form. */
 function toValue(bytes: Buffer, isLabelledJson: boolean): unknown {
   try {
     return bytes.byteLength === 0 ? undefined : JSON.parse(utf8.decode(bytes))

@@ -8,7 +8,7 @@ import { Refusal, type Answer } from './problem.js'
 
 /** How to send a request that has an Idempotency-Key. */
 export interface Keyed {
-  /** The session in which the host runs the request. Only classes use one. */
+  /** The session in which the host process runs the request. Undefined if the service is a program. */
   readonly session: string | undefined
   /** Whether the request may have run before in this session. */
   readonly isRepeat: boolean
@@ -16,11 +16,11 @@ export interface Keyed {
 
 interface KeyedRequest {
   readonly openSession: () => Promise<string | undefined>
-  /** Sends the request and answers the caller. Returns the answer if it can be kept. */
+  /** Sends the request and answers the caller. Returns the response if it can be stored for retries. */
   readonly send: (keyed: Keyed) => Promise<Answer | undefined>
 }
 
-/** Runs a request with an Idempotency-Key at most once, and gives its answer to each repeat (decision 95). */
+/** Runs a request with an Idempotency-Key at most once. Each retry with the same key gets the first response (decision 95). */
 export class Idempotency {
   readonly #store: KeyStore
   readonly #limits: HttpLimits
@@ -33,7 +33,7 @@ export class Idempotency {
     this.#log = log
   }
 
-  /** A repeat waits while the first request runs. @throws CallError, Refusal */
+  /** Answers a request with an Idempotency-Key. A retry waits until the first request has finished. @throws CallError, Refusal */
   async answer(exchange: Exchange, givenKey: string, request: KeyedRequest): Promise<void> {
     if (givenKey === '') throw new CallError('InvalidInput', { message: 'The Idempotency-Key is empty: send a UUID.' })
     const fingerprint = fingerprintOf(exchange, await exchange.readAll(this.#limits.jsonBytesMax))
@@ -55,7 +55,7 @@ export class Idempotency {
     if (known !== undefined) return this.#repeat(exchange, known, fingerprint, request)
     const session = await request.openSession()
     const record = await this.#store.begin(caller, key, fingerprint, session).catch(this.#refuse)
-    // If this write fails, the record still says that the request has begun, so a repeat does not run.
+    // A failed write is safe here. The stored record still says that the request has started, so a retry will not run it again.
     const end = (answer?: Answer): Promise<void> => this.#store.end(caller, key, record, answer).catch(this.#warn)
     try {
       const answer = await request.send({ session, isRepeat: false })
@@ -97,7 +97,7 @@ export class Idempotency {
   }
 }
 
-/** Includes the service's own credentials, so that one of its users cannot get the stored answer of another. */
+/** Hashes a request. The hash covers the credentials meant for the service, so that one user cannot get another user's stored response. */
 function fingerprintOf({ head: { verb, url, version, headers } }: Exchange, body: Buffer): string {
   const head = JSON.stringify([verb, url, version, headers.authorization, headers.cookie])
   return createHash('sha256').update(head).update(body).digest('base64url')

@@ -6,17 +6,17 @@ import type { Answer } from './problem.js'
 
 /** What the peer knows about the request with one Idempotency-Key. */
 export interface KeyRecord {
-  /** A hash of the request, to notice if the key is used for another one. */
+  /** A hash of the request. It reveals whether the key is reused for a different request. */
   readonly fingerprint: string
-  /** The position of the key in the caller's ring. */
+  /** The position of the key in the ring buffer of the caller's keys. */
   readonly slot: number
   /** The session in which the host ran the request. The host may know the outcome even if the peer does not. */
   readonly session?: string | undefined
-  /** `version` is the version that ran at the time, and `backs` is how often the peer had rolled back before. */
+  /** The stored response. `version` is the version that was running, and `backs` is the number of rollbacks at this peer until then. */
   readonly outcome?: { readonly answer: Answer; readonly version: number; readonly backs: number }
 }
 
-/** The version that runs, and each version that the peer has ever rolled back to, in order. */
+/** The running version, and the target version of each rollback at this peer, oldest first. */
 interface History {
   readonly running: number
   readonly backs: readonly number[]
@@ -26,8 +26,8 @@ type Change = readonly [key: string, value: unknown]
 type Database = Level<string, Uint8Array>
 
 /**
- * Stores the newest Idempotency-Keys of each caller. The keys of a caller form a ring, in which a new key replaces the oldest one. The
- * database has the entries `history`, `<caller>!next`, `<caller>!slot!<n>` and `<caller>!key!<key>`.
+ * Stores the newest Idempotency-Keys of each caller in a ring buffer, where a new key replaces the oldest one. The database has the entries
+ * `history`, `<caller>!next`, `<caller>!slot!<n>` and `<caller>!key!<key>`.
  */
 export class KeyStore {
   readonly #path: string
@@ -37,7 +37,7 @@ export class KeyStore {
   #db: Database
   #history: History
   #savedHistory: History
-  /** The changes that wait for the running write. They go to the disk together, and in order. */
+  /** The changes queued behind the write in progress. They are written next, in order and as one batch. */
   #waiting: { readonly changes: Change[]; isSynced: boolean } | undefined
   #written: Promise<void> = Promise.resolve()
   #hasFailed = false
@@ -61,7 +61,7 @@ export class KeyStore {
   }
 
   async get(caller: string, key: string): Promise<KeyRecord | undefined> {
-    // After a failed write, LevelDB is safe to use only when it has been opened again.
+    // After a failed write, LevelDB must be reopened before it is safe to use.
     if (this.#hasFailed) await (this.#reopening ??= this.#reopen().finally(() => (this.#reopening = undefined)))
     return this.#read(`${caller}!key!${key}`) as KeyRecord | undefined
   }
@@ -79,7 +79,7 @@ export class KeyStore {
     return record
   }
 
-  /** Stores the answer. Without an answer, frees the key of a request that has certainly not run. */
+  /** Stores the response to a request. Pass no response if the request has certainly not run: its key is then freed. */
   async end(caller: string, key: string, record: KeyRecord, answer: Answer | undefined): Promise<void> {
     const slot = `${caller}!slot!${record.slot}`
     if (this.#read(slot) !== key) return
@@ -89,12 +89,12 @@ export class KeyStore {
     await this.#write(answer === undefined ? [...changes, [slot, undefined]] : changes, false)
   }
 
-  /** Stores a change of the running version. Call it whenever the version may have changed. */
+  /** Records the running version if it has changed. Call it whenever the version may have changed. */
   async saveHistory(): Promise<void> {
     if (this.#historyNow() !== this.#savedHistory && !this.#hasFailed) await this.#write([], true)
   }
 
-  /** Whether the peer has since rolled back to a version before the one that answered. The request's effects may then be lost. */
+  /** Whether the peer has since rolled back the version that gave this response. If so, the request's effects may be lost. */
   hasGoneBack({ version, backs }: NonNullable<KeyRecord['outcome']>): boolean {
     return this.#historyNow()
       .backs.slice(backs)

@@ -2,21 +2,24 @@ const mebibyte = 1024 * 1024
 
 /** The limits of the HTTP listener. docs/http.md lists them for users. */
 export const defaultHttpLimits = {
-  /** The largest body of a request that goes to the host process, or that has an Idempotency-Key. */
+  /** The maximum body size for a request that goes to the host process or has an Idempotency-Key. */
   jsonBytesMax: 4 * mebibyte,
-  /** A piped body up to this size is read before it is sent, so that it can be sent again. */
+  /** A request body up to this size is buffered before it is forwarded to the program, so that the request can be resent. */
   repeatableBytesMax: mebibyte,
-  /** The total size of all bodies in memory. One caller can use half of it. */
+  /** The maximum total size of all buffered bodies. One caller can use at most half. */
   memoryBytesMax: 256 * mebibyte,
-  /** The number of open requests, including streams. One caller can use half of them. */
+  /** The maximum number of open requests, including streams. One caller can use at most half. */
   requestsMax: 8192,
   connectionsMax: 16_384,
-  /** The number of connections that have not sent an authorized request yet. The oldest one is closed first. */
+  /** The maximum number of connections that have not sent an authorized request yet. Above the limit, the oldest is closed. */
   unknownConnectionsMax: 1024,
-  /** The number of requests that a connection can send without waiting for an answer. */
+  /** The maximum number of pipelined requests on one connection. */
   pipelinedMax: 32,
   headersMs: 10_000,
-  /** A connection is closed if it is idle, stops sending a body, or stops reading for this long. Load balancers often wait 60 s. */
+  /**
+   * A connection is closed after this long without progress: it is idle, stops sending a body, or stops reading. For comparison, load
+   * balancers often wait 60 s.
+   */
   stallMs: 65_000,
   /** The deadline of a call in the host process. */
   callMs: 60_000,
@@ -24,7 +27,7 @@ export const defaultHttpLimits = {
   stopMs: 2000,
   /** The number of Idempotency-Keys that the peer keeps for each caller. */
   keysMax: 50_000,
-  /** The largest body of an answer that is kept for an Idempotency-Key. */
+  /** The maximum size of a response body that is stored for an Idempotency-Key. */
   keptBytesMax: 8 * 1024
 }
 

@@ -20,11 +20,11 @@ export interface ListenerInit extends DispatcherInit {
 interface Connection {
   /** The request that is being answered. */
   exchange: Exchange | undefined
-  /** The number of requests that wait behind it. */
+  /** The number of pipelined requests that are queued behind the current one. */
   pipelined: number
 }
 
-/** The HTTP server for callers of the service. It guards the connections and checks tokens. The `Dispatcher` answers the requests. */
+/** The HTTP server for callers of the service. It limits connections and checks tokens. The `Dispatcher` answers the requests. */
 export class Listener {
   readonly #init: ListenerInit
   readonly #server: Server
@@ -44,9 +44,9 @@ export class Listener {
       headersTimeout: limits.headersMs,
       connectionsCheckingInterval: Math.ceil(limits.headersMs / 4),
       keepAliveTimeout: limits.stallMs,
-      // An upload can take any time while it makes progress.
+      // Set no request timeout: an upload may take any time as long as it makes progress.
       requestTimeout: 0,
-      // Any other upgrade, such as h2c, could carry further requests past the check of the token's scope.
+      // Allow only the WebSocket protocol upgrade. Others, such as h2c, could tunnel further requests that bypass the token's scope.
       shouldUpgradeCallback: ({ method, headers }) => method === 'GET' && headers.upgrade?.toLowerCase() === 'websocket'
     }))
     server.maxConnections = limits.connectionsMax
@@ -82,7 +82,7 @@ export class Listener {
     const connection = this.#connections.get(socket)
     if (connection === undefined) return
     if (response.socket !== null) return void this.#answer(connection, response, false)
-    // A pipelined request starts only in its turn, because Node does not tell it earlier that the connection has closed.
+    // Start a pipelined request only when it gets the socket. Until then, Node would not tell the request that the connection has closed.
     if (++connection.pipelined > this.#init.limits.pipelinedMax) socket.destroy()
     response.once('socket', () => {
       connection.pipelined--
@@ -90,7 +90,7 @@ export class Listener {
     })
   }
 
-  /** Node hands over the bare socket. Giving it a response object lets all other code treat the request as usual. */
+  /** For a WebSocket, Node provides only the socket. Create a response object, so that all other code can treat the request as usual. */
   #onWebSocket(request: IncomingMessage, first: Buffer): void {
     const { socket } = request
     const connection = this.#connections.get(socket)
@@ -107,7 +107,7 @@ export class Listener {
     response.on('finish', () => socket.destroySoon())
     socket.on('drain', () => response.emit('drain')).on('timeout', () => this.#onSilence(socket))
     socket.on('end', () => {
-      // An accepted WebSocket first passes its last bytes on to the program.
+      // Do not destroy an established WebSocket here, because its last bytes must still reach the program.
       if (response.statusCode !== 101) socket.destroy()
     })
     socket.unshift(first)
@@ -127,7 +127,7 @@ export class Listener {
     } catch (thrown) {
       exchange.reply(this.#problemOf(thrown))
     }
-    // Discard the rest of the body, because many clients read no answer before they have sent everything.
+    // Read and discard the rest of the body, because many clients do not read the response until they have sent the whole request.
     if (exchange.body === undefined) request.resume()
     const release = (): void => {
       exchange.release()
@@ -139,7 +139,7 @@ export class Listener {
     else response.on('close', release)
   }
 
-  /** Returns the exchange of an authorized request. Answers any other request itself. */
+  /** Checks a request's authorization, and returns its `Exchange`. Any other request is answered here. */
   #admit(response: ServerResponse, isWebSocket: boolean): Exchange | undefined {
     const { settings, tokens } = this.#init
     const { req: request } = response
@@ -166,12 +166,12 @@ export class Listener {
     return toProblem(new CallError('OutOfContract', { message, executed: 'unknown' }))
   }
 
-  /** Closes a silent connection, unless the caller is waiting for the service. */
+  /** Closes an inactive connection, unless the caller is waiting for the service's response. */
   #onSilence(socket: Socket): void {
     const request = this.#connections.get(socket)?.exchange?.request
     const isWaiting = request !== undefined && (request.complete || request.readableFlowing !== true)
     if (!isWaiting || socket.writableLength > 0) socket.destroy()
-    // TCP probes notice a caller that has vanished during a quiet stream.
+    // TCP keepalive detects a caller that vanishes while a stream is quiet.
     else socket.setKeepAlive(true, this.#init.limits.stallMs).setTimeout(this.#init.limits.stallMs)
   }
 

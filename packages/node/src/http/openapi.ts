@@ -17,7 +17,7 @@ const problemSchema = {
   }
 }
 
-/** Describes one version in OpenAPI 3.1. A value whose validator has no JSON Schema appears as any JSON. */
+/** Describes one version of the service in OpenAPI 3.1. A value whose validator provides no JSON Schema is documented as any JSON. */
 export function toOpenApi(
   { className, version }: ServedVersion,
   methods: readonly RoutedMethod[],
@@ -77,7 +77,7 @@ function content(type: string, $ref: string): object {
   return { [`application/${type}`]: { schema: { $ref } } }
 }
 
-/** Corrects the references inside a schema that becomes a part of the document. */
+/** Rewrites the references inside a schema, so that they stay valid when the schema is embedded in the OpenAPI document. */
 function moved({ $schema: _, ...schema }: JsonSchema, place: string): JsonSchema {
   return JSON.parse(JSON.stringify(schema), (key, value: unknown) =>
     key === '$ref' && typeof value === 'string' && value.startsWith('#') ? `${place}${value.slice(1)}` : value

@@ -12,11 +12,11 @@ export interface PipeInit {
   readonly agent: Agent
   readonly port: number
   readonly version: number
-  /** If set, a small answer is kept, and the request continues for `callMs` after its caller has gone. */
+  /** If set, a small response is stored for retries, and the request keeps running for `callMs` after its caller disconnects. */
   readonly keeping: Pick<HttpLimits, 'keptBytesMax' | 'callMs'> | undefined
   /** Runs once, with the program's status, or with undefined if the program closed the connection without an answer. */
   readonly onStatus: (status: number | undefined) => void
-  /** Runs if the answer will not end by itself: server-sent events or a WebSocket. */
+  /** Runs if the response is an open-ended stream: server-sent events or a WebSocket. */
   readonly onStream: () => void
 }
 
@@ -24,9 +24,12 @@ const lengthHeader = new Set(['content-length'])
 const bodilessVerbs = new Set(['GET', 'HEAD', 'OPTIONS', 'DELETE'])
 const notSent = new Set([...ownHeaders, 'content-length'])
 
-/** Passes one request to the running program, and its answer back. Each side can slow down the other. */
+/** Forwards one request to the running program, and the response back to the caller. Backpressure works in both directions. */
 export class Pipe {
-  /** Resolves when the program is no longer needed, with the answer if it was kept. Rejects with a CallError. */
+  /**
+   * Resolves when the request no longer needs the program. The value is the response, if it was stored for retries. Rejects with a
+   * CallError.
+   */
   readonly done: Promise<Answer | undefined>
   readonly #init: PipeInit
   readonly #outcome = Promise.withResolvers<Answer | undefined>()
@@ -69,7 +72,7 @@ export class Pipe {
     else this.#giveUp ??= setTimeout(() => this.#end(undefined), this.#init.keeping?.callMs)
   }
 
-  /** An answer that cannot be passed on must not end the peer. */
+  /** Catches errors from forwarding a response, so that a malformed response cannot crash the peer. */
   #guard(passOn: () => void): void {
     try {
       passOn()
@@ -89,7 +92,7 @@ export class Pipe {
     onStatus(status)
     exchange.writeHead(status, headers)
     if (answer.headers['content-length'] === undefined) {
-      // The first bytes of a stream can take a long time, and the caller waits for the headers.
+      // Send the headers without waiting for the body, because a stream's first bytes can take a long time.
       process.nextTick(() => answer.complete || response.flushHeaders())
       if (answer.headers['content-type']?.startsWith('text/event-stream') === true) onStream()
     }
@@ -99,7 +102,7 @@ export class Pipe {
       if (bytes > (this.#init.keeping?.keptBytesMax ?? 0)) this.#kept = undefined
       this.#kept?.push(part)
       if (exchange.aborted) this.#onCallerGone()
-      // Ending together with the last part saves a system call.
+      // Passing the last chunk to `end` saves a system call.
       else if (answer.complete && answer.readableLength === 0) response.end(part)
       else if (!response.write(part) && this.#kept === undefined) {
         answer.pause()
@@ -126,7 +129,7 @@ export class Pipe {
     caller.write(first)
     program.on('error', () => caller.destroy()).on('close', () => caller.destroySoon())
     caller.on('close', () => program.destroy())
-    // The program may never close its side of the connection.
+    // Close the program's connection from here, because the program may never close its side.
     caller.on('end', () => program.destroySoon())
     caller.pipe(program).pipe(caller)
     onStream()
@@ -147,14 +150,14 @@ export class Pipe {
     const { request, response, body } = this.#init.exchange
     response.off('close', this.#onCallerGone)
     if (body === undefined) request.unpipe(this.#upstream)
-    // A connection can carry another request only if this one is complete in both directions.
+    // A connection can be reused only if both the request and the response are complete.
     if (!isAnswered || !this.#upstream.writableEnded) this.#upstream.destroy()
     if (outcome instanceof CallError) this.#outcome.reject(outcome)
     else this.#outcome.resolve(outcome)
   }
 }
 
-/** The peer itself states where the body ends, so that the program cannot take a part of the body for a second request. */
+/** Returns the headers for the program. The peer sets the body length or chunked encoding itself, which prevents request smuggling. */
 function headersOf(exchange: Exchange): string[] {
   const headers = exchange.headersWithout(notSent)
   const bytes = exchange.body?.byteLength ?? exchange.announcedBytes

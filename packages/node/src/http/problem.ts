@@ -1,7 +1,7 @@
 import { STATUS_CODES } from 'node:http'
 import { CallError, type CallErrorCode } from '@instar/core'
 
-/** A complete HTTP answer. In `headers`, each name is followed by its value. */
+/** A complete HTTP response. `headers` alternates names and values. */
 export interface Answer {
   readonly status: number
   readonly headers: readonly string[]
@@ -17,7 +17,7 @@ const refusalStatus = {
   KeyReused: 422
 }
 
-/** The listener refuses a request for a reason that only HTTP has. The request has not run. */
+/** An HTTP-specific error with which the listener refuses a request. The request has not run. */
 export class Refusal extends Error {
   constructor(
     readonly code: keyof typeof refusalStatus,
@@ -62,7 +62,7 @@ export function toProblem(error: Refusal | CallError): Answer {
   const { executed, retryAfterMs, served, newest, by, reason, http } = error.detail
   const fields = { code, detail, executed, served, newest, by, reason }
   const status = http?.status ?? callStatus[error.code]
-  // Many clients repeat a request by themselves after 503 or Retry-After, so a request that may have run gets neither.
+  // Send neither 503 nor Retry-After if the request may have run, because many clients would retry it automatically.
   if (executed === 'unknown') return problem(status === 503 || status === 422 ? 502 : status, [], fields)
   return problem(status, retryAfterMs === undefined ? [] : ['retry-after', `${Math.ceil(retryAfterMs / 1000)}`], fields)
 }

@@ -7,13 +7,13 @@ export class Quota {
   readonly #used = new Map<string, number>()
   #total = 0
 
-  /** @param what - the resource in the plural, for the message */
+  /** @param what - a plural noun that names the resource in error messages */
   constructor(what: string, max: number) {
     this.#what = what
     this.#max = max
   }
 
-  /** Returns an error if the caller must not use more. */
+  /** Returns an error if the caller's share or the total is over its limit. */
   refusal(caller: string): CallError | undefined {
     if (this.#total <= this.#max && (this.#used.get(caller) ?? 0) <= this.#max / 2) return undefined
     const message = `This peer has too many ${this.#what}. Send fewer requests at once.`

@@ -19,7 +19,9 @@ export function writeHead(
   response.writeHead(status, all)
 }
 
-/** Sends a complete answer. If another answer has begun, closes the connection, so that the caller sees that it is incomplete. */
+/**
+ * Sends a complete response. If a response has already started, closes the connection instead, so that the caller sees it as incomplete.
+ */
 export function reply(response: ServerResponse, settings: HttpSettings, { status, headers, body }: Answer): void {
   if (response.headersSent) {
     if (!response.writableEnded) response.destroy()
@@ -30,12 +32,12 @@ export function reply(response: ServerResponse, settings: HttpSettings, { status
   response.end(hasBody ? body : undefined)
 }
 
-/** Whether a browser asks for permission before the real request. It sends no token with this question. */
+/** Whether this is a browser's CORS preflight request. Browsers send no token with a preflight. */
 export function isPreflight({ method, headers }: IncomingMessage): boolean {
   return method === 'OPTIONS' && headers['access-control-request-method'] !== undefined
 }
 
-/** Replaces the service's own CORS headers, because browsers refuse an answer that has them twice. */
+/** Replaces the service's own CORS headers, because browsers reject a response with duplicate CORS headers. */
 function withCors(headers: readonly string[], origin: string, request: IncomingMessage): string[] {
   const all = without(headers, corsHeaders)
   const permissions = isPreflight(request)

@@ -2,10 +2,10 @@ import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
 import { CallError } from '@instar/core'
 import { tokenPrefix } from './tokens.js'
 
-/** The first line and the headers of a request. The values that are meant for the peer are taken out. */
+/** The request line and headers of an HTTP request. The version and the token, which are meant for the peer, are extracted. */
 export interface RequestHead {
   readonly verb: string
-  /** The path and the query, as the service gets them. */
+  /** The path and query string that the service receives. */
   readonly url: string
   readonly path: string
   readonly headers: IncomingHttpHeaders
@@ -16,7 +16,7 @@ export interface RequestHead {
 
 const bearer = new RegExp(`^Bearer +(${tokenPrefix}.*)$`, 'i')
 
-/** Parses what a caller has sent before the body. @throws CallError InvalidInput */
+/** Parses the request line and the headers. @throws CallError InvalidInput */
 export function parseRequestHead(request: Pick<IncomingMessage, 'method' | 'url' | 'headers'>): RequestHead {
   const { method: verb = '', url: target = '' } = request
   if (!target.startsWith('/') || target.includes('#'))

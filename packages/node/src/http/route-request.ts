@@ -6,11 +6,11 @@ import { ContractRoutes, type RoutedMethod } from './contract-routes.js'
 import { Refusal } from './problem.js'
 import type { RequestHead } from './request-head.js'
 
-/** What a peer serves at one moment. */
+/** A snapshot of the versions that a peer serves. */
 export interface Served {
   readonly routes: Routes
   readonly facades: readonly FacadeDescription[]
-  /** The version of the object. */
+  /** The version that the peer's object runs. */
   readonly running: number
 }
 
@@ -23,7 +23,7 @@ export interface ServedVersion {
   readonly contract: ContractRoutes
 }
 
-/** Where a request goes. Without a method, only a program can answer it. */
+/** The version and method that handle a request. If no method matches, only a program can answer the request. */
 export interface Target extends ServedVersion {
   readonly method: RoutedMethod | undefined
 }
@@ -31,8 +31,13 @@ export interface Target extends ServedVersion {
 const retryAfterMs = 250
 
 /**
- * Chooses the version and the method of a request. The version that the caller names comes first, then the operator's default if it has the
- * route, and then the oldest version that has it. A route that no contract has belongs to the running version.
+ * Chooses the version and the method for a request. The first rule that applies decides the version:
+ *
+ * 1. the version that the caller names
+ * 2. the operator's default version, if it has the route
+ * 3. the oldest served version that has the route
+ *
+ * A route that no version declares goes to the running version.
  *
  * @throws CallError if the named version or the default is not served, and the errors of {@link noRoute}
  */
@@ -53,7 +58,7 @@ export function chooseVersion(served: Served, version: number | undefined): Serv
   return servedAt(served, version ?? onePerContract(served)[0] ?? Math.max(served.running, 1))
 }
 
-/** Returns the error for a request that a version has no route for. */
+/** Returns the error for a request that matches none of a version's routes. */
 export function noRoute({ verb, path }: RequestHead, { className, version, contract }: ServedVersion): Error {
   const message = `Version ${version} of ${className} has no route ${verb} ${path.slice(0, 200)}. /.instar/openapi.json lists its routes.`
   const verbs = contract.verbsAt(path)
@@ -77,8 +82,8 @@ function toTarget(at: ServedVersion, method: RoutedMethod | undefined): Target {
 }
 
 /**
- * Returns one served version for each contract, oldest first. Of several versions with one contract, it takes the one nearest to the
- * running version, so that the others can retire.
+ * Returns one served version for each contract, oldest first. If several versions share a contract, picks the one nearest to the running
+ * version, so that the others can be retired.
  */
 function onePerContract({ routes, running }: Served): number[] {
   const versions: number[] = []

@@ -5,9 +5,9 @@ import { parseListenAddress } from '../control/listen-address.js'
 export const httpSettingsSchema = z.strictObject({
   /** `host:port`, or only `port` for loopback. */
   address: z.string(),
-  /** The version for requests that name none. Default: the oldest served version. */
+  /** The version to use if a request does not name one. Default: the oldest served version. */
   version: z.int().min(1).optional(),
-  /** The origins of the web pages that may call, such as `https://app.example.org`. */
+  /** The origins of the web pages that may call the service, such as `https://app.example.org`. */
   origins: z.array(z.string()).optional(),
   /** Whether callers on this machine need a token too. */
   requireToken: z.boolean().optional()
@@ -16,7 +16,9 @@ export const httpSettingsSchema = z.strictObject({
 /** The operator's settings for the HTTP listener. */
 export type HttpSettings = z.infer<typeof httpSettingsSchema>
 
-/** Chooses between the settings of this start and the stored ones. `false` means no listener. @throws InstarError BadConfig */
+/**
+ * Chooses between the HTTP settings given at startup and the stored settings. `false` disables the listener. @throws InstarError BadConfig
+ */
 export function settleHttp(
   given: HttpSettings | false | undefined,
   stored: HttpSettings | undefined

@@ -74,7 +74,7 @@ export class Tokens {
     this.#byHash = new Map(entries)
   }
 
-  /** Runs one change at a time. Otherwise a new token could bring back one that is being revoked. */
+  /** Runs one change at a time, so that creating a token cannot undo the concurrent revocation of another. */
   #inTurn<T>(change: () => Promise<T>): Promise<T> {
     const done = this.#lastChange.then(change, change)
     this.#lastChange = done

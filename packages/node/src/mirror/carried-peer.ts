@@ -53,7 +53,7 @@ export async function openStoppedPeer(
       audit: directory.audit,
       log: pino({ enabled: false }),
       ...defined({ documents: seed && [...seed.documents, seed.descriptor] }),
-      // Ignore the changes here. The peer reads all documents again at its next start.
+      // Nothing needs to react to these changes now. The stopped peer reads all documents again at its next start.
       onFact: () => undefined
     })
     await trust.start()

@@ -6,7 +6,7 @@ import type { CarriedPeer } from './carried-peer.js'
 /** The numbers of documents and bundles that an import sent to a peer. */
 export interface Carried {
   readonly documents: number
-  /** The number of documents that the peer already had, in the same or a newer version. */
+  /** The number of documents that the peer already had, or had a newer version of. */
   readonly known: number
   /** The number of documents that the peer ignored because it lacks the documents that authorize them. */
   readonly unused: number

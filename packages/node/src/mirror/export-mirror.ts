@@ -35,11 +35,11 @@ export interface ExportedMirror {
 /**
  * Writes a peer's trust documents as a mirror: a standard TUF repository.
  *
- * Readers always see a complete repository. The export first writes the immutable files, then reads the repository back as a test, and
- * finally writes the timestamp that refers to the new files.
+ * Readers always see a complete repository. The export first writes the immutable files and verifies them by reading them back. The
+ * timestamp that refers to the new files is written last.
  *
  * @throws InstarError NotTrusted if the documents are incomplete or not fresh, MirrorRefused if the directory contains a different document
- * with the same number, DiskFull
+ *   with the same number, DiskFull
  */
 export async function exportMirror(init: ExportMirrorInit): Promise<ExportedMirror> {
   const { network, trusted, directory, nowMs, dryRun = false } = init
@@ -122,7 +122,7 @@ async function exportBundle(from: string, to: string, id: string, dryRun = false
     for (const { path } of manifest.value.files) {
       await mkdir(dirname(pathInside(aside, path)), { recursive: true })
       await copyFile(pathInside(from, path), pathInside(aside, path), constants.COPYFILE_FICLONE)
-      // A web server usually runs as another user. It must be able to read the file, and must never run it.
+      // Make the file readable by all, because a web server usually runs as another user. Never make it executable.
       await chmod(pathInside(aside, path), 0o644)
     }
     await replaceFile(join(aside, 'manifest.json'), bytes ?? new Uint8Array(), 0o644)

@@ -5,7 +5,7 @@ export interface HttpFetcherInit {
   /** The address of the metadata directory, with or without a final slash. */
   readonly metadataUrl: string
   readonly targetsUrl: string
-  /** The address of the bundles. Only mirrors of Instar have them. */
+  /** The address of the bundles. Only Instar mirrors have bundles; plain TUF repositories do not. */
   readonly bundlesUrl?: string
   readonly signal?: AbortSignal | undefined
   readonly timeouts?: Timeouts

@@ -21,8 +21,8 @@ export interface ImportOfflineInit {
  * The order matters:
  *
  * - Trust documents come first, because they can contain a halt (P1).
- * - Descriptors come last, because a descriptor lets the peer start upgrading. By that point the peer has the code and knows which versions
- * other peers have committed, so it can upgrade through those versions without waiting (§14).
+ * - Descriptors come last, because a descriptor lets the peer start upgrading. By then the peer has the code, and knows which versions
+ *   other peers have committed. It can upgrade through those versions without waiting (§14).
  *
  * @throws InstarError OfflineFileInvalid, WrongNetwork, NotTrusted for a document that can never become valid
  */

@@ -9,7 +9,7 @@ export type MirrorPlace = 'metadata' | 'targets' | 'bundles'
 export interface MirrorFetcher extends RepositoryFetcher {
   /** Reads a file like {@link RepositoryFetcher}. Can also read from `bundles`. */
   fetch(place: MirrorPlace, path: readonly string[], bytesMax: number): Promise<Uint8Array | undefined>
-  /** Passes a file to `use` while it arrives, so the file can be larger than the memory. Returns undefined if the file is missing. */
+  /** Streams a file to `use`, so the file need not fit in memory. Returns undefined if the file is missing. */
   stream<T>(
     place: MirrorPlace,
     path: readonly string[],
@@ -18,7 +18,7 @@ export interface MirrorFetcher extends RepositoryFetcher {
   ): Promise<T | undefined>
 }
 
-/** Completes a fetcher from its `stream` function. */
+/** Builds a complete fetcher from a `stream` function. */
 export function toMirrorFetcher(stream: MirrorFetcher['stream']): MirrorFetcher {
   const join = async (parts: AsyncIterable<Uint8Array>): Promise<Uint8Array> => new Uint8Array(await buffer(parts))
   return { stream, fetch: (place, path, bytesMax) => stream(place, path, bytesMax, join) }

@@ -11,14 +11,14 @@ interface Entry extends KnownPeer {
   /** Whether this peer has ever connected to the listed peer. If not, the addresses are unconfirmed and are evicted first. */
   readonly met: boolean
   readonly failures: number
-  /** When the last connection to the peer ended. Undefined if it is connected now, or if this process has never been connected to it. */
+  /** When the last connection to the peer ended. Undefined if the peer is connected now, or has never been connected to this process. */
   readonly leftMs?: number | undefined
   readonly notBeforeMs: number
 }
 
 /**
- * The known addresses of other peers, with the results of earlier dials. The book has a size limit, and a wrong address costs only a failed
- * dial.
+ * The known addresses of other peers, with the results of earlier dials. The number of entries is limited. A wrong address does no harm
+ * beyond a failed dial.
  */
 export class AddressBook {
   readonly #self: string
@@ -33,7 +33,7 @@ export class AddressBook {
   }
 
   /**
-   * Adds addresses that came from other peers or from the configuration. They never replace addresses that a peer gave for itself. @returns
+   * Adds addresses from third parties or from the configuration. They never replace addresses that a peer has reported for itself. @returns
    * whether an unknown peer was added
    */
   hear(peers: readonly KnownPeer[]): boolean {

@@ -55,7 +55,7 @@ function partsOf(address: string): ReturnType<ReturnType<typeof multiaddr>['getC
   try {
     return multiaddr(address).getComponents()
   } catch {
-    // Drop the parser's reason. The error message shows a correct address, which helps more.
+    // Omit the parser's error. The message shows an example of a valid address, which is more helpful.
     return undefined
   }
 }

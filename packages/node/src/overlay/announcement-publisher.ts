@@ -18,12 +18,12 @@ export interface AnnouncementPublisherInit {
   readonly peer: string
   readonly identity: PrivateKey
   readonly bootEpoch: number
-  /** Stores the epoch, because the peer must use a higher epoch after a restart. */
+  /** Stores the epoch, the number that orders this peer's runs. After a restart, the peer must use a higher epoch. */
   readonly keepEpoch: (epoch: number) => Promise<void>
   readonly run: RunRecord
   /**
-   * Runs after this process has replied to an announcement from a duplicate of this peer. The two copies exchange announcements until they
-   * agree on which copy accepts commands.
+   * Runs after this process has replied to an announcement from another running copy of this peer. The two copies exchange announcements
+   * until they agree on which one accepts commands.
    */
   readonly onAnswer?: () => void
   readonly rates: AnnouncementRates
@@ -120,7 +120,7 @@ export class AnnouncementPublisher {
     return ignore('Own', 'another run of this peer made it')
   }
 
-  /** Announces everything again. Uses a higher epoch than all known announcements with this peer's key. */
+  /** Announces this peer's full state again, with an epoch higher than that of any known announcement signed with its key. */
   announceAnew(): void {
     const epoch = this.#newestEpoch + 1
     this.#epoch = epoch
@@ -177,7 +177,7 @@ export class AnnouncementPublisher {
         this.#newest = envelope
         await this.#init.publish(envelope)
       } catch (thrown) {
-        // Continue. The announcement is repeated regularly, and neighbours also get it when they compare their documents with this peer.
+        // A failed publish is harmless. The announcement is repeated regularly, and neighbours also receive it at their next sync.
         this.#init.log.warn({ cause: messageOf(thrown) }, 'could not announce')
       }
     })

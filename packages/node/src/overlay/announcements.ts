@@ -26,7 +26,7 @@ import { announcementTopicName } from './topics.js'
 interface HeardAnnouncement {
   /** The decoded announcement. Its certificate may have been stripped to save memory. */
   readonly statement: Announcement
-  /** When the peer sent the announcement, by this peer's clock: the time of arrival minus the age that the sender gave (§13). */
+  /** When the announcement was made, by this peer's clock: its arrival time minus the age that the relaying neighbour reported (§13). */
   readonly receivedAtMs: number
   readonly envelope: Uint8Array
   readonly admission: Admission
@@ -46,8 +46,8 @@ export interface AnnouncementsInit {
   readonly keepEpoch: (epoch: number) => Promise<void>
   readonly run: RunRecord
   /**
-   * Runs after this process has replied to a duplicate of this peer (§13). The callback should sync with neighbours, so that they pass the
-   * reply on to the duplicate.
+   * Runs after this process has replied to another running copy of this peer (§13). The callback should sync with the neighbours, so that
+   * they relay the reply to that copy.
    */
   readonly onAnswer?: () => void
   readonly store: {
@@ -87,7 +87,9 @@ interface Signed extends Pick<HeardAnnouncement, 'envelope' | 'receivedAtMs'> {
  */
 export class Announcements {
   readonly #init: AnnouncementsInit
-  /** The signed data of each announcement in the core's roster. Weak keys free the data when the core drops the announcement. */
+  /**
+   * The signed form of each announcement that the core keeps. The keys are weak, so an entry is freed when the core drops its announcement.
+   */
   readonly #signed = new WeakMap<Announcement, Signed>()
   readonly #listeners = new Set<HeardListener>()
   readonly #topic: Topic
@@ -127,8 +129,8 @@ export class Announcements {
   }
 
   /**
-   * Announces this peer's state. Changes that affect other peers' decisions are sent immediately: the running version, the oldest rollback
-   * version, the served versions and their phases. Other changes are batched.
+   * Announces this peer's state. Changes that affect other peers' decisions are sent immediately: the running version, the oldest version
+   * that it can roll back to, and the served versions with their phases. Other changes are batched.
    */
   announce(content: AnnouncementContent): void {
     this.#publisher.announce(content)
@@ -147,8 +149,8 @@ export class Announcements {
       const known = peers.slice(from, from + judgedAtOnce).flatMap(peer => this.heardOf(peer) ?? [])
       const admissions = new Map(known.map(({ statement: { peer } }) => [peer, this.#judge(peer)]))
       this.#init.engine.input({ fact: 'admissions', admissions })
-      // A new peer receives announcements before it knows the admission rules. Store such an announcement once its sender turns out to be
-      // admitted.
+      // A new peer receives announcements before it knows the admission rules, and does not store them yet. Store each one once its sender
+      // turns out to be admitted.
       for (const { statement, admission } of known) if (admission.by === 'nothing') await this.#keep(statement.peer)
     }
   }
@@ -178,7 +180,7 @@ export class Announcements {
     return this.#roster.newestFirst().flatMap(entry => this.#withEnvelope(entry) ?? [])
   }
 
-  /** Returns the announcements that this peer sends to others. They come from admitted peers that have not been silent for too long. */
+  /** Returns the announcements that this peer relays: those of admitted peers that have been heard from recently enough. */
   passedOn(): readonly HeardAnnouncement[] {
     return this.#roster
       .newestFirst()
@@ -198,7 +200,7 @@ export class Announcements {
   /** Deletes the stored announcements of peers that the core has forgotten. Never rejects. */
   async forget(peers: readonly string[]): Promise<void> {
     try {
-      // Skip peers that have reappeared since the core removed them from its roster.
+      // Skip peers that have reappeared since the core forgot them.
       for (const peer of peers) if (this.#roster.get(peer) === undefined) await this.#init.store.dropAnnouncement(peer)
     } catch (thrown) {
       // A failed deletion is harmless, because it is repeated after the next restart.
@@ -213,14 +215,14 @@ export class Announcements {
   }
 
   /**
-   * Verifies, stores and reports one signed announcement from gossip or sync. Accepts it if its peer is admitted and it is that peer's
-   * newest announcement.
+   * Verifies, stores and reports one signed announcement from gossip or sync. The announcement is accepted if it is the newest one from an
+   * admitted peer.
    *
    * Announcements from peers that are not admitted appear in the status but are not relayed. They are ignored rather than rejected, because
    * newer trust documents may admit the peer (§13).
    *
    * @param ageMs - how long ago the sender received the announcement. Without the age, a relayed announcement would make a silent peer look
-   * active.
+   *   active.
    */
   async submit(envelope: Uint8Array, from: string, ageMs = 0): Promise<Verdict<Announcement>> {
     const opened = await openAnnouncement(envelope, this.#init.network)
@@ -234,7 +236,7 @@ export class Announcements {
     const signed = this.#signedOf(statement.peer)
     if ((signed?.pace.waitMs(true, nowMs) ?? 0) > 0) return ignore('TooOften', 'its peer announces too often')
     const admission = this.#init.judge(statement)
-    // The sender can lie about the age, so never date a new announcement earlier than the same peer's previous announcement.
+    // The relaying neighbour can lie about the age. So never date a peer's new announcement earlier than its previous one.
     const receivedAtMs = Math.min(nowMs, Math.max(nowMs - ageMs, signed?.receivedAtMs ?? -Infinity))
     const entry = this.#remember({ statement, receivedAtMs, envelope, admission })
     if (entry === undefined && admission.by !== 'nothing') return ignore('Full', `${admittedMax} peers are known`)
@@ -248,8 +250,8 @@ export class Announcements {
    * Like `submit`, for an announcement received during a sync. A neighbour could lie about `ageMs` to make other peers look offline, so
    * relaying is restricted:
    *
-   * - A neighbour that is not admitted may not relay other peers' announcements.
-   * - Announcements of `namedPeers` may be relayed only by such a peer, or by a neighbour with a certificate.
+   * - Only admitted neighbours may relay other peers' announcements.
+   * - To relay an announcement from one of the `namedPeers`, a neighbour must be in that list too or have a certificate.
    */
   async hearFrom(neighbour: string, envelope: Uint8Array, ageMs: number): Promise<Verdict<Announcement>> {
     const { namedPeers, overlay } = this.#init
@@ -266,8 +268,8 @@ export class Announcements {
   }
 
   /**
-   * Gossips a neighbour's own announcement that arrived by sync (decision 102). Gossip would not relay the neighbour's copy, because this
-   * peer knows the announcement by then.
+   * Gossips an announcement that a neighbour sent about itself during a sync (decision 102). When the neighbour's own gossip arrives later,
+   * this peer treats it as a duplicate and does not relay it.
    */
   async #relay(envelope: Uint8Array): Promise<void> {
     await this.#topic.publish(envelope).catch((thrown: unknown) => {
@@ -299,7 +301,7 @@ export class Announcements {
     return { statement: announcement, admission, envelope: signed.envelope, receivedAtMs: signed.receivedAtMs }
   }
 
-  /** Gives an announcement to the core. Returns its entry in the roster, or undefined if the core did not keep it. */
+  /** Passes an announcement to the core. Returns the core's entry for that peer, or undefined if the core did not keep the announcement. */
   #remember({ statement, receivedAtMs, envelope, admission }: HeardAnnouncement): RosterEntry | undefined {
     const nowMs = this.#now()
     const pace = this.#signedOf(statement.peer)?.pace ?? new AnnouncementPace(acceptedRates, nowMs)
@@ -316,7 +318,7 @@ export class Announcements {
 
   async #keep(peer: string): Promise<void> {
     const heard = this.heardOf(peer)
-    // Do not store announcements of peers that are not admitted, because they could fill the disk. Their peers repeat them anyway.
+    // Store only announcements from admitted peers. Others could fill the disk, and their senders repeat them anyway.
     if (heard === undefined || heard.admission.by === 'nothing') return
     const { statement, receivedAtMs, envelope } = heard
     const { version, chainId } = statement.running

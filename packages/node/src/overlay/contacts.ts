@@ -6,6 +6,6 @@ export interface Contacts {
    * connection ended. Banned peers are left out.
    */
   readonly lost: ReadonlyMap<string, number>
-  /** The time at which this peer was left without neighbours. Absent while it has a neighbour. */
+  /** When this peer lost its last neighbour. Absent while it has a neighbour. */
   readonly aloneSinceMs?: number
 }

@@ -29,8 +29,8 @@ export interface GossipInit {
 }
 
 /**
- * Publishes and receives messages on the gossip topics. For every received message, it first checks the size. The message then waits in the
- * queue of its neighbour, and is checked by the topic's `validate` (§5, §13).
+ * Publishes and receives messages on the gossip topics. A received message first has its size checked. It then waits in a queue for the
+ * neighbour that sent it, until the topic's `validate` checks it (§5, §13).
  */
 export class Gossip {
   readonly #init: GossipInit

@@ -42,7 +42,7 @@ test('every peer that receives a halt obeys it, even with expired metadata and w
   const network = await makeNetwork()
   const peers = await startGossiping(5, network)
   const next = await network.next()
-  // Deliver version 2 without its snapshot and timestamp, so that the peers' trust documents count as expired.
+  // Deliver version 2 without its snapshot and timestamp, so that the peers cannot confirm that their trust documents are current.
   for (const peer of peers) for (const document of [next[0]!, next.at(-1)!]) await peer.trust.submit(document, 'x')
   await until(() => peers.every(each => each.versions().length === 2), 'everyone knows version 2')
   for (const peer of peers) expect(peer.trust.freshUntilMs()).toBe(0)

@@ -84,7 +84,7 @@ export class HeadTopic {
       verdict = await this.#hold(message.value, data.length, from)
     const { trust, overlay } = this.#init
     if (verdict.verdict !== 'reject' && overlay.neighbours().has(from) && trust.isBehind(message.value.heads)) {
-      // The sender has documents that did not fit into the message.
+      // The sender has further documents that did not fit into the message.
       this.#pullSoon(from)
     }
     if (verdict.verdict === 'ignore' && this.#equalsOwnMessage(data)) return accept(undefined)
@@ -134,7 +134,10 @@ export class HeadTopic {
     return outcome
   }
 
-  /** Whether this peer would publish an identical message. Such a message must be relayed even though this peer already has its documents. */
+  /**
+   * Whether this peer would publish an identical message. If so, the message must be relayed even though it contains nothing new for this
+   * peer.
+   */
   #equalsOwnMessage(data: Uint8Array): boolean {
     return sha256Hex(data) === sha256Hex(composeHeadMessage(this.#init.trust.state()))
   }

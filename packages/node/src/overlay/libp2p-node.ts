@@ -46,8 +46,8 @@ const topicScore = createTopicScoreParams({
 })
 
 /**
- * How far libp2p's own connection limit lies above `openMax`. The margin lets `ConnectionLimiter` choose which connection to close; libp2p
- * would always refuse the newest.
+ * How far libp2p's own connection limit lies above `openMax`. The margin lets `ConnectionLimiter` choose which connection to close. Without
+ * it, libp2p would always refuse the newest.
  */
 const spareConnections = 64
 
@@ -104,7 +104,8 @@ function announcedFirst(addresses: readonly Multiaddr[], announce: readonly stri
 /** Creates gossipsub with a limited reading speed; see {@link pacedRegistrar}. */
 function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipSubComponents) => GossipSub {
   const create = gossipsub({
-    // Do not let gossipsub sign messages. Their content is already signed, and a second signature would give equal messages different ids.
+    // Do not let gossipsub sign messages. Their content is already signed, and a second signature would give identical messages different
+    // ids.
     globalSignaturePolicy: StrictNoSign,
     msgIdFn: message => messageId(message.topic, message.data),
     fastMsgIdFn: message => Buffer.from(messageId(message.topic, message.data)).toString('latin1'),

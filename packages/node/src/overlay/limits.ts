@@ -69,8 +69,8 @@ export const gossipLimits = limits({
   waitingPerPeerMax: 1024,
   waitingBytesPerPeerMax: 2 * mebibyte,
   /**
-   * Limits on messages held until missing documents arrive (§5): count per neighbour, total count, bytes, and waiting time. Held
-   * messages also count towards `judgingMax`, so `heldMax` is half of `judgingMax`.
+   * Limits on messages that wait for missing trust documents (§5): count per neighbour, total count, bytes, and waiting time. A waiting
+   * message occupies one of the `judgingMax` validation slots, so `heldMax` is only half of `judgingMax`.
    */
   heldPerPeerMax: 4,
   heldMax: 32,
@@ -110,7 +110,10 @@ export const syncLimits = limits({
   /** The timeouts for one sync message, from first byte to last, and for a whole sync exchange. */
   messageMs: 10_000,
   exchangeMs: 60_000,
-  /** How long a peer's claims to have new documents are ignored after it failed to deliver any. Each false claim doubles the duration. */
+  /**
+   * If a peer claims to have new documents and delivers none, its claims are ignored for this long. Each further false claim doubles the
+   * duration.
+   */
   doubtFirstMs: 1000,
   doubtLongestMs: 60_000,
   /** The ban duration for a peer that stalls during a sync. The ban is short, because the peer may just be busy upgrading. */

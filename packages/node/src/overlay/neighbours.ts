@@ -8,7 +8,7 @@ const dialsAtOnce = 4
 const maintainMs = 2000
 /** How often a peer dials a random known peer even though it has enough neighbours. These dials reconnect a partitioned network. */
 const exploreMs = 60_000
-/** How many connections a search may add to the usual ones. */
+/** The maximum number of extra connections that `search` may open. */
 const searchedMax = 12
 
 export interface NeighboursInit {
@@ -72,7 +72,7 @@ export class Neighbours {
     for (const peer of [...first, ...others].slice(0, count)) void this.#dial(peer)
   }
 
-  /** Dials a few random peers although this peer may have enough neighbours. They replace the peers of earlier searches. */
+  /** Dials a few random peers even if this peer has enough neighbours. These connections replace those of earlier searches. */
   search(): void {
     if (!this.#running || this.#init.now() < this.#searchAtMs) return
     this.#searchAtMs = this.#init.now() + maintainMs

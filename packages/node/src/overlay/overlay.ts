@@ -230,8 +230,8 @@ export class Overlay {
   }
 
   /**
-   * Opens a stream on every open connection to a peer id. If a peer was copied, two processes use the same id (§13). @throws InstarError
-   * Unreachable
+   * Opens a stream on every open connection to a peer id. There can be several processes with that id if a peer's data directory was copied
+   * (§13). @throws InstarError Unreachable
    */
   async openStreams(
     peer: string,
@@ -269,7 +269,7 @@ export class Overlay {
     if (this.#book.hear(peers)) this.#dialler.maintain()
   }
 
-  /** Connects to a few more peers, because the neighbours lack something that this peer needs. */
+  /** Connects to a few more peers. Call it when the current neighbours lack something that this peer needs, such as a bundle. */
   search(): void {
     this.#dialler.search()
   }
@@ -321,7 +321,10 @@ export class Overlay {
     })
   }
 
-  /** Deletes libp2p's records of a disconnected peer. libp2p keeps them forever, so an attacker could fill the memory by using new peer ids. */
+  /**
+   * Deletes libp2p's records of a disconnected peer. libp2p would keep them forever, which would let an attacker fill the memory by
+   * connecting with new peer ids.
+   */
   #forgetLater(peer: PeerId): void {
     setTimeout(() => {
       if (this.#node.status !== 'started' || this.#node.getConnections(peer).length > 0) return

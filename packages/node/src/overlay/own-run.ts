@@ -82,13 +82,13 @@ export class RunRecord {
       this.#init.onChange?.(this.problem())
     }
     if (standing === 'dismissed') return false
-    // Once each copy of the peer has acknowledged the other, the second copy stops replying. Otherwise the replies would never end.
+    // Stop replying once both copies of the peer have acknowledged each other. Otherwise they would reply to each other forever.
     return !(standing === 'second' && run.other === this.#own.id && this.#named.has(run.id))
   }
 
   /**
-   * Lets this copy accept commands, because the operator has chosen it. The choice is stored before the promise resolves. @returns false if
-   * no other copy is known
+   * Lets this copy of a duplicated peer accept commands, because the operator has chosen it. The choice is stored before the promise
+   * resolves. @returns false if no other copy is known
    */
   async choose(): Promise<boolean> {
     if (this.#own.standing === 'alone') return false
@@ -120,8 +120,8 @@ export class RunRecord {
   #keep(): Promise<void> {
     const write = (): Promise<void> => {
       const { chosen, standing } = this.#own
-      // Only a refusal of commands must survive a restart. A copy that accepts commands is stored as `alone`, and detects duplicates
-      // afresh.
+      // Only a refusal of commands must survive a restart. A copy that accepts commands is stored as `alone`, and looks for other copies
+      // again after a restart.
       const kept: Kept = { chosen, standing: refusesCommands(this.#own) ? standing : 'alone' }
       return this.#init.store.writeValue(key, Buffer.from(JSON.stringify(kept)))
     }

@@ -3,7 +3,7 @@ import type { GossipSubComponents } from '@chainsafe/libp2p-gossipsub'
 import { gossipLimits } from './limits.js'
 import { TokenBuckets } from './token-bucket.js'
 
-/** The read buffer is large enough for the sender's whole flow-control window, even if `limitWindow` has no effect. */
+/** The size of the read buffer. It holds the sender's whole flow-control window, in case `limitWindow` fails to shrink that window. */
 const readBufferBytes = 5 * 1024 * 1024
 
 type Registrar = GossipSubComponents['registrar']

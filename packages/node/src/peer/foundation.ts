@@ -46,7 +46,7 @@ export async function createFoundation(init: PartsInit): Promise<Foundation> {
   const refusals = new Refusals({
     log,
     onRefused(kind, reason, peer, detail) {
-      // Audit only input that is invalid in itself. Exceeding a rate limit shows up only in the metrics.
+      // Write only invalid input to the audit log. Input that merely exceeds a rate limit appears only in the metrics.
       const isWrong = (kind === 'gossip' && reason !== 'Busy') || (kind === 'sync' && reason === 'Lied')
       if (isWrong) audit.refused(peer, reason, detail)
     }

@@ -5,7 +5,7 @@ import type { Overlay } from '../overlay/overlay.js'
 import { instarVersion } from '../version.js'
 
 /**
- * Creates the hello, the message with which this peer introduces itself. Each peer or client that connects gets it, and gets it again after
+ * Creates the hello, the first message that this peer sends to each connected peer or client. The hello is sent again when its content
  * changes.
  */
 export function helloOf(

@@ -18,8 +18,8 @@ function beforeLog(path: string): string {
 }
 
 /**
- * Writes each line synchronously, so that a crash loses no lines. Drops lines if the disk is full, whereas pino's own destination would
- * block the process.
+ * Writes each line synchronously, so that a crash loses no lines. If the disk is full, lines are dropped. Pino's own destination would
+ * block the process instead.
  */
 class LogFile {
   readonly #path: string

@@ -38,7 +38,7 @@ export async function createNetworkParts(foundation: Foundation) {
     wallMs,
     monoMs,
     counts: peer => {
-      // Ignore the certificate's validity dates. Checking them would rely on the local clock, which is the very thing being tested.
+      // Ignore the certificate's validity dates. Checking them would rely on the local clock, and this component exists to test that clock.
       const admission = engine.state.roster.get(peer)?.admission
       return admission !== undefined && admission.by !== 'nothing'
     }

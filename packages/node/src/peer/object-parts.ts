@@ -112,8 +112,8 @@ function createHostParts(foundation: Foundation, { run }: NetworkParts) {
     dieAfterCommand: faults?.hostDiesAfterCommand
   })
   events.on('stateDamaged', plan => {
-    // Building a future version's state has left this host unable to write to the database. Replace the host immediately, because the
-    // running version needs the database too.
+    // The host failed while building a future version's state, and can no longer write to the database. Replace the host immediately,
+    // because the running version uses the same database.
     if (host.broken() !== undefined) input({ fact: 'hostSpent', plan })
   })
   const spentHost = new SpentHost({
@@ -148,7 +148,7 @@ function createCallParts(foundation: Foundation, parts: NetworkParts, { host, ou
     hello: () => helloOf(engine, overlay, network),
     routes: () => engine.routes(),
     host,
-    // A caller that uses an unknown version must have that version's descriptor, so fetch the descriptor from the caller (R3).
+    // A caller that uses a version unknown to this peer must have that version's descriptor. Fetch the descriptor from the caller (R3).
     onHigherVersion: pullInBackground,
     onHello: (peer, { role, versions }) => {
       if (role === 'peer')

@@ -37,12 +37,13 @@ export interface PeerOptions {
   /** Further multiaddrs at which others can reach this peer, for example the address of a forwarded port. Default: none. */
   readonly announce?: readonly string[]
   /**
-   * Multiaddrs of other peers, in addition to those of the ticket. If no address is known at all, this peer starts a network alone, with
+   * Multiaddrs of other peers, in addition to those in the ticket. If this peer knows no address at all, it starts the network alone, at
    * version 1.
    */
   readonly bootstrap?: readonly string[]
   /**
-   * The ticket with the network to join and addresses of its peers. Needed at the first start, unless this peer has created the network.
+   * The join ticket, which names the network and lists addresses of its peers. Needed at the first start, unless this peer created the
+   * network.
    */
   readonly ticket?: string
   /** The class that the peer runs. It can be left out if the network has only one. */
@@ -54,9 +55,15 @@ export interface PeerOptions {
   readonly onlineKeys?: OnlineKeysOptions
   /** Whether the service's code can access only its own files and its state. Default: false. */
   readonly confineHosts?: boolean
-  /** Whether this peer runs programs. A program has all rights of the peer's user. The setting is remembered. */
+  /**
+   * Whether this peer may run programs (existing HTTP services). A program has all the permissions of the peer's user. The setting is
+   * saved.
+   */
   readonly allowPrograms?: boolean
-  /** The limits of each program and migration. They need a delegated cgroup. `false` removes a saved limit. Default: none. */
+  /**
+   * The memory and processor limits for each program and migration. They need a delegated cgroup. `false` removes a saved limit. Default:
+   * none.
+   */
   readonly programLimits?: { readonly memoryMiB?: number | false; readonly cpus?: number | false }
   /** The address for metrics: `host:port`, or only `port` for loopback. `false` switches them off. Default: false. */
   readonly metrics?: string | false

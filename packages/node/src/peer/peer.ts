@@ -46,9 +46,7 @@ export async function createPeer(options: PeerOptions): Promise<Peer> {
   }
 }
 
-/**
- * A peer of the network. It is a process that runs for a long time, supervises one service, and keeps the service at the network's version.
- */
+/** A peer of the network: a long-running process that supervises one service and keeps it at the network's version. */
 export class Peer {
   readonly peerId: string
   readonly #parts: Parts
@@ -82,8 +80,8 @@ export class Peer {
   /** Ends running calls, leaves the network and closes all files. Can be called twice. */
   stop(): Promise<void> {
     this.#ending ??= this.#stopParts()
-      // Clients that requested the stop wait for this process to exit. If the process outlives the peer, release those clients after a
-      // delay.
+      // Clients that requested the stop are waiting for this process to exit. If the process keeps running after the peer has stopped,
+      // answer them after a delay.
       .finally(() => setTimeout(() => this.#parts.server.release(), releaseMs).unref())
       .then(
         () => this.#stopped.resolve(undefined),
@@ -140,8 +138,8 @@ export class Peer {
     await rpc.start()
     await this.#startCore()
     sync.onSynced(peer => {
-      // A new peer picks its initial version based on its neighbours, so it must first check their certificates against the new trust
-      // documents (R21).
+      // A new peer picks its initial version from what its neighbours announce. So it must first check their certificates against the new
+      // trust documents (R21).
       void admission.settled().then(() => engine.input({ fact: 'synced', peer }))
       renewal?.caughtUp()
     })
@@ -224,7 +222,8 @@ export class Peer {
 }
 
 /**
- * Returns the certificate of the network's first peer. Undefined if the network has several classes and the operator has not chosen one.
+ * Returns the certificate of the network's first peer. Undefined if the network has several classes and the operator has not chosen a
+ * class.
  */
 function firstCertificate({ certificates }: GenesisSeed, className: string | undefined): Uint8Array | undefined {
   const [only] = certificates.size === 1 ? certificates.values() : []

@@ -70,8 +70,8 @@ export class Performer {
   /** Starts an action that the core has decided on. When it is finished, `input` gets its result. */
   perform(effect: Effect): void {
     this.#start(effect)?.catch((thrown: unknown) => {
-      // Expected failures are reported as results, so this error is a bug. End the process. Otherwise the core would wait for the result
-      // for ever.
+      // This error is a bug, because expected failures are reported as results. End the process, or the core would wait for the result for
+      // ever.
       this.#init.log.fatal({ err: thrown, effect: effect.effect }, 'an effect failed because of a bug')
       throw thrown
     })
@@ -222,8 +222,8 @@ function stepOf({ detail }: InstarError): { readonly step?: number } {
 }
 
 /**
- * Errors that are not the new version's fault, so other peers need no warning. Some resolve themselves: damaged bundles are fetched again,
- * and disk space may free up. The rest need this peer's operator.
+ * Errors that are not the new version's fault, so other peers are not warned. Some go away by themselves: damaged bundles are fetched
+ * again, and disk space may free up. This peer's operator must fix the rest.
  */
 const transient: ReadonlySet<ErrorCode> = new Set([
   'DiskFull',

@@ -13,12 +13,15 @@ interface Values {
 /** The only variables that a program inherits. The rest of the peer's environment can contain secrets. */
 const inherited = ['PATH', 'HOME', 'LANG', 'LC_ALL', 'TZ', 'TMPDIR']
 
-/** Returns the operator's values that a program has declared. */
+/** Returns only those configuration values that the program has declared. */
 export function configOf({ config: names }: Pick<ProgramPlan, 'config'>, values: ConfigValues): ConfigValues {
   return Object.fromEntries(Object.entries(values).filter(([name]) => names.includes(name)))
 }
 
-/** Fills in the placeholders of a command, and builds its environment. Other text in braces stays, because it may be JSON or a template. */
+/**
+ * Fills in the placeholders of a command, and builds its environment. Other text in braces is left unchanged, because it may be JSON or a
+ * template.
+ */
 export function toCommandLine(words: readonly string[], values: Values): Pick<Command, 'argv' | 'env'> {
   const { data, config, isRehearsal } = values
   const port = values.port?.toString()

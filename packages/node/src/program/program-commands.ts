@@ -25,12 +25,12 @@ export interface ProgramPlace {
   readonly isRehearsal: boolean
 }
 
-/** One version of a program, with the operator's values for it. */
+/** One version of a program, with the operator's configuration values for it. */
 export interface ProgramJob extends ProgramPlace {
   readonly program: ProgramPlan
   readonly version: number
   readonly config: ConfigValues
-  /** Kills a migration, or a program that is not ready yet. */
+  /** Aborting it kills a migration, or a program that is not ready yet. */
   readonly signal: AbortSignal
 }
 
@@ -43,7 +43,8 @@ export const readyMsDefault = 60_000
 export const stopMsDefault = 10_000
 
 /**
- * Starts a program and waits until it is ready. Returns undefined if a rehearsal must not start it. A failure leaves no process behind.
+ * Starts a program and waits until it is ready. Returns undefined if this is a rehearsal and the author forbids starting the program in
+ * rehearsals. A failure leaves no process behind.
  *
  * @throws InstarError HostFailed, ProcessNotStarted, DiskFull, Stopped
  */
@@ -71,7 +72,7 @@ export async function runProgram(job: ProgramJob, space: string): Promise<ReadyP
 }
 
 /**
- * Copies a state's directory, runs a command in the copy, and syncs the result. A failure deletes the copy.
+ * Copies a state's directory, runs a command in the copy, and flushes the result to disk. A failure deletes the copy.
  *
  * @throws InstarError TransformFailed, ProcessNotStarted, DiskFull, Stopped
  */
@@ -121,7 +122,10 @@ async function launch(job: ProgramJob, words: readonly string[], data: string, p
   })
 }
 
-/** An exit code does not show that the disk was full, but the usual messages do. A full disk must not count against the version (§1). */
+/**
+ * Detects a full disk from the usual error messages, because the exit code does not show it. A full disk must not be blamed on the new
+ * version (§1).
+ */
 function mentionsFullDisk(output: string): boolean {
   return /no space left on device|disk is full|disk quota exceeded/i.test(output)
 }

@@ -8,7 +8,7 @@ export interface ProgramLease {
   release(): void
 }
 
-/** The program that takes requests, and the revision of its contract. */
+/** The running program that receives requests, and the revision of its contract. */
 interface Target {
   readonly revision: number
   readonly port: number
@@ -19,7 +19,7 @@ interface Request {
   isStream: boolean
 }
 
-/** Lets HTTP requests through to the running program, and holds them while the program is replaced or restarted. */
+/** Lets HTTP requests through to the running program, and queues them while the program is being replaced or restarted. */
 export class ProgramGate {
   readonly #running = new Set<Request>()
   readonly #waiting = new Set<() => void>()
@@ -27,8 +27,8 @@ export class ProgramGate {
   #onIdle: (() => void) | undefined
 
   /**
-   * Returns a lease for one request if the running program implements `revision`, or undefined if the request must go to the host. If the
-   * result is `wait`, await {@link opened} and route the request again.
+   * Returns permission (a lease) to send one request to the running program, if that program implements `revision`. Returns undefined if
+   * the request must go to the host process instead. If the result is `wait`, await {@link opened} and route the request again.
    *
    * @param onCut called if the program must stop before the lease is released
    */
@@ -48,7 +48,9 @@ export class ProgramGate {
     }
   }
 
-  /** Resolves when requests are no longer held, or when `signal` aborts. The caller limits how many requests wait, and for how long. */
+  /**
+   * Resolves when requests no longer have to wait, or when `signal` aborts. The caller must limit how many requests wait, and for how long.
+   */
   opened(signal: AbortSignal): Promise<void> {
     if (this.#state !== 'holding' || signal.aborted) return Promise.resolve()
     return new Promise(resolve => {
@@ -62,7 +64,7 @@ export class ProgramGate {
     })
   }
 
-  /** Releases the held requests. Without a target, all requests go to the host. */
+  /** Lets the waiting requests continue. Without a target program, all requests go to the host process. */
   open(target?: Target): void {
     this.#state = target
     for (const wake of this.#waiting) wake()

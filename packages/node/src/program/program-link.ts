@@ -1,4 +1,5 @@
-// Carries a host's program requests to its peer. The host sends the event `program`, and the peer replies with the request `programDone`.
+// Lets a host process ask its peer to start, stop or migrate a program. The host sends the event `program`, and the peer replies with the
+// request `programDone`.
 
 import type { ProgramControl, ProgramRequest } from '@instar/simulator-runtime/host'
 import type { ProgramAsked, ProgramDone } from '../host/host-protocol.js'

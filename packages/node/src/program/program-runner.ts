@@ -1,8 +1,8 @@
-// A host decides which program must run on which state, and the runner carries that out. The program belongs to the peer and not to the
-// host, so it keeps running when one host replaces another at the same version.
+// The host process decides which program must run on which state, and this runner carries out that decision. The peer owns the program's
+// process, so the program keeps running when the host is replaced at the same version.
 //
-// The runner does one thing at a time. When a host ends, its unfinished request is aborted. So the next host's request begins only after
-// the processes of an abandoned migration or start are gone.
+// The runner handles one request at a time. When a host exits, its unfinished request is aborted. The next host's request waits until all
+// processes of the aborted migration or start have exited.
 
 import { InstarError, programsOfPlan, type HostPlan, type ProgramPlan } from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
@@ -23,7 +23,7 @@ import { ProgramGate } from './program-gate.js'
 /** The host that sends a request. `signal` aborts when the host has ended. */
 export interface Requester {
   readonly plan: HostPlan
-  /** The plan with which a rehearsal rolls back. */
+  /** The plan that a rehearsal uses to test the rollback. */
   readonly back: HostPlan | undefined
   readonly config: ConfigValues
   readonly signal: AbortSignal
@@ -39,17 +39,17 @@ interface Current extends ReadyProgram {
   readonly key: string
   readonly job: ProgramJob
   readonly drainMs: number
-  /** The host that serves calls with this program. */
+  /** The host process that is serving calls through this program. */
   host?: ServingHost
-  /** Says how the program has ended by itself. */
+  /** Describes how the program ended, if it exited without being stopped. */
   ending?: string
 }
 
-/** Runs the programs and migrations of one state directory: the real one, or the copy of a rehearsal. */
+/** Runs the programs and migrations of one state directory: either the real directory or a rehearsal's copy. */
 export class ProgramRunner {
   readonly gate = new ProgramGate()
   readonly #place: ProgramPlace
-  /** The folders that `prepare` has verified. Verifying them again would lengthen the pause. */
+  /** The bundle folders that `prepare` has verified. Verifying them again during a switch would keep calls waiting longer. */
   readonly #folders = new Map<string, string>()
   #current: Current | undefined
   #queue: Promise<unknown> = Promise.resolve()
@@ -63,7 +63,9 @@ export class ProgramRunner {
     return new ProgramRunner({ ...this.#place, stateDirectory, isRehearsal: true })
   }
 
-  /** Verifies the files of the plans' programs, before any call waits. Returns whether a host with these plans needs this runner. */
+  /**
+   * Verifies the files of all programs in these plans, before calls are paused. Returns whether a host with these plans needs this runner.
+   */
   async prepare(plans: readonly HostPlan[]): Promise<boolean> {
     const programs = plans.flatMap(programsOfPlan)
     if (this.#current === undefined && programs.length === 0) return false
@@ -71,7 +73,7 @@ export class ProgramRunner {
     return true
   }
 
-  /** Returns the longest time that stopping, copying and starting programs can add when a host opens its state. */
+  /** Returns how much longer a host may need to open its state, because programs must be stopped, copied and started. */
   timeLimitMs(plan: HostPlan): number {
     const { drainMs, transformMs } = plan.limits
     return [...programsOfPlan(plan), ...(this.#current ? [this.#current.job.program] : [])]
@@ -96,23 +98,24 @@ export class ProgramRunner {
   }
 
   /**
-   * Lets requests through to the program, now that its state is the current one. If the program ends by itself, the runner ends `host`
-   * too. So the rules for crashed hosts apply: restarts with growing pauses, the restart limit, and rolling back during a trial.
+   * Starts sending requests to the program, once its state has become the current state. If the program exits unexpectedly, the runner also
+   * ends `host`. The rules for crashed hosts then apply: restarts with backoff, the restart limit, and rollback during a trial.
    */
   serve(host: ServingHost): void {
     const current = this.#current
     if (current === undefined) return this.gate.open()
-    // An upgrade from a class to a program has failed after the program became ready.
+    // The host serves no program, so stop this one. That happens if an upgrade from a class to a program fails after the program has become
+    // ready.
     if (host.plan.object.program === undefined) return void this.close()
     current.host = host
     if (current.ending !== undefined) return host.endWithProgram(current.ending)
     const { object, past, future } = host.plan
-    // An interceptor must see all calls to the object, so no request may bypass the host.
+    // If a simulation object intercepts calls, it must see all of them. Send every request through the host process in that case.
     const isIntercepted = [...past, ...future].some(each => each.model === 'interceptor')
     this.gate.open(isIntercepted ? undefined : { revision: object.revision, port: current.port })
   }
 
-  /** Stops the program, and waits until all processes are gone. End the hosts first. */
+  /** Stops the program, and waits until all its processes have exited. End the host processes before you call this. */
   async close(): Promise<void> {
     await this.#inTurn(() => this.#stop())
     this.gate.open()

@@ -9,7 +9,7 @@ const host = '127.0.0.1'
 const checkMs = 5000
 
 /**
- * Returns a free port. A fixed port is checked too, because otherwise another server's answer could pass for the program's.
+ * Returns a free port. A fixed port is also checked to be free, so that another server's response cannot be mistaken for the program's.
  *
  * @throws InstarError ProcessNotStarted
  */
@@ -25,7 +25,10 @@ export async function freePort(fixed = 0): Promise<number> {
   }
 }
 
-/** Asks until the path answers with a 2xx status, and then returns undefined. If `signal` aborts first, describes the last answer. */
+/**
+ * Polls the path until it responds with a 2xx status, and then returns undefined. If `signal` aborts first, returns a description of the
+ * last response.
+ */
 export async function untilReady(port: number, path: string, signal: AbortSignal): Promise<string | undefined> {
   const begun = performance.now()
   let last = 'no answer'
@@ -33,7 +36,7 @@ export async function untilReady(port: number, path: string, signal: AbortSignal
     const status = await statusOf(port, path, signal)
     if (status !== undefined && status < 300) return undefined
     if (status !== undefined) last = `the status ${status}`
-    // Callers are waiting, so the checks add only about a twentieth to the program's start time.
+    // Poll often, because callers are waiting. This interval adds only about 5 % to the program's start time.
     await delay(Math.min(250, 5 + (performance.now() - begun) / 20))
   }
   return last

@@ -12,9 +12,10 @@ export interface Comparison {
 }
 
 /**
- * Compares an answer from before the upgrade with the answer after the rollback.
+ * Compares a query's answer from before the upgrade with its answer after the rollback.
  *
- * @param control - a second answer from before the upgrade. The parts that differ from `before`, such as the time, are ignored.
+ * @param control - a second answer from before the upgrade. Any part that already differs between `before` and `control`, such as a time,
+ *   is ignored.
  */
 export function compare(before: unknown, control: unknown, after: unknown, path = ''): Comparison {
   if (isContainer(before) && hasSameKeys(before, control)) {

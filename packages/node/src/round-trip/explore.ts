@@ -5,26 +5,28 @@ export interface QueryCall {
   readonly args: readonly unknown[]
 }
 
-/** A call, and the value that the old version answered before the upgrade. */
+/** A call, and the old version's answer to it before the upgrade. */
 export interface Sample extends QueryCall {
   readonly value: unknown
 }
 
 export type Ask = (call: QueryCall) => Promise<Answer>
 
-/** How many items of each list in an answer are tried as arguments. They are spread evenly from the first to the last. */
+/**
+ * How many items of each returned list are tried as arguments for other queries. The items are picked evenly from the first to the last.
+ */
 const itemsMax = 20
 const argumentsMax = 200
-/** The peer keeps the answers in memory, and makes no further calls once they have this size. */
+/** The maximum total size of the collected answers, which are kept in memory. No further calls are made once it is reached. */
 const bytesMax = 16 * 1024 * 1024
 
 /**
- * Finds calls of the given queries that succeed on the real data.
+ * Finds arguments with which the given queries succeed on the real data.
  *
- * It first calls each query without arguments. The other queries then get parts of these answers as their argument. For example, the notes
- * that `list()` returns provide the ids for `get(id)` and for `GET /notes/{id}`.
+ * Each query is first called without arguments. Queries that need an argument are then tried with parts of those answers. For example, the
+ * notes that `list()` returns provide the ids for `get(id)` and for `GET /notes/{id}`.
  *
- * @param given - calls whose arguments the author has written down
+ * @param given - calls whose arguments the author has specified
  */
 export async function explore(queries: readonly string[], given: readonly QueryCall[], ask: Ask): Promise<Sample[]> {
   const samples: Sample[] = []

@@ -1,6 +1,9 @@
 import { effectiveBack, needsRoundTrip, upgradeAt, type PeerState, type VersionProgress } from '@instar/core'
 
-/** Explains why this peer uses `back: copy` although the descriptor says `exact`. Undefined if it does not, or has yet to rehearse. */
+/**
+ * Explains why this peer would roll back to a copy of the old state (`back: copy`), although the descriptor says `exact`. Undefined if the
+ * peer uses `exact`, or has not rehearsed the upgrade yet.
+ */
 export function fallbackReason(state: Readonly<PeerState>, progress: VersionProgress): string | undefined {
   const { version, phase, rehearsal } = progress
   const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
@@ -13,7 +16,7 @@ export function fallbackReason(state: Readonly<PeerState>, progress: VersionProg
     : `the test of the exact way back failed: ${failures.join('; ')}`
 }
 
-/** Warns about each pending version whose rollback would lose more than its descriptor says. */
+/** Warns about each pending version whose rollback would lose more data than its descriptor promises. */
 export function fallbackProblems(state: Readonly<PeerState>): string[] {
   return [...state.versions.values()].flatMap(progress => {
     const reason = ['waiting', 'trial'].includes(progress.phase) ? fallbackReason(state, progress) : undefined

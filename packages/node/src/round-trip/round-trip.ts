@@ -1,10 +1,10 @@
-// Tests whether the old version can continue with files that the new version has opened (`back: exact`). Four hosts run one after the other
-// on the same copy of the state:
+// Tests whether the old version can still use the files after the new version has opened them (`back: exact`). Four host processes run in
+// sequence on the same copy of the state:
 //
 // 1. The old version answers the queries of its contract.
-// 2. The old version answers them again. Values that change with a mere restart, such as the time, are ignored from here on.
+// 2. The old version answers them again. Values that differ after this restart, such as the time, are ignored from here on.
 // 3. The new version answers them. Its answers may differ: the calls only make it open, and perhaps convert, the files.
-// 4. The old version must give the same answers as at first.
+// 4. The old version must give the same answers as in step 1.
 
 import {
   CallError,
@@ -27,10 +27,10 @@ export type WithHost = <T>(plan: HostPlan, work: (host: HostProcess) => Promise<
 const queryMs = 30_000
 const failuresMax = 5
 
-/** Errors of the machine. They say nothing about the versions, so the peer repeats the rehearsal later. */
+/** Errors that are caused by the machine and not by either version. The peer repeats the rehearsal later. */
 const machineErrors: ReadonlySet<ErrorCode> = new Set(['DiskFull', 'ProcessNotStarted', 'Stopped'])
 
-/** Returns a failed round trip if the author does not allow a second instance of the old or the new program. */
+/** Returns a failed test result if the author forbids starting the old or the new program in a rehearsal. */
 export function refusalOfPrograms({ before, upgraded }: RoundTripPlans): RoundTrip | undefined {
   const failures = [before.object, upgraded.object]
     .filter(({ program }) => program !== undefined && rehearsalCommandOf(program) === undefined)
@@ -59,7 +59,7 @@ export async function makeRoundTrip(
       const ask = askerOf(host, signal)
       const answers: Answer[] = []
       for (const sample of samples) {
-        // After one timeout, do not wait for hundreds more.
+        // Stop after the first timeout, instead of waiting for hundreds of further queries to time out.
         answers.push(answers.find(each => 'code' in each && each.code === 'DeadlineExceeded') ?? (await ask(sample)))
       }
       return answers
@@ -111,7 +111,7 @@ function askerOf({ plan, channel }: HostProcess, stopping: AbortSignal): Ask {
   const { version, revision } = plan.object
   const header = { version, revision, className: plan.className, seq: 0, doneBelow: 0, remainingMs: queryMs }
   return async ({ method, args }) => {
-    // The host enforces the deadline itself, unless the query blocks its event loop.
+    // This timeout is only for a query that blocks the host's event loop. In all other cases, the host enforces the deadline itself.
     const late = AbortSignal.timeout(queryMs + 1000)
     try {
       const signal = AbortSignal.any([stopping, late])

@@ -1,6 +1,6 @@
-/** The record keeps this many callers for each version: the most recent ones. */
+/** The maximum number of callers recorded for each version. The most recent callers are kept. */
 const callersMax = 64
-/** The record keeps this many versions: those with the most recent calls. */
+/** The maximum number of versions recorded. The versions with the most recent calls are kept. */
 const versionsMax = 32
 
 /** Records which callers use each version, so that an operator can see why an old version is still served (§14). */

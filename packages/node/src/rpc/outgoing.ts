@@ -49,8 +49,8 @@ export class Outgoing {
    * @throws CallError
    */
   async call({ peer, request, ...call }: CallOut): Promise<Uint8Array> {
-    // If this peer's service makes the call, add this peer to the list of peers that the call went through. A call by the operator starts
-    // here and has no such list.
+    // If this peer's service makes the call, add this peer to the call's trail of visited peers. An operator's call starts here and has no
+    // trail.
     const onward = call.hops === 0 ? call : { ...call, trail: `${call.trail} at …${this.#init.self.slice(-8)}` }
     try {
       return await (request === undefined

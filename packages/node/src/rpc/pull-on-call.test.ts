@@ -12,7 +12,7 @@ afterEach(async () => {
   await stopPeers()
 })
 
-/** Starts a peer that serves each version that it trusts. Its answer to each call is the version of the call. */
+/** Starts a peer that serves every version that it trusts. It answers each call with the call's version number. */
 async function startRpc(peer: TestPeer, network: string): Promise<Rpc> {
   const log = pino({ level: 'silent' })
   const routes = (): Routes => {
@@ -51,7 +51,7 @@ test('a peer that is called at an unknown version pulls the descriptors from its
   const called = await startPeer({ network, bootstrap: [caller.address] })
   await until(() => called.versions().length === 1, 'both know version 1')
   const [rpc] = [await startRpc(caller, network), await startRpc(called, network)]
-  // Stop the gossip about new versions. Then the called peer can learn of this version only from the call.
+  // Stop gossip about new versions, so that the called peer can learn of this version only from the call.
   caller.heads.stop()
   called.heads.stop()
   // The peers may sync once more just after startup, so keep publishing versions until the called peer has missed the newest version.

@@ -56,7 +56,7 @@ function byState(route: Route, routes: Routes, retryAfterMs: number): Routing {
     }
     case 'down': {
       const message = `the host of ${className} stays down here until an operator starts it again: ${route.cause ?? 'it crashed'}`
-      // Ask for a long retry delay, because the host stays down until an operator restarts it.
+      // Ask for a long retry delay, because the host process will not run again until an operator restarts it.
       return {
         refusal: new CallError('HostDown', { ...describe(routes, message), retryAfterMs: hostDownRetryAfterMs }),
         news: false

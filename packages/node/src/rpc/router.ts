@@ -40,8 +40,8 @@ export type Router = (caller: string, header: CallHeader, body: Uint8Array, call
 const hopsMax = 32
 
 /**
- * Error codes that prove that the method ran. Only executed calls count as use of a version, so refused calls cannot keep an old version
- * from being retired (§14).
+ * Error codes that prove that the method ran. Only calls that ran count as use of a version, so refused calls cannot keep an old version in
+ * service (§14).
  */
 const answers: ReadonlySet<CallErrorCode> = new Set(['Failed', 'OutOfContract', 'OutgoingCallInCommand', 'TooManyHops'])
 

@@ -106,7 +106,7 @@ export class Rpc {
     this.#helloTimer ??= setTimeout(() => this.#sendToAll(), helloSpanMs).unref()
   }
 
-  /** Sends the hello to all connected peers, because it contains a new address of another peer. */
+  /** Resends the hello to all connected peers. Call it when the hello lists a new address of another peer. */
   addressesChanged(): void {
     this.#sentHello = ''
     this.helloChanged()
@@ -163,7 +163,7 @@ export class Rpc {
     try {
       this.#pool.add(peer, await this.#greet(stream, peer))
     } catch (thrown) {
-      // The remote end has already received the error. The local operator needs to know only if the remote peer belongs to another network.
+      // The remote end has already received the error. Tell the local operator only if the remote peer belongs to another network.
       const level = thrown instanceof InstarError && thrown.code === 'WrongNetwork' ? 'info' : 'debug'
       this.#init.log[level]({ peer, cause: messageOf(thrown) }, 'refused a connection for calls')
     }

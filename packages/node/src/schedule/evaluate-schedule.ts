@@ -12,8 +12,8 @@ import { evaluate, wait } from '@instar/scheduler'
 const unanswered = wait('the scheduling function has not answered')
 
 /**
- * Evaluates an upgrade's strategy to decide whether this peer should upgrade now (R15). A custom scheduling function that fails counts as
- * "wait". Its error is returned unless the strategy allows the upgrade anyway. Never rejects.
+ * Evaluates an upgrade's strategy to decide whether this peer should upgrade now (R15). If a custom scheduling function fails, its decision
+ * is taken to be "wait". Its error is returned unless the strategy allows the upgrade anyway. Never rejects.
  *
  * @param decide runs a custom scheduling function
  */
@@ -51,12 +51,12 @@ export async function evaluateSchedule(
   }
 }
 
-/** A function gets at most this many entries about unvouched peers, because strangers can create any number of them. */
+/** A scheduling function gets at most this many entries about untrusted peers, because an attacker can create any number of such peers. */
 const unvouchedRowsMax = 1000
 
 /**
- * Asks an author's function first without the unvouched peers, and then with them. Both answers must allow the upgrade. So whatever the
- * function reads, strangers can delay an upgrade but cannot start it (decision 104).
+ * Runs an author's scheduling function twice: first with only the trusted peers, and then with all peers. Both runs must allow the upgrade.
+ * Untrusted peers can therefore delay an upgrade but never start it, whatever the function does (decision 104).
  */
 async function askFunction(
   inputs: ScheduleInputs,

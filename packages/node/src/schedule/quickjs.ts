@@ -128,7 +128,8 @@ function localTimeJson(zone: string, nowMs: number): string {
   try {
     return JSON.stringify(timeIn(zone, nowMs))
   } catch {
-    // An empty string means an unknown time zone. The error is thrown inside the sandbox, so that it shows the author's line number.
+    // An empty string means that the time zone is unknown. The error is thrown inside the sandbox, so that it shows the line number in the
+    // author's code.
     return ''
   }
 }

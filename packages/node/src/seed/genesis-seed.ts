@@ -4,8 +4,8 @@ import { InstarError, messageOf, parseManifest } from '@instar/core'
 import * as z from 'zod'
 
 /**
- * The files that `instar network create` writes for the first peer of a network. No other peer could send them, so the first peer imports
- * them from its data directory. It verifies them like any other documents.
+ * The files that `instar network create` writes for the first peer of a network. That peer has no neighbour to fetch them from, so it
+ * imports them from its data directory. It verifies them like any other documents.
  */
 export interface GenesisSeed {
   readonly network: string

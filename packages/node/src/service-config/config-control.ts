@@ -18,7 +18,7 @@ export interface ConfigControlInit {
   readonly signal: AbortSignal
 }
 
-/** How long a configuration change waits for the new host. Shorter than the default timeout of the `instar` command. */
+/** How long a configuration change waits for the new host process. This is shorter than the default timeout of the `instar` command. */
 const switchMsMax = 20_000
 
 /** The operations behind `instar config` for a running peer. */

@@ -42,8 +42,8 @@ function stoppedByPeers(state: Readonly<PeerState>, { version, phase }: VersionP
 }
 
 /**
- * Warns that the schedule has paused an upgrade because it failed at other peers. Applies if the failures are too few to block the upgrade
- * for good, so the pause ends at the deadline.
+ * Warns that the schedule has paused an upgrade because it failed at a few other peers. There are too few failures to block the upgrade
+ * permanently, so the pause ends at the deadline.
  */
 function pausedByPeers(state: Readonly<PeerState>, progress: VersionProgress, now: Now): string[] {
   const { version, phase, schedule } = progress
@@ -68,7 +68,7 @@ function deadlineNear(state: Readonly<PeerState>, progress: VersionProgress, now
       `Version ${version} is to run here by ${time(atMs)}, and waits for you: \`instar upgrade approve ${version}\` lets this peer upgrade. The deadline does not replace your approval.`
     ]
   const { phase, readyMs = now.wallMs } = progress
-  // Warn only after half of the time until the deadline has passed. Otherwise every short deadline would cause an immediate warning.
+  // Warn only once half of the time to the deadline has passed, so that a short deadline does not cause an immediate warning.
   if (phase !== 'waiting' || now.wallMs - readyMs < leftMs) return []
   const gate = firstClosed(state, progress, now)
   // The deadline overrides only the schedule, so warn only if the schedule would block the upgrade past the deadline.

@@ -85,8 +85,8 @@ export function surveyPeers(
 }
 
 /**
- * Returns a function that tests whether a peer is holding this peer up: either it is in `awaited`, or it does not serve the next version
- * yet (§1).
+ * Returns a function that tests whether this peer is waiting for another peer. That is true if the other peer is in `awaited`, or does not
+ * serve the next version yet (§1).
  */
 function waitedFor(
   { versions, running }: Readonly<PeerState>,
@@ -111,8 +111,8 @@ function addTo(spread: ReadonlyMap<number, Spread>, { running, versions }: Annou
 }
 
 /**
- * Selects a few peers from each category, then fills up to the limit from the most important categories. Peers with a certificate come
- * first within a category, because identities without a certificate are easy to fake.
+ * Selects a few peers from each category, then fills the remaining slots from the most important categories. Within a category, peers with
+ * a certificate come first, because other identities are easy to fake.
  */
 function pick(
   byKind: ReadonlyMap<Kind, readonly RosterEntry[]>,

@@ -10,15 +10,16 @@ import {
 } from '@instar/core'
 import type { Contacts } from '../overlay/contacts.js'
 
-// A peer counts as silent in two cases:
+// Another peer counts as silent in two cases:
 //
-// - It has announced nothing for `unreachableAfterMs`. All peers eventually detect this, and only this case influences decisions.
+// - It has announced nothing for `unreachableAfterMs`. All peers eventually detect this case. It is the only case that influences
+//   decisions.
 // - It has disconnected and cannot be redialled. Its neighbours detect this within `lostAfterMs`.
 //
 // The status reports a silent peer if this peer is waiting for it. Other silent peers are reported only if there are many, because some
 // machines are always down in a large network (decision 70).
 
-/** Silent peers that block nothing are reported only if they make up at least this fraction of the admitted peers. */
+/** Silent peers that delay nothing are reported only if they make up at least this fraction of the admitted peers. */
 const silentShare = 0.01
 
 /** An announcement that arrives this soon after its peer disconnected is assumed to have been sent before the disconnection. */
@@ -99,7 +100,7 @@ function needProblem(needs: readonly Need[], silent: Silent): Awaited[] {
   const held = needs.filter(({ reason, peers }) => reason !== undefined && peers.some(({ peer }) => silent.has(peer)))
   const [first, last] = [held[0], held.at(-1)]
   if (first === undefined || last === undefined) return []
-  // Use the peer list of the newest blocked version. A peer that blocks retiring an older version is in that list too.
+  // Use the peers that still need the newest of these old versions. That list includes every peer that needs an older one.
   const behind = last.peers.filter(({ peer }) => silent.has(peer))
   const peers = behind.map(({ peer }) => peer)
   const untilMs = Math.min(last.notAfterMs ?? Infinity, Math.max(...behind.map(each => each.countsUntilMs)))

@@ -247,7 +247,10 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
   return problems
 }
 
-/** Says who must renew the expired documents. Peers with online keys renew the snapshot and timestamp; people sign all other documents. */
+/**
+ * Says who must renew the expired documents. Peers with signing keys renew the snapshot and timestamp automatically. People sign all other
+ * documents.
+ */
 function whoRenews({ expired }: TrustStatus): string {
   const byPeople = expired.filter(role => role !== 'snapshot' && role !== 'timestamp')
   if (byPeople.length === 0) return 'a holder of the timestamp key signs a new timestamp'

@@ -34,7 +34,10 @@ export function stopProblems(state: Readonly<PeerState>, stops: Stops): string[]
   ]
 }
 
-/** Reports superseding versions that leave some peers without an upgrade path (§4). Instar never signs such versions, but other tools might. */
+/**
+ * Reports a version that replaces a faulty one but leaves some peers without an upgrade path (§4). Instar never signs such a version, but
+ * other tools might.
+ */
 function flawedRepairs({ log }: Readonly<PeerState>): string[] {
   return log.flatMap(({ version, descriptor }) => {
     const flaw = descriptor.supersedes.length === 0 ? undefined : flawInHistory(log.slice(0, version - 1), descriptor)

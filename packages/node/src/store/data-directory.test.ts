@@ -79,7 +79,8 @@ test('loses no acknowledged write when its process is killed, and can be opened 
     expect(round).toBeGreaterThanOrEqual(done)
     expect(directory.bootEpoch).toBe(++epoch)
     const texts = trust!.documents.map(document => Buffer.from(document.bytes).toString())
-    // Each round writes the trust documents first. They may be one round ahead of the other records, but never mix two rounds.
+    // Each round writes the trust documents first, so they may be one round ahead of the other records. All trust documents must come from
+    // the same round.
     const rounds2 = new Set(texts.slice(1).map(text => Number(/round (\d+)/.exec(text)![1])))
     expect(texts).toHaveLength(4)
     expect(rounds2.size).toBe(1)

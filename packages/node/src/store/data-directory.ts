@@ -30,8 +30,9 @@ export interface DataDirectory {
 const bootEpochKey = 'boot-epoch'
 
 /**
- * Locks and opens the data directory of a peer. Creates the directory (mode 0700) and the identity key (0600) if they are missing. The
- * operating system holds the lock, on `store/LOCK`, so the lock ends when the process is killed. The pid file is only used to name the
+ * Locks and opens the data directory of a peer. Creates the directory (mode 0700) and the identity key (0600) if they are missing.
+ *
+ * The lock is an operating system lock on `store/LOCK`, so it is released when the process is killed. The pid file only serves to name the
  * process in error messages.
  *
  * @throws InstarError DataDirectoryInUse, DataDirectoryDamaged, KeyUnsafe, DiskFull, AccessDenied
@@ -87,7 +88,7 @@ async function lockedStore(paths: DataPaths): Promise<Store> {
 }
 
 /**
- * Increments the boot epoch and stores it before use. Otherwise two runs could share an epoch, and other peers could not tell their
+ * Increments the epoch (the count of starts), and stores it before use. If two runs shared an epoch, other peers could not tell their
  * announcements apart.
  */
 async function nextBootEpoch(store: Store): Promise<number> {

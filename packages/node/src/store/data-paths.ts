@@ -22,7 +22,7 @@ export interface DataPaths {
   readonly commands: string
   /** The temporary folders of rehearsals. They are deleted at each start. */
   readonly scratch: string
-  /** Data that `instar peer reset` has moved out of the way. Only the operator deletes them. */
+  /** Data that `instar peer reset` has moved aside. Only the operator deletes it. */
   readonly aside: string
 }
 

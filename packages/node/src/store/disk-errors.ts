@@ -12,7 +12,7 @@ export async function onDisk<T>(path: string, operation: () => Promise<T>): Prom
 
 export function toDiskError(path: string, thrown: unknown): InstarError {
   if (thrown instanceof InstarError) return thrown
-  // Level wraps the errors of LevelDB. Their text is only in the message of the cause.
+  // The `level` package wraps LevelDB's errors. The original text is only in the message of `cause`.
   const text = `${errorCodeOf(thrown)} ${messageOf(thrown)} ${messageOf((thrown as Error | undefined)?.cause)}`
   const full = /ENOSPC|EDQUOT|EFBIG|No space left|quota exceeded/i.test(text)
   const options = { detail: { path }, cause: thrown }

@@ -176,7 +176,7 @@ export class Store {
 
   /**
    * Stores the number and hash of the audit log's newest line, without flushing. After a power cut, the stored value may lag behind the
-   * log, but is never ahead.
+   * log, but it is never ahead.
    */
   async writeAuditHead({ seq, hash }: AuditHead): Promise<void> {
     await this.#put('values', auditHeadKey, encodeRecord(auditHeadKey, { seq, hash }, new Uint8Array()), false)

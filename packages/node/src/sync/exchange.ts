@@ -57,7 +57,7 @@ async function pullDocuments(init: ExchangeInit, frames: Frames, hello: Hello, p
   const { trust, pulledBytesMax = syncLimits.pulledBytesMax } = init
   let taken = false
   for (let pages = 0; trust.isBehind(hello.heads); pages++) {
-    // Always request at least one page, so that each exchange makes progress.
+    // Always request at least one page of documents, so that each exchange makes progress.
     if (pages >= syncLimits.pagesMax || (pages > 0 && frames.receivedBytes >= pulledBytesMax))
       return { heads: hello.heads, outcome: 'more' }
     await frames.send({ type: 'pull', heads: trust.heads() })
@@ -133,14 +133,14 @@ async function hear(init: ExchangeInit, hello: Hello, peer: string): Promise<voi
     const verdict = await init.announcements.hearFrom(peer, envelope, (hello.ages[i] ?? 0) * 1000)
     if (verdict.verdict === 'reject') throw new PeerLied(`${verdict.code}: ${verdict.detail}`)
   }
-  // Ignore the result. This peer may not know the signing keys yet, so an invalid certificate does not prove that the sender did something
-  // wrong.
+  // Ignore the result. This peer may not know the certificate's signing keys yet, so a failed check does not prove that the sender
+  // misbehaved.
   for (const certificate of hello.certificates) await init.certificates?.offer(certificate)
 }
 
 /**
- * If `peer` is known to be running twice, returns its newest announcement. Sending that back to `peer` lets each copy discover the other
- * (§13).
+ * If two copies of `peer` are known to be running, returns the newest announcement with that id. Sending it to `peer` lets each copy
+ * discover the other (§13).
  */
 function announcedByCopy({ announcements }: ExchangeInit, peer: string): PassedOn {
   const heard = announcements.heardOf(peer)
@@ -156,7 +156,7 @@ function stampsOf({ announcements }: ExchangeInit): readonly Stamp[] {
 
 /**
  * Returns the announcements that the other peer lacks, newest first, up to the message size limit. That peer's own announcement comes
- * first: after a restore from backup, the peer needs it to number its next announcement higher.
+ * first. If the peer was restored from a backup, it needs that announcement to give its next one a higher number.
  */
 function unknownTo({ announcements }: ExchangeInit, known: readonly Stamp[], asking: string): PassedOn {
   const own = announcements.heardOf(asking)

@@ -16,7 +16,10 @@ export class HistoryWatch {
   readonly #init: HistoryWatchInit
   readonly #isPullDue: (peer: string) => boolean
 
-  /** Syncs with any peer whose version history differs from this peer's. Together, both peers' documents prove the fork (R20). */
+  /**
+   * Syncs with any peer whose version history differs from this peer's. The documents of the two peers together prove that a version was
+   * signed twice (a fork, R20).
+   */
   constructor(init: HistoryWatchInit) {
     this.#init = init
     this.#isPullDue = createThrottle<string>({ spanMs, now: init.now })

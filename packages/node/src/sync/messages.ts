@@ -20,7 +20,7 @@ const certificatesMax = 4
 /** The lowest and highest version of the message format that this release supports (§16). */
 const formats = [1, 1] as const
 
-/** Identifies an announcement by its peer and its number. */
+/** Identifies an announcement by its peer, epoch and sequence number. */
 export type Stamp = readonly [peer: string, epoch: number, seq: number]
 
 export interface Hello {

@@ -25,8 +25,8 @@ export interface NeighbourClocksInit {
 export class NeighbourClocks {
   readonly #init: NeighbourClocksInit
   /**
-   * Each peer's wall clock, stored as an offset from the local monotonic clock. Correcting the local wall clock therefore takes effect in
-   * the comparison immediately.
+   * Each peer's wall clock, stored as an offset from the local monotonic clock. If the local wall clock is corrected, the comparison
+   * reflects that immediately.
    */
   readonly #origins = new Map<string, number>()
 
@@ -39,7 +39,7 @@ export class NeighbourClocks {
     this.#origins.delete(peer)
     this.#origins.set(peer, theirMs - this.#init.monoMs())
     if (this.#origins.size <= neighboursMax) return
-    // Evict peers that are not admitted first. Otherwise they could displace all admitted neighbours and hide a wrong local clock.
+    // Evict unadmitted peers first, so that they cannot displace all admitted neighbours and hide a wrong local clock.
     const peers = [...this.#origins.keys()]
     this.#origins.delete(peers.find(each => !this.#init.counts(each)) ?? peers[0] ?? peer)
   }

@@ -10,7 +10,7 @@ export interface ServingInit {
 
 /** An exchange that another peer has started and this peer answers. */
 export interface Served {
-  /** Counts sent bytes. @throws Error if the other peer has received as many bytes as the limit allows */
+  /** Counts sent bytes. @throws Error if the other peer has reached its limit on received bytes */
   sent(bytes: number): void
   end(): void
 }
@@ -22,8 +22,8 @@ interface Slot {
 }
 
 /**
- * Limits incoming sync exchanges, per peer and in total. When all slots are taken, a new exchange evicts the oldest if the oldest has run
- * for several seconds. Slow readers therefore cannot block other peers.
+ * Limits incoming sync exchanges, per peer and in total. When all slots are taken, a new exchange evicts the oldest one, provided that it
+ * has run for several seconds. Slow readers therefore cannot block other peers.
  *
  * Some slots are reserved for outbound connections, because an attacker cannot make this peer dial it.
  */

@@ -127,7 +127,7 @@ export class Sync {
     return Promise.reject(new InstarError('Unreachable', message))
   }
 
-  /** Syncs every two seconds for two minutes, so that processes that share this peer's identity discover each other quickly (§13). */
+  /** Syncs every two seconds for the next two minutes, so that two running copies of this peer discover each other quickly (§13). */
   hurry(): void {
     if (this.#stopped.signal.aborted) return
     this.#hurriesUntilMs = this.#nowMs() + hurryForMs
@@ -147,7 +147,7 @@ export class Sync {
     })
   }
 
-  /** Syncs on every connection to a neighbour, so that two processes sharing that neighbour's identity learn of each other (§13). */
+  /** Syncs on every connection to a neighbour. If two copies of that neighbour are running, they learn of each other this way (§13). */
   #exchangeWithCopies(peer: string): void {
     const limit = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(this.#limits.exchangeMs)])
     const exchange = async (stream: Stream): Promise<void> => {

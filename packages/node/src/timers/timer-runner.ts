@@ -16,7 +16,10 @@ export interface TimerRunnerInit {
   readonly signal: AbortSignal
 }
 
-/** The maximum interval between polls for due timers. Polling detects clock jumps, and timers whose version is being served again. */
+/**
+ * The maximum interval between polls for due timers. Polling notices clock jumps, and timers that can run again because their version is
+ * served again.
+ */
 const pollEveryMs = 1000
 /** The timeout for a command that a timer triggers. It matches the default timeout of client calls. */
 const commandMsMax = 10_000

@@ -31,7 +31,7 @@ interface SigningInit {
   readonly random?: () => number
   readonly keys?: string
   readonly checkEveryMs?: number
-  /** Calls `caughtUp` before `start`, as if the peer had got the newest documents very quickly. */
+  /** If set, `caughtUp` is called before `start`, as if the peer had received the newest documents very quickly. */
   readonly isCaughtUp?: true
   readonly clockDifference?: NonNullable<RenewalInit['clockDifference']>
 }
@@ -138,7 +138,7 @@ test('signs a snapshot and a timestamp at once after a publication without them'
   await clock.pass(day)
   expect(peer.signed).toHaveLength(2)
 
-  // A new halt document needs a new snapshot too. Otherwise the trust documents would not stay fresh.
+  // A new halt document also needs a new snapshot, or peers could no longer confirm that their trust documents are current.
   await peer.trust.submit(await haltOf(network, 2, { expiresMs: clock.wallMs() + 365 * day }), 'an operator')
   expect(peer.trust.freshUntilMs()).toBe(0)
   await clock.pass(1000)

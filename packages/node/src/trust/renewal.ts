@@ -47,8 +47,8 @@ const jitterShare = 0.1
 const checkEveryDefaultMs = 60_000
 const catchUpMs = 60_000
 /**
- * A wall-clock jump of this size means that the clock was changed or the machine slept. Signing pauses for `clockSettleMs` in case the
- * clock is corrected.
+ * A wall-clock jump of this size means that the clock was changed or the machine slept. Signing then pauses for `clockSettleMs`, to give a
+ * wrong clock time to be corrected.
  */
 const clockJumpMs = 10 * 60_000
 const clockSettleMs = 2 * 60_000
@@ -87,8 +87,8 @@ export class Renewal {
   }
 
   /**
-   * Starts the renewal. A peer that was offline first needs the newest documents from its neighbours. So it signs nothing until {@link
-   * caughtUp} is called, or until a minute has passed.
+   * Starts the renewal. It signs nothing until {@link caughtUp} is called or a minute has passed, because a peer that was offline must
+   * first fetch the newest documents.
    */
   start(): void {
     if (!this.#isCaughtUp) this.#waitUntilMonoMs = this.#init.monoMs() + catchUpMs

@@ -21,13 +21,18 @@ export type TrustFact =
       readonly descriptorHash: string
       readonly descriptor: Descriptor
     }
-  /** The time until which the trust documents are fresh, by the wall clock. 0 if they have no valid timestamp. */
+  /** The wall-clock time until which the trust documents count as current. 0 if they have no valid timestamp. */
   | { readonly type: 'freshUntil'; readonly untilMs: number }
   /** There are two signed descriptors for this version, so no peer upgrades to it (R20). */
   | { readonly type: 'forked'; readonly version: number; readonly hashes: readonly [string, string] }
-  /** The holders of the root keys have decided a fork. `keep` is the hash of the valid descriptor, or `none` (§6). */
+  /**
+   * The holders of the root keys have resolved a fork (two descriptors for one version). `keep` is the hash of the valid descriptor, or
+   * `none` (§6).
+   */
   | { readonly type: 'decided'; readonly version: number; readonly keep: string }
-  /** The version is halted. A halt takes effect immediately, even if the trust documents are not fresh (§4). */
+  /**
+   * The version is halted. A halt takes effect immediately, even if no valid timestamp confirms that the trust documents are current (§4).
+   */
   | { readonly type: 'halted'; readonly version: number; readonly unload: boolean; readonly reason: string }
   /**
    * A halt has ended. `order` identifies the document that ended it. The event is repeated after a restart, and `order` lets the core apply
@@ -60,7 +65,7 @@ export class TrustNews {
   }
 
   /**
-   * Reports everything after a restart. Halts and forks come first. Otherwise the peer could start a version before it knows that the
+   * Reports everything after a restart. Halts and forks come first, so that the peer cannot start a version before it learns that the
    * version is halted.
    */
   reportAll(state: TrustState): void {
@@ -117,8 +122,8 @@ export class TrustNews {
   #reportVersions(state: TrustState): void {
     const { run, decisions } = state.named
     const firstChanged = this.#reported.findIndex(({ chainId }, i) => run[i]?.chainId !== chainId)
-    // After a key rotation, versions can temporarily drop out of the trusted list. They stay marked as reported, because they may return.
-    // Versions on the losing side of a fork never return.
+    // After a key rotation, versions can temporarily drop out of the trusted list. Keep them marked as reported, because they may return.
+    // Only versions that a fork decision has rejected never return.
     if (firstChanged >= 0 && (run[firstChanged] !== undefined || decisions.has(firstChanged + 1)))
       this.#reported = this.#reported.slice(0, firstChanged)
     for (const named of run.slice(this.#reported.length)) {
@@ -128,7 +133,7 @@ export class TrustNews {
       const flaw = parsed.verdict === 'accept' ? this.#flawOf(parsed.value, named) : parsed.detail
       if (parsed.verdict !== 'accept' || flaw !== undefined) {
         // The authors signed a descriptor that this release cannot use. The peer does not upgrade to this version, and logs the error after
-        // every change.
+        // every change to the trust documents.
         this.#init.log.error({ version: named.version, flaw }, 'a signed descriptor cannot be used')
         return
       }
@@ -159,8 +164,8 @@ export class TrustNews {
 }
 
 /**
- * Returns a stable id for the lifting of a halt. It is the time of the signed order, or else the versions of the documents that invalidated
- * the halt.
+ * Returns a stable id for the end of a halt. The id is the time of the signed `resume` order. Without such an order, it is the version
+ * numbers of the documents that invalidated the halt.
  */
 function endOfHalt(state: TrustState, version: number): string {
   const { roots, targets, halt } = state

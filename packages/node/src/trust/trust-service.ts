@@ -91,8 +91,8 @@ export class TrustService {
   }
 
   /**
-   * Returns the stored descriptors that are not part of the network's history. A peer on the losing side of a fork may still run such a
-   * version (§6).
+   * Returns the stored descriptors that are not part of the network's history. A peer that followed the rejected side of a fork may still
+   * run such a version (§6).
    */
   otherDescriptors(): readonly Descriptor[] {
     const { named, descriptors } = this.#trusted
@@ -128,8 +128,8 @@ export class TrustService {
   }
 
   /**
-   * Refuses to start if the stored trust documents have been rolled back (R19), which can happen when a damaged LevelDB silently loses
-   * records. Compares their sequence number (`set`) with the highest number in the audit log.
+   * Refuses to start if the stored trust documents are older than ones that this peer had before (R19). That can happen when a damaged
+   * LevelDB silently loses records. Compares the documents' sequence number (`set`) with the highest number in the audit log.
    */
   #assertNewest(set: number): void {
     const { setAtStart } = this.#init.audit

@@ -86,7 +86,7 @@ test('a head that depends on newer trust documents makes a peer fetch them, and 
   const old = await startPeer({ network, documents })
   const ahead = await startPeer({ network, bootstrap: [old.address] })
   await until(() => ahead.heads.followers().length === 1 && ahead.versions().length === 1, 'they follow each other')
-  // The outdated peer lacks the documents needed to verify this message, so it ignores the message and must fetch those documents.
+  // The outdated peer cannot verify this message yet. It must ignore the message and fetch the missing documents.
   for (let i = 0; i < 3; i++) {
     for (const document of await next()) await ahead.trust.submit(document, 'the operator')
     for (const document of await refresh()) await ahead.trust.submit(document, 'the operator')
@@ -153,7 +153,7 @@ test('a flood of announcements leaves room for an honest one', async () => {
   }
   friend.announcements.announce(contentAt(1, { groups: ['honest'] }))
   await until(() => victim.statements.get(friend.id)?.groups[0] === 'honest', 'the honest statement is heard')
-  // A peer accepts only a limited number of announcements about one peer per minute, whichever neighbour sends them (§13).
+  // A peer accepts only a limited number of announcements per minute from any one peer, whichever neighbour relays them (§13).
   await until(() => (victim.statements.get(peer)?.seq ?? 0) > 0, 'some of the flood is heard, too')
   expect(victim.statements.get(peer)!.seq).toBeLessThanOrEqual(31)
 })

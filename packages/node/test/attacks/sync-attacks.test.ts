@@ -33,8 +33,8 @@ function helloOf(network: string, victim: TestPeer): Hello {
 }
 
 /**
- * Lets the attacker answer exchanges: with `hello` as the first message, and with `onPull` for each request for documents. Returns a
- * function that counts these requests.
+ * Makes the attacker answer sync exchanges. It sends `hello` as its first message, and answers each request for documents with `onPull`.
+ * Returns a function that counts these requests.
  */
 async function serveSync(attacker: Node, hello: Hello, onPull: (frames: ReturnType<typeof lpStream>) => Promise<void>) {
   let pulls = 0
@@ -55,7 +55,7 @@ async function serveSync(attacker: Node, hello: Hello, onPull: (frames: ReturnTy
   return () => pulls
 }
 
-/** Sends a first message with false claims to the victim. Does nothing if the victim has closed the connection. */
+/** Starts a sync with the victim, and sends a hello that makes false claims. Does nothing if the victim has closed the connection. */
 async function claim(attacker: Node, hello: Hello): Promise<void> {
   try {
     const [connection] = attacker.getConnections()

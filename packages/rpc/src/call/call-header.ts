@@ -26,7 +26,9 @@ export interface CallHeader {
   readonly doneBelow: number
   /** Whether an earlier attempt of this request may have run (§12). Set only if the call has a session. */
   readonly isRepeat?: boolean | undefined
-  /** The time left until the caller's deadline, at least 1. Each peer that forwards the call subtracts the time that it used (§12). */
+  /**
+   * The milliseconds left until the caller's deadline, at least 1. Each peer that forwards the call subtracts the time that it used (§12).
+   */
   readonly remainingMs: number
   /** The version in which the called contract last changed (§6). Set only in calls from a peer process to its host process. */
   readonly revision?: number

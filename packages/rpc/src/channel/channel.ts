@@ -228,7 +228,7 @@ export class Channel {
   /** Pauses reading when unsent answers or the arguments of running calls exceed their byte limits. Resumes at half of each limit. */
   #adjustReading(): void {
     this.#share?.holds(this.#outbox.bytes + this.#incoming.bytes + this.#decoder.buffered)
-    // The quota check in `holds` may have ended this channel.
+    // Check again, because `holds` ends this channel if its caller is over the quota.
     if (this.#end !== undefined) return
     const { queuedBytesMax, servingBytesMax } = this.#limits
     const part = this.#paused ? 0.5 : 1

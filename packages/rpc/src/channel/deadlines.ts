@@ -1,6 +1,6 @@
 /**
- * Watches the deadlines of all entries of a map with a single timer. The timer is set to the earliest deadline, and the map is searched
- * only when it fires. One timer per call would be wasteful, because most calls are answered long before their deadline.
+ * Tracks the deadlines of all entries of a map with a single timer. The timer is set to the earliest deadline, and the map is searched only
+ * when the timer fires. One timer per call would be wasteful, because most calls are answered long before their deadline.
  */
 export class Deadlines<T extends { readonly deadline: number }> {
   readonly #entries: Iterable<[number, T]>

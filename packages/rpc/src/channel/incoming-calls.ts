@@ -25,7 +25,7 @@ export class IncomingCalls {
   readonly #init: IncomingCallsInit
   readonly #running = new InFlightMap<number, RunningCall>()
   readonly #deadlines: Deadlines<RunningCall>
-  /** The number of calls whose caller no longer waits, but whose handler still runs. They count towards `servingMax`. */
+  /** The number of calls whose caller has given up, but whose handler is still running. They count towards `servingMax`. */
   #abandoned = 0
   #bytes = 0
   #refusal: string | undefined

@@ -11,8 +11,8 @@ interface InnerStream extends Stream {
 }
 
 /**
- * Limits the bytes that the other end can send on a stream that has no protocol yet, or that uses one of libp2p's own small protocols.
- * libp2p buffers up to 4 MiB for each such stream. Over many connections, this could exhaust the memory.
+ * Limits the bytes that the other end can send on a stream that has no protocol yet or uses one of libp2p's built-in protocols. libp2p
+ * buffers up to 4 MiB for each such stream, which could exhaust the memory over many connections.
  *
  * The function wraps `onRemoteStream` and `onData`, which are not part of libp2p's public interface. If an update of libp2p removes them,
  * the limit is not applied and a test fails.

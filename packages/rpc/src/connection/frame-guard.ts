@@ -4,9 +4,10 @@ import { connectionLimits } from './limits.js'
 import { createRate } from './rate.js'
 
 /**
- * Ends a connection that sends abusive Yamux frames: frames longer than the window, or too many new streams or pings per second. Yamux has no
- * such limits. It buffers a frame of any length up to 4 GiB before it checks the window, and it queues pongs without limit for a peer that does not
- * read them.
+ * Ends a connection that sends abusive Yamux frames: frames longer than the window, or too many new streams or pings per second.
+ *
+ * Yamux has no such limits. It buffers a frame of up to 4 GiB before it checks the window. It also queues any number of pongs for a peer
+ * that does not read them.
  *
  * Call this before the muxer is created, because the guard must see each message first.
  */

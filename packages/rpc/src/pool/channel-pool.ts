@@ -67,7 +67,7 @@ export class ChannelPool {
     await Promise.all(all.map(greeted => greeted.channel.close()))
   }
 
-  /** Opens a channel on behalf of all waiting callers, so no single caller's abort signal may cancel the attempt. */
+  /** Opens a channel on behalf of all waiting callers. No single caller's abort signal may cancel the attempt. */
   async #open(peer: string): Promise<Greeted> {
     try {
       const greeted = await inTime(

@@ -9,8 +9,8 @@ export class CallerSessions {
   readonly #sessions = new Map<string, Session>()
 
   /**
-   * Returns the session for a call. All commands to one peer share a session, regardless of version. Flows and calls of unknown kind get
-   * their own session, because they may run long and would stall the shared session.
+   * Returns the session for a call. All commands to one peer share a session, regardless of version. Flows (methods with several steps) and
+   * calls of unknown kind get their own session, because a long call would stall the shared session.
    *
    * @param kind the kind of method, if known
    */

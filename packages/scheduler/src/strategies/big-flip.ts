@@ -2,7 +2,7 @@ import { go, wait } from '../decision.js'
 import type { ScheduleFunction } from '../facts.js'
 import { nameSome } from '../words.js'
 
-/** The share of peers that may be unready without delaying the simultaneous upgrade. Some peers are always joining or being repaired. */
+/** The share of peers that need not be ready for the simultaneous upgrade to begin. Some peers are always joining or being repaired. */
 const behindShare = 0.05
 
 /** All peers upgrade together, once the given time has come and they are ready. Use this if two versions cannot run side by side. */

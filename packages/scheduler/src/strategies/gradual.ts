@@ -7,8 +7,8 @@ const falseShare = 0.05
 const overShare = 0.95
 
 /**
- * Spreads the upgrades evenly over `overMs`, in roll-out order. Each peer measures its delay from the moment it became ready. A late peer,
- * such as a newcomer, upgrades as soon as the roll-out has reached its position in the order.
+ * Spreads the upgrades evenly over `overMs`, in roll-out order. Each peer measures its delay from the moment it became ready. A peer that
+ * became ready late, such as a new peer, upgrades as soon as the roll-out has reached its position.
  */
 export function gradual({ overMs }: { readonly overMs: number }): ScheduleFunction {
   return ({ self, peers, now }) => {

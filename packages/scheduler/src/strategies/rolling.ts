@@ -52,7 +52,7 @@ export function rolling({
     const away = upgrading.length - inTime.length < stuckShare * count ? inTime : upgrading
     const taken = away.length + before.length
     if (taken < maxUnavailable) return go(`rolling: ${taken} of ${maxUnavailable} places are taken`)
-    // Wait only for the peers that may start now. Peers further back in the queue cannot start yet, so their timeout must not run.
+    // List only the peers that may start now as awaited. Peers further back in the queue cannot start yet, so they must not be timed out.
     const next = inOrderOfTurns(before, facts).slice(0, Math.max(0, maxUnavailable - away.length))
     const [named, words] = away.length > 0 ? [away, 'upgrading now'] : [before, 'before this peer']
     return wait(`rolling: ${maxUnavailable} at a time; ${words}: ${namePeers(named.map(each => each.peer))}`, {

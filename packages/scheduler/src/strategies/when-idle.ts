@@ -4,7 +4,7 @@ import type { ScheduleFunction } from '../facts.js'
 /** Re-evaluate every ten seconds, which is how often the peer measures its load. */
 const lookAgainMs = 10_000
 
-/** Upgrades while this peer gets at most this many calls in each second. */
+/** Upgrades only while this peer receives at most the given number of calls per second. */
 export function whenIdle({ callsPerSecond }: { readonly callsPerSecond: number }): ScheduleFunction {
   return ({ self }) =>
     self.callsPerSecond <= callsPerSecond

@@ -14,7 +14,7 @@ import { flawOf, termsFields, termsOf, type AdmissionTerms } from './terms.js'
 export interface Certificate extends AdmissionTerms {
   readonly network: string
   readonly peer: string
-  /** The serial of the invitation that this certificate was made with. Revoking the invitation revokes the certificate too. */
+  /** The serial number of the invitation that this certificate was created from. Revoking the invitation revokes the certificate too. */
   readonly invitation?: string
 }
 
@@ -78,10 +78,10 @@ function excessOverInvitation(certificate: Certificate, invitation: Invitation):
 }
 
 /**
- * Verifies a certificate. It checks size, structure, signatures and fields, in this order (R19). It does not check whether the certificate
- * has expired or was revoked. Never throws.
- * - `ignore` with `NeedsNewerTrust`: too few of the known admission keys signed it, but this peer may learn about newer keys.
- * - `reject`: it is malformed, belongs to another network, or has a wrong signature. Nothing that this peer learns later can make it valid.
+ * Verifies a certificate's size, structure, signatures and fields, in this order (R19). Does not check whether the certificate has expired
+ * or was revoked. Never throws. A failed check has one of two results:
+ * - `ignore` with `NeedsNewerTrust`: too few of the known admission keys signed the certificate, but this peer may learn about newer keys.
+ * - `reject`: the certificate is malformed, belongs to another network, or has a wrong signature. It can never become valid.
  */
 export function verifyCertificate(trusted: TrustState, bytes: Uint8Array): Verdict<Certificate> {
   const parts = splitCertificate(bytes, trusted.network)

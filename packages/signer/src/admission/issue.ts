@@ -97,7 +97,7 @@ export async function acceptInvitation(
   const signer = bearerOf(bearer)
   if (signer.key.keyId !== parsed.value.key.keyId) throw badInvitation('its private key does not belong to it')
   const base = termsBody('certificate', { network, class: className, groups, nowMs, lifeMs: expiresMs - nowMs })
-  // With clock skew, the invitation may appear to start in the future. The certificate must not start before the invitation.
+  // The certificate must not start before the invitation, which may appear to start in the future because of clock skew.
   const notBefore = toExpires(Math.max(notBeforeMs, Date.parse(base.notBefore)))
   const signed = { ...base, peer, notBefore }
   const signatures = [await signBody(canonicalBytes(signed), signer)]

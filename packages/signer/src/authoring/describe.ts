@@ -37,8 +37,8 @@ function describeFrame(proposal: Proposal, trusted: TrustState): string {
   const role = roleOf(proposal)
   const what = role === 'targets' ? 'targets revision' : role
   const { base } = proposal
-  // Show `none` if the document has no predecessor, in which case `base.hash` is the network id. This test does not work for roots, because
-  // the network id is also the hash of root 1.
+  // Show `none` if the document has no predecessor, in which case `base.hash` is the network id. Roots are exempt, because the network id
+  // is also the hash of root 1.
   const from = role !== 'root' && base.hash === trusted.network ? 'none' : String(base.version)
   const until = textOf(field(proposal.body, 'expires'))
   const before = registerOf(trusted, role)

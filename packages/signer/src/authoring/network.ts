@@ -27,8 +27,8 @@ export interface NetworkInit {
   readonly nowMs: number
   readonly expiry?: Partial<Expiry>
   /**
-   * How many keys of each role must sign. Root and targets default to the lowest threshold that tolerates one dishonest key holder, or to a
-   * simple majority if the role has fewer than four keys. The other roles default to 1.
+   * How many keys of each role must sign. Root and targets default to the lowest threshold that tolerates one dishonest key holder. With
+   * fewer than four keys, they default to a simple majority. The other roles default to 1.
    */
   readonly thresholds?: Partial<Record<MetadataRole, number>>
   /** The admission policy: whether peers need a certificate. The default is `certificate`. */

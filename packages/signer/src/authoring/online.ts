@@ -73,7 +73,7 @@ export async function refreshTimestamp(
  * Returns the numbers of the newest targets, halt and admission documents, for the next snapshot (§5). Returns undefined if this peer lacks
  * any of the three.
  *
- * Halt and admission documents are included even if a key rotation has invalidated them, because TUF clients reject a snapshot that drops a
+ * Halt and admission documents are included even if a key rotation has invalidated them. TUF clients would reject a snapshot that drops a
  * document or lowers its number.
  */
 export function joinOf(trusted: TrustState): SnapshotNumbers | undefined {
@@ -108,8 +108,8 @@ export function assertAuthorized(trusted: TrustState, onlineKeys: OnlineKeys): v
 }
 
 /**
- * Returns the number of the next snapshot or timestamp. After a key rotation, it skips all numbers that the old keys could have signed, so
- * that mirror clients do not mistake the new document for a rollback.
+ * Returns the number of the next snapshot or timestamp. After a key rotation, it skips all numbers that the old keys could have signed. A
+ * lower number would look like a rollback attack to clients of a mirror.
  */
 function numberAfter(trusted: TrustState, role: 'snapshot' | 'timestamp', onlineKeys: OnlineKeys): number {
   const { roots, snapshot, timestamp, timestampAhead } = trusted
@@ -130,7 +130,7 @@ export function nextNumber(after: number, { index = 0, signers = 1 }: Pick<Onlin
   return next + ((((index - next) % signers) + signers) % signers)
 }
 
-/** Returns the number of the root that gave the role its current keys. */
+/** Returns the number of the root document that introduced the role's current keys. */
 function holdersSince(roots: TrustState['roots'], role: 'snapshot' | 'timestamp'): number {
   const holders = roots.map(({ model }) => JSON.stringify(model.roles[role]))
   return holders.findLastIndex((each, i) => each !== holders[i - 1]) + 1

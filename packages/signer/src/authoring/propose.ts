@@ -97,8 +97,8 @@ export function numberOf({ body }: Proposal): number {
 const signaturesBytesMax = 4096
 
 /**
- * Refuses a malformed or oversized document before it is signed. Once it is signed, the signers' ledgers would block a replacement with the
- * same number.
+ * Refuses a malformed or oversized document before it is signed. After signing, it could not be corrected, because a key never signs two
+ * documents with the same number.
  */
 export function assertReadable(role: ProposedRole, body: JsonObject): void {
   if (parseExpires(field(body, 'expires')) === undefined)

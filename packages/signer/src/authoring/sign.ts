@@ -58,7 +58,7 @@ export async function signProposal<P extends Proposal>(
 
 /**
  * Returns two ledger entries for an upgrade: one for the targets document and one for the version. The version needs its own entry, because
- * two descriptors for one version cause a fork even if their targets documents have different numbers.
+ * signing two descriptors for it causes a fork even in targets documents with different numbers.
  */
 function upgradeEntries(
   { change: { descriptor } }: ProposalOf<'upgrade'>,

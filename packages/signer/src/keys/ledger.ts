@@ -105,7 +105,7 @@ export function openLedger(file: string): Ledger {
   }
 }
 
-/** Returns the ledger entries still in force: for each number, the first entry recorded since that number was last discarded. */
+/** Returns the ledger entries that still apply. For each number, this is the first entry recorded since that number was last discarded. */
 function standing(entries: readonly LedgerEntry[]): readonly LedgerEntry[] {
   const found = new Map<string, LedgerEntry>()
   for (const entry of entries) {

@@ -32,8 +32,8 @@ export type SealedKey = z.infer<typeof sealedSchema>
 export type Kdf = SealedKey['kdf']
 
 /**
- * The default scrypt cost: 128 MiB and about half a second per derivation. The owner needs one derivation per command, while an attacker
- * needs one per guess.
+ * The default scrypt cost: 128 MiB and about half a second per key derivation. The key's owner pays this once per command, while an
+ * attacker pays it for every guess.
  */
 const standardLogN = 17
 

@@ -8,8 +8,8 @@ export interface PassphraseQuestion {
 }
 
 /**
- * Provides a passphrase from a person, a file or the environment. If it returns the same wrong passphrase twice in a row, the key stays
- * locked. It can throw if it has no passphrase.
+ * Provides a passphrase from a person, a file or the environment. It can throw if it has none. If it returns the same wrong passphrase
+ * twice in a row, the key stays locked.
  */
 export type PassphraseSource = (question: PassphraseQuestion) => Promise<string>
 
@@ -65,7 +65,7 @@ export function createUnlock(source: PassphraseSource): Unlock {
   }
 }
 
-/** The fallback for a keystore that was opened without a passphrase source. It always throws. */
+/** The default passphrase source, for a keystore that was opened without one. It always throws. */
 export const noPassphrase: PassphraseSource = async ({ file }) => {
   throw new InstarError(
     'KeyLocked',

@@ -12,7 +12,10 @@ const revokedValue = z.strictObject({
 })
 export const exclusionSchema = z.strictObject({
   peer: peerIdText,
-  /** The exclusion applies until the peer's epoch (its start count) exceeds this value. If omitted, the exclusion is permanent. */
+  /**
+   * The peer stays excluded until its epoch (the number of times that it has started) exceeds this value. If omitted, it is excluded for
+   * good.
+   */
   upToEpoch: z.int().min(1).max(epochMax).optional()
 })
 const excludedValue = z.strictObject({
@@ -35,8 +38,9 @@ export const groupConfigurationSchema = z
 /** The signed and numbered list of a group's members (§3). */
 export type GroupConfiguration = Readonly<z.infer<typeof groupConfigurationSchema>>
 /**
- * A peer whose announcements are ignored under any admission policy. Without `upToEpoch`, the peer is revoked. With `upToEpoch`, the peer
- * is declared gone: other peers stop waiting for it, and the exclusion ends when it restarts.
+ * An excluded peer. Other peers ignore its announcements, whatever the admission policy.
+ * - Without `upToEpoch`, the peer is revoked.
+ * - With `upToEpoch`, the peer is declared gone: other peers stop waiting for it until it restarts.
  */
 export type Exclusion = Readonly<z.infer<typeof exclusionSchema>>
 /**

@@ -3,8 +3,8 @@ import { canonicalBytes, field, hashOf, type JsonObject } from './canonical.js'
 import { readTargetEntry, readTargetTable } from './target-entry.js'
 
 /**
- * Reads the values of a halt or admission document, by path. TUF treats each value as a separate file, but Instar also embeds the value in
- * the entry's `custom` field, so no download is needed.
+ * Reads the values of a halt or admission document, by path. In TUF, each value is a separate file. Instar also embeds the value in the
+ * `custom` field of the file's entry, so no download is needed.
  *
  * @throws TypeError if the body is malformed
  */

@@ -66,8 +66,8 @@ export interface Document extends Envelope {
 /** A verified document with its parsed content. */
 export interface Held<Model> extends Document {
   /**
-   * The document as it is stored and sent. It is canonical, and it has only the valid signatures, sorted by key. So two peers that know the
-   * same signatures have the same bytes.
+   * The document as it is stored and sent: in canonical form, with only the valid signatures, sorted by key. Two peers that know the same
+   * signatures therefore have the same bytes.
    */
   readonly bytes: Uint8Array
   readonly hash: string
@@ -122,7 +122,7 @@ export function canonicalise(envelope: Envelope): Verdict<Document> {
 
 /**
  * Reads the role from the signed body. Halt and admission documents share the TUF type `targets`, so their bodies also state the role name.
- * Otherwise a halt document could be passed off as an admission document, because file names are not signed.
+ * The file name cannot be used, because it is not signed: an attacker could rename a halt document to an admission document.
  */
 function readRole(signed: JsonObject): MetadataRole | undefined {
   const type = topLevelRoles.find(each => each === field(signed, '_type'))

@@ -1,8 +1,8 @@
 import type { MetadataRole } from './document.js'
 
 /**
- * How much each role's limit on document numbers rises per step; see {@link numberLimit}. Snapshots and timestamps need larger steps,
- * because they are signed often and by several signers.
+ * How much the limit on each role's document numbers rises with each new root or targets document; see {@link numberLimit}. Snapshots and
+ * timestamps need more numbers, because they are signed often and by several signers.
  */
 const numbersPerDelegator: Readonly<Record<MetadataRole, number>> = {
   // Root numbers need no limit, because they must be consecutive.

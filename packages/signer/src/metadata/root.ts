@@ -7,14 +7,14 @@ import { readKeyTable, readRoleKeys, type Delegator, type RoleKeys } from './rol
 
 export interface RootMetadata extends Delegator {
   readonly roles: Readonly<Record<TopLevelRole, RoleKeys>>
-  /** How the root key holders have resolved each forked version, by version number (§6). */
+  /** The root key holders' decision for each forked version (one with two signed descriptors), by version number (§6). */
   readonly decisions: ReadonlyMap<number, Decision>
 }
 
-/** The root's decision on a forked version: the sha-256 of the winning descriptor, or `none`. */
+/** The root key holders' decision between a version's conflicting descriptors: the sha-256 of the winner, or `none`. */
 export type Decision = string
 
-/** The {@link Decision} that rejects all known descriptors of a forked version. */
+/** The {@link Decision} that rejects all of a version's known conflicting descriptors. */
 export const keepNone = 'none'
 
 /** Reads the content of a root document. @throws TypeError if the body is not root metadata */

@@ -29,7 +29,10 @@ export function verifyThreshold(
   return verified.length < threshold ? tooFew(document, verified.length, threshold) : accept(verified)
 }
 
-/** Returns the unverified signatures whose key ids belong to the role. If too few match, the expensive verification can be skipped. */
+/**
+ * Returns the signatures whose key ids belong to the role, without verifying them. If there are too few, the caller can skip the expensive
+ * verification.
+ */
 export function claimedSignatures(
   envelope: Envelope,
   role: MetadataRole,

@@ -36,8 +36,8 @@ function isHarmedByTwoBodies(role: MetadataRole): boolean {
 const keysMin = 4
 
 /**
- * Returns the lowest root or targets threshold that tolerates one dishonest key holder. That takes at least four keys, so a smaller key
- * count is raised to four.
+ * Returns the lowest root or targets threshold that tolerates one dishonest key holder. Fewer than four keys cannot tolerate one, so the
+ * result assumes at least four keys.
  */
 export function soundQuorum(keys: number): Quorum {
   const enough = Math.max(keys, keysMin)

@@ -117,7 +117,7 @@ export class RepositoryClient {
   }
 
   /**
-   * Returns the metadata of all roles to which the top-level targets delegate, in their order.
+   * Returns the metadata of every role that the top-level targets document delegates to, in the listed order.
    *
    * @throws InstarError MirrorRefused
    */
@@ -216,7 +216,7 @@ export class RepositoryClient {
     return next
   }
 
-  /** Loads the metadata of the top-level targets, or of a role that they delegate to (TUF 5.6). */
+  /** Loads the top-level targets document, or the document of a delegated role (TUF 5.6). */
   async #loadTargets(
     root: TrustedRoot,
     snapshot: TrustedSnapshot,

@@ -45,8 +45,8 @@ export function readRoleKeys(name: string, role: JsonObject): RoleKeys {
 }
 
 /**
- * Whether enough distinct keys of the role have signed a repository document. Invalid signatures are ignored. In contrast, a document from
- * a peer is rejected for an invalid signature, because the sender should have verified the document.
+ * Whether enough distinct keys of the role have signed a repository document. Invalid signatures are ignored. Peers are stricter with each
+ * other: they reject a document with an invalid signature, because the sender should have verified it.
  */
 export function meetsThreshold(
   document: RepositoryDocument,

@@ -59,7 +59,8 @@ function flawOf(state: TrustState, nowMs: number): string | undefined {
   if (fork !== undefined) {
     return `version ${fork.version} is forked, and the root has to decide first (instar network resolve ${fork.version})`
   }
-  // Standard TUF clients do not read the root's fork decisions. Export only if the targets document already lists the winning descriptors.
+  // Standard TUF clients do not read the root's decisions between conflicting descriptors. So export only if the targets document already
+  // lists the winning descriptors.
   for (const [version, { hash }] of targets.model.upgrades) {
     if (state.named.run[version - 1]?.hash !== hash) {
       return `the newest targets name another version ${version} than counts, and have to be signed again (instar network renew --role targets)`

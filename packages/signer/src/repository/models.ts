@@ -7,7 +7,7 @@ import { readFileFacts, readMetaFile, type FileFacts, type MetaFile } from './me
 export interface RootModel {
   readonly keys: RepositoryKeys
   readonly roles: Readonly<Record<TopLevelRole, RoleKeys>>
-  /** Whether file names contain the version or the hash of the file. */
+  /** Whether each file's name includes its version number or its hash. */
   readonly consistentSnapshot: boolean
 }
 
@@ -65,7 +65,7 @@ export interface Delegation extends RoleKeys {
   /** If true and a path matches this role's patterns, later roles are not searched for that path. */
   readonly terminating: boolean
   readonly paths: readonly string[] | undefined
-  /** The role is allowed to sign a path if the sha-256 of the path starts with one of these hexadecimal texts. */
+  /** The role may sign a path if the path's sha-256 starts with one of these hexadecimal prefixes. */
   readonly pathHashPrefixes: readonly string[] | undefined
 }
 

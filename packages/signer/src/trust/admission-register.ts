@@ -7,7 +7,8 @@ type Admission = Held<AdmissionMetadata>
 export interface AdmissionRegister {
   readonly admission: Admission | undefined
   /**
-   * Evidence of a mistake or attack: a different admission document with the same number as the active document. Holds at most one entry.
+   * An admission document that conflicts with the active one: same number, different content. It is kept as evidence of a mistake or an
+   * attack. The list has at most one entry.
    */
   readonly admissionEvidence: readonly Admission[]
   /** The newest admission document, if a key rotation invalidated it and no replacement has been signed. Otherwise empty. */

@@ -10,14 +10,17 @@ const emptyAdmission: AdmissionMetadata = Object.freeze({
 })
 
 /**
- * Returns the current admission rules (§5). Without a valid admission document, peers need a certificate, so an attacker cannot open the
- * network by withholding the document. Revocations stay in force even if a key rotation has invalidated their document.
+ * Returns the current admission rules (§5). If there is no valid admission document, peers need a certificate. An attacker therefore cannot
+ * open the network by withholding the document. Revocations stay in force even if a key rotation has invalidated their document.
  */
 export function admissionOf(state: TrustState): AdmissionMetadata {
   return state.admission?.model ?? { ...latestAdmission(state), policy: 'certificate' }
 }
 
-/** Returns the content of the newest admission document as the basis for its successor, even if a key rotation invalidated it. */
+/**
+ * Returns the content of the newest admission document, even if a key rotation invalidated it. The next admission document builds on this
+ * content.
+ */
 export function latestAdmission({ admission, lapsed }: TrustState): AdmissionMetadata {
   return (admission ?? lapsed.admissions[0])?.model ?? emptyAdmission
 }

@@ -38,8 +38,8 @@ export function documentsOf(state: TrustState): readonly TrustedDocument[] {
 }
 
 /**
- * Sorts the targets documents for storage, so that a restart does not switch the peer to the other side of a fork. A peer follows the
- * descriptor that it sees first, so the documents for its current side come first.
+ * Sorts the targets documents for storage. If a version has two conflicting descriptors, a peer follows the one that it sees first. So the
+ * documents that list the peer's current descriptor come first, and a restart does not change its choice.
  */
 function revisionsInOrder({ targets, targetsEvidence, named }: TrustState): readonly Held<TargetsMetadata>[] {
   if (targets === undefined) return []
@@ -62,7 +62,7 @@ export function restoreTrust(network: string, documents: Iterable<Uint8Array>): 
   let state = emptyTrust(network)
   const refused: Uint8Array[] = []
   for (const document of documents) {
-    // `Infinity` turns off the check against the clock. The document passed this check when it arrived.
+    // A current time of `Infinity` turns off the check against the clock. The document already passed that check when it arrived.
     const result = trust(state, document, Infinity)
     state = result.state
     if (result.verdict.verdict === 'accept') continue

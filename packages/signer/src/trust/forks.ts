@@ -16,7 +16,7 @@ export interface ForkSide {
   readonly signedBy: readonly string[]
 }
 
-/** Returns the forked versions that the root has not decided yet, in ascending order. */
+/** Returns, in ascending order, the versions with two conflicting descriptors between which the root key holders have not decided yet. */
 export function forksOf(state: TrustState): readonly ForkEvidence[] {
   return state.named.forks.map(({ version, hashes }) => ({
     version,
@@ -30,7 +30,9 @@ function sideOf({ targets, targetsEvidence }: TrustState, version: number, hash:
   return { hash, revision: revision?.version ?? 0, signedBy: revision?.signatures.map(each => each.keyId) ?? [] }
 }
 
-/** Returns the newest root's fork decisions, by version. A decision is the hash of the winning descriptor, or `none` (§6). */
+/**
+ * Returns the newest root's decisions between conflicting descriptors, by version. A decision is the hash of the winner, or `none` (§6).
+ */
 export function decisionsOf({ named }: TrustState): ReadonlyMap<number, Decision> {
   return named.decisions
 }

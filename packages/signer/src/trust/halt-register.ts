@@ -6,7 +6,7 @@ type Halts = Held<HaltMetadata>
 
 /** The newest halt document, and older halt documents whose halt or resume orders still apply. */
 export interface HaltRegister {
-  /** The newest halt document, or undefined if a key rotation invalidated it. There is no fallback to an older document (R19). */
+  /** The newest halt document, or undefined if a key rotation invalidated it. An older document never takes its place (R19). */
   readonly halt: Halts | undefined
   readonly haltEvidence: readonly Halts[]
   /** Halt documents that a key rotation invalidated. The peer keeps the newest, plus any that contain a halt still in force (P1). */
@@ -46,9 +46,9 @@ export interface EffectiveOrder {
 
 /**
  * Finds the halt or resume order in force for each version. The newest document that mentions the version wins. In a tie, `halt` beats
- * `resume`, because only a mistaken halt can be undone.
+ * `resume`, because a mistaken halt can be undone and a mistaken resume cannot.
  *
- * Versions are identified by number and chain id, because a fork can produce two versions with the same number.
+ * A version is identified by its number and the hash of its history, because authors may have signed two versions with the same number.
  */
 export function effectiveOrders(documents: readonly Halts[]): ReadonlyMap<string, EffectiveOrder> {
   const orders = new Map<string, EffectiveOrder>()

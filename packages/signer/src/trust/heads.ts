@@ -57,8 +57,8 @@ export function headsOf(state: TrustState): Heads {
 }
 
 /**
- * Computes a single hash over all conflicting documents kept as evidence, so that the summary stays below 1 KiB. If two peers' hashes
- * differ, the peers exchange all of these few documents.
+ * Computes one hash over all conflicting documents that are kept as evidence. A single hash keeps the trust summary below 1 KiB. If two
+ * peers' hashes differ, the peers exchange all of these few documents.
  */
 function evidenceHead(state: TrustState): Pick<Heads, 'evidence'> {
   const hashes = evidenceToShare(state).map(each => each.bodyHash)
@@ -66,8 +66,8 @@ function evidenceHead(state: TrustState): Pick<Heads, 'evidence'> {
 }
 
 /**
- * Returns the conflicting documents to share with other peers as evidence. Empty if this peer has no targets document, which receivers need
- * to verify them.
+ * Returns the conflicting documents to share with other peers as evidence. Empty if this peer has no targets document, because receivers
+ * need that document to verify the evidence.
  */
 function evidenceToShare(state: TrustState): readonly Held<unknown>[] {
   return state.targets === undefined ? [] : evidenceOf(state)
@@ -93,8 +93,8 @@ export function parseHeads(value: unknown): Verdict<Heads> {
 export function documentsAhead(state: TrustState, heads: Heads, nowMs: number): readonly Uint8Array[] {
   if (heads.network !== state.network) return []
   const ahead: Held<unknown>[] = state.roots.slice(heads.root?.version ?? 0)
-  // A new root or targets document may rotate keys, which would invalidate the receiver's other documents. In that case send ours as
-  // replacements, even if their numbers are lower.
+  // A new root or targets document may rotate keys, and so invalidate the receiver's other documents. Send this peer's documents along to
+  // replace them, even if their numbers are lower.
   const rotates = ahead.length > 0
   let delegatorChanges = rotates
   for (const role of registerRoles) {
@@ -121,7 +121,7 @@ export function documentsAhead(state: TrustState, heads: Heads, nowMs: number): 
 }
 
 /**
- * Whether the other peer needs this document: it is newer than that peer's document, or has the same number but different content.
+ * Whether the other peer needs this document. It does if its own document is older, or has the same number but different content.
  * Exchanging conflicting documents lets all peers pick the same winner or keep both as evidence.
  */
 function isAhead(document: Document, known: Head | undefined): boolean {
@@ -129,12 +129,12 @@ function isAhead(document: Document, known: Head | undefined): boolean {
   return document.version === known.version && document.bodyHash !== known.hash
 }
 
-/** Returns `freshUntilMs`, or 0 if it is too far in the future to come from a valid timestamp. */
+/** Returns the expiry time that a peer reports (`freshUntilMs`), or 0 if no valid timestamp could expire that late. */
 function credible(freshUntilMs: number, nowMs: number): number {
   return freshUntilMs > latestExpiryMs('timestamp', nowMs) ? 0 : freshUntilMs
 }
 
-/** Whether the peer that sent this summary has, or may have, documents that this peer lacks. The caller should then fetch them. */
+/** Whether the sender of this summary may have documents that this peer lacks. If so, the caller should fetch them. */
 export function isBehind(state: TrustState, heads: Heads, nowMs: number): boolean {
   if (heads.network !== state.network) return false
   const mine = headsOf(state)

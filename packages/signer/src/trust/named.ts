@@ -8,10 +8,11 @@ import type { Fork, NamedUpgrade, NamedUpgrades, TrustState } from './state.js'
 type Revision = Held<TargetsMetadata>
 
 /**
- * Lists the upgrades in the trusted targets document and in those kept as evidence. A later document cannot remove an upgrade (§6).
+ * Lists the upgrades in the trusted targets document and in the targets documents kept as evidence. A later document cannot remove an
+ * upgrade (§6).
  *
- * If a version is forked (has two descriptors), the list keeps the descriptor that this peer saw first and may already be running. Once the
- * root decides the fork, the list contains the root's choice. If the root rejects both descriptors, the list ends before that version.
+ * If a version has two conflicting descriptors, the list keeps the one that this peer saw first, because the peer may already run it. Once
+ * the root key holders choose a descriptor, the list contains their choice. If they reject both, the list ends before that version.
  */
 export function nameUpgrades(
   network: string,
@@ -38,8 +39,8 @@ export function nameUpgrades(
 }
 
 /**
- * Returns the upgrades from targets documents that a key rotation invalidated, with the newest root's fork decisions applied. These
- * upgrades are not trusted until a new targets document lists them again.
+ * Returns the upgrades from targets documents that a key rotation invalidated. Conflicting descriptors are resolved as the newest root has
+ * decided. These upgrades are not trusted until a new targets document lists them again.
  */
 export function lapsedUpgrades({ network, lapsed, roots }: TrustState): NamedUpgrades {
   const decisions = roots.at(-1)?.model.decisions ?? new Map<number, Decision>()

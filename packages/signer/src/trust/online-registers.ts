@@ -27,8 +27,8 @@ export interface NamedRegisters {
 /**
  * Picks the active snapshot and timestamps (§5).
  *
- * A snapshot is outdated ("dominated") if this peer has a newer document than the snapshot lists. Any up-to-date snapshot replaces it.
- * Until then, the outdated snapshot is kept only so that its number is not reused.
+ * A snapshot is outdated ("dominated") if this peer has a newer document than the snapshot lists. An outdated snapshot is kept only so that
+ * its number is not reused. Any up-to-date snapshot replaces it.
  */
 export function settleOnline(
   registers: NamedRegisters,
@@ -83,7 +83,7 @@ export function namesAll({ model }: Snapshot, registers: NamedRegisters): boolea
 export const registerRoles = ['targets', ...delegatedRoles] as const
 type RegisterRole = (typeof registerRoles)[number]
 
-/** Returns a role's active document. Halt and admission documents are active only if a targets document exists to list their keys. */
+/** Returns a role's active document. The halt and admission roles have none without a targets document, because it lists their keys. */
 export function activeOf(
   registers: NamedRegisters,
   role: RegisterRole

@@ -7,7 +7,9 @@ export interface TrustedUpgrade {
   readonly version: number
   readonly descriptorHash: string
   readonly descriptorBytes: Uint8Array
-  /** Whether two descriptors were signed for this version. Peers that run such a version may continue, but no peer starts it (R20). */
+  /**
+   * Whether two descriptors were signed for this version. If so, peers that already run it may continue, but no other peer starts it (R20).
+   */
   readonly forked: boolean
 }
 
@@ -59,8 +61,8 @@ function isOnline(role: MetadataRole): boolean {
 }
 
 /**
- * Returns when the peer's trust documents expire (§5), in wall-clock milliseconds since 1970. This is their earliest expiry, or 0 if no
- * timestamp covers them. After that time no new upgrade starts, but trusted versions stay trusted.
+ * Returns when the first of the peer's trust documents expires, in wall-clock milliseconds since 1970 (§5). Returns 0 if no timestamp
+ * covers the documents. After that time no new upgrade starts, but trusted versions stay trusted.
  */
 export function freshUntilMs(state: TrustState): number {
   const { roots, targets, snapshot, timestamp, halt, admission } = state

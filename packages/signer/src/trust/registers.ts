@@ -48,8 +48,8 @@ function holds(state: TrustState, { role, bodyHash }: Document): boolean {
 }
 
 /**
- * Lets a valid snapshot or timestamp replace a stored one that exceeds the maximum lifetime. Otherwise the stored document's number or
- * expiry would block all valid successors. A peer may have accepted such a document with a wrong clock or an older Instar release.
+ * Lets a valid snapshot or timestamp replace a stored one whose lifetime exceeds the maximum. A peer may have accepted such a document
+ * while its clock was wrong, or with an older Instar release. Its high number or late expiry would otherwise block all valid successors.
  */
 function insteadOfOverlong(
   state: TrustState,
@@ -72,7 +72,7 @@ function insert(state: TrustState, document: Document, signatures: readonly Sign
   return candidates.verdict === 'accept' ? accept(settle(state, candidates.value)) : candidates
 }
 
-/** Adds a verified document to the candidates from which `settle` chooses. */
+/** Adds a verified document to the candidates from which `settle` chooses the active documents. */
 export function withDocument(
   candidates: Candidates,
   document: Document,

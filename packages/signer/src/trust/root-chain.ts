@@ -28,7 +28,7 @@ export function judgeRoot(state: TrustState, document: Document): Verdict<TrustS
   if (byNew.verdict !== 'accept') return byNew
   const model = readModel(document, readRoot)
   if (model.verdict !== 'accept') return model
-  // Keep the signatures by the old and by the new keys, because peers that receive this copy check both thresholds.
+  // Keep the signatures of both the old and the new root keys. A peer that receives this copy checks the thresholds of both roots.
   const verified = [...new Map([...byOld.value, ...byNew.value].map(each => [each.keyId, each])).values()]
   return accept(rotate(state, hold(document, verified, model.value)))
 }
@@ -49,8 +49,8 @@ function readKeys(document: Document): Verdict<RootMetadata> {
 }
 
 /**
- * Turns `ignore` into `reject` for a root with too few signatures. All authorized keys are already known, so the root can never become
- * valid.
+ * Turns the verdict `ignore` into `reject` for a root with too few signatures. No newer document can authorize more keys for this root, so
+ * it can never become valid.
  */
 function final<T>(verdict: Verdict<T>): Verdict<T> {
   return verdict.verdict === 'ignore' ? reject('ThresholdNotMet', verdict.detail) : verdict

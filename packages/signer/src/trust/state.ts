@@ -17,15 +17,15 @@ export interface TrustState {
   /** The newest targets document that is valid under the newest root. Only a newer targets document can replace it (§5). */
   readonly targets: Held<TargetsMetadata> | undefined
   /**
-   * Valid targets documents that conflict with `targets`, kept as evidence (R20). Each either has the same number as `targets`, or lists a
-   * descriptor that `targets` does not list.
+   * Valid targets documents that conflict with `targets`, kept as evidence (R20). A document conflicts if it has the same number as
+   * `targets`, or lists a descriptor that `targets` does not list.
    */
   readonly targetsEvidence: readonly Held<TargetsMetadata>[]
   /** The newest halt document that is validly signed by the current halt keys. */
   readonly halt: Held<HaltMetadata> | undefined
   /**
-   * Other halt documents worth keeping: they contain a halt or resume order still in force, or conflict with `halt` by having the same
-   * number.
+   * Halt documents other than `halt`. Each contains a halt or resume order that is still in force, or has the same number as `halt` and so
+   * conflicts with it.
    */
   readonly haltEvidence: readonly Held<HaltMetadata>[]
   /** The newest admission document that is validly signed by the current admission keys. */
@@ -48,8 +48,8 @@ export interface TrustState {
 }
 
 /**
- * Lapsed documents have too few valid signatures left after a key rotation. The role's next document builds on the lapsed document, and
- * there is no fallback to an older document (R19).
+ * Lapsed documents, which have too few valid signatures left after a key rotation. The role's next document builds on the lapsed one. An
+ * older document never takes its place (R19).
  *
  * Until the next document is signed:
  * - Halts in a lapsed document stay in force (P1).
@@ -74,12 +74,12 @@ export interface HeldDescriptor {
 
 export interface NamedUpgrades {
   /**
-   * All versions from 1 up to the first gap. The length of this list is the network's version (§6). For a forked version, the list has the
-   * descriptor that this peer saw first.
+   * All versions from 1 up to the first gap. The length of this list is the network's version (§6). If a version has two conflicting
+   * descriptors, the list has the one that this peer saw first.
    */
   readonly run: readonly NamedUpgrade[]
   readonly forks: readonly Fork[]
-  /** The newest root's fork decisions, which are already applied to `run` and `forks`. */
+  /** The newest root's decisions between conflicting descriptors. They are already applied to `run` and `forks`. */
   readonly decisions: ReadonlyMap<number, Decision>
 }
 
@@ -109,7 +109,7 @@ export type TrustFact =
   | { readonly fact: 'freshUntil'; readonly untilMs: number }
   | { readonly fact: 'forked'; readonly version: number; readonly hashes: readonly [string, string] }
   | { readonly fact: 'rootRotated'; readonly version: number }
-  /** The root key holders have resolved a fork. `keep` is the hash of the winning descriptor, or `none` (§6). */
+  /** The root key holders have decided between a version's conflicting descriptors. `keep` is the hash of the winner, or `none` (§6). */
   | { readonly fact: 'decided'; readonly version: number; readonly keep: Decision }
   /** A version was halted. The halt takes effect immediately, even if the trust documents have expired (§4). */
   | { readonly fact: 'halted'; readonly version: number; readonly unload: boolean; readonly reason: string }

@@ -12,15 +12,18 @@ export interface TargetsRegister {
   readonly lapsedTargets: readonly Revision[]
 }
 
-/** Maximum number of targets documents kept as evidence. A few are enough to prove a fork or a dropped entry. */
+/**
+ * The maximum number of targets documents kept as evidence. A few are enough to prove that descriptors conflict or that an upgrade was
+ * dropped.
+ */
 const evidenceMax = 8
 
 /**
  * Picks the active targets document (§5), regardless of arrival order. The highest number wins. If a key rotation invalidated the winner,
  * no targets document is active.
  *
- * A losing document is kept as evidence if it has the winner's number, or lists an upgrade that the winner lacks (R20). If there are too
- * many, documents that list the winning side of a resolved fork have priority.
+ * A losing document is kept as evidence if it has the winner's number, or lists an upgrade that the winner lacks (R20). If there is too
+ * much evidence, documents have priority if they list a descriptor that the root key holders chose.
  */
 export function settleTargets(
   verified: readonly Revision[],
@@ -59,8 +62,8 @@ function rank(
 }
 
 /**
- * Finds upgrades that other targets documents list, but `winner` omits or lists differently. Returns one descriptor hash per version, with
- * the newest document that lists it. Winners of resolved forks come first, then the rest by version.
+ * Finds upgrades that other targets documents list, but that `winner` omits or lists differently. Returns one descriptor hash per version,
+ * with the newest document that lists it. Descriptors that the root key holders chose come first. The rest are sorted by version.
  */
 function contradictions(
   winner: Revision,
@@ -74,8 +77,8 @@ function contradictions(
       if (named?.hash === hash && named.byteLength === byteLength) continue
       const isKept = decisions.get(version) === hash
       const known = found.get(version)
-      // Prefer the descriptor that won the root's fork decision, then the lowest hash. On a tie, keep the earlier entry, which comes from
-      // the newer document.
+      // Prefer the descriptor that the root key holders chose, then the lowest hash. On a tie, keep the earlier entry, which comes from the
+      // newer document.
       const better = known === undefined ? 1 : Number(isKept) - Number(known.isKept) || compareHashes(hash, known.hash)
       if (better > 0) found.set(version, { hash, revision, isKept })
     }

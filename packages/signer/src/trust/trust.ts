@@ -13,7 +13,7 @@ import type { DocumentInfo, TrustFact, TrustState } from './state.js'
 export interface TrustResult {
   readonly verdict: Verdict<DocumentInfo>
   readonly state: TrustState
-  /** Changes that the peer has to act on, forks first. */
+  /** Changes that the peer has to act on. Forks (conflicting descriptors) come first. */
   readonly facts: readonly TrustFact[]
 }
 
@@ -59,7 +59,10 @@ function judge(state: TrustState, bytes: Uint8Array, nowMs: number): Verdict<Jud
   return accept({ info: infoOf(next.value, document.value, nowMs), next: next.value })
 }
 
-/** Whether this peer has the document already. Gossip delivers each document several times, and this check costs only one hash. */
+/**
+ * Whether this peer already has the document. Gossip delivers each document several times, so this check is cheap: it computes only one
+ * hash.
+ */
 function isHeld(state: TrustState, bytes: Uint8Array): boolean {
   if (bytes.byteLength > documentBytesMax.targets) return false
   const hash = hashOf(bytes)

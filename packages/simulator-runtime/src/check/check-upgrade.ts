@@ -13,16 +13,22 @@ import { WorkerExaminer, describeModules } from './workers/worker-examiner.js'
 
 /** Limits on the work of a check. A history is a generated sequence of calls and events, such as upgrades. */
 export interface CheckBudget {
-  /** The largest number of histories. Default: 400. */
+  /** The maximum number of histories (generated tests). Default: 400. */
   readonly histories?: number
-  /** After this many milliseconds, no new history begins. Default: 60,000. */
+  /** After this many milliseconds, the check starts no further generated test. Default: 60,000. */
   readonly timeMs?: number
 }
 
 const defaultBudget = { histories: 400, timeMs: 60_000 } as const
-/** How many generated tests check only the specification, without the upgrade's code. They are fast, and this many find most mistakes. */
+/**
+ * The number of generated tests that check only the specification, without the upgrade's code. These tests are fast, and 80 of them find
+ * most mistakes.
+ */
 const rehearsals = 80
-/** The maximum share of the time budget for checking the specification, so that a slow machine still has time to check the real code. */
+/**
+ * The largest share of the time budget that goes to checking the specification. The limit leaves a slow machine time to check the real
+ * code.
+ */
 const rehearsalTimeShare = 0.2
 
 /** The input of a check. */
@@ -40,13 +46,13 @@ export interface CheckUpgradeInit {
   /** Argument generators, by method. They override the generators in the specifications. */
   readonly arguments?: ArgumentsByMethod
   readonly budget?: CheckBudget
-  /** The same seed generates the same histories. Default: random. */
+  /** The same seed generates the same tests. Default: random. */
   readonly seed?: number
   /** Reruns a single generated test. Pass the `path` of the failure in an earlier report. */
   readonly path?: string
   /** The number of worker processes that check built modules. Default: the number of cores. */
   readonly workers?: number
-  /** Called after each history. */
+  /** Called after each generated test. */
   readonly onProgress?: (progress: CheckCounts) => void
   readonly signal?: AbortSignal
 }
@@ -148,8 +154,8 @@ interface Failed {
 }
 
 /**
- * Runs the generated tests in several processes. If several tests fail, returns the one with the lowest number. So the result does not
- * depend on the speed of the processes.
+ * Runs the generated tests in several processes. If several tests fail, returns the one with the lowest number, so that the result does not
+ * depend on which process is faster.
  */
 async function examineAll(
   init: CheckUpgradeInit,

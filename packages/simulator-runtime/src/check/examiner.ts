@@ -15,8 +15,8 @@ import type { CheckFailure } from './report.js'
 import type { Lineage } from './versions.js'
 
 /**
- * One history to check, which is a generated sequence of calls and events. A `rehearsal` does not run the real upgrade, and checks only the
- * specification.
+ * One history (a generated sequence of calls and events) to check. A `rehearsal` checks only the specification, without running the real
+ * upgrade.
  */
 export interface Unit {
   readonly kind: 'rehearsal' | 'history'
@@ -31,7 +31,7 @@ export interface Examined {
   readonly failure: CheckFailure | undefined
 }
 
-/** Checks histories, in this process or in another one. */
+/** Runs generated tests, in this process or in another one. */
 export interface Examiner {
   examine(unit: Unit): Promise<Examined>
   /**
@@ -58,7 +58,7 @@ export interface ExaminerInit {
   readonly reload?: () => Promise<Lineage>
   readonly arguments: ArgumentsByMethod
   readonly seed: number
-  /** The folder in which each history creates its state. The state is deleted after the history. */
+  /** The folder in which each generated test creates its state. The state is deleted after the test. */
   readonly folder: string
 }
 
@@ -85,7 +85,10 @@ export class LocalExaminer implements Examiner {
   readonly #samples: EquivalentSource
   #runs = 0
 
-  /** Creates an examiner that works in this process. @throws TypeError that names the methods whose arguments the author has to provide */
+  /**
+   * Creates an examiner that runs generated tests in this process. @throws TypeError that names the methods whose arguments the author has
+   * to provide
+   */
   constructor(init: ExaminerInit) {
     this.#init = init
     const { reference = init.lineage, arguments: given, seed } = init

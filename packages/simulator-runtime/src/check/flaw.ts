@@ -6,12 +6,12 @@
  * - `sequence`: an answer does not match the earlier calls (R7)
  * - `disallow`: a call was refused, although it must be served (R8)
  * - `identity`: an event such as the upgrade changed an answer (R10)
- * - `shadow`: the calls that a shadow returned do not have the same effect as the shadow
+ * - `shadow`: a shadow method (`$m`) returned calls whose effect differs from the change that it made
  * - `simulation`: a simulation object failed and was withdrawn
  * - `transform`: a transform gives different results when it is repeated or interrupted
  * - `retry`: a repeated command ran twice
  * - `interleaving`: a query saw the changes of an unfinished command
- * - `determinism`: the same history gave different answers
+ * - `determinism`: the same generated test gave different answers in two runs
  * - `load`: the code cannot be started
  */
 export type FlawKind =

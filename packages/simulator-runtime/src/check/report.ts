@@ -11,7 +11,7 @@ export interface CheckFailure {
   /** The shortest known sequence of calls and events that shows the mistake, with all states and the first wrong answer. */
   readonly transcript: string
   readonly seed: number
-  /** Together with the seed, this path identifies the history that revealed the mistake. */
+  /** Together with the seed, this path identifies the generated test that revealed the mistake. */
   readonly path: string
 }
 
@@ -25,13 +25,13 @@ export interface CheckCounts {
 
 /** The result of a check. */
 export interface CheckReport extends CheckCounts {
-  /** False if the check found a mistake, or if its budget allowed no history. */
+  /** False if the check found a mistake, or if its budget was too small to run any test. */
   readonly passed: boolean
   readonly failure?: CheckFailure
   readonly seed: number
   /** Versions whose upgrade has no specification. Rules that require a specification were skipped for these versions. */
   readonly unspecified: readonly number[]
-  /** The cases that no history covered. Empty after a failure, because a failure ends the check early. */
+  /** The cases that no generated test covered. Empty after a failure, because a failure ends the check early. */
   readonly gaps: readonly CheckGap[]
   /** The forbidden actions that the modules attempted, such as opening a connection. Each item completes the sentence "it tried to …". */
   readonly attempts: readonly string[]
@@ -59,7 +59,7 @@ function describeResult({ passed, failure, histories, calls, events, seed, unspe
   return `No flaw found in ${amount}.${partly}`
 }
 
-/** Throws if the check has failed, or has run no history. The error contains the whole report. Use it in tests. */
+/** Throws if the check has failed, or has run no generated test. The error contains the whole report. Use this function in tests. */
 export function assertPassed(report: CheckReport): void {
   if (report.passed) return
   throw new Error(`${report.failure === undefined ? '' : 'The upgrade is wrong.\n'}${describeReport(report)}`)

@@ -74,17 +74,18 @@ export interface SpecificationInit<From extends Contract, To extends Contract, O
   /** Returns `true` if an old and a new state value are consistent, or else a description of the problem. Must handle all possible values. */
   readonly invariant: (old: Old, next: New) => true | string
   /**
-   * Converts an old state value into the new version's state value when that version is introduced. It must handle every old value, and its
-   * result must satisfy `invariant`.
+   * Converts an old state value into a new one when a peer starts to serve the new version. It must handle every old value, and its result
+   * must satisfy `invariant`.
    */
   readonly map: (old: Old) => New
   /**
-   * For each command, a function that applies its effect to the other version's state value. It must not throw if the command succeeded.
+   * For each command, a function that applies the command's effect to the other version's state value. The function must not throw if the
+   * command succeeded.
    */
   readonly shadows: {
-    /** How the commands of the old version change the new value. */
+    /** How the old version's commands change the new version's state value. */
     readonly old: SpecifiedShadows<From, Old, New>
-    /** How the commands of the new version change the old value. */
+    /** How the new version's commands change the old version's state value. */
     readonly new: SpecifiedShadows<To, New, Old>
   }
   readonly disallow?: {
@@ -98,8 +99,8 @@ export interface SpecificationInit<From extends Contract, To extends Contract, O
    */
   readonly arguments?: SpecifiedArguments<From, To>
   /**
-   * Excludes calls that are valid but that no real caller makes. Use it to skip unrealistic edge cases, because the validators of a
-   * published version cannot be made stricter.
+   * Excludes calls that are valid but that no real caller makes. Use it to skip unrealistic edge cases. Stricter validators are not an
+   * option, because a published version cannot change.
    */
   readonly assume?: { readonly old?: SpecifiedAssumptions<From>; readonly new?: SpecifiedAssumptions<To> }
 }
@@ -113,7 +114,10 @@ export interface Specification<From extends Contract = Contract, To extends Cont
   readonly init: SpecificationInit<Contract, Contract, unknown, unknown>
 }
 
-/** Defines the default export of an upgrade's specification file. A missing shadow, or a shadow for an unknown command, is a compile error. */
+/**
+ * Defines the default export of an upgrade's specification file. `shadows` must have exactly one function per command, or the file does not
+ * compile.
+ */
 export function defineSpecification<From extends Contract, To extends Contract, Old, New>(
   upgrade: UpgradeDefinition<From, To>,
   init: SpecificationInit<From, To, Old, New>

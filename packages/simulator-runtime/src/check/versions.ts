@@ -12,13 +12,13 @@ import type { Specification } from './specification.js'
  */
 export type Versions = readonly [ClassDefinition, ...Array<UpgradeDefinition | ClassDefinition>]
 
-/** The versions to check. Versions with the same contract have the same revision (§6). */
+/** The versions to check. Versions with the same contract share a revision, which is the version that last changed the contract (§6). */
 export interface Lineage {
   readonly versions: Versions
-  /** The revision of each version. Version 1 has the index 0. */
+  /** For each version, the version that last changed its contract. Index 0 is version 1. */
   readonly revisions: readonly number[]
   readonly classes: ReadonlyMap<number, ClassDefinition>
-  /** The specifications of the upgrades, keyed by the revision that an upgrade leads to. */
+  /** The specifications of the upgrades, keyed by the version that each upgrade leads to. */
   readonly specifications: ReadonlyMap<number, Specification>
   /** Versions that change the contract and whose upgrade has no specification. */
   readonly unspecified: readonly number[]
@@ -95,7 +95,8 @@ export function classOf(lineage: Lineage, revision: number): ClassDefinition {
 }
 
 /**
- * Returns whether `revision` stores a full state of its own while `current` runs. Only the running object and twin simulation objects do.
+ * Returns whether the contract version `revision` has a complete state of its own while `current` runs. Only the running object and the
+ * simulation objects of twin upgrades have one.
  */
 export function hasCompleteState(lineage: Lineage, revision: number, current: number): boolean {
   if (revision === current) return true
@@ -132,7 +133,10 @@ export function reverseOf(definition: ClassDefinition | UpgradeDefinition | unde
   return definition?.instar === 'upgrade' ? definition.reverse : undefined
 }
 
-/** Returns whether a peer can roll back an upgrade without losing data. True for twins and patches (§8). */
+/**
+ * Returns whether a peer can roll back an upgrade without losing data. True for twin upgrades and for patches, which keep the contract
+ * (§8).
+ */
 export function isLossless(definition: ClassDefinition | UpgradeDefinition | undefined): boolean {
   if (definition?.instar === 'upgrade' && definition.map !== undefined) return true
   return isOnSameState(definition) && reverseOf(definition) === undefined

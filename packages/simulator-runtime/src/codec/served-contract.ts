@@ -30,7 +30,7 @@ export interface ServedMethod {
 /** A JSON Schema of draft 2020-12. */
 export type JsonSchema = Readonly<Record<string, unknown>>
 
-/** What a method takes and returns over HTTP. An HTTP caller gets these in the field `schemas` of the contract. */
+/** The schemas of a method's input and output over HTTP. An HTTP caller gets them in the field `schemas` of the contract. */
 export type MethodSchemas = Readonly<Partial<Record<'query' | 'body' | 'result', JsonSchema>>>
 
 const roles: readonly unknown[] = ['object', 'past', 'future'] satisfies Array<ServedContract['role']>

@@ -11,8 +11,8 @@ import { devNull } from 'node:os'
 export function hideDescriptors(from: number): ReadonlyArray<'ignore' | number> {
   // On systems other than Linux, a child process inherits no open files.
   const open = process.platform === 'linux' ? readdirSync('/proc/self/fd').map(Number) : []
-  // Check regular files again on every call, because LevelDB keeps opening files that children would inherit. Node's own files are
-  // close-on-exec.
+  // Node opens its own files with close-on-exec, but LevelDB does not, and it opens new files all the time. So check regular files again on
+  // every call.
   inheritedAtStart ??= open.filter(isInherited)
   const inherited = new Set([...inheritedAtStart, ...open.filter(each => isFile(each) && isInherited(each))])
   if (inherited.size > 0) nothing ??= openSync(devNull, 'r')

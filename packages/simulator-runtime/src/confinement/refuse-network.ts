@@ -9,10 +9,10 @@ import { invariant } from '@instar/core'
 export type OnAttempt = (attempt: string) => void
 
 /**
- * Disables the network until this process ends: connections, servers, datagrams, sockets in the file system, and looking up names. HTTP,
- * TLS and `fetch` need these, so they fail with EACCES, as if the system did not allow them.
+ * Disables the network until this process ends: connections, servers, datagrams, Unix sockets and name lookups. HTTP, TLS and `fetch` then
+ * fail with EACCES, as if the system did not allow them.
  *
- * Node 24 has no permission for the network. (From Node 25 on, `--permission` also refuses the network.) So this function replaces the
+ * The permission model of Node 24 does not cover the network; `--permission` does so only from Node 25 on. So this function replaces the
  * internal methods through which Node uses the network. Code could only reach the original methods in a process without `--permission` or
  * in a new thread.
  */
@@ -90,7 +90,10 @@ export function replace(owner: object, name: string, value: unknown): void {
   Object.defineProperty(owner, name, { value, writable: false, configurable: false, enumerable: true })
 }
 
-/** Disables `lookup` and `lookupService`. They do not use the internal objects that {@link refuseNetwork} changes. */
+/**
+ * Disables `lookup` and `lookupService`. They need separate handling, because they bypass the internal objects that {@link refuseNetwork}
+ * changes.
+ */
 function refuseLookup(onAttempt: OnAttempt): void {
   for (const name of ['lookup', 'lookupService'] as const) {
     const refusal = (host: unknown): Error => {

@@ -114,7 +114,10 @@ export type ObjectOf<C extends Contract> = {
     | Promise<StandardSchemaV1.InferInput<C['methods'][M]['output']>>
 }
 
-/** The methods that a simulation object can call on its delegate. The arguments are validated. The results are not validated again. */
+/**
+ * The methods that a simulation object can call on its delegate, which is the next version toward the running object. The arguments are
+ * validated. The results are not validated again.
+ */
 export type DelegateOf<C extends Contract> = {
   readonly [M in keyof C['methods']]: (
     ...args: ArgumentsOf<StandardSchemaV1.InferInput<C['methods'][M]['input']>>

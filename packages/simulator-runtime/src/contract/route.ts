@@ -6,7 +6,8 @@ import type { HttpRoute, HttpVerb, Query } from './route-url.js'
 /** The last argument of {@link get}, {@link post} and the other route functions. */
 export interface RouteOptions<Q extends StandardSchemaV1 = StandardSchemaV1> {
   /**
-   * The HTTP status of a successful response, such as 201. Responses from translators and classes use it, and so does the OpenAPI document.
+   * The HTTP status of a successful response, such as 201. It applies to answers from classes and from `translate` functions, and appears
+   * in the OpenAPI document.
    */
   readonly status?: number
   /** Validates the query parameters. They arrive as strings, or as an array of strings if a name is repeated. */

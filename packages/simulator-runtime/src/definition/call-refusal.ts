@@ -21,8 +21,8 @@ export class Failed extends Error {
 }
 
 /**
- * A {@link Failed} with an HTTP answer. A call of a program's route throws it if the status is not 2xx. Translators and classes can throw
- * it too: `throw new HttpFailed(404, { error: 'no such note' })`. An HTTP caller gets this status, body and headers.
+ * A {@link Failed} with an HTTP answer. A call to a program's route throws it if the status is not 2xx. Classes and `translate` functions
+ * can throw it too: `throw new HttpFailed(404, { error: 'no such note' })`. An HTTP caller gets this status, body and headers.
  */
 export class HttpFailed extends Failed {
   /**

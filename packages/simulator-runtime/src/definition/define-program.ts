@@ -10,7 +10,7 @@ export interface ProgramContext {
   callProgram(route: HttpRoute, argument: unknown): Promise<unknown>
 }
 
-/** A transform that a command of the program carries out. Create it with {@link migrate}. */
+/** A transform that runs one of the program's own commands, such as its migration tool. Create it with {@link migrate}. */
 export interface Migration {
   (): never
   readonly command: readonly string[]
@@ -53,7 +53,8 @@ export function defineProgram<C extends Contract>(contract: C, options: ProgramO
 
 /**
  * Defines the `transform` or `reverse.transform` of an upgrade as a command of the new program. The command changes `{data}`, which is a
- * copy of the directory, and exits with 0. It must change nothing else, because rehearsals run it too.
+ * copy of the data directory, and exits with 0. It must change nothing else, because the peer also runs it in rehearsals (dry runs of the
+ * upgrade).
  */
 export function migrate(command: readonly string[]): Migration {
   const refuse = (): never => {

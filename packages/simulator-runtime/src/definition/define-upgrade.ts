@@ -36,8 +36,9 @@ export interface DirectInit<Delegate extends Contract, Serves extends Contract, 
 }
 
 /**
- * A simulation object that mirrors its delegate's commands in its own state (R11, §7). For every command `m` of the delegate, the
- * simulation class needs a method `$m`, called a shadow. The shadow runs after the command, in the same atomic step.
+ * A simulation object that mirrors the commands of its delegate (the next version toward the object) in its own state (R11, §7). For every
+ * command `m` of the delegate, the simulation class needs a method `$m`, called a shadow. The shadow runs after the command, in the same
+ * atomic step.
  */
 export interface ShadowedInit<
   Delegate extends Contract,
@@ -53,8 +54,9 @@ export interface ShadowedInit<
 }
 
 /**
- * A simulation object that also intercepts all calls to its delegate (R11). It has one class for each of the two versions, and both classes
- * share one state. It must serve all of the delegate's methods, so `disallow` applies only to the simulated version.
+ * A simulation object that also intercepts all calls to its delegate, the next version toward the object (R11). It has one class for each
+ * of the two versions, and both classes share one state. It must serve all of the delegate's methods, so `disallow` applies only to the
+ * simulated version.
  */
 export interface InterceptorInit<Delegate extends Contract, Serves extends Contract, Refused> extends SimulationOptions<
   Serves,
@@ -188,7 +190,7 @@ export type UpgradeInit<
 
 /** A simulation object, as the host reads it from a bundle. */
 export interface SimulationDefinition {
-  /** The configuration validator of a twin's class. Other simulation objects do not have this field. */
+  /** The validator of the configuration. Only the simulation objects of a twin upgrade have one. */
   readonly config?: NonNullable<ConfigOptions['config']>
   readonly model: 'direct' | 'shadowed' | 'interceptor' | 'twin'
   readonly implementation: new (ctx: never) => object

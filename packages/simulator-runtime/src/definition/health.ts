@@ -53,8 +53,8 @@ export interface HealthInit<To extends Contract> {
     readonly missesMax?: number
   }
   /**
-   * If the version has failed at this percentage of the peers that tried it, other peers do not upgrade. At least two peers must have
-   * failed. Default: 20.
+   * Peers stop upgrading once the version has failed at this percentage of the peers that tried it. At least two peers must have failed.
+   * Default: 20.
    */
   readonly abortPercent?: number
 }

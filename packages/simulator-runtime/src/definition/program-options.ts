@@ -15,13 +15,14 @@ export interface ProgramOptions {
   /** The port of a program that always listens on the same port. Default: the peer chooses a free port at each start. */
   readonly port?: number
   /**
-   * Whether a rehearsal starts the program on a copy of the data, while the real program keeps running. Give a command to start the copy in
-   * another way than `run`. Default: false if `config` or `port` is set, because the copy could disturb real systems. Otherwise true.
+   * Whether a rehearsal (a dry run of the upgrade) starts the program on a copy of the data, while the real program keeps running. To start
+   * the copy with a command other than `run`, pass that command. Default: false if `config` or `port` is set, because the copy could
+   * disturb real systems. Otherwise true.
    */
   readonly rehearse?: boolean | readonly string[]
   /**
-   * Set this for a member of a cluster, such as etcd. All versions then use one directory, and no rehearsal starts the program. So the
-   * member never forgets what it has acknowledged to other members. See docs/replicated-programs.md.
+   * Set this for a member of a cluster, such as etcd, which must never forget what it has acknowledged to other members. All versions then
+   * use one directory, and no rehearsal starts the program. See docs/replicated-programs.md.
    */
   readonly replicated?: boolean
   /** How long the program may take to end after SIGTERM, before the peer kills it. Default: 10 seconds. */

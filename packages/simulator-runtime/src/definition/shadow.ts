@@ -7,8 +7,8 @@ export type CommandNames<C extends Contract> = keyof CommandsOf<C>['methods'] & 
 type ResultOf<C extends Contract, M extends keyof C['methods']> = StandardSchemaV1.InferInput<C['methods'][M]['output']>
 
 /**
- * The argument of a shadow, describing a command that the other version has run (§7). Use `before` and `after` to query the other version
- * as it was before and after the command.
+ * The argument of a shadow method (`$m`). It describes a command that the other version has run (§7). Use `before` and `after` to query the
+ * other version as it was before and after the command.
  */
 export interface Shadowed<Delegate extends Contract, M extends CommandNames<Delegate>> {
   /** The validated arguments of the command. */
@@ -19,8 +19,8 @@ export interface Shadowed<Delegate extends Contract, M extends CommandNames<Dele
 }
 
 /**
- * A call that a shadow method returns to describe its change in terms of its own version. The call is never executed. It is the input for
- * the next version's shadows. Create it with {@link callsOf}.
+ * A call that a shadow method (`$m`) returns, to describe its change in terms of its own version. The call is never executed. It is only
+ * passed to the shadow methods of the next version. Create it with {@link callsOf}.
  */
 export interface EquivalentCall<C extends Contract = Contract> {
   readonly contract: C
@@ -30,18 +30,18 @@ export interface EquivalentCall<C extends Contract = Contract> {
 }
 
 /**
- * A shadow returns `opaque` if it cannot express a change as calls to its own version. The peer then withdraws any later versions that
- * depend on seeing every command.
+ * A shadow method returns `opaque` if it cannot express a change as calls to its own version. The peer then stops serving any later
+ * versions that need to see every command.
  */
 export const opaque = 'opaque' as const
 
 /**
- * What a shadow returns: the shadowed command, expressed as a sequence of equivalent calls to the shadow's own version. One call is
- * typical. An empty list means that nothing changed.
+ * The result of a shadow method: calls to its own version that have the same effect as the mirrored command. One call is typical. An empty
+ * list means that nothing changed.
  */
 export type ShadowAnswer<Serves extends Contract> = ReadonlyArray<EquivalentCall<Serves>> | typeof opaque
 
-/** The shadows that a class needs: one for every command of the other version, for example `$insert` for `insert`. */
+/** The shadow methods that a class needs to mirror the other version: one for every command, for example `$insert` for `insert`. */
 export type ShadowsOf<Delegate extends Contract, Serves extends Contract> = {
   readonly [M in CommandNames<Delegate> as `$${M}`]: (
     call: Shadowed<Delegate, M>
@@ -68,8 +68,8 @@ export type CallsOf<C extends Contract> = {
 }
 
 /**
- * Returns functions that describe calls, for the result of a shadow. Example: `calls.insertColor(1, 'blue')`. If the command has a result,
- * add it: `calls.take(1).answering('apple')`.
+ * Returns functions that build the calls that a shadow method returns. Example: `calls.insertColor(1, 'blue')`. If the command has a
+ * result, add it: `calls.take(1).answering('apple')`.
  */
 export function callsOf<C extends Contract>(contract: C): CallsOf<C> {
   const calls: Record<string, unknown> = {}

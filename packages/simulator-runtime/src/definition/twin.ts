@@ -11,7 +11,7 @@ export type TwinClass<Serves extends Contract, Other extends Contract, Instance,
   ctx: ObjectContext<never>
 ) => Instance & NoOtherShadows<Instance, Other> & Omit<ObjectOf<Serves>, keyof Refused> & ShadowsOf<Other, Serves>
 
-/** One of a twin's two classes, together with its options. If you need no options, pass the class directly. */
+/** One of the two classes of a twin upgrade, together with its options. If you need no options, pass the class directly. */
 export interface TwinSideInit<Serves extends Contract, Other extends Contract, Instance, Refused> {
   readonly implementation: TwinClass<Serves, Other, Instance, Refused>
   /** Methods that this class refuses while the peer runs the other version. The value is the reason that callers see (R8). */
@@ -24,11 +24,11 @@ export interface TwinSideInit<Serves extends Contract, Other extends Contract, I
  * fast and lose no data (R22).
  */
 export interface TwinInit<From extends Contract, To extends Contract, FutureRefuses, PastRefuses, Future, Past> {
-  /** Builds the new state from the old one, entry by entry, when the new version is introduced. */
+  /** Builds the new state from the old one, entry by entry, before the peer starts to serve the new version. */
   readonly map: Mapping
-  /** Serves the new version before the upgrade. It is the new class, with a shadow for every command of the old one. */
+  /** Serves the new version before the upgrade. It is the new class, plus a method `$m` that mirrors each command `m` of the old class. */
   readonly future: TwinClass<To, From, Future, FutureRefuses> | TwinSideInit<To, From, Future, FutureRefuses>
-  /** Serves the old version after the upgrade. It is the old class, with a shadow for every command of the new one. */
+  /** Serves the old version after the upgrade. It is the old class, plus a method `$m` that mirrors each command `m` of the new class. */
   readonly past: TwinClass<From, To, Past, PastRefuses> | TwinSideInit<From, To, Past, PastRefuses>
 }
 
@@ -59,7 +59,10 @@ export interface MappingStates {
   readonly newState: MappingWrites
 }
 
-/** Reads other entries of the old state by their keys. It cannot read ranges, because the host must know which entries were read. */
+/**
+ * Reads other entries of the old state by their keys. It cannot read ranges, because the host must know exactly which entries a conversion
+ * depends on.
+ */
 export interface MappingReads {
   /** Returns the value of a key, or `undefined`. */
   get<K = string, V = unknown>(key: K, options?: EncodingOptions): Promise<V | undefined>

@@ -148,8 +148,8 @@ export class HostRuntime {
 
   /**
    * Switches to another plan within this process, pausing commands for one disk write. The switch must need no new code and no new state.
-   * That is the case when a twin and the object swap roles, and when a trial ends (§8). Returns `undefined` if the plan needs a new process
-   * (§10).
+   * That is the case for a twin upgrade and its rollback, and at the end of a trial (§8). Returns `undefined` if the plan needs a new
+   * process (§10).
    */
   async takeOver(next: HostPlan): Promise<TakenOver | undefined> {
     const serving = this.#accepting()
@@ -163,7 +163,8 @@ export class HostRuntime {
     if (this.#configs.flawIn(loaded) !== undefined) return undefined
     const taken = await this.#lane.alone(async () => {
       const begunMs = performance.now()
-      // Give up if draining began while this job was queued. The peer may have stopped waiting and started another host process.
+      // Give up if the host began to shut down while this job was queued. The peer may have stopped waiting and started another host
+      // process.
       if (this.#draining) return undefined
       // Require a new process if the plan drops a version whose state is still being built. Otherwise the background build would keep
       // running the dropped version's code (P1).
@@ -186,8 +187,8 @@ export class HostRuntime {
   }
 
   /**
-   * Deletes the retained states of earlier versions in the background, except for the generations in `stay`. Returns the remaining states,
-   * or `undefined` if the database is not open.
+   * Deletes the retained states of earlier versions in the background, except those whose generation numbers are in `stay`. Returns the
+   * remaining states, or `undefined` if the database is not open.
    */
   async keepStates(stay: readonly number[] | 'all'): Promise<readonly OldState[] | undefined> {
     const serving = this.#accepting()
@@ -196,7 +197,7 @@ export class HostRuntime {
     await this.#lane.alone(async () => {
       const { meta, className } = simulations
       const kept = meta.kept?.filter(each => stay === 'all' || stay.includes(each.generation))
-      // Do not change the `meta` record while this host drains, because the next process is about to read it.
+      // Do not change the `meta` record while this host shuts down, because the next process is about to read it.
       if (this.#draining || kept === undefined || kept.length === meta.kept?.length) return
       const layer = new Layer()
       putMeta(layer, { className, meta: { ...meta, kept } })
@@ -207,12 +208,15 @@ export class HostRuntime {
     return oldStates(db, this.#init.stateDirectory, simulations.meta)
   }
 
-  /** Returns the timers of the object, or `undefined` if the host accepts no calls. The host runs no timer by itself. */
+  /** Returns the object's timers, or `undefined` if the host accepts no calls. The host never runs a timer by itself. */
   timers(): TimerControl | undefined {
     return this.#accepting()?.timers
   }
 
-  /** Resolves when all twins in the plan are being served, or when any twin has failed. */
+  /**
+   * Resolves when the host serves all twins in the plan, or when one has failed. A twin is a simulation object with a complete state of its
+   * own.
+   */
   built(): Promise<void> {
     return this.#serving?.builds.settled ?? Promise.resolve()
   }
@@ -277,8 +281,8 @@ export class HostRuntime {
   }
 
   /**
-   * Lets the next process open the state faster: moves all entries from the database's log into its tables, while calls continue. A failure
-   * does no harm except that the next start is slower.
+   * Moves all entries from the database's log into its tables, so that the next process opens the state faster. Calls continue meanwhile. A
+   * failure only makes the next start slower.
    */
   async settle(): Promise<void> {
     try {
@@ -347,7 +351,7 @@ export class HostRuntime {
     return code === undefined ? [] : [code.object, ...code.past, ...code.future].map(describeFacade)
   }
 
-  /** Returns counts since the start, and the current load. */
+  /** Returns the host's counters since its start, and its current load. */
   stats(): HostStats {
     return {
       ...this.#calls.stats(),
@@ -402,7 +406,9 @@ export class HostRuntime {
     leftOvers.clean()
   }
 
-  /** During the trial of a patch, checks that the old class can still read the entries that the new class writes (§8). */
+  /**
+   * During the trial of a patch (an upgrade that keeps the contract), checks that the old class can read what the new class writes (§8).
+   */
   #checkOldClassCanRead({ store, simulations: { meta } }: OpenState, { readByOld }: LoadedCode): void {
     this.#stopReading?.()
     this.#stopReading = undefined

@@ -36,8 +36,8 @@ export interface HostRuntimeInit {
    */
   readonly onBroken?: (error: InstarError) => void
   /**
-   * Called when a simulation object fails and is withdrawn (§7). If it serves the old version during a trial, the peer must roll back
-   * instead. The host reports these failures again each time it starts.
+   * Called when the host stops using a simulation object that has failed (§7). If that object serves the old version during a trial, the
+   * peer must roll back instead. The host reports these failures again each time it starts.
    */
   readonly onSimulationFailed?: (failed: SimulationFailed) => void
   /**
@@ -45,12 +45,12 @@ export interface HostRuntimeInit {
    * full stop.
    */
   readonly onUnreadable?: (cause: string) => void
-  /** Called when the state of a twin is complete and its version is served (§8). */
+  /** In a twin upgrade, called when the new version's state is complete and the host serves that version (§8). */
   readonly onBuilt?: (revision: number) => void
-  /** Called repeatedly while the state of a twin is being built. */
+  /** In a twin upgrade, called repeatedly while the new version's state is being built. */
   readonly onBuilding?: (progress: BuildProgress) => void
   /**
-   * Reports which contract revisions have timers. Called during `open`, whenever the list changes, and whenever a new timer becomes the
+   * Reports which contract versions have timers. Called during `open`, whenever the list changes, and whenever a new timer becomes the
    * earliest timer.
    */
   readonly onTimers?: (revisions: readonly number[]) => void
@@ -120,7 +120,7 @@ export interface HostRuntimeLimits {
    * blocks the running version's commands (P2).
    */
   readonly futureCommandMsMax: number
-  /** The length of one time slice when building a twin's state. Commands are blocked during each slice (§8). */
+  /** The length of one time slice when a state is built in the background. Commands are blocked during each slice (§8). */
   readonly buildSliceMs: number
   /** When at most this many changed entries remain, a state build blocks commands and converts those entries in one final round. */
   readonly buildLastRoundMax: number
@@ -153,7 +153,7 @@ export interface OutgoingCall {
   readonly args: Uint8Array
   /**
    * The method's kind, according to the caller's contract. Commands need a session sequence number, and queries do not (§12). If a command
-   * has no `request`, the sender must assign that number.
+   * has no `request` field, the sender must assign that number.
    */
   readonly kind: MethodKind
   /** Present if the call already has a session sequence number. Such a call must be sent exactly once, without retries. */
@@ -224,7 +224,7 @@ export interface FacadeDescription {
   >
 }
 
-/** Counts of one host since its start. `running`, `waiting` and `sessions` are current values. */
+/** The counters of one host since its start. The exceptions are `running`, `waiting` and `sessions`, which are current values. */
 export interface HostStats {
   readonly commands: number
   readonly queries: number
@@ -233,9 +233,9 @@ export interface HostStats {
   /** Calls that failed because of the author's code: an unexpected error, an answer that breaks the contract, or a timeout. */
   readonly faults: number
   readonly repeats: number
-  /** The number of simulation objects that were withdrawn after a failure. */
+  /** The number of simulation objects that the host stopped using after a failure. */
   readonly withdrawn: number
-  /** Revisions of twins whose state is still being built. */
+  /** The contract versions whose simulation objects are still building their state (twin upgrades). */
   readonly building: readonly number[]
   /** True while unused states are being deleted. */
   readonly cleaning: boolean

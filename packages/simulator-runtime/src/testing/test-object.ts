@@ -36,8 +36,8 @@ export interface TestObjectInit {
   readonly durability?: 'os' | 'disk'
   readonly transformMs?: number
   /**
-   * Keeps a copy of the old state until an upgrade is committed, so that `goBack` can restore it. Twins need no copy. `ifNeeded` also skips
-   * the copy for patches.
+   * Keeps a copy of the old state until an upgrade is committed, so that `goBack` can restore it. Twin upgrades need no copy. With
+   * `ifNeeded`, patches (upgrades that keep the contract) get no copy either.
    */
   readonly keepBefore?: boolean | 'ifNeeded'
   readonly overrides?: Partial<
@@ -168,7 +168,7 @@ export class TestObject {
     return this.#served(this.#switchHost(this.#upTo(version)))
   }
 
-  /** Like {@link introduce}, but does not wait until the states of twins are built. `host.built()` waits for them. */
+  /** Like {@link introduce}, but does not wait until the new states of twin upgrades are built. `host.built()` waits for them. */
   beginToIntroduce(version: number): Promise<StateMeta> {
     return this.#switchHost(this.#upTo(version))
   }
@@ -208,7 +208,7 @@ export class TestObject {
   }
 
   /**
-   * Rolls back to the version before the upgrade. This needs `keepBefore`, unless the upgrade is a twin or a patch. Pass `transform` to use
+   * Rolls back to the version before the upgrade. This needs `keepBefore`, except after a twin upgrade or a patch. Pass `transform` to use
    * the upgrade's reverse transform instead.
    */
   goBack(version: number, by?: 'transform'): Promise<StateMeta> {

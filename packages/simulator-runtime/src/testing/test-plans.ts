@@ -110,7 +110,7 @@ export class TestPlans {
     return this.#init.versions[version - 1]
   }
 
-  /** Returns the next higher revision, whose module contains the past simulation object for the given revision. */
+  /** Returns the next version that changes the contract. Its module contains the past simulation object for the given contract version. */
   #nextRevision(revision: number): number {
     return this.#revisions.find(each => each > revision) ?? revision
   }
@@ -174,7 +174,10 @@ function ref(version: number): CodeRef {
   return { bundle: `${version}`.padStart(64, '0'), entry: `${version}` }
 }
 
-/** Derives a version's chain id from its number. That is unique enough, because versions never fork in these tests. */
+/**
+ * Derives a version's chain id (normally the hash of its history) from its number. That is enough, because these tests never have two
+ * versions with the same number.
+ */
 function chainIdOf(version: number): string {
   return version.toString(16).padStart(16, '0')
 }
@@ -184,7 +187,7 @@ function contractOf(definition: TestVersions[number] | undefined): Contract {
   return definition.instar === 'class' ? definition.contract : definition.to.contract
 }
 
-/** Returns the revision of each version. If an upgrade does not change the contract, the revision stays the same (§6). */
+/** Returns each version's revision, which is the version that last changed the contract (§6). */
 function revisionsOf(versions: TestVersions): readonly number[] {
   const revisions: number[] = []
   for (const [i, definition] of versions.entries()) {

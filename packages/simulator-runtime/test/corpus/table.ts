@@ -13,7 +13,7 @@ async function load(file: string): Promise<Mistake> {
   return mistake
 }
 
-/** The normal CI job checks only one mistake of each kind, and skips mistakes that need a long history. */
+/** The normal CI job checks only one mistake of each kind, and skips mistakes that only a long generated test reveals. */
 const selected = runsEverything
   ? mistakes
   : mistakes.filter(

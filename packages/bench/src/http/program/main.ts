@@ -1,6 +1,6 @@
 import { createServer } from 'node:http'
 
-// The program behind both proxies. It does almost nothing, so that the cost of a proxy shows.
+// The HTTP server behind both measured proxies. It does almost nothing, so that the proxy's cost dominates the result.
 const port = Number(process.argv[2])
 const note = JSON.stringify('x'.repeat(98))
 

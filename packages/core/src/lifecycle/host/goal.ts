@@ -32,8 +32,8 @@ import { defined } from '../../defined.js'
 import { effectiveBack } from '../upgrade/round-trip.js'
 
 /**
- * Derives from the phases of all versions what the host must serve. No other function decides this. It adds new versions one at a time, so
- * that a failure of the host shows which version is at fault.
+ * Decides which versions the host process must serve, based on the phases of all versions. This is the only place that makes this decision.
+ * New versions are added one at a time, so that a host failure shows which version is at fault.
  */
 export function desiredGoal(state: PeerState): Goal | undefined {
   const lineage = state.lineage
@@ -53,7 +53,7 @@ export function desiredGoal(state: PeerState): Goal | undefined {
   return { ...goalAt(state, object), high, goBack: object < state.running }
 }
 
-/** Returns the goal for a host that runs this version and serves all older versions that it can. */
+/** Returns the versions for a host to serve if its object runs this version: the version itself, and as many older ones as possible. */
 export function goalAt(state: PeerState, object: number): Goal {
   const low =
     state.lineage === undefined ? object : Math.max(state.lowest, lowestServable(state, state.lineage, object))
@@ -66,7 +66,7 @@ function objectVersion(state: PeerState): number {
   const next = switching.find(({ version }) => version > state.running)
   if (next !== undefined) return next.version
   const left = switching.find(({ phase }) => phase === 'goingBack')
-  // If a failed rollback left the host down, restart the current version before retrying the rollback (P2).
+  // If a failed rollback left the host process down, first restart it with the current version, and only then retry the rollback (P2).
   if (left === undefined || (left.attempt > 0 && state.host.status === 'down')) return state.running
   return beforeIn(state, left.version)
 }
@@ -99,8 +99,9 @@ export function nextVersion(state: PeerState): number | undefined {
 }
 
 /**
- * Whether an object of an older version can serve this version. Each contract change between the two versions needs a suitable future
- * simulation object (§7). Past simulation objects have priority, so that the peer never gives up an old version for a new one (P2).
+ * Whether the peer can serve this version while its object still runs an older one. Each contract change between the two versions needs a
+ * suitable future simulation object (§7). If that conflicts with a past simulation object, the past one wins: the peer never drops an old
+ * version to serve a new one (P2).
  */
 export function isServableBefore(
   state: PeerState,
@@ -132,7 +133,7 @@ function pastModels(state: PeerState, lineage: Lineage, object: number): Simulat
   return pastUpgrades(state, lineage, object, low).map(each => each.upgrade.past)
 }
 
-/** Returns the host plan for a goal. The `plan` parameter is only a sequence number. */
+/** Returns the host plan that serves the given versions. The `plan` parameter is only a sequence number. */
 export function planOf(state: PeerState, goal: Goal, plan: number): HostPlan {
   const lineage = state.lineage
   invariant(lineage !== undefined, 'a peer that has not joined has no plan')

@@ -24,15 +24,17 @@ export function hostExited(turn: Turn, fact: Extract<Fact, { fact: 'hostExited' 
     host.committedCrashes = 0
   }
   host.failures++
-  // If a call caused the crash, the peer now refuses that call, so the host can restart with the same code.
+  // Count the crash towards the restart limit only if no known caller caused it. A call that crashes the host is refused from now on, so
+  // the same code can keep running.
   const caller = by === undefined || by === 'unknown' ? undefined : by.caller
   if (caller === undefined) countCrash(turn, cause, suspect)
-  // If the cause of the crash is known, the faulty code is removed from the host, or the call is refused. So the next start needs no long
-  // pause.
+  // If the cause of the crash is known, restart after a short pause at most. The crash should not recur, because the peer removes the
+  // faulty code or refuses the call.
   const isKnown = suspect !== undefined || caller !== undefined
   const pauses = isKnown ? Math.min(host.failures - 1, 1) : host.failures - 1
   host.retryMonoMs = now.monoMs + (pauses === 0 ? 0 : backoffMs(state.config.timing, pauses))
-  // Blame the object only if the process was not killed externally and no simulation object caused the crash.
+  // Blame the object if its own code caused the exit, or if the process crashed for an unknown reason. Do not blame it for an external
+  // kill.
   const isObjects = suspect === undefined ? crash === true : suspect === host.plan.object.revision
   if (isObjects) host.broughtDown = [...host.broughtDown.slice(-7), { monoMs: now.monoMs, caller }]
   const onTrial = state.versions.get(state.running)
@@ -45,8 +47,8 @@ export function hostExited(turn: Turn, fact: Extract<Fact, { fact: 'hostExited' 
 }
 
 /**
- * Decides which version to blame for a crash of unknown cause. A version on probation is blamed immediately, unless calls led to the crash.
- * Any other new version is blamed after two consecutive crashes.
+ * Decides which version to blame for a crash of unknown cause. A version that was just loaded and is still on probation is blamed
+ * immediately, unless the crash may be a caller's doing. Any other new version is blamed after two consecutive crashes.
  */
 function suspectNewest(turn: Turn, cause: string, by: CausedBy | undefined): void {
   const { state } = turn
@@ -64,7 +66,8 @@ function suspectNewest(turn: Turn, cause: string, by: CausedBy | undefined): voi
 const suspectAfter = 2
 
 /**
- * Removes the newest future simulation object from a host that keeps failing. So new code does not harm callers of the old version (P2).
+ * Removes the newest future simulation object from a host that keeps failing, so that new code does not harm callers of the old version
+ * (P2).
  */
 export function withdrawSuspect(turn: Turn, cause: string, mayBeByStrangers = false): void {
   const { state } = turn

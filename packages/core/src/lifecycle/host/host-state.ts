@@ -22,7 +22,7 @@ export interface HostState {
   began: boolean
   goal: Goal | undefined
   plan: HostPlan | undefined
-  /** The revisions of the twins whose state is still being built. A twin is a simulation object with its own state. */
+  /** The contract revisions of the twins whose state is still being built. A twin is a simulation object with its own complete state. */
   building: Set<number>
   /** The last known version of the stored state. Undefined if there is no state yet. */
   stateVersion: number | undefined
@@ -42,7 +42,7 @@ export interface HostState {
         purpose: SwitchPurpose
         version: number | undefined
         stage: SwitchStage | undefined
-        /** The core has asked the switch to stop, so its end does not count as a failure. */
+        /** Set once the core has cancelled the switch. An unsuccessful result is then not treated as a failure. */
         isCancelled: boolean
         /** Why the previous version cannot read the state, if the new host reported this before the switch finished. */
         unreadable?: string
@@ -60,7 +60,7 @@ export interface HostState {
   broughtDown: ReadonlyArray<{ readonly monoMs: number; readonly caller: string | undefined }>
   /** The number of crashes and failed starts in a row while the host ran only committed code; see supervise.ts. */
   committedCrashes: number
-  /** The cause of the last crash of committed code. */
+  /** The cause of the last crash that happened while the host ran only committed code. */
   loopCause: string | undefined
   /** Set while the host stays down after too many crashes. Cleared when the operator resumes the host or the running version changes. */
   keptDown: { readonly crashes: number; readonly cause: string; readonly sinceWallMs: number } | undefined

@@ -23,8 +23,9 @@ import { nextEffectId, progressOf, setPhase, wakeAtMono, type Turn } from '../tu
 import { isWalkStopped, walkFailed, walkTo } from '../upgrade/walk.js'
 
 /**
- * Starts or changes the host so that it serves what the phases require. Only one `switchHost` effect runs at a time (§10). No switch is
- * needed if the running process can already serve the goal, for example after an upgrade that does not change the class.
+ * Starts or replaces the host process, so that it serves the versions that their phases require. Only one `switchHost` effect runs at a
+ * time (§10). The running process is kept if it can already serve those versions, for example after an upgrade that does not change the
+ * class.
  */
 export function driveHost(turn: Turn): void {
   const { state, now } = turn
@@ -57,7 +58,10 @@ function isUpgrading({ versions, running }: PeerState): boolean {
   return [...versions.values()].some(({ version, phase }) => version > running && isSwitching(phase))
 }
 
-/** Returns what the host must serve. Excludes any new version whose trust or health gate is closed, as its code must not run (P1). */
+/**
+ * Returns the versions that the host must serve. Leaves out a new version that the trust or health check blocks, because its code must not
+ * run (P1).
+ */
 function gatedGoal(turn: Turn): Goal | undefined {
   const { state, now } = turn
   const goal = goalNow(turn)
@@ -90,8 +94,8 @@ function purposeOf(state: PeerState, goal: Goal): { purpose: SwitchPurpose; vers
 }
 
 /**
- * Cancels the switch to a version that was stopped in the meantime. Also cancels an introduction when the peer must roll back. The host
- * stops at its next safe point (§10, P1).
+ * Cancels a running host switch if its version has been stopped since, for example by a halt. A switch that loads a new version is also
+ * cancelled when the peer must roll back. The switch ends at its next safe point (§10, P1).
  */
 function cancelIfUnwanted(turn: Turn): void {
   const { state } = turn
@@ -110,7 +114,7 @@ function cancelIfUnwanted(turn: Turn): void {
   turn.effects.push({ effect: 'cancelSwitch', id: switching.effect })
 }
 
-/** Advances the phase of each version that was waiting for the host to reach this goal. */
+/** Advances the phase of each version that was waiting for the host process to serve it. */
 function reached(turn: Turn, goal: Goal): void {
   const { state } = turn
   for (const progress of [...state.versions.values()]) {
@@ -153,7 +157,8 @@ export function switched(turn: Turn, outcome: SwitchOutcome): void {
   const { switching } = host
   if (switching === undefined) return
   host.switching = undefined
-  // Assume that the host can write its state again. If the broken process is still running, it will report `hostSpent` again.
+  // Clear the flag that marks the host as unable to write. If the switch failed and the read-only process still runs, that process reports
+  // `hostSpent` again.
   host.isSpent = false
   if (outcome.ok) {
     host.status = 'up'
@@ -190,7 +195,8 @@ function switchFailed(
   const { host } = state
   const { purpose, version } = switching
   const isMachines = outcome.transient === true && !switching.isCancelled
-  // A program starts after the host has opened its state. Data that any caller has stored can make that start fail (decision 103).
+  // An external program starts once the host has opened its state. If it fails then, the cause may be data that a caller stored, and not
+  // the version (decision 103).
   const isProgramStart = switching.plan.object.program !== undefined && switching.stage === 'opened'
   if (purpose === 'upgrade' && version !== undefined) {
     const moved =
@@ -204,7 +210,7 @@ function switchFailed(
     else if (switching.isCancelled) setPhase(turn, version, 'introduced')
     else upgradeFailed(turn, version, outcome.cause, isMachines)
   } else if (switching.isCancelled) {
-    // The halt or the failure that cancelled the switch has already changed the phase.
+    // The phase needs no update here: the halt or failure that cancelled the switch has already set it.
   } else if (purpose === 'introduce' && version !== undefined && isComplete(turn, switching.plan)) {
     // If the machine lacked resources, that must not count as a failure of the version (§1).
     if (!isMachines)
@@ -229,7 +235,7 @@ function switchFailed(
   }
 }
 
-/** Whether all bundles of a plan are on the disk. A lost bundle is not the version's fault. */
+/** Whether all bundles of a plan are on the disk. If one is missing, a failed start must not be blamed on the version. */
 function isComplete(turn: Turn, plan: HostPlan): boolean {
   return bundlesOf(plan).every(bundle => turn.state.bundles.get(bundle)?.status === 'ready')
 }
@@ -252,7 +258,8 @@ function upgradeFailed(turn: Turn, version: number, cause: string, isMachines: b
     const isProgram = lineage !== undefined && classAt(log, lineage, version).upgrade.program !== undefined
     return setPhase(turn, version, 'failed', {
       cause,
-      // A caller may have written data that the transform cannot convert, or on which the new program does not start.
+      // Do not let this failure stop other peers if this peer's data may be the cause. A caller may have written data that breaks the
+      // transform or the start of the new program.
       isLocal: isProgram || needsRehearsal(turn.state, version),
       reason: `${progress.attempt} attempts failed, the last one: ${cause}`
     })

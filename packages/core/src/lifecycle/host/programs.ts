@@ -6,7 +6,9 @@ import type { PeerConfig } from '../config.js'
 import { isStopped } from '../phase.js'
 import type { PeerState } from '../state.js'
 
-/** Returns the code of a class upgrade for a host plan. A program that this peer must not or cannot run never gets into a plan. */
+/**
+ * Returns the code of a class upgrade for a host plan. Leaves out the external program if this peer is not allowed or not able to run it.
+ */
 export function codeOf(
   { programs }: PeerConfig,
   { bundle, entry, program }: ClassUpgrade
@@ -23,7 +25,10 @@ export function bundlesToRun(config: PeerConfig, upgrade: ClassUpgrade): readonl
   return program === undefined ? [upgrade.bundle] : [upgrade.bundle, program.bundle]
 }
 
-/** Says why this peer does not run the program of a class upgrade. Returns undefined if it does, or if the class is not a program. */
+/**
+ * Returns why this peer refuses to run the external program of a class upgrade. Returns undefined if the peer can run it, or if the class
+ * is not a program.
+ */
 export function programRefusal({ programs }: PeerConfig, { program }: ClassUpgrade): string | undefined {
   if (program === undefined) return undefined
   if (programs === undefined)
@@ -32,7 +37,7 @@ export function programRefusal({ programs }: PeerConfig, { program }: ClassUpgra
   return `its program has files for ${Object.keys(program.files).join(', ')}, but this machine is ${programs.platform}: ask the authors to supersede the version with one for this platform`
 }
 
-/** Whether a host plan needs a program that this peer does not run. */
+/** Whether a host plan needs an external program that this peer refuses to run. */
 export function needsRefusedProgram({ config, log, lineage }: Readonly<PeerState>, plan: HostPlan): boolean {
   if (lineage === undefined) return false
   const { object, steps, reverse = [] } = plan
@@ -40,7 +45,7 @@ export function needsRefusedProgram({ config, log, lineage }: Readonly<PeerState
   return versions.some(version => programRefusal(config, classAt(log, lineage, version).upgrade) !== undefined)
 }
 
-/** Returns the first version, from the current one on, whose program this peer does not run. `words` is a sentence for the operator. */
+/** Returns the first current or future version whose external program this peer refuses to run. `words` is a sentence for the operator. */
 export function refusedProgram(
   state: Readonly<PeerState>
 ): { readonly version: number; readonly words: string } | undefined {

@@ -26,7 +26,10 @@ export interface Routes {
   readonly entries: readonly Route[]
   readonly served: readonly [low: number, high: number] | undefined
   readonly newest: number
-  /** The peer refuses calls to this version and later ones, because it committed a fork that the root key holders have rejected (§6). */
+  /**
+   * The peer refuses calls to this version and later ones. It committed a descriptor for this version that the root key holders later
+   * rejected (§6).
+   */
   readonly divergedAt?: number
 }
 
@@ -41,7 +44,7 @@ export function servedRange(state: PeerState): readonly [number, number] | undef
     if (phase === 'superseded') continue
     // Until the version is introduced, its calls are answered with `NotYet` (§2d).
     if (progress === undefined || phase === undefined || comparePhases(phase, 'introduced') < 0) break
-    // The host can still serve the version for a moment, but the peer no longer accepts calls for it.
+    // Stop accepting calls to a failed or stopped version at once, even if the host process still has its code loaded.
     if (isTrouble(phase) || phase === 'withdrawn' || phase === 'halted' || phase === 'forked' || isLeftOut(progress))
       break
     high = version

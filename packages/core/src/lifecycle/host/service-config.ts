@@ -21,8 +21,9 @@ export function configChanged(turn: Turn): void {
 const inHost: ReadonlySet<Phase> = new Set<Phase>(['introducing', 'probation', 'introduced', 'waiting'])
 
 /**
- * Handles a host that failed to start because of its configuration. Sends pending versions that are not served yet back to rehearsal.
- * Otherwise their invalid configuration could keep the running version from starting (P2).
+ * Handles a host process that failed to start because its configuration is invalid. The fault may lie with a pending version, which must
+ * not keep the running version from starting (P2). So pending versions that are not served yet are dropped from the host and rehearsed
+ * again.
  */
 export function rehearsePendingAgain(turn: Turn): void {
   const { host, versions, running } = turn.state

@@ -30,15 +30,15 @@ export function simulationFailed(turn: Turn, fact: Extract<Fact, { fact: 'simula
     pastFailed(turn, lineage, revision, cause, by)
 }
 
-/** When a past simulation object crashes the host this many times in a row, the peer retires the versions that it serves. */
+/** If a past simulation object crashes the host this many times in a row, the peer stops serving the old versions that depend on it. */
 const blamedAfter = 2
 
 /**
  * Handles a host crash caused by the code of a known version.
  *
- * - If a *future* simulation object crashed, the peer removes it immediately, unless the peer can refuse the triggering calls.
+ * - If a *future* simulation object crashed, the peer removes it immediately, unless the peer can refuse the calls that trigger the crash.
  * - If a *past* simulation object crashed during a trial, the peer rolls back (P2). Outside a trial, the peer retires the old versions
- * after the second crash.
+ *   after the second crash.
  * - If an object on trial crashed, the health policy decides (§15).
  */
 export function broughtDown(turn: Turn, revision: number, cause: string, by: CausedBy | undefined): void {
@@ -82,14 +82,14 @@ function isForTrial(turn: Turn, cause: string, by: CausedBy | undefined): boolea
 /** Stops serving a future simulation object. The next introduction builds its state again. */
 function withdraw(turn: Turn, version: number, cause: string): void {
   const phase = turn.state.versions.get(version)?.phase
-  // The host is already switching to this version, which ends the simulation object anyway.
+  // Do nothing if the host is already switching to this version, because the new object replaces the simulation object anyway.
   if (phase === undefined || isSwitching(phase)) return
   if (phase === 'introducing' || isIntroduced(phase)) failIntroduction(turn, version, cause)
 }
 
 /**
- * Handles a twin whose state could not be built for lack of resources, such as disk space. The version is not at fault (§1). The peer runs
- * without the twin, and retries after a pause once the machine has enough resources.
+ * Handles a simulation object whose own state (a twin) could not be built for lack of resources, such as disk space. The version is not at
+ * fault (§1). The peer runs without the simulation object, and retries after a pause once the machine has enough resources.
  */
 function postpone(turn: Turn, version: number, cause: string): void {
   const { state, now } = turn

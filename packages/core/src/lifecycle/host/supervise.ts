@@ -37,8 +37,9 @@ export function crashLoopOf({ host, config }: Readonly<PeerState>, monoMs: numbe
 }
 
 /**
- * Whether committed code keeps crashing, so that only an upgrade can help. During a crash loop, the peer does not preload new versions,
- * because they could be blamed for the crashes. It upgrades directly instead, since the host serves no calls anyway (decision 51).
+ * Whether the host keeps crashing although it runs only committed code, so that only an upgrade can help. In such a crash loop, the peer
+ * does not load a new version ahead of its upgrade, because that version could be blamed for the crashes. The peer upgrades directly
+ * instead, since the host answers no calls anyway (decision 51).
  */
 export function isLooping({ state, now }: Turn): boolean {
   return crashLoopOf(state, now.monoMs) !== undefined
@@ -84,7 +85,10 @@ export function countCrash(turn: Turn, cause: string, suspect?: number): void {
   turn.entries.push({ type: 'hostKeptDown', crashes: host.committedCrashes, cause, atMs: now.wallMs })
 }
 
-/** Reintroduces the versions that were suspected of crashing the host, because the host also crashes without them. */
+/**
+ * Gives another try to the versions that were removed on suspicion of crashing the host. The host also crashes without them, so they were
+ * not the cause.
+ */
 function releaseSuspects(turn: Turn): void {
   for (const { version, phase, isSuspected } of turn.state.versions.values())
     if (phase === 'introduceFailed' && isSuspected) setPhase(turn, version, 'known')

@@ -13,17 +13,20 @@ export function isBeingBuilt({ host, log, lineage }: PeerState, version: number)
 }
 
 /**
- * Whether this version's code is building a twin's state in the serving host. A host crash during the build is blamed on this version (§2c,
- * P2).
+ * Whether the running host is still building the state of this version's twin, a simulation object with its own state. A host crash during
+ * the build is blamed on this version (§2c, P2).
  */
 export function isBuilding(state: PeerState, { version, phase }: VersionProgress): boolean {
   return phase === 'introducing' && isBeingBuilt(state, version)
 }
 
-/** Ends an introduction whose code has failed in the host. While a twin is being built, an entry of any caller can be the cause. */
+/**
+ * Marks a version as `introduceFailed` after its code failed in the host. A failure while a twin builds its state does not stop other
+ * peers, because any caller may have written the entry that caused it.
+ */
 export function failIntroduction(turn: Turn, version: number, cause: string, mayBeByStrangers = false): void {
   const { state } = turn
-  // A host begins the build before it reports the end of its switch.
+  // A starting host may already be building the twin's state, although it has not reported that yet.
   const isStarting = state.host.switching?.plan.future.some(each => each.revision === version && each.model === 'twin')
   const isLocal = mayBeByStrangers || isStarting === true || isBeingBuilt(state, version)
   setPhase(turn, version, 'introduceFailed', { cause, reason: cause, isLocal })

@@ -40,7 +40,7 @@ export function ensureFunctions(turn: Turn, { strategy }: Schedule): readonly Bu
   return functionsOf(strategy).map(({ bundle }) => ensureBundle(turn, bundle))
 }
 
-/** An archive peer fetches a program's files for all platforms, so that they stay available when the author's peer is gone. */
+/** On an archive peer, fetches each program's files for all platforms, so that they stay available when the author's peer is gone. */
 export function fillArchive(turn: Turn): void {
   if (!turn.state.config.archive) return
   for (const { upgrade } of currentAndComing(turn.state))

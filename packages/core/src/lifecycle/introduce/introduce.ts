@@ -21,9 +21,9 @@ import type { PeerState, VersionProgress } from '../state.js'
 import { nextEffectId, setPhase, wakeAtMono, type Turn } from '../turn.js'
 
 /**
- * Moves each pending version from `known` to `introduced` (§2). The peer fetches the code, rehearses it, waits for its roll-out slot, loads
- * the code into its host, and monitors it during probation. Each version depends on its predecessor, so a failed version blocks all later
- * versions (R4).
+ * Moves each pending version from `known` to `introduced`, so that the peer serves it before upgrading (§2). The peer fetches the code,
+ * tries it in a scratch process, and waits for its place in the roll-out. It then loads the code into its host, and monitors it for a
+ * probation period. Each version depends on its predecessor, so a failed version blocks all later versions (R4).
  */
 export function introduceVersions(turn: Turn): void {
   const { state } = turn
@@ -56,7 +56,7 @@ function prefetchAbove(turn: Turn, version: number): void {
   const { state } = turn
   for (let above = version + 1; above <= state.log.length; above++) {
     const upgrade = state.lineage === undefined ? undefined : upgradeAt(state.log, state.lineage, above)
-    // Requiring the phase `known` also skips halted, forked and superseded versions.
+    // Prefetch only versions in the phase `known`. This also skips halted, forked and superseded versions.
     if (upgrade === undefined || state.versions.get(above)?.phase !== 'known') continue
     ensureClass(turn, upgrade)
     ensureFunctions(turn, upgrade.schedule)
@@ -87,7 +87,8 @@ function introduce(turn: Turn, progress: VersionProgress): void {
       setPhase(turn, version, 'rehearsing', { reason: 'its bundle is loaded in a scratch host' })
   }
   if (progress.phase === 'rehearsing' && progress.effect === undefined) {
-    // A rehearsal also runs the versions before this one. Without their programs it would fail, and blame this version.
+    // Wait if this peer refuses to run the program of this or an earlier version. The rehearsal needs those programs, and its failure would
+    // be blamed on this version.
     const refused = refusedProgram(state)
     if (refused !== undefined && refused.version <= version)
       progress.reason = `this peer does not run the program of version ${refused.version}`
@@ -116,13 +117,13 @@ function introduce(turn: Turn, progress: VersionProgress): void {
 }
 
 /**
- * Begins the introduction if the gates are open (P1), the staggered roll-out has reached this peer (§2b), and the machine has enough
- * resources.
+ * Begins to load the version into the host if three conditions hold. The trust and health checks pass (P1), the staggered roll-out has
+ * reached this peer (§2b), and the machine has enough resources.
  */
 function maybeBegin(turn: Turn, progress: VersionProgress, upgrade: ClassUpgrade | undefined): void {
   if (turn.now.monoMs < progress.retryMonoMs) return wakeAtMono(turn, progress.retryMonoMs)
   const gate = closedGate(turn, progress.version)
-  // A closed gate also delays the peers in front. They must not lose their turns meanwhile, so the wait for them starts again.
+  // Restart the wait for the peers ahead in the queue. The closed gate probably blocks them too, so they must not time out meanwhile.
   if (gate !== undefined) progress.ramp = undefined
   const wait = gate ?? (upgrade === undefined ? undefined : waitForTurn(turn, progress, upgrade))
   if (wait !== undefined) progress.reason = `its rehearsal went well: ${wait}`
@@ -142,8 +143,8 @@ function isClear(turn: Turn, progress: VersionProgress, step: PreflightStep): bo
 }
 
 /**
- * Whether the peer is still cancelling a switch to a superseded version. Until the switch ends, the peer cannot know which version its next
- * upgrade starts from (§4).
+ * Whether the peer is still cancelling a host switch to a superseded version. That switch may yet succeed, so the starting version of the
+ * next upgrade is unknown until it ends (§4).
  */
 function isUndecided({ versions, running, log }: PeerState, version: number): boolean {
   const between = [...versions.values()].filter(each => each.version > running && each.version < version)
@@ -205,7 +206,7 @@ function watch(turn: Turn, progress: VersionProgress, probationMs: number): void
   progress.reason = `it is watched for ${durationWords(probationMs)} after its introduction`
   if (turn.now.monoMs < endsAt) wakeAtMono(turn, endsAt)
   else if (turn.state.host.status === 'up') {
-    // From now on, the probe calls the running version, to get a baseline for judging the new version.
+    // Discard any unanswered probe. From now on, the probe calls the running version, to get a baseline for judging the new version.
     progress.probe.effect = undefined
     setPhase(turn, progress.version, 'introduced')
   }

@@ -6,13 +6,13 @@ import { setPhase, wakeAtMono, type Turn } from '../turn.js'
 // (P2), so the host unloads the simulation object. The upgrade continues, because one such failure does not prove the version faulty (see
 // evidence.ts).
 //
-// After a pause, the host rebuilds the simulation object. After the third failure, it stays unloaded until the upgrade. So callers cannot
-// stop the upgrade, and can disturb the old version at most three times.
+// After a pause, the host rebuilds the simulation object. After the third failure, the simulation object stays unloaded until the upgrade.
+// As a result, callers cannot stop the upgrade this way, and they can disturb the old version at most three times.
 
 const firstPauseMs = 60_000
 const timesMax = 3
 
-/** Removes a simulation object from the host, and also those that depend on it. */
+/** Removes a simulation object from the host, together with the simulation objects that depend on it. */
 export function leaveOut(turn: Turn, version: number, cause: string): void {
   const progress = turn.state.versions.get(version)
   if (progress === undefined || !isInHost(progress) || isLeftOut(progress)) return
@@ -40,7 +40,7 @@ export function maybeServeAgain(turn: Turn, progress: VersionProgress): void {
   setPhase(turn, version, 'introducing')
 }
 
-/** Ends the pause before a failed simulation object is reloaded, because its version was resumed. */
+/** Lets the host reload a failed simulation object without further delay. Called when its version is resumed. */
 export function endLeaveOut({ now }: Turn, progress: VersionProgress): void {
   const { leftOut } = progress
   if (leftOut === undefined) return

@@ -125,9 +125,9 @@ function lacksOf(
 }
 
 /**
- * Returns the free disk space that a step needs: the size of the new state plus some spare space. The size is known from the rehearsal.
- * Without a rehearsal, it is assumed to equal the size of the current state. The author can require more. A multi-version upgrade can need
- * space for two new states.
+ * Returns the free disk space that a step needs: the size of the new state plus some spare space, or more if the author requires it. The
+ * rehearsal measures the size of the new state. Without a rehearsal, the size of the current state is used. An upgrade through several
+ * versions can need space for two new states.
  */
 function diskNeed(
   facts: MachineFacts,

@@ -12,19 +12,19 @@ import { comparePhases, isStopped, isTrouble, type Phase } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { wakeAtMono, type Turn } from '../turn.js'
 
-// Peers load a new version gradually. Otherwise a bad module would run in every host before its first failure is seen.
+// Peers load a new version gradually, so that a bad module is noticed before it runs in every host.
 //
-// Peers queue in the order of a hash of their id and the descriptor, so no peer can choose its position. A small canary group begins. After
-// enough peers pass probation, the rest follow, spread over `introduceOverMs`, if their health gate is open.
+// Peers form a queue, ordered by a hash of their id and the descriptor, so no peer can choose its position. A small canary group loads the
+// version first. Once enough canaries have passed probation, the other peers follow, spread over `introduceOverMs`.
 //
-// - A peer that fails leaves the queue. Enough failures close the health gate.
+// - A peer that fails leaves the queue. Enough failures close the health gate, which stops the remaining peers.
 // - A peer that has already begun counts as a canary, whatever its position.
 // - A peer that is silent for `unreachableAfterMs` leaves the queue.
-// - Idle peers cannot block the queue, because the number of peers allowed to begin doubles each period (`introduceOverMs` plus the
-// probation). A thousand idle peers cost ten periods.
+// - Peers that never begin cannot block the queue, because the canary group doubles after each period (`introduceOverMs` plus the
+//   probation). So a thousand such peers delay the others by ten periods.
 //
-// Only successes of trusted ("vouched") peers count (claims.md). A peer is trusted if it has a certificate or the local operator has listed
-// it.
+// Only the successes of trusted ("vouched") peers let other peers follow (claims.md). A peer is trusted if it has a certificate or the
+// local operator has listed it.
 
 /** The default for `introduceOverMs`, the period over which all peers introduce a version (§2b). */
 export const introduceOverMsDefault = 600_000
@@ -33,8 +33,8 @@ export const introduceOverMsDefault = 600_000
 const firstShare = 0.01
 
 /**
- * The other peers of the class in the queue to introduce a version. Excludes peers that failed, were stopped, are silent, or claim success
- * without being trusted.
+ * The other peers of the class in the queue for loading a new version. The queue leaves out silent peers, peers at which the version failed
+ * or was stopped, and untrusted peers that claim success.
  */
 export interface Line {
   /** How many trusted peers have committed the version. */
@@ -105,7 +105,8 @@ export function waitForTurn(turn: Turn, progress: VersionProgress, upgrade: Clas
     placeInLine(line, first, Math.floor((now.monoMs - monoMs) / periodMs))
   const [all, vouched] = [lineOf(state, progress.version, now), lineOf(state, progress.version, now, true)]
   const amongAll = placeSince(all, ramp.sinceMonoMs)
-  // Unvouched peers that delay this peer may also delay the vouched peers in front. So the wait for those begins only afterwards.
+  // Start the timeout for trusted peers ahead in the queue only once no untrusted peer is in the way. Until then, the trusted peers may be
+  // waiting for the same untrusted peers.
   const isBehindUnvouched = amongAll.may === 'wait' && lengthOf(all) > lengthOf(vouched)
   ramp.vouchedSinceMonoMs = isBehindUnvouched ? undefined : (ramp.vouchedSinceMonoMs ?? now.monoMs)
   const sinceMonoMs = ramp.vouchedSinceMonoMs ?? ramp.sinceMonoMs
@@ -170,7 +171,7 @@ export function lineOf(state: Readonly<PeerState>, version: number, now: Now, on
   }
 }
 
-/** The progress that another peer claims for its introduction. `gone` means that the peer is ignored. */
+/** How far another peer says that it has come in loading the version. `gone` means that the peer is ignored. */
 export type Standing = 'committed' | 'passed' | 'trying' | 'inLine' | 'gone'
 
 function standing({ announcement, isOwnClass, isReachable }: CountedPeer, version: number): Standing {

@@ -7,7 +7,10 @@ import { approveTrial, goBack, judgeAnew } from '../trial/trial.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { newProgress, type Turn } from '../turn.js'
 
-/** Applies a command from this peer's operator. Commands override the schedule, but not halts and limits. They persist across restarts. */
+/**
+ * Applies a command from this peer's operator. Commands override the schedule, but not a halt or the availability limit. They persist
+ * across restarts.
+ */
 export function applyOperatorOrder(turn: Turn, word: OperatorWord, version: number | undefined): void {
   const { state } = turn
   if (version === undefined) {
@@ -52,7 +55,10 @@ function applyOrder(progress: VersionProgress, word: OperatorWord): void {
   if (word === 'resume') progress.held = false
 }
 
-/** Returns the version with its chain id, so that an operator's command cannot affect a fork with the same version number (§6). */
+/**
+ * Returns the version number with its history hash (chain id). The hash keeps an operator's command from affecting a different version that
+ * has the same number after a fork (§6).
+ */
 function ofVersion({ state }: Turn, version: number): { version: number; chainId?: string } {
   const chainId = chainIdPrefix(state.log, version)
   return chainId === undefined ? { version } : { version, chainId }

@@ -20,7 +20,7 @@ export function whatStays(state: Readonly<PeerState>, now: Now): Staying {
 /** Returns in words why no clean-up is possible now, or undefined if it is possible. */
 export function whyNotCleaned({ host, lineage }: Readonly<PeerState>): string | undefined {
   if (lineage === undefined) return 'this peer has not joined its network yet'
-  // A switch builds a new state that is not recorded yet, so a clean-up would remove it.
+  // Do not clean up during a host switch. The switch builds a new state that is not recorded yet, so the clean-up would delete it.
   return host.switching === undefined ? undefined : 'its host is being switched'
 }
 

@@ -56,8 +56,9 @@ function whyUnsure(state: Readonly<PeerState>, now: Now): string | undefined {
 const unansweredMs = 86_400_000
 
 /**
- * Returns how long an isolated peer keeps all bundles before it relies on stored announcements. Stale announcements can only make it keep
- * too much, because a peer's minimum version never decreases. The wait is shorter if no other peers are known.
+ * Returns how long a peer that reaches no other peer keeps all bundles. After that time, it decides from stored announcements. This is
+ * safe: a peer's lowest needed version never decreases, so old announcements can only make it keep too much. The wait is shorter if no
+ * other peers are known.
  */
 function patienceMs(state: Readonly<PeerState>, now: Now): number {
   const knowsNobody = isAlone(state) && admittedPeers(state, now).length === 0

@@ -5,7 +5,7 @@ import { effectivePolicy, holdAll } from '../policy/policy.js'
 import type { PeerState } from '../state.js'
 import { newProgress, setPhase, type Turn } from '../turn.js'
 
-/** Returns the old states that the operator's policy keeps. These are the newest ones that fit into the size limit and are not too old. */
+/** Returns the state backups that the operator's policy keeps: the newest ones that fit into the size limit and are not too old. */
 export function stayingStates(state: Readonly<PeerState>, wallMs: number): readonly OldState[] {
   const { keepMs, bytesMax } = effectivePolicy(state).oldStates
   const newestFirst = [...(state.oldStates ?? [])].sort((a, b) => b.generation - a.generation)
@@ -32,8 +32,8 @@ export function whyNotRestored(state: Readonly<PeerState>, { version, chainId }:
 }
 
 /**
- * Completes the restore of an old state, so the object runs that state's version again. Even older versions are not served, because the
- * states of their simulation objects no longer match. All upgrades are put on hold until the operator resumes them.
+ * Completes the restore of a state backup, so that the object runs the backup's version again. The peer stops serving earlier versions,
+ * because the states of their simulation objects do not match the backup. All upgrades are put on hold until the operator resumes them.
  */
 export function restored(turn: Turn, lineage: Lineage, code: number): void {
   const { state, entries } = turn
@@ -62,7 +62,10 @@ export function notRestored({ state, entries }: Turn): void {
   entries.push({ type: 'running', version: state.running, chainId: chainIdPrefix(state.log, state.running) ?? '' })
 }
 
-/** Returns the newest version with this code that the object has reached. Several versions can have the same code. */
+/**
+ * Returns the version to run after a restore. Several versions can share the backup's code, so this picks the newest one that the object
+ * had reached.
+ */
 function versionOf({ log, running, versions }: PeerState, lineage: Lineage, code: number): number {
   let version = code
   const isReached = (each: number): boolean => each <= running && versions.get(each)?.phase !== 'superseded'

@@ -5,14 +5,14 @@ import type { PeerState, Quiet } from '../state.js'
 import { wakeAtMono, type Turn } from '../turn.js'
 import { defined } from '../../defined.js'
 
-// A peer retires an old version when it has been quiet for long enough, which means that no call has used it (§14). Refused calls do not
-// count as use. The journal stores this quiet time as a duration, for three reasons:
+// A peer retires an old version after a long enough *quiet time*, in which no call has used the version (§14). Refused calls do not count
+// as use. The journal stores the quiet time as a duration, for three reasons:
 //
 // - A peer that restarts every day must still be able to retire a version.
-// - Time in which the peer or its host did not run must not count, because no caller could reach the version.
+// - Downtime of the peer or its host must not count, because no caller could reach the version then.
 // - A clock that jumps must not make the quiet time longer.
 //
-// So all times in this file are measured by `servingMs`.
+// All times in this file therefore come from `servingMs`, a clock that pauses while the host is down.
 
 /** How often the peer writes a version's idle time to the journal. A restart loses at most this much idle time. */
 const quietWriteEveryMs = 3_600_000

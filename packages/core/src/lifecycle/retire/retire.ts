@@ -91,7 +91,8 @@ function needOf(
   now: Now
 ): Omit<Need, 'peers'> & { readonly peers: Sequence<string> } {
   const next = successor(state, version)
-  // The same object serves this version and the later ones, so retiring this version would harm callers and gain nothing.
+  // Keep serving the version if no later version changes the class. The object answers its calls anyway, so retiring it would only harm
+  // callers.
   if (next === undefined)
     return { version, reason: 'no later version changes this class, so its calls go to the object itself', peers: [] }
   const rule = next.retirement
@@ -116,7 +117,7 @@ function needOf(
       reason: `${peers} may still run it (${names}): it is served until they have upgraded`
     }
   }
-  // A compatible upgrade keeps the contract, so the next version can run the old version's timers.
+  // After a compatible upgrade, timers do not keep the old version alive: the contract is the same, so the next version can run them.
   const timers = next.compatible ? undefined : timerReason(state, version)
   if (timers !== undefined) return { ...known, quietLeftMs, reason: timers }
   if (quietLeftMs === 0) return { ...known, reason: undefined }
@@ -126,7 +127,7 @@ function needOf(
 
 function timerReason({ host, log, lineage }: PeerState, version: number): string | undefined {
   if (lineage === undefined || host.goal === undefined) return 'the host has not yet reported whether timers need it'
-  // Timers are no reason to keep a version that the host cannot serve anyway.
+  // A timer delays the retirement only if the host can still serve the version.
   const isNeeded = version >= host.goal.low && host.timerRevisions.includes(classAt(log, lineage, version).revision)
   return isNeeded ? 'timers of the object will call it (`instar timer list`)' : undefined
 }
@@ -149,7 +150,10 @@ function spanWords(ms: number): string {
   return ms >= 60_000 ? `${Math.round(ms / 6_000) / 10} min` : `${ms / 1000} s`
 }
 
-/** Returns the earliest retirement date of this version and of the later versions that it depends on. */
+/**
+ * Returns the date at which a version is retired at the latest. Its calls pass through the later versions, so an earlier retirement date of
+ * one of those applies too.
+ */
 function dateOf(state: PeerState, version: number): number | undefined {
   const dates: number[] = []
   for (let above = version; above < floorOf(state); above++) {

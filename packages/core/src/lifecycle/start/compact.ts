@@ -63,7 +63,7 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
     entries.push({ type: 'hostKeptDown', crashes, cause, atMs: sinceWallMs })
   }
   for (const [version, quiet] of state.quiet) {
-    // Copy only the quiet time (time without calls) that the old journal already records. The next regular write adds the rest.
+    // Copy only the idle time of a version that the old journal already records. The next regular write adds the time since then.
     if (quiet.writtenMs > quiet.writtenFromMs) entries.push(quietEntry(state, version, quiet))
   }
   return [...entries, ...policy, { type: 'served', low: state.lowest }]

@@ -17,8 +17,8 @@ import { isWalkStopped, walkTo } from '../upgrade/walk.js'
 import { endWalk, newProgress, newRehearsal, setPhase, type Turn } from '../turn.js'
 
 /**
- * Starts a peer: rebuilds its state from the journal, and compares it with the state database (§11). The next step depends on
- * the last phase in the journal, and on the version in the database's `meta` record.
+ * Starts a peer: rebuilds its state from the journal, and compares it with the state database (§11). The next step depends on the last
+ * phase in the journal, and on the version in the database's `meta` record.
  *
  * | last phase in the journal                        | `meta`: old code                  | `meta`: new code             |
  * |--------------------------------------------------|-----------------------------------|------------------------------|
@@ -31,12 +31,11 @@ import { endWalk, newProgress, newRehearsal, setPhase, type Turn } from '../turn
  * An upgrade through several versions has several steps. Until the last step is done, `meta` holds the version at which the upgrade began.
  * If no step is done, the upgrade starts again.
  *
- * The operator can restore an old state. A `restore` entry is written to the journal before this changes the state. The restore succeeded
- * if this is the last entry about the running version, and `meta` holds the restored version. Then the peer runs that version, serves no
- * older one, and holds all upgrades. Otherwise it continues as before.
+ * When the operator restores a state backup, a `restore` entry is written to the journal first. The restore succeeded if no later entry
+ * changes the running version and `meta` holds the restored version. The peer then runs that version, serves no older one, and puts all
+ * upgrades on hold. After a failed restore, the peer continues as before.
  *
- * The state is also damaged in two more cases: it is missing although the object once had one (`began`), or its chain id belongs to another
- * history.
+ * The state is also damaged if it belongs to another version history, or if it is missing although the journal has a `began` entry.
  */
 export function startBoot(
   turn: Turn,
@@ -98,7 +97,8 @@ function fold(state: PeerState, entry: JournalEntry, { wallMs, monoMs }: Now): v
     case 'running': {
       state.running = entry.version
       state.restoring = undefined
-      // The new phase normally has its own entry in the same write. Set the phase here too, in case that write was interrupted.
+      // The new phase normally follows in its own journal entry, as part of the same write. Set the phase here too, in case that write was
+      // interrupted.
       const arrived = state.versions.get(entry.version)
       if (arrived !== undefined && isSwitching(arrived.phase) && arrived.phase !== 'goingBack') arrived.phase = 'trial'
       break
@@ -180,7 +180,7 @@ function reconcile(turn: Turn, lineage: Lineage, found: FoundState | undefined):
     else if (underWay !== undefined)
       setPhase(turn, underWay.version, 'waiting', { reason: 'interrupted before it began' })
   } else if (found.chainId !== chainIdPrefix(state.log, found.version)) {
-    // The stored state belongs to another fork of this version (R20).
+    // The stored state was written by a different version with the same number, from another fork (R20).
     state.damage = `the state directory holds version ${found.version} of another history (chain id ${found.chainId}): restore the one that belongs to this journal`
   } else if (state.restoring?.version === found.version) {
     restored(turn, lineage, found.version)

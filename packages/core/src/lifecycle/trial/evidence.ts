@@ -5,11 +5,11 @@ import type { PeerState, VersionProgress } from '../state.js'
 import type { Turn } from '../turn.js'
 import type { TrialWatch } from './health.js'
 
-// When a peer announces that a version has failed, the report affects the health gates of all peers (§1). But anyone can call a peer, and a
+// When a peer announces that a version has failed, that report can stop the upgrade at all peers (§1). But anyone can call a peer, and a
 // malicious caller must not be able to stop an upgrade, even with many identities.
 //
-// So failures during calls count against the version only if several trusted callers have triggered them (decision 59). A caller is trusted
-// ("vouched") if it has a certificate or the local operator has listed it.
+// So a peer blames the version for failures during calls only if several trusted callers have triggered them (decision 59). A caller is
+// trusted ("vouched") if it has a certificate or the local operator has listed it.
 
 /** How many trusted callers must trigger a failure before it counts as evidence against the version. */
 const witnessesMin = 2
@@ -31,7 +31,10 @@ export function isEvidence({ state, now }: Turn, { witnesses }: VersionProgress,
   return witnesses.size >= witnessesMin
 }
 
-/** Whether a trial has seen a failure that unknown callers cannot have caused alone. */
+/**
+ * Whether a failure during the trial can be blamed on the version. This needs a crash while no call was running, a missed probe, or
+ * failures for several trusted callers.
+ */
 export function hasTrialEvidence({ state, now }: Turn, { crashes, probes, figures }: TrialWatch): boolean {
   if (crashes.isOutsideCalls || probes.missed > 0) return true
   const callers = new Set([...crashes.callers, ...(figures?.failing ?? []).map(({ caller }) => caller)])

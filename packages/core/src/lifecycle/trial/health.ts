@@ -4,15 +4,15 @@ import type { HealthPolicy } from '../../descriptor/health.js'
 
 // Decides whether a version on trial is healthy (§15), from the numbers of calls, errors, crashes and probes.
 //
-// A single caller must never be able to make a peer roll back. So the error rate is computed once per failing caller, with that caller
-// excluded, and the lowest result is used. Host crashes are also counted with one caller excluded.
+// A single caller must never be able to make a peer roll back. So the check leaves out each failing caller in turn, computes the error rate
+// of the others, and uses the lowest result. It also ignores one caller when it counts host crashes.
 //
 // Each error rate is the lower of two averages: one weights all calls equally, and the other weights all callers equally. This keeps a few
 // busy callers from dominating the result.
 
 /** The results of recent calls to the object. */
 export interface CallFigures {
-  /** Calls that the object answered with a result, with an error of its contract, or with an unexpected error. */
+  /** The number of calls that ended with a result, with an error that the contract declares, or with an unexpected error. */
   readonly calls: number
   /**
    * Calls that ended with an unexpected error. Invalid inputs, disallowed calls and missed deadlines are counted neither here nor in
@@ -67,7 +67,7 @@ export interface TrialWatch {
   readonly crashes: { own: number; isOutsideCalls: boolean; readonly callers: Set<string>; cause: string | undefined }
   /** The number of probes missed in a row, the number of all answered probes, and the last error. */
   readonly probes: { missed: number; answered: number; cause: string | undefined }
-  /** Why the trial failed, if the peer still runs the version. */
+  /** Why the trial failed. Used when the peer keeps running the failed version. */
   failure: string | undefined
   /** Describes a state entry that the previous version cannot read. While this is set, the peer does not roll back automatically (§8). */
   unreadable: string | undefined
@@ -79,7 +79,7 @@ export interface TrialWatch {
 
 export type Judgement =
   | { readonly is: 'healthy' }
-  /** `byOne` means that the result is unclear only because of one caller's errors. The trial's timeout then does not apply. */
+  /** `byOne` is set if only one caller's errors keep the trial undecided. The trial then does not time out. */
   | { readonly is: 'undecided'; readonly missing: string; readonly byOne?: true }
   | { readonly is: 'unhealthy'; readonly cause: string }
 
@@ -160,7 +160,8 @@ function errorCause(watch: TrialWatch, policy: HealthPolicy, minCalls: number): 
   const standing = standingShare(figures, minCalls)
   if (standing === undefined || standing.share <= allowed) return undefined
   const { failing } = figures
-  // The message shows the overall error rate, to match the counts next to it. The verdict used a lower rate that excludes one caller.
+  // The message shows the overall error rate, so that it matches the call counts in the same message. The verdict above used a lower rate,
+  // which leaves out one caller.
   const share = figures.errors / figures.calls
   return `${percent(share)} of its calls failed, ${percent(before.share)} before the switch (${figures.errors} of ${figures.calls} calls, ${failing.length} of ${figures.callers} callers)`
 }

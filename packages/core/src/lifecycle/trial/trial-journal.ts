@@ -8,11 +8,11 @@ import { trialPolicy } from './trial-policy.js'
 import { wakeAtMono, type Turn } from '../turn.js'
 import { defined } from '../../defined.js'
 
-// The journal stores when a trial began, the results of calls before the upgrade, and all decisions (§11). It does not store the calls,
+// The journal stores when a trial began, the call statistics from before the upgrade, and all decisions (§11). It does not store the calls,
 // crashes and probes during the trial, so these are counted from zero after a restart.
 //
-// The journal also stores how long the trial has lasted while the peer ran. This is a duration, so a clock that jumps can neither end a
-// trial early nor let it time out.
+// The journal also stores how long the trial has lasted, without the peer's downtime. This is a duration, so a clock jump cannot make the
+// trial commit or time out early.
 
 type TrialNote = Omit<Extract<Turn['entries'][number], { type: 'trial' }>, 'type' | 'version' | 'chainId'>
 
@@ -33,8 +33,8 @@ export function beginTrial(turn: Turn, progress: VersionProgress): void {
   const { version, probe } = progress
   if (state.lineage === undefined || progress.phase !== 'trial') return
   const lately = state.host.broughtDown.filter(each => each.monoMs >= now.monoMs - habitMs)
-  // Ignore crashes triggered by a single caller. If the old version counts as crashing, the trial ignores crashes, and an attacker could
-  // exploit that to hide a bad new version.
+  // A trial ignores crashes if the old version was already crashing. One caller's crashes are not enough for that, because an attacker
+  // could then crash the old version to hide a bad new one.
   const was = { crashed: standingCrashes(crashesOf(lately)) >= crashesMax, missed: probe.before === 'missed' }
   progress.trial = createTrialWatch(now, was)
   const upgrade = upgradeAt(state.log, state.lineage, version)

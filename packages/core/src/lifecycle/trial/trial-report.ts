@@ -32,7 +32,7 @@ export interface TrialReport {
   readonly idleLeftMs?: number
   /** Sentences without a full stop that explain what is not judged, and why. */
   readonly remarks: readonly string[]
-  /** Why the trial failed, if the peer still runs the version. */
+  /** Why the trial failed. Present only while the peer keeps running the failed version. */
   readonly failure?: string
 }
 

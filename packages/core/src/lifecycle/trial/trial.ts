@@ -18,8 +18,8 @@ import { setPhase, wakeAtMono, type Turn } from '../turn.js'
  * Decides the outcome of the current trial (§15).
  *
  * - If the version is unhealthy, the peer rolls back or waits for the operator's decision.
- * - If the version is healthy, the peer commits it after `stableMs`. The commit also requires fresh trust and an open health gate (P1), and
- * enough successful calls unless `idleCommitMs` has passed.
+ * - If the version is healthy, the peer commits it after `stableMs`, provided that the trust and health gates are open (P1). The commit
+ *   also waits for enough successful calls, but at most for `idleCommitMs`.
  */
 export function endTrials(turn: Turn): void {
   retryTrials(turn)
@@ -86,7 +86,7 @@ function missingTrust({ state, now }: Turn, version: number): string | undefined
 
 /**
  * Handles a failed trial. The peer either rolls back, or keeps the new version and reports the failure once. If the old version cannot read
- * the state, rolling back would make even more calls fail, so the peer leaves the decision to the operator.
+ * the current state, the peer leaves the decision to the operator, because a rollback would make even more calls fail.
  */
 function trialFailed(turn: Turn, progress: VersionProgress, watch: TrialWatch, cause: string): void {
   const { state } = turn
@@ -159,7 +159,7 @@ function canGoBack({ lineage, log }: PeerState, version: number): boolean {
 export function keepUnreadable(turn: Turn, plan: number, cause: string): void {
   const { versions, running, host } = turn.state
   const progress = versions.get(running)
-  // The trial does not exist until the host switch finishes, so save an early report for then.
+  // The report can arrive before the host switch finishes and the trial begins. Keep it until then.
   if (host.switching?.plan.plan === plan) host.switching.unreadable = cause
   if (host.plan?.plan !== plan || progress?.phase !== 'trial' || progress.trial === undefined) return
   if (progress.trial.unreadable !== undefined) return
@@ -184,8 +184,8 @@ export function recordCallFigures(turn: Turn, fact: Extract<Fact, { fact: 'healt
 }
 
 /**
- * Records that the object on trial crashed its host or failed to serve an older version (§15). The failure restarts the `stableMs` period
- * unless a caller triggered it, because a caller must not be able to delay the commit forever.
+ * Records that the object on trial crashed its host or failed to serve an older version (§15). The failure restarts the `stableMs` period.
+ * A failure that a caller triggered does not, because that caller could otherwise delay the commit forever.
  */
 export function failedOnTrial({ now }: Turn, progress: VersionProgress, cause: string, by: CausedBy | undefined): void {
   const caller = by === 'unknown' ? undefined : by?.caller

@@ -12,8 +12,8 @@ import { progressOf, setPhase, type Turn } from '../turn.js'
 /** Records that the object now runs this version, and begins its trial. */
 export function arriveAt(turn: Turn, version: number): void {
   const { state } = turn
-  // The version being replaced may still be on trial or stuck in a rollback (§4). Mark it as committed, because it becomes the new
-  // version's rollback target.
+  // A fix can replace a version that is still on trial or cannot roll back (§4). Mark that version as committed, because a rollback from
+  // the fix returns to it.
   const left = state.versions.get(state.running)?.phase
   if (left === 'trial' || left === 'goingBack') setPhase(turn, state.running, 'committed')
   state.running = version

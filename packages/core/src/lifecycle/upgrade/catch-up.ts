@@ -23,13 +23,16 @@ import { needsRoundTrip } from './round-trip.js'
 // A peer that has fallen behind upgrades through several versions in one host switch, which the code calls a *walk* (§14). A walk has one
 // rehearsal, and only its last version gets a trial. This is safe because other peers have already committed all of its versions.
 //
-// A walk is only an optimization. It stops short of any blocked version. If a walk fails, the peer falls back to upgrading one version at a
-// time, so a failing walk is never repeated endlessly.
+// A walk is only an optimization. It ends before the first blocked version. If a walk fails, the peer does not repeat it, but upgrades one
+// version at a time.
 
 /** The highest number of versions in one upgrade. It is limited because the host plan lists the code of every step. */
 const stepsMax = 64
 
-/** Upgrades through several versions in one switch if possible. Returns true while the peer must not introduce those versions individually. */
+/**
+ * Upgrades through several versions in one host switch if possible. While it returns true, the peer must not load those versions one by
+ * one.
+ */
 export function catchUp(turn: Turn): boolean {
   const { state } = turn
   settlePassed(turn)
@@ -133,8 +136,8 @@ function walkDestination(turn: Turn): number | undefined {
 }
 
 /**
- * Whether a rollback of a multi-version upgrade loses no more data than the last version's `back` mode allows (R22). A rollback undoes
- * every step, so the weakest `back` mode determines the loss.
+ * Whether these upgrades can be combined without a rollback losing more data than the last one's `back` mode promises (R22). A rollback
+ * undoes every step, so the step with the weakest `back` mode determines the loss.
  */
 function keepsPromise(upgrades: readonly ClassUpgrade[]): boolean {
   const backs = upgrades.map(each => each.back)
@@ -144,7 +147,7 @@ function keepsPromise(upgrades: readonly ClassUpgrade[]): boolean {
     case 'copy':
       return !backs.includes('none')
     case 'exact':
-      // A walk has no rehearsal on the real state, so it cannot make a round trip.
+      // A combined upgrade is not rehearsed on the real state. So it cannot include an upgrade whose `exact` rollback must be tested first.
       return upgrades.every(each => each.back === 'exact' && !needsRoundTrip(each))
     default:
       return false
@@ -171,15 +174,15 @@ function canBeWalked(turn: Turn, progress: VersionProgress): boolean {
   const bundles = bundlesToRun(state.config, upgrade).flatMap(id => state.bundles.get(id) ?? [])
   if (bundles.some(each => each.status !== 'ready' && each.attempt > 0)) return false
   keepEvaluated(turn, progress)
-  // Include a version that only a `rolling` schedule delays, because that delay ends by itself. Exclude a version that still needs an
+  // Include the version if only a `rolling` schedule delays it, because that delay ends by itself. Exclude it if it still waits for an
   // approval or a date.
   const isRow = upgrade.schedule.strategy.type === 'rolling'
   return isRow || progress.schedule?.decision !== 'wait' || timeGate(state, progress, upgrade, now).open
 }
 
 /**
- * Whether more than half of the trusted peers have committed the version. Untrusted peers are ignored, because this peer skips its own
- * trial on the strength of these commits.
+ * Whether more than half of the trusted peers have committed the version. This peer then skips its own trial of the version, so claims of
+ * untrusted peers are ignored.
  */
 export function isCommittedElsewhere(state: PeerState, version: number, now: Now): boolean {
   const committed = peersWhere(

@@ -24,15 +24,15 @@ import { needsRoundTrip } from './round-trip.js'
 // P2), while the host keeps serving. The stored result stays valid until the state's version changes.
 //
 // - If the rehearsal succeeds, the peer announces how long the upgrade will pause calls.
-// - If the transform fails, the new version is `failed` until it is resumed (§4). The running version keeps serving (P2).
-//   A caller may have written the entry that failed, so other peers rely on their own rehearsals.
+// - If the transform fails, the new version is `failed` until it is resumed (§4). The running version keeps serving (P2). The failure does
+//   not stop other peers, because a caller may have written the bad entry.
 // - If the rehearsal could not run, for example because the disk was full, the peer reports the reason and retries later.
 //
 // Stopping a version also cancels its rehearsal (P1).
 
 /**
- * Rehearses a version's transform if necessary, and returns why the upgrade must wait for the rehearsal. Returns undefined if no rehearsal
- * is needed, or if a closed gate already explains the wait.
+ * Starts a dry run of the version's transform if one is needed, and returns why the upgrade must wait for it. Returns undefined if no dry
+ * run is needed, or if the trust or health gate blocks the upgrade anyway.
  */
 export function rehearseBeforeUpgrade(turn: Turn, progress: VersionProgress): string | undefined {
   const { state, now } = turn
@@ -92,8 +92,8 @@ export interface RehearsedPlans {
 }
 
 /**
- * Returns the plans for a rehearsal on a copy of the state, or the reason why it cannot run now. A rehearsal loads code, so it needs fresh
- * trust (P1). Failures at other peers do not prevent it.
+ * Returns the host plans for a rehearsal on a copy of the state, or the reason why it cannot run now. A rehearsal loads code, so the trust
+ * metadata must be fresh (P1). Failures at other peers do not prevent a rehearsal.
  */
 export function rehearsalPlan(
   state: Readonly<PeerState>,
@@ -146,7 +146,8 @@ export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: R
   rehearsal.effect = undefined
   if (outcome.ok) {
     if (outcome.rehearsed.stateVersion !== state.host.stateVersion) return
-    // The result decides whether the upgrade keeps a copy, so it must not change once the upgrade has begun.
+    // Ignore a result that arrives after the upgrade has begun. The result determines whether the upgrade keeps a copy of the old state,
+    // and that choice is already made.
     if (isSwitching(progress.phase)) return
     Object.assign(rehearsal, { attempt: 0, retryMonoMs: 0, cause: undefined, passed: outcome.rehearsed })
     const chainId = chainIdPrefix(state.log, version) ?? ''

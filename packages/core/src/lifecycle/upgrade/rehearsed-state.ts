@@ -22,21 +22,24 @@ export interface RehearsedState {
   readonly roundTrip?: RoundTrip
 }
 
-/** The result of running the old, the new and again the old version on a copy of the files, to test `back: exact`. */
+/**
+ * The result of testing a lossless rollback (`back: exact`). The test runs the old version, the new version and then the old version again
+ * on a copy of the files.
+ */
 export interface RoundTrip {
   /** The number of calls whose answers were compared. */
   readonly calls: number
   /** The queries that returned no data to compare. */
   readonly unchecked: readonly string[]
-  /** Why the old version cannot continue with the new version's files. Empty if the round trip has passed. */
+  /** Why the old version cannot continue with the files that the new version left. Empty if the test has passed. */
   readonly failures: readonly string[]
 }
 
-/** The hosts of a round trip, in order. */
+/** The host plans for testing a rollback, in order: the old version, the new version, and the old version again. */
 export interface RoundTripPlans {
   readonly before: HostPlan
   readonly upgraded: HostPlan
   readonly back: HostPlan
-  /** The health probe of the upgrade, which is one more query to compare. `args` is a JSON array. */
+  /** The upgrade's health probe. The test compares its answers too, like those of any other query. `args` is a JSON array. */
   readonly probe?: { readonly method: string; readonly args: string }
 }

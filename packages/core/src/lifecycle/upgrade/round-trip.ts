@@ -1,6 +1,9 @@
-// Instar does not know the format of the files of a directory class or a program. New code may convert the files when it opens them, and the
-// old code may then start and give wrong answers. So each peer tests `back: exact` with a *round trip*: it runs the old, the new and again
-// the old version on a copy of its state. Unless the round trip has passed, the peer uses `back: copy` (§8).
+// Instar does not know the file format of a class that keeps its state in a directory. New code may convert the files when it opens them,
+// and after a rollback the old code may misread them.
+//
+// So each peer tests a lossless rollback (`back: exact`) with a *round trip* on a copy of its state. It runs the old version, the new
+// version, and then the old version again. Unless this test has passed, the peer rolls back from a copy of the old state (`back: copy`,
+// §8).
 
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import { classAt } from '../../version-log/version-log.js'
@@ -9,11 +12,15 @@ import { beforeIn } from '../versions/history.js'
 
 /** Whether a rehearsal must show that the old version can still read its files after the new version has opened them. */
 export function needsRoundTrip({ back, state, program }: Pick<ClassUpgrade, 'back' | 'state' | 'program'>): boolean {
-  // A member of a cluster must not fall back to `copy`, because it would forget its votes and the entries that it has acknowledged.
+  // Replicated programs skip the test, because a failed test would mean rolling back to a copy. A cluster member would then forget its
+  // votes and acknowledged entries.
   return back === 'exact' && state === 'directory' && program?.replicated !== true
 }
 
-/** Returns how this peer rolls the upgrade to `version` back. The result can be weaker than the descriptor's `back`. */
+/**
+ * Returns the rollback mode that this peer uses for the upgrade to `version`. This is the descriptor's `back`, except that `exact` becomes
+ * `copy` if a required rollback test has not passed.
+ */
 export function effectiveBack(
   state: Readonly<PeerState>,
   version: number,

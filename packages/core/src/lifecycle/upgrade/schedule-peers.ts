@@ -18,8 +18,8 @@ import { occupiesLimit, type Phase } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { turnMs, waitedMs } from './waited.js'
 
-// Builds a schedule's `members` and `counts` inputs from the roster's cached lists. Each evaluation adds two things that announcements do
-// not contain: which peer of each class is first in the roll-out order, and which peers are taking too long.
+// Builds a schedule's `members` and `counts` inputs from the cached lists of known peers. Two facts are not in any announcement and are
+// added for each evaluation: which peer of each class is first in the roll-out order, and which peers are taking too long.
 
 type Placed = Pick<PeerFacts, 'peer' | 'place'>
 /** The attributes shared by all peers in one `PeerCount` row. */
@@ -67,8 +67,8 @@ type First = Pick<PeerFacts, 'peer' | 'place' | 'class' | 'vouched'>
 type Order = ReadonlyMap<string, SortedList<Placed>>
 
 /**
- * Returns the other peers that get roll-out position 0: the first peer and the first trusted (vouched) peer of each class. Later stages
- * wait only for trusted peers, so an untrusted peer must not push the first trusted peer out of the first stage.
+ * Returns the other peers that get roll-out position 0: the first peer and the first trusted (vouched) peer of each class. The first stage
+ * must contain a trusted peer, because later stages wait only for trusted peers.
  */
 function firstsOf(self: SelfFacts, vouched: Order, others: Order): readonly First[] {
   const firsts: First[] = []

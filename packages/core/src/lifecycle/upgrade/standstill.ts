@@ -6,10 +6,11 @@ import type { Now } from '../input.js'
 import type { VersionProgress } from '../state.js'
 import type { Turn } from '../turn.js'
 
-// Schedules such as `gradual` count from the moment at which a peer was ready. If they also counted the hours of a halt, the turns of all
-// peers would pass meanwhile, and all would upgrade together afterwards (decision 91).
+// Schedules such as `gradual` give each peer a delay, counted from when it became ready. Time in which the whole roll-out is paused, for
+// example by a halt, is left out. If it counted, all delays would expire during the halt, and all peers would upgrade at once afterwards
+// (decision 91).
 
-/** Adds up the time in which a ready peer sees an obstacle that delays all peers alike. */
+/** Adds up the time for which the whole roll-out is paused, for example by a halt, after this peer has become ready to upgrade. */
 export function countStandstill({ state, now }: Turn): void {
   const progress = state.versions.get(nextVersion(state) ?? 0)
   if (progress?.readyMs === undefined) return
@@ -22,7 +23,7 @@ export function countStandstill({ state, now }: Turn): void {
   progress.standstill = { endedMs: standstillMs(progress, now), sinceMonoMs: isMoving ? undefined : now.monoMs }
 }
 
-/** Returns how long the roll-out has stood still so far. */
+/** Returns how long the whole roll-out has been paused so far. */
 export function standstillMs({ standstill }: VersionProgress, { monoMs }: Now): number {
   return standstill === undefined ? 0 : standstill.endedMs + monoMs - (standstill.sinceMonoMs ?? monoMs)
 }

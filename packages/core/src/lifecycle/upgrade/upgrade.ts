@@ -23,7 +23,10 @@ import { nextEffectId, progressOf, setPhase, wakeAtMono, wakeAtWall, type Turn }
 import { scheduleInputs } from './schedule-inputs.js'
 import { noteWaits } from './waited.js'
 
-/** Begins the upgrade to the next version if all four gates are open. Otherwise records the reason for the delay (§1, R16, R18). */
+/**
+ * Begins the upgrade to the next version if all four checks (trust, health, limit and schedule) allow it. Otherwise records the reason for
+ * the delay (§1, R16, R18).
+ */
 export function decideUpgrade(turn: Turn): void {
   const { state, now } = turn
   const version = nextVersion(state)
@@ -94,7 +97,7 @@ export function keepEvaluated(turn: Turn, progress: VersionProgress): void {
   if (upgrade === undefined || progress.effect !== undefined) return
   const { schedule } = upgrade
   const overdueMs = overdueFromMs(state, schedule, progress.version)
-  // Set no wake-up for a deadline that has passed. Otherwise a peer with a closed gate would wake up in a tight loop.
+  // Set no wake-up for a deadline that has passed. If something else still blocks the upgrade, the peer would wake up in a tight loop.
   if (now.wallMs < overdueMs) wakeAtWall(turn, overdueMs)
   wakeAtWall(turn, nextWindowMs(state, now))
   const last = progress.schedule
@@ -109,7 +112,7 @@ export function keepEvaluated(turn: Turn, progress: VersionProgress): void {
     wakeAtMono(turn, Math.min(last.lookAgainMonoMs, state.schedulesRestMonoMs))
     return
   }
-  // A stale `upgrade` decision must not open the gate while the schedule is being re-evaluated.
+  // Do not let an outdated `upgrade` decision start the upgrade while the schedule is being re-evaluated.
   if (last?.decision === 'upgrade') progress.schedule = undefined
   if (functionsOf(schedule.strategy).length > 0 && !prepareFunctions(turn, progress, schedule)) return
   state.schedulesRestMonoMs = now.monoMs + Math.floor(state.roster.size / 100) * restMsPer100Peers
@@ -120,8 +123,8 @@ export function keepEvaluated(turn: Turn, progress: VersionProgress): void {
 }
 
 /**
- * The pause between schedule evaluations, per 100 peers (one second for 10,000 peers). An evaluation can read every peer, so announcements
- * are batched. The pause can only delay an upgrade, because a stale decision never opens the gate.
+ * The pause between schedule evaluations for every 100 known peers, which adds up to one second for 10,000 peers. An evaluation can read
+ * every peer, so it should not run after each announcement. The pause is safe, because an outdated decision never starts an upgrade.
  */
 const restMsPer100Peers = 10
 
@@ -161,16 +164,18 @@ export function scheduleEvaluated(turn: Turn, progress: VersionProgress, outcome
     const lookAgainMonoMs = monoMs + Math.max(0, lookAgainAtMs - wallMs)
     const schedule = scheduleOf(turn.state, progress.version)
     const hasFunction = schedule !== undefined && functionsOf(schedule.strategy).length > 0
-    // Cache a custom scheduling function's decision for a while. In a large network, announcements would otherwise invalidate it at once.
+    // Keep a custom scheduling function's decision valid for a while. In a large network, the next announcement would otherwise invalidate
+    // the decision at once.
     const keptUntilMonoMs = monoMs + (hasFunction ? keptMs(turn.state, decision) : 0)
     const times = { lookAgainAtMs, lookAgainMonoMs, keptUntilMonoMs }
     progress.schedule = { decision, reason, ...times, failuresCount: 0, rosterRevision, waitsFor, cause }
-    // Waiting times are used only to time out slow peers in the schedule's `members`. Without members, skip this costly tracking.
+    // Track waiting times only if the schedule's `members` input can list peers. The tracking is costly, and its only use is to time out
+    // slow members.
     const isCounted =
       waitsFor.length > 0 && canHaveMembers(turn.state, progress.version) && waitsOnlyForStrategy(turn, progress)
     noteWaits(turn.state, progress.waited, isCounted ? waitsFor : [], monoMs)
   } else {
-    // Pause the timeouts of the peers being waited for, because the scheduling function is probably failing for them too.
+    // Stop counting the wait for other peers, so that they do not time out. The scheduling function is probably failing for them too.
     noteWaits(turn.state, progress.waited, [], monoMs)
     const failuresCount = (progress.schedule?.failuresCount ?? 0) + 1
     const pauseMs = backoffMs(turn.state.config.timing, failuresCount)
@@ -193,7 +198,7 @@ export function scheduleEvaluated(turn: Turn, progress: VersionProgress, outcome
  * the queue. Those peers must not time out meanwhile, or all peers would upgrade at once when the obstacle is gone.
  */
 function waitsOnlyForStrategy({ state, now }: Turn, progress: VersionProgress): boolean {
-  // A planned multi-version upgrade (`walk`) implies that the other gates are open.
+  // An upgrade through several versions (`walk`) is planned only while the other checks pass, so only the strategy can delay it.
   return state.walk !== undefined || firstClosed(state, progress, now)?.rule === 'R15'
 }
 
@@ -202,7 +207,10 @@ function canHaveMembers(state: PeerState, version: number): boolean {
   return state.config.groups.length > 0 || (schedule !== undefined && readsWholeClass(schedule.strategy))
 }
 
-/** Converts a closed gate to its announced form, which lets other peers trace which peer is waiting for which (R18). */
+/**
+ * Converts the reason for a blocked upgrade to the form used in announcements. Other peers use it to trace which peer is waiting for which
+ * (R18).
+ */
 function announcedWait({ waitsFor, cause: { kind, untilMs } }: Extract<GateState, { open: false }>): AnnouncedWait {
   return {
     kind,
@@ -218,14 +226,17 @@ const lookAgainMsDefault = 60_000
 /** The minimum interval between evaluations of a schedule whose inputs have not changed. */
 const lookAgainMsMin = 1000
 
-/** A function needs about 0.05 ms for each peer with labels of its own. So the more peers there are, the longer its `wait` is kept. */
+/**
+ * Returns how long a custom scheduling function's decision stays cached. A `wait` is cached longer in a larger network, because the
+ * function takes about 0.05 ms for each peer with unique labels.
+ */
 function keptMs({ roster }: PeerState, decision: ScheduleDecision['decision']): number {
   return Math.max(lookAgainMsMin, decision === 'wait' ? Math.min(3 * roster.size, 30_000) : 0)
 }
 
 /** Returns the wall clock time of the schedule's next evaluation. */
 function lookAgainAt(decision: ScheduleDecision, nowMs: number): number {
-  // An `upgrade` decision also expires, because the schedule's time window may close while another gate delays the upgrade.
+  // An `upgrade` decision also expires, because the schedule's time window may close while something else delays the upgrade.
   if (decision.decision === 'upgrade') return nowMs + lookAgainMsDefault
   const { untilMs = Infinity, lookAgainMs = Number.isFinite(untilMs) ? Infinity : lookAgainMsDefault } = decision
   return Math.max(nowMs + lookAgainMsMin, Math.min(untilMs, nowMs + lookAgainMs))

@@ -24,9 +24,9 @@ import { newProgress, setPhase, type Turn } from '../turn.js'
 // - The version is rejected, but did not change the class: the peer only lowers its version number.
 // - The version is rejected and still on trial: the peer rolls back if it can, and then adopts `trusted`.
 // - The version is rejected and cannot be rolled back: the peer is *diverged*. It refuses calls to rejected versions and waits for its
-// operator. It starts, commits and retires nothing.
+//   operator. It does not start, commit or retire any version.
 //
-// The case is not stored. The peer derives it by comparing the two histories.
+// The peer does not store which case applies, but derives it by comparing the two histories.
 
 /** Adds a version to the history of the network. A different descriptor for a known version replaces that version and all later ones. */
 export function trustVersion(state: PeerState, descriptor: Descriptor): void {
@@ -46,8 +46,8 @@ export function learnVersions(turn: Turn): void {
 }
 
 /**
- * Applies the root key holders' resolution of a fork. If the trusted history contains the rejected descriptor, the history is truncated
- * before that version until the chosen descriptor arrives.
+ * Applies the root key holders' choice between two descriptors of a version. If the network's history contains the rejected descriptor,
+ * that version and all later ones are removed until the chosen descriptor arrives.
  */
 export function decide(state: PeerState, version: number, keep: string): void {
   state.decided.set(version, keep)
@@ -61,7 +61,7 @@ export function conflictAt({ log, trusted, decided }: Readonly<PeerState>): numb
   if (log === trusted) return undefined
   const common = Math.min(log.length, trusted.length)
   for (let i = 0; i < common; i++) if (log[i]?.descriptorHash !== trusted[i]?.descriptorHash) return i + 1
-  // A local history that merely extends the network's history is no conflict, unless the root key holders have rejected the first extra
+  // The local history can be longer than the network's. That is a conflict only if the root key holders have rejected its first extra
   // version.
   const next = log[trusted.length]
   const kept = next === undefined ? undefined : decided.get(next.version)
@@ -97,7 +97,7 @@ export function beforeIn({ versions, joinedAt, walk }: Readonly<PeerState>, vers
   return joinedAt
 }
 
-/** Adopts the network's history as soon as this peer runs no code from another history. */
+/** Switches this peer to the network's version history as soon as the peer no longer runs code from a rejected history. */
 export function followTrusted(turn: Turn): void {
   const { state } = turn
   const { log, trusted, lineage } = state
@@ -109,8 +109,8 @@ export function followTrusted(turn: Turn): void {
   if (lineage !== undefined) {
     if (state.running >= at && classAt(log, lineage, state.running).codeVersion < at) setNumberBack(turn, at)
     if (!isClearOf(state, at)) return
-    // Mark the abandoned versions as not started in the journal. Otherwise a restart could resume them if the fork's resolution is later
-    // reversed.
+    // Reset the rejected versions to `known` in the journal. If the root key holders later accept them after all, a restart must not
+    // continue from their old phases.
     for (const { version } of [...state.versions.values()].filter(each => each.version >= at)) {
       setPhase(turn, version, 'known')
       state.versions.delete(version)
@@ -127,8 +127,8 @@ function setNumberBack({ state, entries }: Turn, at: number): void {
 }
 
 /**
- * Whether the host has no simulation objects for the forked versions. A simulation object's state is identified only by version number, so
- * it could be mistaken for a state from the other history.
+ * Whether the host runs no code of version `at` or later. The peer must wait for this before it changes histories. A simulation object's
+ * state is labelled only with a version number, so the new history could mistake it for its own.
  */
 function isClearOf({ running, host }: PeerState, at: number): boolean {
   return running < at && (host.goal?.high ?? 0) < at && (host.switching?.goal.high ?? 0) < at

@@ -58,8 +58,8 @@ function isGuide({ isVouched, isReachable }: CountedPeer): boolean {
 
 /**
  * Whether this peer has synced with a trusted neighbour (see {@link guides}). A sync should deliver every announcement that the neighbour
- * knows. An untrusted neighbour could send only those of the most advanced peers, and trick this peer into starting at a version that few
- * peers have committed.
+ * knows. An untrusted neighbour could send only those of the most advanced peers. This peer would then start at a version that few peers
+ * have committed.
  */
 export function hasAskedGuide(state: Readonly<PeerState>, now: Now): boolean {
   const ids = guideIds(state, now)
@@ -106,8 +106,8 @@ export function committedByMost(state: Readonly<PeerState>, now: Now): number {
  * Returns the newest version up to `committed` at which this peer can begin, or undefined if there is none. Halted, forked and superseded
  * versions are never allowed (P1, §4).
  *
- * The operator's policy can lower the result. With `hold`, only the first version of the class is allowed. Otherwise the peer begins below
- * every held version, and not above `highestVersion`.
+ * The operator's policy can lower the result. If all upgrades are on hold, only the first version of the class is allowed. If not, the
+ * result is lower than every version on hold, and at most `highestVersion`.
  */
 function newestAllowed(state: Readonly<PeerState>, since: number, committed: number): number | undefined {
   const { hold, highestVersion = Infinity } = effectivePolicy(state)

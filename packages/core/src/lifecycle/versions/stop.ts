@@ -3,7 +3,7 @@ import { conflictAt } from './history.js'
 import { effectivePolicy } from '../policy/policy.js'
 import type { PeerState } from '../state.js'
 
-/** The reason why a version must not continue at this peer, even if all gates are open. */
+/** The reason why this peer must stop working on a version, such as a halt or a fork. It applies even if all upgrade checks pass. */
 export interface Stop {
   readonly phase: 'halted' | 'forked' | 'superseded'
   readonly rule: string
@@ -11,8 +11,8 @@ export interface Stop {
 }
 
 /**
- * Returns why a version must not continue, or undefined if nothing stops it. A superseded version is skipped, so no other reason matters
- * (R4).
+ * Returns why this peer must stop working on a version, or undefined if nothing stops it. Being superseded takes priority over other
+ * reasons, because the peer skips such a version anyway (R4).
  */
 export function stopOf(state: Readonly<PeerState>, version: number): Stop | undefined {
   const by = supersederOf(state.log, version)
@@ -21,7 +21,7 @@ export function stopOf(state: Readonly<PeerState>, version: number): Stop | unde
   return blockOf(state, version)
 }
 
-/** The reason shown for a version that this peer's `keepOut` policy blocks. */
+/** The message shown for a version whose code the operator's `keepOut` policy forbids this peer to load. */
 export const keptOutReason =
   'the policy of this peer keeps the code of held versions out; `instar policy set keep-out off` lets it in'
 

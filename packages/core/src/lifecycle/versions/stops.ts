@@ -12,8 +12,8 @@ import { defined } from '../../defined.js'
 const givenUp: ReadonlySet<Phase> = new Set<Phase>(['introduceFailed', 'failed', 'wentBack', 'withdrawn'])
 
 /**
- * Stops halted, forked and superseded versions, and restarts them once the cause is gone (P1). Only the currently known halts and forks
- * matter, not when they arrived.
+ * Stops halted, forked and superseded versions, and restarts them once the cause is gone (P1). The result depends only on the halts and
+ * forks that are known now, not on the order in which they arrived.
  */
 export function applyStops(turn: Turn): void {
   const { state } = turn
@@ -45,8 +45,8 @@ function stopOrRelease(turn: Turn, progress: VersionProgress): void {
 function appliesTo(state: PeerState, { version, phase }: VersionProgress, stop: Stop): boolean {
   if (stop.phase === 'superseded') return true
   if (givenUp.has(phase)) return false
-  // A halt without `unload` lets the peer continue to serve an introduced version. Its upgrade cannot begin, because the trust gate is
-  // closed.
+  // A halt without `unload` lets the peer keep serving a version that it has already loaded. The upgrade still cannot begin, because the
+  // halt closes the trust gate.
   const isIntroduced = phase === 'introduced' || phase === 'waiting'
   const unloads = state.halted.get(version)?.unload === true || isKeptOut(state, version)
   return stop.phase !== 'halted' || !isIntroduced || unloads

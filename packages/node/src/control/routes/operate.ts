@@ -3,7 +3,7 @@ import { defineRoute, type Route } from '../route.js'
 
 const done = { done: true } as const
 
-/** The routes for the operator of this peer. An operator's decision takes precedence over the schedule, but not over halts and limits. */
+/** The routes for the operator of this peer. An operator's decision overrides the schedule of an upgrade, but not halts and limits. */
 export const operateRoutes: readonly Route[] = [
   defineRoute({
     method: 'POST',

@@ -164,7 +164,7 @@ export const certificateStatusSchema = z.object({
   invitation: z.string().optional().meta({ description: 'The serial of the invitation that the peer joined with.' })
 })
 
-/** Counts of other peers, by category. Using counts instead of a full list keeps the status small in a large network. */
+/** The number of other peers in each category. Counts keep the status small in a large network, where a full list would be huge. */
 const peerCountsSchema = z.object({
   known: z.int().min(0).meta({ description: 'All peers whose announcements this peer has, admitted or not.' }),
   admitted: z.int().min(0).meta({ description: 'Peers whose announcements count in decisions (R21).' }),

@@ -2,7 +2,7 @@ import { phases, simulationModels, stateKinds, waitKinds } from '@instar/core'
 import * as z from 'zod'
 import { trialReportSchema } from './trial.js'
 
-/** The four conditions for an upgrade, which are called gates (§1). A peer upgrades only if all of them are open. */
+/** The four conditions for an upgrade, called gates (§1). A peer upgrades only if all four are met (open). */
 const gateNames = ['trust', 'health', 'limit', 'schedule'] as const
 
 const gateReasonSchema = z.object({
@@ -106,7 +106,7 @@ const faultReasonSchema = z.object({
     .meta({ description: 'The caller whose call ended the host the last time, if it is known.' })
 })
 
-/** Explains the state of a peer and its versions (R18). For another peer, this contains only the data that it has announced. */
+/** Explains the state of a peer and its versions (R18). An explanation of another peer is based only on that peer's announcements. */
 export const whySchema = z.object({
   peer: z.string(),
   self: z.boolean(),

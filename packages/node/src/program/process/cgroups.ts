@@ -1,7 +1,7 @@
-// Limits the memory and the processor time of commands with cgroups of version 2.
+// Limits the memory and processor time of programs and migrations, using cgroups v2.
 //
 // The peer changes only the cgroup that it was started in, and only if no other process is in it. That is the case in a systemd unit with
-// `Delegate=yes`. The kernel allows processes only in the leaves of the tree, so the peer first moves itself into a child:
+// `Delegate=yes`. The kernel allows processes only in leaf cgroups, so the peer first moves itself into a child cgroup:
 //
 //   instar.service/peer            the peer and its hosts, without limits
 //   instar.service/command-<id>    one program or migration, with the limits
@@ -17,7 +17,7 @@ type Controller = 'memory' | 'cpu'
 const cpuPeriodMicroseconds = 100_000
 
 export class Cgroups {
-  /** Maps each configured limit that could not be enforced to the reason. */
+  /** For each configured limit that could not be enforced, the reason why. */
   readonly failures = new Map<Controller, string>()
   readonly #limits: ProgramLimits
   readonly #enabled: Controller[] = []

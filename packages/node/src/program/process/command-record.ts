@@ -6,7 +6,7 @@ import type { TreeRoot } from './process-tree.js'
 /**
  * Records running programs and migrations on disk, so that a peer can stop them after its own crash.
  *
- * Each record is an empty file whose name holds the data. It therefore cannot be half written, and needs no data block on a full disk. No
+ * Each record is an empty file whose name holds the data. Such a record cannot be half written, and needs no data block on a full disk. No
  * fsync is needed: if the machine crashes, the processes die too.
  */
 export class CommandRecord {
@@ -52,7 +52,8 @@ export class CommandRecord {
   }
 
   /**
-   * Returns an id for this machine boot and this folder. It keeps a peer with a copied data directory from killing the original's programs.
+   * Returns an id for the current boot of the machine and this folder. The id stops a peer whose data directory is a copy from killing the
+   * original peer's programs.
    */
   #owner(): string {
     const { dev, ino } = statSync(this.#directory, { bigint: true })

@@ -36,7 +36,7 @@ export interface Command {
 
 /** The grace period between SIGTERM and SIGKILL for processes left over from a crash of the peer. */
 const leftOverGraceMs = 5000
-/** Servers often print hundreds of lines when they start or crash. */
+/** Allow a large burst of output, because servers often print hundreds of lines when they start or crash. */
 const linesPerSecondMax = 500
 
 /** Starts programs and migrations without a shell, each in its own process group and within the operator's limits. */
@@ -54,7 +54,7 @@ export class Launcher {
   }
 
   /**
-   * Starts a command. A missing executable either throws, or shows as exit code 127 with a message.
+   * Starts a command. If the executable is missing, this either throws or the command exits with code 127 and a message.
    *
    * @throws InstarError ProcessNotStarted
    */

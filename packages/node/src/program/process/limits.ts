@@ -10,7 +10,7 @@ export const limitsSchema = z.strictObject({
 /** The limits of each program and each migration, including its child processes. */
 export type ProgramLimits = Readonly<z.infer<typeof limitsSchema>>
 
-/** Applies the options of one start to the stored limits. `false` removes a limit. Returns undefined if there is nothing to store. */
+/** Merges the limits given at startup into the stored limits. `false` removes a limit. Returns undefined if there is nothing to store. */
 export function mergeLimits(
   stored: ProgramLimits | undefined,
   given: Partial<Record<keyof ProgramLimits, number | false>> = {}

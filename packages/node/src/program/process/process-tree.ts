@@ -1,5 +1,5 @@
-// A process group does not contain all processes of a command: daemons, and the workers of some databases, start their own session. So a
-// process belongs to a command if any of these is true:
+// Finds all processes that a command has started. The process group is not enough, because daemons and some database workers start their
+// own session. A process belongs to a command if any of these is true:
 // - Its environment contains the id of the command.
 // - It is in the cgroup of the command.
 // - Its parent, or another process of its session, belongs to the command.
@@ -36,7 +36,7 @@ export class ProcessTree {
     if (root.pid !== undefined) this.#known.set(root.pid, root.startTicks)
   }
 
-  /** Returns the ids of the running processes. Without /proc, it returns the negative id that stands for the process group. */
+  /** Returns the ids of the running processes. Without /proc, returns only the negated id of the process group, as `kill` expects it. */
   members(): number[] {
     const { pid, startTicks = 0 } = this.#root
     const ownSessions = this.#isOwnChild && pid !== undefined ? [pid] : []
@@ -57,7 +57,7 @@ export class ProcessTree {
     return [...members]
   }
 
-  /** Sends a signal to every process, and returns their number. */
+  /** Sends a signal to every process, and returns how many there were. */
   signal(signal: NodeJS.Signals | 0): number {
     return this.members().filter(pid => send(pid, signal)).length
   }

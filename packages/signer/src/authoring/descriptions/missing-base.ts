@@ -3,7 +3,7 @@ import type { TrustState } from '../../trust/state.js'
 import { baseOf } from '../register.js'
 
 /**
- * Warns that a proposal may omit existing content, if this peer never received the role's latest document. This happens when the peer
+ * Warns that a proposal may omit existing content, because this peer never received the role's latest document. That happens if the peer
  * joined after the role's keys were replaced.
  */
 export function missingBaseWarning(trusted: TrustState, role: DelegatedRole, content: string): readonly string[] {

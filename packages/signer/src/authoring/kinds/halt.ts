@@ -83,8 +83,8 @@ function nextHalt(trusted: TrustState, { orders }: HaltChange, { version, expire
 }
 
 /**
- * Picks the entry to evict from a full halt document: the `resume` order with the lowest version. This affects only peers that received the
- * halt but missed the resume.
+ * Picks the entry to evict from a full halt document: the `resume` order with the lowest version. Evicting it affects only peers that
+ * received the halt but missed the resume.
  */
 function dispensable(current: ReadonlyMap<number, HaltOrder>, changed: ReadonlySet<number>): number | undefined {
   const free = [...current.values()].filter(each => !changed.has(each.version) && each.order === 'resume')

@@ -41,8 +41,8 @@ function nextTargets(trusted: TrustState, change: TargetsChange, { base, version
 }
 
 /**
- * Returns the versions to sign again after the authors' keys were replaced: the versions in the old targets document, with the root's fork
- * decisions applied.
+ * Returns the versions to sign again after the authors' keys were replaced. These are the versions in the old targets document, with the
+ * root's fork decisions applied.
  *
  * @throws InstarError ProposalConflict if there is a fork that the root has not decided
  */

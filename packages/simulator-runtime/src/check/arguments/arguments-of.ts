@@ -36,7 +36,7 @@ export function generatorsOf(contract: Contract, given: ArgumentsByMethod): Gene
   return generators
 }
 
-/** Returns whether a method accepts these arguments. Does not wait for an asynchronous validator, and assumes that it accepts them. */
+/** Returns whether a method accepts these arguments. If the validator is asynchronous, returns true without waiting for it. */
 export function isValid(method: Method, args: readonly unknown[]): boolean {
   try {
     const valid = validate(method.input['~standard'], args, () => new RangeError('not accepted'))

@@ -14,7 +14,10 @@ interface Values {
 }
 
 const callsPerMethodMax = 8
-/** The largest result to reuse as an argument, so that repeatedly reused sums cannot overflow. Millisecond timestamps still fit. */
+/**
+ * The largest result that is reused as an argument. The limit keeps repeated sums from overflowing, but still allows millisecond
+ * timestamps.
+ */
 const numberMax = 2 ** 41
 
 /** Remembers the last calls of each method at all versions, so that later calls can use the ids and cursors in their results. */
@@ -30,8 +33,8 @@ export class EarlierCalls {
   }
 
   /**
-   * Replaces some arguments with results and arguments of earlier calls. Most replacements come from the same call, to keep related values
-   * together, such as a job and its receipt.
+   * Replaces some arguments with results and arguments of earlier calls. Most replacements come from a single earlier call, so that related
+   * values stay together, such as a job and its receipt.
    */
   reuse(args: Arguments, accepts: Accepts, random: Random): Arguments {
     if (this.#byMethod.size === 0) return args
@@ -86,7 +89,7 @@ function replacementsOf(
   })
 }
 
-/** Returns a result and its nested values. Only one object is sampled from each list of objects. */
+/** Returns a result and its nested values. From each list of objects, only one random object is included. */
 function samplePartsOf(value: unknown, path: Part['path'], random: Random): readonly Part[] {
   const whole = { path, value }
   if (isList(value)) {

@@ -1,13 +1,13 @@
 // Replaces ordinary arguments with edge cases: "a" becomes "", "A" or "007", and 2 becomes 29 or 1001.
 //
 // Most mistakes show only after calls with related arguments, such as `add("A")` and then `has("a")`. Such pairs would be rare if every
-// history drew from all edge cases. So each history uses one family of strings and one family of numbers (swarm testing).
+// generated test drew from all edge cases. So each test uses one family of strings and one family of numbers (swarm testing).
 
 import { between, pick, type Random } from '../random.js'
 import { listOfLength, textOfLength, type Limits } from './limits.js'
 import { isList, isPlainObject, partsOf, replaceParts, withPart, type Accepts, type Arguments } from './parts.js'
 
-/** Returns arguments in which some values are replaced by accepted edge cases. */
+/** Returns arguments in which some values are replaced by edge cases that the validator accepts. */
 export type EdgeCases = (args: Arguments, accepts: Accepts) => Arguments
 
 type Family<T> = (value: T, limits: Limits, random: Random) => readonly T[]
@@ -46,7 +46,10 @@ const dates = ['1969-12-31T23:59:59Z', '2026-10-25T01:30:00Z', '2026-12-31T23:59
 const replacedShare = 0.5
 const attemptsPerValue = 3
 
-/** Chooses the edge cases of one history. Consecutive values of `turn` cycle through all pairs of a string family and a number family. */
+/**
+ * Chooses the edge cases for one generated test. Consecutive values of `turn` cycle through all pairs of a string family and a number
+ * family.
+ */
 export function createEdgeCases(turn: number, limits: Limits, random: Random): EdgeCases {
   // The counts of string families and number families are coprime, so every combination eventually occurs.
   const [texts, numbers] = [inTurn(textFamilies, turn), inTurn(numberFamilies, turn)]
@@ -96,7 +99,7 @@ function withRenamedKey(args: Arguments, accepts: Accepts, rename: (key: string)
     const key = rename(first[0])
     const withMember = (member: unknown): Arguments =>
       withPart(args, path, Object.fromEntries([[key, member], ...others]))
-    // Keep the renamed key only if the validator checks its value. A validator that accepts even a symbol there ignores the key.
+    // Keep the renamed key only if the validator checks its value. If the validator accepts even a symbol as the value, it ignores the key.
     if (accepts(withMember(first[1])) && !accepts(withMember(Symbol()))) return withMember(first[1])
   }
   return args

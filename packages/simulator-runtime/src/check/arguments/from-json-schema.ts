@@ -12,8 +12,8 @@ const letters = ['a', 'b', 'c'] as const
 const depthMax = 4
 
 /**
- * Generates values for a schema. The set of values is kept small, because mistakes show only when several calls use the same value. Some
- * constraints are ignored, so the caller must validate each value.
+ * Generates values for a schema. The set of values is kept small, because many mistakes show only when several calls use the same value.
+ * Some constraints are ignored, so the caller must validate each value.
  *
  * @throws NotDerivable
  */

@@ -9,7 +9,10 @@ export interface Limits {
   readonly listLengths: readonly number[]
 }
 
-/** Upper bounds for the search for validator limits. Larger numbers would overflow sums, and longer values would slow down the check. */
+/**
+ * The search for a validator's limits stops at these sizes. Larger numbers would overflow sums, and longer values would slow down the
+ * check.
+ */
 const searchedMax = { numbers: 2 ** 40, textLengths: 10_001, listLengths: 257 } as const
 
 /** Finds the limits of validators by trying values. This works with every library, and also with refinements that no schema describes. */
@@ -22,7 +25,8 @@ export function limitsOf(calls: ReadonlyArray<{ readonly args: Arguments; readon
         for (const end of [kind === 'numbers' ? -searchedMax.numbers : 0, searchedMax[kind]]) {
           if (Math.abs(from) > searchedMax[kind] || isAccepted(end)) continue
           const limit = lastAccepted(from, end, isAccepted)
-          // Skip a limit that equals the sample value where the search began. Such a value is usually a constant or an enum member.
+          // Skip a limit that equals the sample value at which the search began. Such a value is usually a constant or an enum member, not
+          // a real limit.
           if (limit !== from) found[kind].add(limit)
         }
       }

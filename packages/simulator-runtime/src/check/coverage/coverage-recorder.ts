@@ -11,10 +11,13 @@ import type { Entries } from '../reference/memory-state.js'
 import { contractOf, revisionOf, type Lineage } from '../versions.js'
 import { idOf, type CheckGap, type Coverage } from './gaps.js'
 
-/** A collection counts as growing if one history adds this many items. The threshold excludes small sets of fixed keys, such as counters. */
+/**
+ * A collection counts as growing if one generated test adds this many items. The threshold excludes small sets of fixed keys, such as
+ * counters.
+ */
 const growthMin = 10
 
-/** Records the coverage that one history achieves on the real code. */
+/** Records the coverage that one generated test achieves on the real code. */
 export class CoverageRecorder {
   readonly #lineage: Lineage
   readonly #open = new Map<string, CheckGap>()
@@ -40,7 +43,7 @@ export class CoverageRecorder {
     this.#note('neverUpgraded', `version ${version}`, true)
   }
 
-  /** Records a call that the check skipped because an older class breaks its contract on it even without an upgrade. */
+  /** Records a skipped call. The check skips a call for which an older class breaks its contract even without an upgrade. */
   skipped(call: Call, message: string): void {
     const subject = this.#subjectOf(call)
     this.#open.set(idOf('ownFault', subject), { kind: 'ownFault', subject, example: `${nameOf(call)}: ${message}` })

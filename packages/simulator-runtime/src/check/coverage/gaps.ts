@@ -1,7 +1,7 @@
-/** A coverage gap: a case that no history exercised. The check can pass even if the code mishandles this case. */
+/** A coverage gap: a case that no generated test exercised. The check can pass even if the code mishandles this case. */
 export interface CheckGap {
   /**
-   * - `neverUpgraded`: no history upgraded to the version
+   * - `neverUpgraded`: no generated test upgraded to the version
    * - `neverSucceeded`: no call of the method succeeded
    * - `neverChanged`: the command succeeded, but never changed the stored state
    * - `ownFault`: some calls were skipped, because an earlier class breaks its contract for them even without an upgrade
@@ -18,11 +18,11 @@ export interface CheckGap {
   readonly example?: string
 }
 
-/** The coverage that histories have achieved. Contains only plain values, because workers send it as JSON. */
+/** The coverage that the generated tests have achieved. Contains only plain values, because workers send it as JSON. */
 export interface Coverage {
-  /** Candidate coverage gaps. Each gap is reported unless some history covers it. */
+  /** Possible coverage gaps. Each one is reported unless some generated test covers it. */
   readonly open: readonly CheckGap[]
-  /** The ids of the gaps that a history has covered; see {@link idOf}. */
+  /** The ids of the gaps that a generated test has covered; see {@link idOf}. */
   readonly closed: readonly string[]
 }
 
@@ -32,7 +32,7 @@ export function idOf(kind: CheckGap['kind'], subject: string): string {
   return `${kind} ${subject}`
 }
 
-/** Adds up the coverage of histories. The result lists only the gaps that are still open. */
+/** Adds up the coverage of generated tests. The result lists only the gaps that no test has covered. */
 export function mergeCoverage(a: Coverage, b: Coverage): Coverage {
   const closed = new Set([...a.closed, ...b.closed])
   const open = new Map([...b.open, ...a.open].map(gap => [idOf(gap.kind, gap.subject), gap]))

@@ -6,19 +6,19 @@ import { isError, type Answer, type LoneObject, type RequestMoment } from '../re
 import type { Call, CallStep, History } from './steps.js'
 import { keyOf, sameAnswer } from './words.js'
 
-/** Returns a reference instance of a version's class, holding the expected state. Returns `undefined` if that state is unknown. */
+/** Returns an instance of a version's class that holds the expected state, or `undefined` if that state is unknown. */
 type ObjectOf = (version: number) => LoneObject | undefined
 
 const attemptsPerCall = 12
 const attemptsPerProbe = 4
 /**
- * A probe is a query call that checks the state after each test step. Per query, a step adds `gained` probes and keeps the newest `kept`.
- * Events such as upgrades get more probes than calls do, because they can change every entry.
+ * A probe is a query call that checks the state after each test step. For each query method, a step adds `gained` probes and keeps the
+ * newest `kept`. Events such as upgrades add more probes than calls do, because an event can change every entry.
  */
 const addedProbes = { call: { gained: 1, kept: 2 }, event: { gained: 5, kept: 7 } } as const
 
 /**
- * Inserts values from earlier calls into the generated calls while a history runs. Contracts do not say which returned ids fit which
+ * Inserts values from earlier calls into the generated calls while a test runs. Contracts do not say which returned ids fit which
  * arguments. So the chooser tries combinations on a copy of the expected state, and prefers a call that has an effect.
  */
 export class CallChooser {
@@ -36,13 +36,13 @@ export class CallChooser {
     this.#objectOf = objectOf
   }
 
-  /** The queries to run after each step: the history's own probes, plus probes built from the values of recent calls. */
+  /** The queries that check the state after each step: the test's own, plus queries built from the values of recent calls. */
   get probes(): readonly Call[] {
     return [...this.#history.probes, ...[...this.#addedProbes.values()].flat()]
   }
 
   remember(call: Call, answer: Answer): void {
-    // A fixed history must replay its calls unchanged, so do not collect values to reuse as arguments.
+    // A test with `isFixed` must replay its calls unchanged, so do not collect values to reuse as arguments.
     if (this.#history.isFixed) return
     this.#earlier.add(call, answer, !this.#queries.has(this.#poolOf(call)))
   }

@@ -69,7 +69,8 @@ export class CheckedObject {
         overrides: {
           now: () => this.moment.now,
           random: () => (this.#asking > 0 ? this.moment.seed : Math.random()),
-          // Relax the limits on stored answer size and shadow run time. The check does not treat large answers or slow shadows as mistakes.
+          // Relax the limits on the size of stored answers and on the run time of simulation objects. The check does not treat large
+          // answers or slow code as mistakes.
           limits: { keptAnswerBytesMax: Infinity, simulationMsMax: 2500 },
           onSimulationFailed: failed => this.failures.push(failed),
           openState: this.stored.open

@@ -1,7 +1,7 @@
 import { isMainThread } from 'node:worker_threads'
 import { pick, type Random } from '../random.js'
 
-/** The time zone of a history, and the times of its calls in milliseconds since 1970. */
+/** The time zone of a generated test, and the times of its calls in milliseconds since 1970. */
 export class Clock {
   readonly zone: string
   readonly firstMs: number
@@ -53,7 +53,7 @@ export function createUnusualClock(random: Random): Clock {
 
 let lastRun: Promise<unknown> = Promise.resolve()
 
-/** Sets the time zone of the process while `run` runs. A process has only one zone, so concurrent checks take turns. */
+/** Sets the time zone of the process for the duration of `run`. A process has only one zone, so concurrent checks wait for each other. */
 export function inTimeZone<T>(zone: string, run: () => Promise<T>): Promise<T> {
   const result = lastRun.then(async () => {
     const before = process.env['TZ']

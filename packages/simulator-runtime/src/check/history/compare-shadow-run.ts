@@ -8,9 +8,9 @@ import type { Call } from './steps.js'
 import { nameOf, sameAnswer, showAnswers } from './words.js'
 
 /**
- * Checks the shadow of a twin that has no specification (§7). A shadow updates the twin's state, and returns calls that should have the
- * same effect. This function runs those calls on a copy of the earlier state. The copy must then give the same answers as the state that
- * the shadow updated.
+ * Checks a shadow method in a twin upgrade that has no specification (§7). A shadow mirrors another version's command in its own state, and
+ * returns calls that should have the same effect. This function runs those calls on a copy of the earlier state. The copy must then give
+ * the same answers as the state that the shadow updated.
  *
  * @throws Flawed
  */

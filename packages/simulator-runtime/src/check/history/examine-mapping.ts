@@ -6,7 +6,8 @@ import { areEqual, show } from '../plain-values.js'
 export type AskEntry = (stateOf: (name: string) => MappingWrites) => void | Promise<void>
 
 /**
- * Checks that converting the same entry twice gives the same result. This matters because a state build may reconvert entries (§8).
+ * Checks that converting the same entry twice gives the same result. A peer may convert an entry more than once while it builds a state
+ * (§8).
  *
  * @throws Flawed
  */

@@ -30,7 +30,7 @@ export async function examineTransform(transform: Transform, states: TransformSt
 /** Checks a reverse transform in the same way as {@link examineTransform}. @throws Flawed */
 export async function examineReverse(reverse: ReverseTransform, states: ReverseStates): Promise<void> {
   const inputs = { old: await MemoryState.of(states.newState), future: await MemoryState.of(states.pastState) }
-  // Make the reverse transform look like a transform. It gets the new state in place of the old one.
+  // Wrap the reverse transform as an ordinary transform, whose input is the new state instead of the old one.
   const turned: Transform = ({ oldState, futureState, newState, signal }) =>
     reverse({ newState: oldState, pastState: futureState, oldState: newState, ...noFiles, signal })
   return examine(turned, inputs, 'the reverse transform')
@@ -70,7 +70,7 @@ class Killed extends Error {}
 /** Classes that keep their state in files cannot be checked. */
 const noFiles = { oldDirectory: '', newDirectory: '' }
 
-/** @param stop simulates a kill: all writes after this number fail */
+/** @param stop the number of writes that succeed. All later writes fail, as if the process had been killed. */
 async function build(transform: Transform, inputs: Inputs, stop = Infinity): Promise<Built | undefined> {
   const built = { new: new MemoryState(), past: new MemoryState() }
   let writes = 0

@@ -32,7 +32,8 @@ export class HistorySource {
   readonly #limits: Limits
 
   /**
-   * Creates the history generator. A history's index determines its kind, so the mix of kinds does not depend on the seed or the budget.
+   * Creates the generator of histories (sequences of calls and events). A history's index determines its kind, so the mix of kinds does not
+   * depend on the seed or the budget.
    *
    * @throws TypeError that names the methods whose arguments the author has to provide
    */
@@ -58,7 +59,7 @@ export class HistorySource {
     return { ...history, setup }
   }
 
-  /** Like {@link history}, but never long and never with a large state. */
+  /** Like {@link history}, but the result never has many steps or a large state. */
   shortHistory(number: number): History {
     return this.#historyOf(number, 'ordinary')
   }
@@ -75,7 +76,7 @@ export class HistorySource {
   }
 }
 
-/** The choices that hold for all calls of one history. */
+/** The random choices that all calls of one generated test share. */
 interface Choices {
   readonly random: Random
   readonly edgeCases: EdgeCases
@@ -95,7 +96,8 @@ function generate(lineage: Lineage, pools: readonly Pool[], size: keyof typeof s
   const eventShare = inRange(sizes[size].events) / 100
   // Some generated tests call only one version. They find simulation objects that lose data of their own version.
   const only = size === 'ordinary' && random() < 0.15 ? between(1, newest, random) : undefined
-  // In half of the tests, version 1 gets some calls before the first event. Otherwise mappings would mostly see an empty state.
+  // In half of the tests, version 1 gets some calls before the first event. Otherwise the author's conversion functions would mostly see an
+  // empty state.
   const firstCalls = size === 'ordinary' && random() < 0.5 ? length / 3 : 0
   const steps: Step[] = []
   const take = (event: LifeEvent): void => {
@@ -116,7 +118,8 @@ function generate(lineage: Lineage, pools: readonly Pool[], size: keyof typeof s
       steps.push({ ...callsOfStep(pools, life, versions, choices), moment })
     }
   }
-  // Upgrade to the newest version at the end, so that the few tests with many steps or a large state exercise every transform.
+  // Tests with many steps or a large state are rare. End them with an upgrade to the newest version, so that each exercises every
+  // transform.
   while (size !== 'ordinary' && life.current < newest)
     take(life.before === undefined ? { event: 'upgrade', by: 1 } : { event: 'commit' })
   // End with a rollback if possible, to check that the old code can read what the new code wrote.
@@ -129,8 +132,8 @@ function generate(lineage: Lineage, pools: readonly Pool[], size: keyof typeof s
 function pickStart(newest: number, mayBeNewest: boolean, random: Random): number {
   const chance = random()
   if (mayBeNewest && chance < 0.12) return newest
-  // Often start just before the last upgrade, which the author wants to publish. With many versions, a history that starts at version 1
-  // rarely reaches that upgrade.
+  // Often start just before the last upgrade, because that is the one that the author wants to publish. With many versions, a test that
+  // starts at version 1 rarely reaches it.
   return chance < 0.55 ? Math.max(newest - 1, 1) : 1
 }
 

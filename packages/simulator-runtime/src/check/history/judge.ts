@@ -25,7 +25,10 @@ export class Judge {
     this.#history = history
   }
 
-  /** Throws if a simulation object has failed. A real peer would only withdraw it (§7), but the check reports the failure as a mistake. */
+  /**
+   * Throws if a simulation object has failed. A real peer would only stop serving that version (§7), but the check reports the failure as a
+   * mistake.
+   */
   assertSimulated(): void {
     const failed = this.#history.failures.find(each => !each.cause.includes('opaque'))
     if (failed === undefined) return
@@ -51,7 +54,8 @@ export class Judge {
     if (revision === current) throw flawed('disallow', `${nameOf(call)} of the current version was refused (R8)`, says)
     if (!reference().knows(revision)) return true
     const declared = /\(version (\d+)\) disallows this call of (\w+)/.exec(answer.message)
-    // A simulation object may forward the call to another simulation object. Also check a refusal of the forwarded call.
+    // The refusal may come from another simulation object, to which this call was forwarded. Accept it if the specification allows the
+    // refusal at either version.
     const candidates = [
       { revision, method: call.method, args: call.args },
       ...(recorder.refused === undefined ? [] : [recorder.refused]),
@@ -109,9 +113,10 @@ export class Judge {
   }
 
   /**
-   * Returns the calls at `revision` into which the checked code translated the last call. Returns `undefined` if they are unknown.
+   * Returns the calls into which the checked code translated the last call, for the contract version `revision`. Returns `undefined` if
+   * they are unknown.
    *
-   * @param at the revision at which the last call was made
+   * @param at the contract version at which the last call was made
    */
   observed(at: number, revision: number): readonly Equivalent[] | 'opaque' | undefined {
     const { lineage, life, recorder } = this.#history

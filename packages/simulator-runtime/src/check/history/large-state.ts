@@ -65,7 +65,10 @@ export async function commandsOfLargeState(
   return kept
 }
 
-/** Returns a call whose texts and numbers differ from those of earlier calls. @param isDeep keeps the first of several arguments */
+/**
+ * Returns a call whose strings and numbers differ from those of earlier calls. @param isDeep whether all calls share their first argument,
+ * if there are several
+ */
 function numbered({ calls, accepts }: MethodPool, number: number, isDeep: boolean, random: Random): Call {
   const call = pick(calls, random)
   // Leave most of the first few calls unchanged, so that the state also contains the plain keys that later test steps use.

@@ -10,8 +10,8 @@ type Entry =
   | { readonly what: 'refused'; readonly revision: number; readonly method: string; readonly args: readonly unknown[] }
 
 /**
- * Describes one run of a shadow, which updates the state of a twin after a command of another version. Contains copies of the state before
- * and after it.
+ * Describes one run of a shadow method, which mirrors another version's command in its own version's state. Contains copies of that state
+ * before and after the run.
  */
 export interface ShadowRun {
   readonly revision: number
@@ -21,13 +21,13 @@ export interface ShadowRun {
   readonly after: MemoryState
 }
 
-/** Records what the code does during one call: which commands each version runs, and which calls the shadows return. */
+/** Records what the code does during one call: which commands each version runs, and which calls the shadow methods (`$m`) return. */
 export class Recorder {
   #entries: Entry[] = []
   #busy = new WeakSet()
   /** For each error of the current call, the innermost method that threw it. */
   readonly #throwers = new Map<unknown, string>()
-  /** The recorded runs of twins' shadow methods (`$m`). They are recorded only for upgrades without a specification. */
+  /** The runs of shadow methods (`$m`) in twin upgrades. They are recorded only if the upgrade has no specification. */
   shadowRuns: ShadowRun[] = []
   flaw: Flaw | undefined
 
@@ -56,23 +56,24 @@ export class Recorder {
 
   commandsOf(revision: number): readonly Equivalent[] | undefined {
     const ran = this.#entries.flatMap(each => (each.what === 'ran' && each.revision === revision ? [each] : []))
-    // An interceptor can change calls before forwarding them to the object. So the forwarded commands may not match the caller's request.
+    // An interceptor can change calls before forwarding them to the object. If one took part, the recorded commands may not match the
+    // caller's request.
     return ran.some(each => each.instead) ? undefined : ran.map(each => each.call)
   }
 
   /**
-   * Given an error message from the host, returns a sentence that names the method that threw. The host's message names only the called or
-   * withdrawn version, but the error may come from another version's code. Returns `undefined` if no method threw the error.
+   * Given an error message from the host, returns a sentence that names the method that threw, or `undefined` if no method threw the error.
+   * The host's message is not enough: it names only one version, and the error may come from another version's code.
    */
   blame(message: string): string | undefined {
     for (const [error, thrower] of this.#throwers) {
-      // The host shortens long messages.
+      // Compare only the first 100 characters, because the host shortens long messages.
       if (message.includes(`: ${messageOf(error).slice(0, 100)}`)) return `${thrower} threw: ${messageOf(error)}`
     }
     return undefined
   }
 
-  /** Runs a method of the author, and notes its name if it throws. A synchronous method stays synchronous. */
+  /** Runs one of the author's methods, and records its name if it throws. A synchronous method stays synchronous. */
   attribute(thrower: string, run: () => unknown): unknown {
     const note = (error: unknown): never => {
       if (!isContractual(error) && !isCallError(error) && !this.#throwers.has(error)) this.#throwers.set(error, thrower)

@@ -15,8 +15,8 @@ type Rehearsal = Pick<HistoryRun, 'lineage' | 'history' | 'pools' | 'samples' | 
 
 /**
  * Checks the specification itself, without the upgrade's code (R9). The specification's functions must accept all values and be consistent
- * with each other. Its views must capture all data that callers can observe. Without this check, a mistake in the specification would look
- * like a mistake in the code.
+ * with each other. Its views, which convert a stored state to a plain value, must capture all data that callers can observe. Without this
+ * check, a mistake in the specification would look like a mistake in the code.
  */
 export async function rehearse({ lineage, history, pools, samples, showsStates }: Rehearsal): Promise<HistoryResult> {
   const life = new Life(lineage, history.start)
@@ -58,8 +58,8 @@ export async function rehearse({ lineage, history, pools, samples, showsStates }
         await note(answer === undefined ? nameOf(call) : callWords(call, answer))
         if (answer !== undefined) chooser.remember(call, answer)
         await chooser.renewProbes('call', version => life.serves(version), moment)
-        // Also run the call on the states that were copied through the views. Data that a view dropped may affect answers only after a
-        // call.
+        // Also run the call on the states that were converted to plain values and back. Data lost in that conversion may affect answers
+        // only after a call.
         for (const { object } of copies) await object.call(method, args, moment)
         await assertViews(copies, reference, chooser.probes, moment)
       }
@@ -72,7 +72,10 @@ export async function rehearse({ lineage, history, pools, samples, showsStates }
   }
 }
 
-/** Checks that a view loses no observable data: after a round trip through the view, a state must give the same answers. */
+/**
+ * Checks that the specification's view loses no observable data. A state must give the same answers after it is converted to a plain value
+ * and back.
+ */
 async function assertViews(
   rewritten: readonly Rewritten[],
   reference: Reference,

@@ -9,9 +9,9 @@ export interface TranscriptLine {
   /** Describes which object or simulation object served the call. */
   readonly by?: string
   readonly caller?: string
-  /** The states that the versions should have after this line. */
+  /** The states that the versions should have after this line of the transcript. */
   readonly expected?: string
-  /** The states in the database after this line. */
+  /** The states in the database after this line of the transcript. */
   readonly real?: string
 }
 

@@ -136,7 +136,7 @@ class Runner {
         if (reload !== undefined) this.#real.replaceCode(await reload())
       }
     }).catch((error: unknown) => {
-      // Log the failed event without states, because the real object and the reference model may now be at different versions.
+      // Log the failed event without states, because the real object and the predicted states may now be at different versions.
       this.#lines.push({ what: eventWords(step, this.#life), atMs: this.#real.moment.now })
       throw error
     })
@@ -153,8 +153,8 @@ class Runner {
   }
 
   /**
-   * Describes an entry that the new class of a patch wrote and the old class cannot read. After a rollback, the old class runs on this same
-   * state (§8).
+   * Describes an entry that the old class cannot read after a patch (an upgrade that keeps the contract). After a rollback, the old class
+   * runs on the state that the new class wrote (§8).
    */
   async #unreadableAfter(): Promise<string | undefined> {
     const { lineage } = this.#run
@@ -222,7 +222,7 @@ class Runner {
     return this.#reference.ask(revisionOf(this.#run.lineage, version), method, args, this.#real.moment)
   }
 
-  /** Repeats the last command. It must not run again, but get the stored answer (§12). */
+  /** Repeats the last command. The object must return the stored answer instead of running the command again (§12). */
   async #repeatLast(): Promise<void> {
     if (this.#last === undefined) return
     const { call, id, answer } = this.#last

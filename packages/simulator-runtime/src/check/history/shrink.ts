@@ -2,7 +2,7 @@ import { ordinaryZone } from './clock.js'
 import { isEvent, type CallStep, type History } from './steps.js'
 
 export interface Shrinking {
-  /** Runs a simpler history. If it fails in the same way, returns it without the steps after the failure. */
+  /** Runs a simplified version of a failed test. If it fails in the same way, returns it without the steps after the failure. */
   readonly fails: (history: History) => Promise<History | undefined>
   readonly isOver: () => boolean
 }
@@ -11,7 +11,7 @@ export interface Shrinking {
 const shownCommandsMax = 20
 
 /**
- * Simplifies a failed history while preserving the failure. An unusual time zone, a second caller or a large state remains only if it is
+ * Simplifies a failed test while preserving the failure. An unusual time zone, a second caller or a large state remains only if it is
  * needed to reproduce the failure.
  */
 export async function shrink(failed: History, { fails, isOver }: Shrinking): Promise<void> {

@@ -8,8 +8,8 @@ export interface Call {
 }
 
 /**
- * An event that changes which versions an object serves, or restarts it. `by` is the number of versions in one upgrade. It is larger than
- * one if the peer was several versions behind.
+ * An event that changes which versions an object serves, or restarts the object. `by` is the number of versions that one upgrade advances.
+ * It is larger than one if the peer was several versions behind.
  */
 export type LifeEvent =
   | { readonly event: 'introduce' | 'withdraw' | 'goBack' | 'commit' | 'retire' | 'restart' | 'crash' }
@@ -34,7 +34,7 @@ export interface History {
   /** Commands of version 1 that build the initial state. They run in memory, and are not checked. */
   readonly setup: readonly CallStep[]
   readonly steps: readonly Step[]
-  /** If true, the calls run exactly as listed. Otherwise they also get values from the results of earlier calls. */
+  /** If true, the calls run exactly as listed. Otherwise some arguments are replaced by results of earlier calls. */
   readonly isFixed: boolean
   /** Queries that are made after every step, at every served version. */
   readonly probes: readonly Call[]
@@ -69,8 +69,8 @@ export class Life {
       case 'upgrade':
         return this.before === undefined && this.current + step.by <= this.#versions.length
       case 'goBack':
-        // Unless the upgrade is lossless, a rollback does not preserve the states of older simulation objects. In that case, allow the
-        // rollback only if no version below its target is served.
+        // Only a lossless rollback preserves the states of older simulation objects. Allow any other rollback only if its target is the
+        // oldest served version.
         return (
           this.before === this.current - 1 &&
           this.before >= this.low &&
@@ -95,7 +95,7 @@ export class Life {
         this.high--
         break
       case 'upgrade':
-        // Only a single-version upgrade can be rolled back here, because the test commits a multi-version upgrade immediately.
+        // The test commits an upgrade by several versions immediately, so only an upgrade by one version can be rolled back.
         this.before = step.by === 1 ? this.current : undefined
         this.current += step.by
         this.high = Math.max(this.high, this.current)

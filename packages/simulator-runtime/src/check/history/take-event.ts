@@ -32,7 +32,7 @@ export async function takeEvent(step: LifeEvent, init: TakeEventInit): Promise<v
     const isServed = lineage.revisions.some((each, i) => each === revision && life.serves(i + 1))
     if (!isServed) references.now?.drop(revision)
   }
-  /** Starts to predict the answers of every version that is served from now on. */
+  /** Starts to predict the answers of the versions that are newly served. */
   const introduceAbove = async (below: number): Promise<void> => {
     for (let version = below + 1; version <= life.high; version++) {
       await references.now?.introduce(revisionOf(lineage, version))
@@ -48,7 +48,7 @@ export async function takeEvent(step: LifeEvent, init: TakeEventInit): Promise<v
       drop(high)
       return
     case 'upgrade':
-      // Before the upgrade, retire the old versions that cannot be served after it.
+      // Before the upgrade, stop serving the old versions that cannot be served after it.
       if (life.low > low) await explained(() => object.retire(life.low - 1))
       await explained(() => object.upgrade(life.current))
       if (step.by > 1) await explained(() => object.commit())

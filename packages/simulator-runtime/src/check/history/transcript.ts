@@ -2,8 +2,8 @@ import type { Flaw } from '../flaw.js'
 import type { HistoryResult, TranscriptLine } from './result.js'
 
 /**
- * Formats a failed history for users. It lists each event and call with its time, the object that served it, and the expected and real
- * states after it. The line with the mistake is marked.
+ * Formats a failed test for users. It lists each event and call with its time, the object that served it, and the expected and real states
+ * after it. The line with the mistake is marked.
  */
 export function transcriptOf({ lines, flaw, ran }: HistoryResult): string {
   const width = Math.min(Math.max(...lines.map(each => each.what.length), 0), 60)

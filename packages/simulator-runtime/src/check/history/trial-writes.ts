@@ -14,18 +14,21 @@ interface OldClass {
   readonly state: MemoryState | undefined
 }
 
-/** Finds state entries that a patched class wrote during its trial and that the old class cannot use after a rollback (§8). */
+/**
+ * Finds state entries that the old class cannot use after a rollback, because the new class wrote them during the trial of a patch (§8). A
+ * patch is an upgrade that keeps the contract.
+ */
 export class TrialWrites {
   readonly #stored: StoredState
   #before: Entries = new Map()
-  /** Describes the first entry that the patch wrote differently than the old class would have. */
+  /** Describes the first entry that the new class wrote differently than the old class would have. */
   #unusual: string | undefined
 
   constructor(stored: StoredState) {
     this.#stored = stored
   }
 
-  /** Call this right before the upgrade to a patch. */
+  /** Call this right before a patch (an upgrade that keeps the contract) is applied. */
   async begin(): Promise<void> {
     this.#before = await this.#stored.entriesOf('object')
     this.#unusual = undefined

@@ -14,9 +14,9 @@ export interface Equivalent {
 export type EquivalentSource = (target: EquivalentTarget) => readonly Equivalent[]
 
 /**
- * Searches for calls that reproduce a change made at another version. A shadow normally returns these calls, but a direct simulation object
- * has no shadows. The candidates are an empty list, the original call, and some sample calls. Returns `undefined` if no candidate matches,
- * in which case the answers of later versions cannot be predicted.
+ * Searches for calls that reproduce a change made at another version. Shadow methods normally return these calls, but a `direct` simulation
+ * object has none. The candidates are an empty list, the original call, and some sample calls. Returns `undefined` if no candidate matches.
+ * The answers of later versions then cannot be predicted.
  */
 export async function equivalentOf(
   target: EquivalentTarget,
@@ -74,11 +74,11 @@ export interface EquivalentTarget {
   readonly value: unknown
   readonly reads: (state: MemoryState) => Promise<unknown>
   readonly moment: RequestMoment
-  /** The calls at the other version that have caused the change. */
+  /** The calls at the other version that caused the change. */
   readonly origin: readonly Executed[]
 }
 
-/** Checks the calls that a shadow of the real code has returned (§7). They must have the same effect as the specification requires. */
+/** Checks the calls that a real shadow method (`$m`) returned (§7). They must have the effect that the specification requires. */
 export async function assertEquivalent(
   executed: readonly Executed[] | undefined,
   calls: readonly Equivalent[],

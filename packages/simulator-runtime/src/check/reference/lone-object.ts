@@ -34,8 +34,8 @@ export async function answerOf(call: Promise<unknown>): Promise<Answer> {
 }
 
 /**
- * Runs a class on its own, without any upgrade, to produce the expected answers. A peer that upgrades must give the same answers at this
- * version.
+ * Runs a class on its own, without any upgrade, to produce the expected answers. The checked object must give the same answers at this
+ * class's version.
  */
 export class LoneObject {
   readonly #definition: ClassDefinition

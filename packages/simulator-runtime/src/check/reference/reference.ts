@@ -17,7 +17,10 @@ import type { MemoryState } from './memory-state.js'
 /** Returns the calls that the checked code ran at one version during a request. Returns `undefined` if nothing was observed. */
 export type Observed = (revision: number) => readonly Equivalent[] | 'opaque' | undefined
 
-/** A copy of a version's state after a round trip through the specification's view. The copy must give the same answers as the original. */
+/**
+ * A copy of a version's state, converted to a plain value and back by the specification's view. The copy must give the same answers as the
+ * original.
+ */
 export interface Rewritten {
   readonly revision: number
   readonly side: Side
@@ -64,7 +67,7 @@ export class Reference {
     return this.#members.has(revision)
   }
 
-  /** Returns the instance of a revision's class that holds the expected state, or `undefined` if that state cannot be predicted. */
+  /** Returns the instance that holds the expected state for a contract version, or `undefined` if that state cannot be predicted. */
   objectOf(revision: number): LoneObject | undefined {
     return this.#members.get(revision)
   }
@@ -75,14 +78,14 @@ export class Reference {
     return copy
   }
 
-  /** Returns the function of a specification that reads a state of this revision, if there is one. */
+  /** Returns the specification's function that reads the state of this contract version, if there is one. */
   viewOf(revision: number): ((state: MemoryState) => Promise<unknown>) | undefined {
     const [asOld, asNew] = [this.#links.get(this.#neighbour(revision, 1) ?? 0), this.#links.get(revision)]
     if (asOld !== undefined) return state => asOld.read('old', state)
     return asNew === undefined ? undefined : state => asNew.read('new', state)
   }
 
-  /** Returns copies of all states, each made by a round trip through the specification's view. */
+  /** Returns copies of all states, each converted to a plain value and back by the specification's view. */
   async rewritten(): Promise<readonly Rewritten[]> {
     const found: Rewritten[] = []
     for (const [to, link] of this.#links) {
@@ -99,7 +102,7 @@ export class Reference {
     return found
   }
 
-  /** Creates the state of a new version from the version before, as the specification says. */
+  /** Creates the expected state of a new version from that of the previous version, using the specification's `map`. */
   async introduce(revision: number): Promise<void> {
     if (this.#members.has(revision)) return
     const from = this.#neighbour(revision, -1)
@@ -157,7 +160,8 @@ export class Reference {
     const object = this.#members.get(revision)
     const kind = this.#classOf(revision).contract.methods[method]?.kind
     if (object === undefined) {
-      // The called version has no reference state, so a command's effects are unknown. Stop predicting answers for all versions.
+      // The expected state of the called version is unknown, so a command's effects are unknown too. After a command, stop predicting
+      // answers for all versions.
       if (kind === 'command') this.#members.clear()
       return undefined
     }

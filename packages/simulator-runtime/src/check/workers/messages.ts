@@ -6,7 +6,7 @@ export interface Modules {
   readonly specifications: readonly string[]
 }
 
-/** The first message to a worker, which is a process that checks histories. */
+/** The first message to a worker, which is a process that runs generated tests. */
 export interface WorkerData {
   readonly modules: Modules
   readonly seed: number

@@ -12,7 +12,10 @@ import type { FromWorker, Modules, Reply, Request, WorkerData } from './messages
 const ownPackage = fileURLToPath(new URL('../../..', import.meta.url))
 /** The worker must always start from the built file. Node cannot run the TypeScript files, because they import `.js` files. */
 const workerModule = fileURLToPath(new URL('../../../dist/check/workers/worker.js', import.meta.url))
-/** A worker that spends longer than this on one history counts as hung. A history usually takes 0.1 seconds to run and 10 seconds to shrink. */
+/**
+ * A worker that spends longer than this on one generated test is treated as hung. A test usually takes 0.1 seconds to run and 10 seconds to
+ * shrink.
+ */
 const unitMsMax = 60_000
 
 export function describeModules(
@@ -85,7 +88,7 @@ export class WorkerExaminer implements Examiner {
 
   async close(): Promise<void> {
     this.#isClosed = true
-    // Kill the process without closing its states, because they are deleted anyway.
+    // Kill the process without closing its databases, because they are deleted anyway.
     this.#worker.process.kill('SIGKILL')
     await this.#worker.ended
   }

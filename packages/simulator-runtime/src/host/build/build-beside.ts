@@ -76,8 +76,8 @@ export class BuildBeside {
   }
 
   /**
-   * Builds the new state except for the last changes, which {@link lastRound} adds. Can be called repeatedly. Rejects with a one-sentence
-   * error if the build fails, or with the abort reason if the build is aborted.
+   * Builds the new state except for the last changes, which {@link lastRound} adds. Can be called repeatedly. If the build fails, rejects
+   * with a one-sentence error. If it is aborted, rejects with the abort reason.
    */
   catchUp(): Promise<void> {
     return this.#explained(async () => {
@@ -206,7 +206,8 @@ export class BuildBeside {
       await this.#run.map(key, value, this.#cursor.isBehind)
     } catch (error) {
       this.#assertRead()
-      // Two source entries wrote the same key. If the first entry has changed since, the conflict may be gone, so retry in the next round.
+      // Two source entries wrote the same key. If the first entry has changed since it was converted, it may no longer write that key. So
+      // retry in the next round.
       if (!isLast && error instanceof MappingConflict && this.#dirty.has(error.owner)) this.#dirty.add(key)
       else if (error instanceof MappingConflict) throw error
       else throw new Error(`the mapping of ${shown(key)} failed: ${messageOf(error)}`, { cause: error })
@@ -218,7 +219,7 @@ export class BuildBeside {
     if (this.#unread !== undefined) throw this.#unread.error
   }
 
-  /** Runs one slice of work while no command runs, writes its results to the disk, and pauses. */
+  /** Does one time slice of work while no command runs. Then writes the results to the disk, and pauses. */
   async #slice<T>(work: (until: number) => Promise<T>): Promise<T> {
     const { limits, signal, calls, onProgress } = this.#init
     const before = calls()

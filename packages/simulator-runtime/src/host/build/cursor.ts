@@ -23,7 +23,7 @@ export class Cursor {
     this.#last = key
   }
 
-  /** Moves on to the next state. Entries that are added to the previous state later count as changed. */
+  /** Moves on to the next source state. Entries that are later added to the finished state are treated as changed entries. */
   next(): void {
     this.#source++
     this.#last = undefined

@@ -35,7 +35,7 @@ const lookAgainMs = 20
  * then uses this state. If this process is killed instead, there is no such record. The next process then runs the whole transform while
  * calls wait.
  *
- * If the peer gives the upgrade up, it must call {@link abandon}.
+ * If the peer cancels the upgrade, it must call {@link abandon}.
  */
 export class Preparation {
   readonly #init: PreparationInit
@@ -62,7 +62,7 @@ export class Preparation {
     this.#build = this.#begin()
     this.#caughtUp = this.#build.then(build => build.catchUp())
     this.#kept = this.#keepUp()
-    // `finish` awaits this promise later. Until then, this avoids an unhandled rejection.
+    // `finish` awaits this promise only later. The handler here prevents an unhandled rejection in the meantime.
     this.#kept.catch(() => undefined)
   }
 
@@ -74,7 +74,7 @@ export class Preparation {
     return this.#caughtUp
   }
 
-  /** Returns whether this state is being built for the given upgrade, and has not been given up. */
+  /** Returns whether this state is being built for the given upgrade, and has not been abandoned. */
   isFor({ chainId }: UpgradeStep): boolean {
     return chainId === this.#init.step.chainId && !this.#stopping.signal.aborted
   }

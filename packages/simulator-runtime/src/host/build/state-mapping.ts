@@ -23,8 +23,8 @@ export interface StateMapping {
   /** Returns the key of the old state that corresponds to a key of the new state. */
   sourceOf(home: ByteKey): ByteKey | undefined
   /**
-   * Returns a related key that the conversion of `source` usually reads. A change to the related key always reconverts `source`, so the
-   * build need not track these reads.
+   * Returns a related key that the conversion of `source` usually reads. Whenever the related key changes, `source` is converted again, so
+   * the build need not track these reads.
    */
   usuallyReadBy(source: ByteKey): ByteKey | undefined
   apply(source: ByteKey, value: Buffer, states: { readonly old: Access; readonly made: Access }): void | Promise<void>

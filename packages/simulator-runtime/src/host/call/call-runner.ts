@@ -66,7 +66,7 @@ export class CallRunner {
     )
   }
 
-  /** Waits until no call runs any more. It uses a loop, because a running flow can start more commands and queries. */
+  /** Waits until all calls have ended. It needs a loop, because a running flow can start more commands and queries. */
   async settled(serving: Serving | undefined): Promise<void> {
     const { flow, query } = this.#byKind
     while (flow.running + query.running > 0 || this.#lane.busy) {

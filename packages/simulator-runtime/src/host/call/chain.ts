@@ -7,8 +7,7 @@ export interface Chain {
   readonly facades: ReadonlyMap<number, Facade>
   readonly withdrawn: ReadonlyMap<number, Withdrawn>
   /**
-   * Versions that this host cannot serve yet, because the state of a twin is still being built. A twin is a simulation object with a
-   * complete state of its own (§8).
+   * Versions that this host cannot serve yet, because a simulation object still has to build its own complete state (a twin upgrade, §8).
    */
   readonly building: ReadonlySet<number>
 }
@@ -19,7 +18,7 @@ interface Withdrawn {
 }
 
 /**
- * Connects each simulation object to its delegate, which is the next façade toward the object. An interceptor sits next to the object and
+ * Connects each simulation object to its delegate, which is the next version toward the object. An interceptor sits next to the object and
  * receives all calls to the object, including calls from other simulation objects (§7).
  */
 export function chainOf(code: LoadedCode, meta: StateMeta): Chain {
@@ -55,8 +54,8 @@ export function chainOf(code: LoadedCode, meta: StateMeta): Chain {
 }
 
 /**
- * Splits the future simulation objects into ready and not ready. A twin is not ready until its state is complete. All later versions depend
- * on that twin, so they are not ready either.
+ * Splits the future simulation objects into ready and not ready. A twin (a simulation object with a complete state of its own) is not ready
+ * until that state is built. All later versions depend on the twin, so they are not ready either.
  */
 function complete(
   future: readonly FacadeCode[],
@@ -66,7 +65,7 @@ function complete(
   return first === -1 ? [future, []] : [future.slice(0, first), future.slice(first)]
 }
 
-/** Returns the simulation objects that can serve. Omits each withdrawn simulation object and all others that delegate through it. */
+/** Returns the simulation objects that can serve calls. Omits each failed one, and all others whose calls pass through it. */
 function served(codes: readonly FacadeCode[], withdrawn: Readonly<Record<string, string>> = {}): readonly FacadeCode[] {
   const first = codes.findIndex(each => withdrawn[each.revision] !== undefined)
   return first === -1 ? codes : codes.slice(0, first)
@@ -79,7 +78,7 @@ function reasons(role: 'past' | 'future', code: LoadedCode, meta: StateMeta): Ar
   return gone.map(each => [each.revision, { role, cause: recorded[each.revision] ?? first }])
 }
 
-/** Returns a simulation object and all other simulation objects that delegate through it. */
+/** Returns a simulation object and all other simulation objects whose calls pass through it. */
 export function withOuter(code: LoadedCode, role: 'past' | 'future', revision: number): readonly FacadeCode[] {
   const side = code[role]
   return side.slice(side.findIndex(each => each.revision === revision))

@@ -29,8 +29,8 @@ export interface CommandInit {
   /** The timer that runs this command, if there is one. */
   readonly timer: Timer | undefined
   /**
-   * The code that served the command's version when the command arrived. An earlier command can withdraw this version before the command
-   * runs.
+   * The code that served the command's version when the command arrived. The host may stop serving that version while the command is
+   * queued.
    */
   readonly facade: Facade
   readonly method: FacadeMethod
@@ -38,7 +38,7 @@ export interface CommandInit {
   readonly turn: Turn | undefined
   readonly scope: Omit<ScopeInit, 'kind' | 'access'>
   readonly futureCommandMsMax: number
-  /** Returns whether the caller has stopped waiting. An abandoned command is dropped unless it has started or belongs to a session. */
+  /** Returns whether the caller has stopped waiting. If so, the command is dropped, unless it has started or belongs to a session. */
   readonly abandoned: () => boolean
   readonly onSettled: () => void
 }
@@ -62,7 +62,7 @@ export class Command implements LaneJob {
     const { promise, resolve, reject } = Promise.withResolvers<Uint8Array>()
     this.answer = promise
     this.#settle = { resolve, reject }
-    // If the caller has already stopped waiting, this avoids an unhandled rejection.
+    // The caller may already have stopped waiting. The handler here prevents an unhandled rejection in that case.
     promise.catch(() => undefined)
     init.turn?.answeredBy(promise)
   }
@@ -87,8 +87,8 @@ export class Command implements LaneJob {
   }
 
   /**
-   * Limits the time of a command at a version to which this peer has not upgraded yet. Otherwise a slow command of the new version would
-   * delay those of the running version (P2).
+   * Sets a time limit for a command at a version that this peer has not upgraded to yet. Without it, a slow command of the new version
+   * would delay the commands of the running version (P2).
    */
   #boundBeforeUpgrade(): Deadline | undefined {
     const { facade, simulations, scope, futureCommandMsMax } = this.#init
@@ -97,7 +97,8 @@ export class Command implements LaneJob {
   }
 
   /**
-   * Times the command out, and returns the `executed` value for the error: `unknown` if it is already committing or may have changed files.
+   * Ends the command with a timeout. Returns the error's `executed` value, which is `unknown` if the command is already committing or may
+   * have changed files.
    */
   overrun(): 'no' | 'unknown' {
     if (this.#state === 'committing') return 'unknown'
@@ -166,8 +167,8 @@ export class Command implements LaneJob {
     const failures: SimulationFailure[] = []
     let attempt = await this.#attempt(simulations.chain)
     failures.push(...attempt.failures)
-    // Rerun the call without the failed interceptors (§7), unless the call has changed files. Each iteration removes at least one
-    // interceptor, so the loop terminates.
+    // Rerun the call without the interceptors that failed (§7), unless the call has changed files. The loop ends, because each iteration
+    // removes at least one interceptor.
     while (
       this.#state === 'running' &&
       attempt.again &&
@@ -213,7 +214,7 @@ export class Command implements LaneJob {
             outOfContract(facade, method.name, `its answer is invalid: ${flaw}`)
           )
         )
-      // Encode the answer before the shadows update the states of other versions, so that a shadow cannot change the answer (P2).
+      // Encode the answer before the command is mirrored to other versions, so that their code cannot change the answer (P2).
       let answer: Uint8Array | undefined
       const valid = args()
       const value = await scope.execute(
@@ -258,8 +259,8 @@ export class Command implements LaneJob {
   #commit(outcome: Outcome, attempt?: Attempt, failures: readonly SimulationFailure[] = []): void {
     this.#state = 'committing'
     const { simulations, store, outbox, turn } = this.#init
-    // If the command failed, ignore failures of its shadows, because there is no change to mirror. Still withdraw failed interceptors
-    // (`again`).
+    // If the command failed, there is no change to mirror, so ignore failures of the shadow methods. Failed interceptors (`again`) must
+    // still be removed.
     const given = outcome instanceof CallError ? failures.filter(each => each.again) : failures
     const layer = outcome instanceof CallError || attempt === undefined ? new Layer() : attempt.written
     if (given.length > 0) simulations.adopt(simulations.without(given), layer)
@@ -286,8 +287,8 @@ export class Command implements LaneJob {
   #changeTimers(outcome: Outcome, staged: StagedTimers | undefined, layer: Layer): void {
     const { timer, timers } = this.#init
     const hasRun = !(outcome instanceof CallError) || outcome.code === 'Failed'
-    // Finish the fired timer before applying timer changes, because the command may have set the same timer again. For a class that stores
-    // files, `#begin` has already finished the timer.
+    // Mark the timer that fired as finished before applying the command's timer changes, because the command may have set the same timer
+    // again. For a class that stores files, `#begin` has already marked it.
     if (timer !== undefined && hasRun && !this.#ownsFiles) timers.finish(layer, timer)
     if (staged !== undefined) for (const [name, next] of staged.take(layer)) timers.put(layer, name, next)
   }
@@ -313,7 +314,7 @@ function withUnknown({ code, detail }: CallError): CallError {
   return new CallError(code, { ...detail, executed: 'unknown' })
 }
 
-/** Returns whether the disk has failed. Such an error is not the fault of the class, and a later try can succeed. */
+/** Returns whether the error is a disk failure. Such an error is not the fault of the class, and a retry can succeed. */
 function isDiskError(error: unknown): boolean {
   return ['ENOSPC', 'EDQUOT', 'EROFS', 'EIO'].includes(String((error as { code?: unknown } | undefined)?.code))
 }

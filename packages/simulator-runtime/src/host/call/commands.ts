@@ -28,7 +28,7 @@ export class Commands {
   /** @throws CallError */
   async run(serving: Serving, facade: Facade, method: FacadeMethod, request: CallRequest): Promise<Uint8Array> {
     const remainingMs = this.#requests.remainingMs(request)
-    // Look for a stored answer first: a repeated command gets it even if too many other commands wait.
+    // Look for a stored answer before checking the queue limit, so that a retry gets its answer even when the queue is full.
     const once = beginOnce(serving.sessions, this.#requests.deadlines, method, request, remainingMs)
     if (once instanceof Promise) {
       this.repeats++
@@ -100,8 +100,8 @@ export class Commands {
 }
 
 /**
- * Validates the arguments. In a session, an invalid command is not refused immediately. Its error is stored as its outcome, so that a
- * repeat gets the same error.
+ * Validates the arguments. In a session, an invalid command is not refused immediately. Its error is stored as its outcome, so that a retry
+ * gets the same error.
  */
 function admit(facade: Facade, method: FacadeMethod, request: CallRequest, asOutcome: boolean): Arguments {
   try {

@@ -38,7 +38,7 @@ export class FacadeContext implements SimulationContext<Contract>, DirectoryCont
   }
 
   get state(): StateView {
-    // A class that keeps its state in files cannot use `ctx.state` in addition, because upgrades would not convert this second state.
+    // A class that keeps its state in files cannot also use `ctx.state`, because upgrades would not convert this second state.
     if (this.#facade.directory !== undefined)
       throw outOfContract(this.#facade, 'ctx.state', 'its class keeps its state in files: use ctx.directory')
     return (this.#state ??= new View(this.#scope.access, this.#facade.prefix))
@@ -53,7 +53,7 @@ export class FacadeContext implements SimulationContext<Contract>, DirectoryCont
   }
 
   get delegate(): never {
-    // `never` fits every type that an author has declared for the delegate. The object itself has no delegate.
+    // The type `never` is assignable to whatever type the author declared for `ctx.delegate`. Only simulation objects have a delegate.
     return (this.#delegate ??= this.#facade.delegateFor?.(this.#scope)) as never
   }
 

@@ -49,22 +49,22 @@ function facadeOf(chain: Chain, request: CallRequest): Facade {
 }
 
 /**
- * Looks up a version's façade again, because it may have been replaced since the request arrived. A request that was not addressed to an
- * interceptor is never rerouted to one.
+ * Looks up the code that serves a version again, because it may have been replaced since the request arrived. The result is an interceptor
+ * only if the request was addressed to one.
  */
 export function currentFacade(chain: Chain, facade: Facade): Facade | undefined {
   const found = chain.facades.get(facade.revision)
   return found !== undefined && facade.interceptorRevision === undefined ? withoutInterceptor(found) : found
 }
 
-/** Returns the façade that serves a version, bypassing any interceptor in front of the object. */
+/** Returns the code that serves a version, bypassing any interceptor in front of the object. */
 export function withoutInterceptor(facade: Facade): Facade {
   return facade.interceptorRevision === undefined ? facade : (facade.delegate ?? facade)
 }
 
 /**
- * Returns the error for a call at a version that this host does not serve. Such calls are normal for a short time after a version was
- * withdrawn.
+ * Returns the error for a call at a version that this host does not serve. Such calls are normal for a short time after the host stops
+ * serving a version.
  */
 export function withdrawn(chain: Chain, { revision, version }: { revision: number; version: number }): CallError {
   if (chain.building.has(revision)) {
@@ -84,8 +84,8 @@ export function withdrawn(chain: Chain, { revision, version }: { revision: numbe
 /**
  * Decodes and validates the arguments of a request.
  *
- * @throws CallError InvalidInput, or OutOfContract if the validator itself fails. If the validator is asynchronous, its errors come only
- * when the arguments are used.
+ * @throws CallError InvalidInput, or OutOfContract if the validator itself fails. With an asynchronous validator, these errors are thrown
+ *   only when the arguments are used.
  */
 export function argumentsOf(facade: Facade, method: FacadeMethod, request: CallRequest): Arguments {
   const invalid = (flaw: string): CallError =>
@@ -105,7 +105,7 @@ export function argumentsOf(facade: Facade, method: FacadeMethod, request: CallR
     // Either the arguments are invalid or the validator itself failed. A failing validator is the fault of the class.
     throw toCallError(error, facade, method.name)
   }
-  // The arguments are awaited later. Until then, this avoids an unhandled rejection.
+  // The arguments are awaited only later. The handler here prevents an unhandled rejection in the meantime.
   if (valid instanceof Promise) valid.catch(() => undefined)
   return () => valid
 }

@@ -22,16 +22,13 @@ export interface ExternalCallsInit {
 }
 
 export interface FlowSteps {
-  /**
-   * Records that the flow has begun. Call this before the first step that can have an effect, because from then on the flow must not start
-   * again.
-   */
+  /** Records that the flow has begun, so that it never starts again. Call this before the first step that can have an effect. */
   begin(): Promise<void>
   /** Runs a query or command of the same object as a separate request. @throws CallError */
   run(facade: Facade, method: FacadeMethod, args: readonly unknown[]): Promise<unknown>
   /**
-   * Returns the façade that currently serves a version, which may have changed since the flow began. @throws CallError if the version has
-   * been withdrawn
+   * Returns the code that currently serves a version, which may have changed since the flow began. @throws CallError if the version is no
+   * longer served
    */
   self(facade: Facade): Facade
 }
@@ -81,8 +78,8 @@ export class ExternalCalls {
   }
 
   /**
-   * Aborts `ctx.signal` to warn that the host is about to stop (§9). Flows are signalled immediately. A query is signalled as soon as it is
-   * waiting for another peer.
+   * Aborts `ctx.signal` to warn that the host is about to stop (§9). For a flow, this happens immediately. For a query, it happens once the
+   * query waits for another peer.
    */
   notifyStop(why: string): void {
     this.#stopReason = why

@@ -16,13 +16,16 @@ export interface FacadeCode {
   readonly className: string
   readonly implementation: new (ctx: object) => object
   readonly methods: ReadonlyMap<string, FacadeMethod>
-  /** Functions that update the state of a simulation object after each command of its delegate. */
+  /** Functions that mirror each command of the delegate (the next version toward the object) in this simulation object's state. */
   readonly delegateShadows: ShadowCode | undefined
-  /** Functions that update the delegate's state after each command of a twin (§8). Only twins have them. */
+  /**
+   * Functions that mirror each command of this version in the state of the next version toward the object (§8). Only twin upgrades have
+   * them.
+   */
   readonly reverseShadows: ShadowCode | undefined
   /** The code that intercepts calls to the object. Only interceptors have this field. */
   readonly instead: FacadeCode | undefined
-  /** The revision of the interceptor that this code belongs to. Set only on an interceptor's `instead` code. */
+  /** Set only on the code that intercepts calls (`instead`). It is the contract version that the interceptor simulates. */
   readonly interceptorRevision: number | undefined
   readonly initialize: Initialize | undefined
   readonly readEntry: ReadEntry | undefined
@@ -54,7 +57,7 @@ export interface DelegateCalls {
   /**
    * Runs a call from the code of one version to that of a neighbouring version.
    *
-   * @param maker the code that makes the call. Absent for calls that only read.
+   * @param maker the code that makes the call. Absent for read-only calls.
    */
   callDelegate(
     maker: Facade | undefined,
@@ -64,21 +67,22 @@ export interface DelegateCalls {
   ): Promise<unknown>
 }
 
-/** The code that serves one version, connected with its neighbours. It is the object itself, or a simulation object with its delegate. */
+/** The code that serves one version: the object itself, or a simulation object. It is linked to the code of the neighbouring versions. */
 export interface Facade extends FacadeCode {
   /** A number that identifies this code within the host. It counts from 0. */
   readonly id: number
   readonly delegate: Facade | undefined
   /**
-   * Creates the object that the author's code uses as `ctx.delegate`. Absent for the object and for twins, which call no delegate.
+   * Creates the author's `ctx.delegate`, through which a simulation object calls the next version. Absent for the object itself and in twin
+   * upgrades, which make no such calls.
    */
   readonly delegateFor: ((request: DelegateCalls) => object) | undefined
-  /** Creates a read-only view of this version for the shadows of another version. */
+  /** Creates a read-only view of this version, for the shadow methods (`$m`) of another version. */
   readonly viewFor: (request: DelegateCalls) => object
   readonly prefix: ByteKey
   /** The name of the state of this version in the database, as recorded in `meta`. */
   readonly space: string
-  /** The state key prefixes of this façade and of all simulation objects that delegate through it. */
+  /** The key prefixes of this version's state, and of the states of all simulation objects whose calls pass through this version. */
   readonly ownAndOuterPrefixes: readonly ByteKey[]
   /** The neighbouring versions that must update their own state after each command of this version (§7). */
   readonly shadowedBy: readonly Listener[]
@@ -88,8 +92,8 @@ export interface Facade extends FacadeCode {
 export interface Listener extends ShadowCode {
   readonly facade: Facade
   /**
-   * The simulation object to withdraw if the shadow method fails. Usually this is `facade`. If the shadow mirrors a twin's command to the
-   * old object, it is the twin, whose upgrade supplied the shadow's code.
+   * The simulation object that is taken out of service if the shadow method fails. Usually this is `facade`. But if the method mirrors a
+   * twin's command to the old object, it is the twin, because the twin's upgrade supplied the method.
    */
   readonly blamed: Facade
 }
@@ -104,7 +108,7 @@ export function createFacade(code: FacadeCode, id: number, space: string, delega
     ...code,
     id,
     delegate,
-    // A twin has a complete state, so it does not need to call its delegate.
+    // A twin has a complete state of its own, so it never needs to call another version.
     delegateFor:
       delegate === undefined || code.model === 'twin' ? undefined : request => stubOf(delegate, facade, request),
     viewFor: request => stubOf(facade, undefined, request),

@@ -8,9 +8,9 @@ export class RequestOver extends Error {
 }
 
 /**
- * Converts an error from the author's code into a CallError. An error that the contract does not allow becomes `OutOfContract`, which
- * counts against the version's health (§15). A refusal does not. Error classes are recognised by their fields rather than by `instanceof`,
- * because each bundle has its own copy of these classes.
+ * Converts an error from the author's code into a CallError. An error that the contract does not allow becomes `OutOfContract`. It counts
+ * as a failure in the version's health check, whereas a refusal does not (§15). Error classes are recognised by their fields rather than by
+ * `instanceof`, because each bundle has its own copy of these classes.
  */
 export function toCallError(thrown: unknown, facade: FacadeCode, method: string): CallError {
   if (isCallError(thrown)) return thrown
@@ -54,7 +54,7 @@ export function isContractual(thrown: unknown): boolean {
   return fieldOf(thrown, 'instar') === 'failed'
 }
 
-/** Returns whether an error counts against the health of the version. */
+/** Returns whether an error counts as a failure in the version's health check. */
 export function isFault(error: CallError): boolean {
   return error.code === 'OutOfContract' || error.code === 'OutgoingCallInCommand'
 }

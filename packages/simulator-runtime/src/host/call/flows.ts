@@ -53,7 +53,8 @@ export class Flows {
     const flow = new Flow({ store: serving.store, facade, method, args, turn: once, scope, steps })
     this.#underWay.add(flow)
     const abandon = (): void => {
-      // Abort the flow only if it has no session. With a session, the caller can still fetch the answer by retrying.
+      // Abort the flow only if it has no session. A flow with a session keeps running, because the caller can still fetch its answer by
+      // retrying.
       if (once === undefined) flow.cut(executed => deadlineExceeded('the caller stopped waiting', executed))
     }
     const deadline = deadlines.add(remainingMs, () => {

@@ -22,10 +22,10 @@ export function createSession({ store, sessions }: Serving, { caller }: CallRequ
 }
 
 /**
- * Deduplicates a request within its session (§12). A retry gets the answer of the first run. A new request gets a `Turn`, which permits it
- * to run. A request without a session gets `undefined`.
+ * Deduplicates a request within its session (§12). For a retry, returns the answer of the first run. For a new request, returns a `Turn`,
+ * which permits it to run. For a request without a session, returns `undefined`.
  *
- * @throws CallError if the request is not allowed to run, or if its first run ended with this error
+ * @throws CallError if the request is not allowed to run, or the error with which its first run ended
  */
 export function beginOnce(
   sessions: Sessions,

@@ -93,7 +93,8 @@ export function toSend({ facade, peer, contract, name, method, args }: PeerCall,
   // Do not wait for an asynchronous validator, because the receiver checks the arguments too.
   if (valid instanceof Promise) valid.catch(() => undefined)
   const { version } = facade
-  // The hop count starts again. Otherwise a caller could claim a high count, so that its command runs but the receiver refuses this call.
+  // Reset the hop count. Otherwise a caller could claim such a high count that its command still runs, but the receiver refuses this
+  // outgoing call.
   const chain = onward({ ...request, hops: 0, trail: '' }, facade.className)
   return { peer, className: contract.name, version, method: name, args: encodeValue(args), ...chain }
 }
@@ -110,8 +111,8 @@ export function mayNotSend(kind: ScopeKind, facade: Facade): CallError {
 }
 
 /**
- * Converts the error of a call to another peer into an error of the current call. An unchanged `Unreachable` would make the caller think
- * that this peer is unreachable.
+ * Converts the error of a call to another peer into an error of the current call. If `Unreachable` were passed on unchanged, the caller
+ * would think that this peer is unreachable.
  */
 function peerCallFailed(error: unknown, { facade, peer, contract, name }: PeerCall): unknown {
   // Pass on `TooManyHops` unchanged. Otherwise every peer in a call loop would add its own text to the message.

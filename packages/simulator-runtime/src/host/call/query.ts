@@ -21,7 +21,7 @@ export interface QueryInit {
   readonly onFailures: (failures: readonly SimulationFailure[]) => void
 }
 
-/** One query. It reads the state as it was when the query began. So it can run at the same time as commands. */
+/** One query. It reads the state as it was when the query began, so it can run at the same time as commands. */
 export class Query {
   readonly #init: QueryInit
   readonly #access: QueryAccess
@@ -84,7 +84,7 @@ export class Query {
     }
   }
 
-  /** Runs the query again without the interceptor that has failed, and withdraws the interceptor (§7). */
+  /** Takes the failed interceptor out of service, and runs the query again without it (§7). */
   async #withoutFailed(facade: Facade, before: readonly SimulationFailure[]): Promise<void> {
     if (this.#over) return
     const { simulations, onFailures } = this.#init

@@ -2,7 +2,7 @@ import { InFlightMap, invariant } from '@instar/core'
 import { toBytes, type ByteKey, type Layer } from '../state/layer.js'
 import type { Database } from '../state/merged-entries.js'
 
-/** A database entry with the records of several requests. Its value repeats `u48 seq | u32 length | record`. */
+/** A database entry with the records of several requests. Its value is a sequence of `u48 seq | u32 length | record`. */
 interface Group {
   readonly key: ByteKey
   /** The number of records that are still needed. */
@@ -11,7 +11,10 @@ interface Group {
 
 const groupSuffix = '+'
 const memberHeadBytes = 10
-/** A group takes no further record above this size, because one needed record keeps the whole group on disk. */
+/**
+ * No record is added to a group above this size. Groups must stay small, because one record that is still needed keeps its whole group on
+ * disk.
+ */
 const groupBytesMax = 16 * 1024
 const nameAt = 2
 const nameEnd = 34
@@ -22,7 +25,7 @@ const nameEnd = 34
  */
 export class RecordGroups {
   readonly #session: string
-  /** The group of each request. A request that is missing here has an entry of its own. */
+  /** The group that holds each request's record. A request that is not listed has a database entry of its own. */
   readonly #groups = new InFlightMap<number, Group>()
   #newest: Group | undefined
   /** The buffer behind the value of the newest group, with room for more records. */
@@ -75,7 +78,7 @@ export class RecordGroups {
     this.#groups.delete(seq)
   }
 
-  /** Frees the buffer that only a session with running requests needs. */
+  /** Frees the buffer, which is needed only while the session has running requests. */
   shrink(): void {
     this.#room = undefined
   }
@@ -93,7 +96,10 @@ export function sessionOf(key: ByteKey): string {
   return key.slice(nameAt, nameEnd)
 }
 
-/** Returns the records of a database entry. @throws if a group is cut short, because its missing requests could otherwise run again */
+/**
+ * Returns the records of a database entry. @throws if the entry is truncated, because the requests whose records are missing could
+ * otherwise run again
+ */
 export function recordsIn(key: ByteKey, value: Buffer): readonly NumberedRecord[] {
   if (!key.endsWith(groupSuffix)) return [[Number.parseInt(key.slice(nameEnd + 1), 16), value]]
   const records: NumberedRecord[] = []

@@ -38,7 +38,7 @@ type ScopeRole = Pick<ScopeInit, 'kind' | 'access' | 'outbox' | 'steps'>
 
 type RequestAccess = QueryAccess | CommandAccess | ShadowAccess | ViewAccess | FlowAccess
 
-/** The minimum time limit for a simulation object. If the caller's deadline expires sooner, the call ends without an effect. */
+/** The minimum time limit for a simulation object. If the caller's deadline expires before this limit, the call ends without an effect. */
 const simulationMsMin = 100
 
 /**
@@ -52,7 +52,10 @@ export class Scope implements RequestScope {
   readonly #role: ScopeRole
   /** The instances of the author's classes, one for each version that takes part in the request. */
   readonly #instances: object[] = []
-  /** The running command of each version. Used to serialize commands that a simulation object starts concurrently on its delegate. */
+  /**
+   * The running command of each version. If a simulation object starts several commands on the next version at once, they run one after the
+   * other.
+   */
   readonly #busy: Array<Promise<unknown> | undefined> = []
   /** Errors that the object has thrown. An interceptor is not blamed for rethrowing one of these errors. */
   #thrown: WeakSet<object> | undefined
@@ -114,7 +117,7 @@ export class Scope implements RequestScope {
     return (this.#timers ??= new StagedTimers(this.access as CommandAccess, this.now, this.caller))
   }
 
-  /** Returns whether this error came from a full outbox. Then the caller can repeat the request. */
+  /** Returns whether this error came from a full outbox. If so, the caller can retry the request. */
   isFull(error: unknown): boolean {
     return this.#externalCalls?.isFull(error) ?? false
   }
@@ -167,7 +170,7 @@ export class Scope implements RequestScope {
     return new Scope(this.#init, { ...this.#role, kind, access })
   }
 
-  /** Records that a simulation object has failed. If this request takes effect, the simulation object is withdrawn. */
+  /** Records that a simulation object has failed. If this request takes effect, the host stops serving that object's version. */
   addFailure(failure: SimulationFailure): void {
     const { caller, request } = this.#init
     const { revision, hops = 0 } = request
@@ -189,10 +192,10 @@ export class Scope implements RequestScope {
   }
 
   /**
-   * Runs a method with validated arguments and returns its result, which may be a promise. After a command, shadows update the states of
-   * other versions.
+   * Runs a method with validated arguments and returns its result, which may be a promise. After a command, shadow methods mirror it in the
+   * states of other versions.
    *
-   * @param beforeShadows called with the command's result before the shadows run. If it throws, the shadows are skipped.
+   * @param beforeShadows called with the command's result before the shadow methods run. If it throws, they are skipped.
    */
   execute(
     facade: Facade,
@@ -234,8 +237,8 @@ export class Scope implements RequestScope {
   }
 
   /**
-   * Lets an interceptor handle a call for the object. If the interceptor fails, it is withdrawn, and the object handles the call itself
-   * (§7).
+   * Lets an interceptor handle a call for the object. If the interceptor fails, it is taken out of service, and the object handles the call
+   * itself (§7).
    */
   async #runInterceptor(facade: Facade, method: FacadeMethod, args: readonly unknown[]): Promise<unknown> {
     try {
@@ -257,7 +260,10 @@ export class Scope implements RequestScope {
     }
   }
 
-  /** Runs a call from a simulation object to its delegate. Shadows also use this to read the state of another version. */
+  /**
+   * Runs a call from a simulation object to the next version toward the object. Shadow methods also use this to read the state of another
+   * version.
+   */
   callDelegate(
     maker: Facade | undefined,
     delegate: Facade,
@@ -302,8 +308,8 @@ export class Scope implements RequestScope {
   }
 
   /**
-   * Runs a command that a simulation object calls on its delegate. If the command fails, all its writes are rolled back, even if the
-   * simulation object catches the error (R12).
+   * Runs a command that a simulation object calls on the next version toward the object. If the command fails, all its writes are rolled
+   * back, even if the simulation object catches the error (R12).
    */
   async #nestedCommand(
     maker: Facade | undefined,

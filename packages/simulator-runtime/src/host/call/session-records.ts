@@ -92,8 +92,8 @@ async function eachEntry(db: Database, onEntry: (key: ByteKey, value: Buffer) =>
 }
 
 /**
- * Marks the stored answers whose effects are lost in a rollback. A retry of such a request gets an error, because rerunning it would send
- * its calls to other peers twice.
+ * Marks the stored answers of requests whose effects are lost in a rollback. A retry of such a request gets an error. It does not run
+ * again, because it would send its calls to other peers a second time.
  *
  * @param version the version that the peer rolls back to. Answers from later versions are marked.
  */
@@ -126,7 +126,7 @@ function bodyOf(record: Buffer | undefined): readonly unknown[] {
     const body = record === undefined ? undefined : decodeValue(record.subarray(headBytes))
     return Array.isArray(body) ? body : []
   } catch {
-    // The caller treats an empty list as an unreadable record.
+    // Return an empty list, which the caller treats as an unreadable record.
     return []
   }
 }

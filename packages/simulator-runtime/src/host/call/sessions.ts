@@ -211,7 +211,7 @@ export class Sessions {
       },
       keep: (outcome, layer, nextBatch) => {
         const content = contentOf(outcome, this.#limits.keptAnswerBytesMax)
-        // The outcome must overwrite the record of `begin`, so it cannot join a group.
+        // The outcome must overwrite the record that `begin` wrote, so it cannot share a database entry with other records.
         this.#write(session, seq, method, content, layer, hasBegun ? undefined : nextBatch)
       },
       committed: () => {
@@ -283,7 +283,7 @@ function tagOf(caller: string): string {
   return hash('sha256', caller).slice(0, tagDigits)
 }
 
-/** Marks the records of answers that the caller has received, so that they are deleted. */
+/** Marks records for deletion once the caller has received their answers. */
 function markStale({ kept, stale, doneBelow }: Session): void {
   for (const seq of kept) {
     if (seq >= doneBelow) continue

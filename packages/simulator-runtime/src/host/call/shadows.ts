@@ -5,8 +5,8 @@ import { failureOf, AttemptFailed, missingEquivalent, type SimulationFailure } f
 import { validate } from './validate.js'
 
 /**
- * A command for shadow methods to mirror, with its arguments and result. It either ran, or was returned by another shadow as an equivalent
- * call.
+ * A command that shadow methods mirror in other versions, with its arguments and result. Either the command really ran, or another shadow
+ * method returned it to describe its own change.
  */
 export interface ExecutedCall {
   readonly facade: Facade
@@ -31,13 +31,13 @@ export interface ShadowScope extends DelegateCalls {
 }
 
 /**
- * Runs the shadows, which mirror a command in the states of other versions (§7).
+ * Runs the shadows, which are methods that mirror a command in the states of other versions (§7).
  *
- * The versions next to the command's version run their shadows first, except for a version that made the call itself. Each shadow returns
+ * The neighbours of the command's version run their shadows first. A neighbour is skipped if it made the call itself. Each shadow returns
  * equivalent calls at its own version. Those calls are the input for the next version's shadows, and so on.
  *
- * If a shadow fails, only its simulation object and that object's dependents are withdrawn (P2). One exception: if a twin's command cannot
- * be mirrored to the twin's delegate, the whole call is rolled back (§8).
+ * If a shadow fails, the host stops serving only that simulation object and those that depend on it (P2). There is one exception in twin
+ * upgrades: if a simulation object's command cannot be mirrored toward the object, the whole call is rolled back (§8).
  */
 export async function runShadows(scope: ShadowScope, call: ExecutedCall, maker: Facade | undefined): Promise<void> {
   for (const listener of call.facade.shadowedBy) {
@@ -68,7 +68,7 @@ const over = 'the shadow has ended'
 
 type Answer = 'opaque' | readonly Equivalent[]
 
-/** Runs one shadow. Returns `undefined` if it fails. */
+/** Runs one shadow method, which mirrors a command in another version. Returns `undefined` if it fails. */
 async function shadow(scope: ShadowScope, listener: Listener, call: ExecutedCall): Promise<Answer | undefined> {
   const { facade, blamed } = listener
   const name = `$${call.method.name}`
@@ -94,7 +94,7 @@ async function shadow(scope: ShadowScope, listener: Listener, call: ExecutedCall
   return undefined
 }
 
-/** The argument of a shadow: the command to mirror, and the state before and after that command. */
+/** The argument of a shadow method: the command to mirror, and the state before and after that command. */
 class ShadowedCommand {
   readonly args: readonly unknown[]
   readonly result: unknown
@@ -139,8 +139,8 @@ class ShadowedCommand {
 }
 
 /**
- * Validates the calls that a shadow returns, even if no other version needs them yet. Otherwise a mistake would stay hidden until a third
- * version exists.
+ * Validates the calls that a shadow method returns, even if no other version needs them yet. Otherwise a mistake would stay hidden until a
+ * third version exists.
  */
 function readAnswer(facade: Facade, given: unknown): Answer | Promise<Answer> {
   if (given === 'opaque') return given
@@ -160,7 +160,7 @@ function readCall(facade: Facade, written: Written): Equivalent | Promise<Equiva
   if (method?.kind !== 'command') throw new TypeError(`${name} is not a command of its version`)
   const invalid = (part: string) => (flaw: string) => new TypeError(`${part} of the equivalent ${name}: ${flaw}`)
   const args = validate<readonly unknown[]>(method.input, written?.args, invalid('the arguments'))
-  // If the other check fails first, this avoids an unhandled rejection.
+  // The other check may fail before this one is awaited. The handler here prevents an unhandled rejection in that case.
   if (args instanceof Promise) args.catch(() => undefined)
   const checked = validate(method.output, written?.result, invalid('the result'))
   const result = written?.result
@@ -174,7 +174,7 @@ function readCall(facade: Facade, written: Written): Equivalent | Promise<Equiva
   return call
 }
 
-/** Copies a value before a shadow gets it, so that the shadow cannot change the original (P2). */
+/** Copies a value for a shadow method, so that the method cannot change the original (P2). */
 export function isolated<T>(value: T): T {
   return copy(value) as T
 }

@@ -2,13 +2,13 @@ import { messageOf, type CausedBy } from '@instar/core'
 import { isCallError } from './failures.js'
 import { nameOf, type Facade, type FacadeCode } from './facade.js'
 
-/** The reason why a simulation object must be withdrawn (§7). */
+/** The reason why the host must stop using a simulation object (§7). */
 export interface SimulationFailure {
   readonly facade: FacadeCode
   readonly cause: string
   /**
-   * True if the neighbouring version's shadow returned `opaque`, which left this simulation object no calls to mirror. Its own code is not
-   * at fault.
+   * True if this simulation object could not mirror a command, because its neighbour's shadow method returned `opaque` instead of calls.
+   * Its own code is not at fault.
    */
   readonly lacksEquivalent: boolean
   /** True if the request must run again without this simulation object. */
@@ -35,7 +35,10 @@ export function missingEquivalent(facade: Facade, by: Facade, method: string): S
   return { facade, cause, lacksEquivalent: true, again: false }
 }
 
-/** Returns the revision to withdraw. For an interceptor, this is the revision that it simulates, not the object's revision. */
+/**
+ * Returns the contract version that the host must stop serving. For an interceptor, this is the version that it simulates, not the object's
+ * version.
+ */
 export function revisionOf(facade: FacadeCode): number {
   return facade.interceptorRevision ?? facade.revision
 }

@@ -29,8 +29,8 @@ export interface Without {
 }
 
 /**
- * Decides which versions this host serves. A simulation object that fails during a request is withdrawn (§7). Its state is removed from
- * `meta` in the batch that stores the request's effects, so that a restarted host cannot use the stale state.
+ * Decides which versions this host serves. If a simulation object fails during a request, the host stops serving its version (§7). The
+ * batch that stores the request's effects also removes that object's state from `meta`, so a restarted host cannot use the stale state.
  */
 export class Simulations {
   readonly #onFailed: (failed: SimulationFailed) => void
@@ -73,7 +73,10 @@ export class Simulations {
     this.#onChange()
   }
 
-  /** Starts to serve a twin whose state is complete. Call this while no command runs, after `meta` has been stored. */
+  /**
+   * Starts to serve a version whose simulation object has finished building its state. Call this while no command runs, after `meta` has
+   * been stored.
+   */
   complete(meta: StateMeta): void {
     this.serve({ ...this.#served, meta })
   }
@@ -114,12 +117,14 @@ export class Simulations {
     putMeta(layer, { className: this.#served.className, meta: without.meta })
   }
 
-  /** Reports failures to the peer. Call this once the withdrawal is stored, or immediately if the failure forces a rollback. */
+  /**
+   * Reports failed simulation objects to the peer. Call this once their removal is stored, or immediately if a failure forces a rollback.
+   */
   report(failures: readonly SimulationFailure[]): void {
     for (const failure of failures) {
       const { facade, cause } = failure
       if (facade.role === 'object') continue
-      // Withdrawing an old version affects all of its callers, so do not blame a single caller.
+      // Do not blame a single caller when an old version fails, because all callers of that version are affected.
       const by = facade.role === 'past' && !this.endsTrial(failure) ? 'unknown' : failure.by
       this.#onFailed({ revision: revisionOf(facade), role: facade.role, cause, ...defined({ by }) })
     }

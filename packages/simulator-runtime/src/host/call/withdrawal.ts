@@ -5,7 +5,7 @@ import { revisionOf, type SimulationFailure } from './simulation-failure.js'
 import type { Simulations } from './simulations.js'
 
 /**
- * Withdraws the simulation objects that failed in a query. This needs a write, which queries cannot do, so the job is queued with the
+ * Stops serving the simulation objects that failed in a query. This needs a write, which queries cannot do, so the job is queued with the
  * commands.
  */
 export class Withdrawal implements LaneJob {

@@ -47,7 +47,8 @@ export class Configs {
       if (code?.config === undefined) continue
       const watched = new Proxy({ ...this.#values }, { get })
       const result = runValidator(code.config, watched)
-      // Report no unused keys if validation failed, or if the validator returned its input, from which the class could read any key later.
+      // Report no unused keys if validation failed. Also report none if the validator returned its input, because the class could then read
+      // any key later.
       if (result.issues !== undefined || result.value === watched) return []
     }
     return [...unread]
@@ -66,8 +67,8 @@ export class Configs {
   }
 
   /**
-   * Describes configuration problems without the validator's messages, which may quote a secret. The description is announced to other
-   * peers.
+   * Describes configuration problems. The description is announced to other peers, so it leaves out the validator's messages, which may
+   * quote a secret.
    */
   #describe(issues: readonly StandardSchemaV1.Issue[]): string {
     const flaws = issues.map(({ path: [first] = [] }) => {

@@ -1,4 +1,5 @@
-// Data that an operator adopts wait in the directory `files/adopted.<version>`. The first host uses that directory as the object's state.
+// Data that an operator has adopted from an existing service is kept in `files/adopted.<version>`. The first host uses that directory as
+// the object's state.
 
 import { existsSync } from 'node:fs'
 import { lstat, readdir, readlink, realpath, rename, stat } from 'node:fs/promises'
@@ -65,7 +66,10 @@ async function adoptedSpaces(stateDirectory: string): Promise<string[]> {
     : []
 }
 
-/** Describes all files, to detect changes. Refuses a link that leaves the folder, because a migration of a copy would change its target. */
+/**
+ * Describes all files, to detect changes. Refuses a link that points outside the folder, because a migration of the copy would change the
+ * original files through it.
+ */
 async function listFiles(root: string, folder = root): Promise<string> {
   let list = ''
   for (const name of await readdir(folder)) {

@@ -29,8 +29,8 @@ export async function copyDirectory(
 }
 
 /**
- * Gives a transform a temporary copy of the directory that it reads, so that the original stays unchanged (R13). Write protection would not
- * do: SQLite in WAL mode, LevelDB and many other stores write files even to read.
+ * Gives a transform a temporary copy of the directory that it reads, so that the original stays unchanged (R13). Write-protecting the
+ * original would not work: SQLite in WAL mode, LevelDB and many other stores write files even when they only read.
  */
 export async function withCopyOf(
   path: string | undefined,
@@ -38,11 +38,11 @@ export async function withCopyOf(
   work: (copy: string | undefined) => Promise<void>
 ): Promise<void> {
   if (path === undefined) return work(undefined)
-  // No state has this name. So after a crash, the next start deletes the copy.
+  // Use a name that no state has, so that the next start deletes the copy after a crash.
   const copy = `${path}.copy${randomBytes(4).toString('hex')}`
   await mkdir(copy, { mode: 0o700 })
   try {
-    // A confined process may not create symbolic links, so it copies their targets.
+    // A sandboxed process is not allowed to create symbolic links, so it copies their targets.
     await copyDirectory(path, copy, signal, 'permission' in process ? 'follow' : 'keep')
     await work(copy)
   } finally {

@@ -57,7 +57,7 @@ export async function syncDirectory(path: string, signal: AbortSignal): Promise<
   await syncOne(path)
 }
 
-/** Deletes every directory for which `isNamed` returns false. Stops when `signal` aborts. */
+/** Deletes every directory for which `isNamed` returns false. Ends early when `signal` aborts. */
 export async function deleteOtherDirectories(
   stateDirectory: string,
   isNamed: (space: string) => boolean,

@@ -21,8 +21,7 @@ import { underWay, walkedSoFar, withoutWalked } from './walk.js'
  * new state.
  *
  * The change has several steps, for example one for each upgrade. Each step ends with one synced batch, which also updates the record
- * (§10). If the process is killed before the batch, the next start repeats the step (R13). If it is killed afterwards, the next start
- * continues with the next step.
+ * (§10). If the process is killed before that batch, the next start repeats the step (R13). Otherwise it continues with the following step.
  */
 export async function bringToPlan(init: BringInit): Promise<StateMeta> {
   const { plan } = init
@@ -193,7 +192,7 @@ function missingUpgrade(current: number, { object }: HostPlan): InstarError {
  * Adds and removes simulation objects to match the plan, creating or dropping their states. Releases the rollback copy of the old state if
  * the plan no longer needs it.
  *
- * A failed simulation object stays withdrawn for as long as the plan lists it (§7).
+ * A failed simulation object stays out of service for as long as the plan lists it (§7).
  */
 async function conformFacades(init: BringInit, stored: StoredMeta): Promise<StoredMeta> {
   const { code, plan } = init
@@ -205,7 +204,8 @@ async function conformFacades(init: BringInit, stored: StoredMeta): Promise<Stor
   const past = code.past.filter(each => stillWithdrawn.past[each.revision] === undefined)
   const future = code.future
     .filter(each => stillWithdrawn.future[each.revision] === undefined)
-    // A twin's state is built later, while the object serves calls. `meta` lists that state only once it is complete (§8).
+    // In a twin upgrade, the new state is built later, while the object serves calls. `meta` lists that state only once it is complete
+    // (§8).
     .filter(each => each.model !== 'twin' || meta.spaces.future[each.revision] !== undefined)
   const isNew = (spaces: Readonly<Record<string, string>>) => (each: FacadeCode) => spaces[each.revision] === undefined
   const newPast = past.filter(isNew(meta.spaces.past))

@@ -8,7 +8,7 @@ import type { WholeTables } from './level-table/whole-tables.js'
 /**
  * Opens the state database of a peer and verifies that no stored batch is missing.
  *
- * @param how.tables checks unverified database files for damage. Omit it if the files are new or already verified.
+ * @param how.tables checks the database files for damage. Omit it if the files are new or already checked.
  * @param how.patience how long to wait for a process that is about to close the database
  * @throws InstarError DataDirectoryInUse, StateDamaged, DiskFull
  */
@@ -46,7 +46,7 @@ interface OnDisk {
 /** A key that is greater than every stored key. */
 const afterAllKeys = Buffer.from([0xff])
 
-/** Moves all entries from LevelDB's log into its tables. LevelDB does this at every request to compact, even for an empty range. */
+/** Moves all entries from LevelDB's log into its tables. LevelDB does this whenever it is asked to compact, even for an empty range. */
 export async function writeTables(db: Database): Promise<void> {
   await (db as Database & OnDisk).compactRange(afterAllKeys, afterAllKeys)
 }

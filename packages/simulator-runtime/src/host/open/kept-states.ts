@@ -26,10 +26,10 @@ export function keepObject(meta: StateMeta, left: ReplacedState, sinceMs: number
 }
 
 /**
- * Updates the list of retained states after this host stops serving some old versions. If a twin served such a version, the twin's complete
- * state is retained for the operator.
+ * Updates the list of retained states after this host stops serving some old versions. If such a version had a complete state of its own
+ * (after a twin upgrade), that state is retained for the operator.
  *
- * @param served the states that are still in use for old versions, by revision
+ * @param served the states that are still in use for old versions, by contract version
  */
 export function keepOutgrown(meta: StateMeta, served: Readonly<Record<string, string>>, sinceMs: number): StateMeta {
   let kept = meta

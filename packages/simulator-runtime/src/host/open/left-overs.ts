@@ -41,7 +41,7 @@ export class LeftOvers {
     for (const space of spacesOf(this.#init.meta())) this.#named.add(space)
   }
 
-  /** Deletes unused states as soon as earlier calls of this method have finished. */
+  /** Deletes unused states, after waiting for earlier calls of this method to finish. */
   clean(): void {
     this.#runs++
     this.#done = this.#done

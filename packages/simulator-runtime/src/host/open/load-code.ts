@@ -25,7 +25,9 @@ export interface LoadedCode {
   readonly future: readonly FacadeCode[]
   /** The upgrade steps, keyed by the version that they lead to. */
   readonly steps: ReadonlyMap<number, StepCode>
-  /** The functions that create the initial state of a twin from the state of the version before. The key is the twin's revision. */
+  /**
+   * For twin upgrades, the functions that build the new version's state from the previous version's. The key is the new contract version.
+   */
   readonly mappings: ReadonlyMap<number, Mapping>
   /** The functions that convert a state back to the version before, keyed by the version that they start from. */
   readonly reverse: ReadonlyMap<number, ReverseCode>
@@ -44,7 +46,7 @@ export interface StepCode {
   readonly entries: EntriesTransform | undefined
   /** Builds the new class's state from the old state, entry by entry. Defined only for twin upgrades. */
   readonly map: Mapping | undefined
-  /** Creates the initial state of the new class. Needed by twins and by transforms that convert one entry after the other. */
+  /** Creates the initial state of the new class. Twin upgrades and entry-by-entry transforms need it. */
   readonly initialize: Initialize | undefined
   readonly initializePast: Initialize | undefined
   readonly ownsFiles: boolean
@@ -234,7 +236,9 @@ function simulationCode(
   return { ...facade, instead: { ...instead, config } }
 }
 
-/** Collects the shadows of a class: the methods that mirror the delegate's commands (§7). Each of those commands needs a shadow. */
+/**
+ * Collects a class's shadow methods (`$m`), which mirror the commands of the neighbouring version (§7). Each of those commands needs one.
+ */
 function shadowsOf(code: SimulationDefinition, delegate: Contract): ShadowCode {
   const prototype = code.implementation.prototype as Record<string, unknown>
   const shadows = new Map<string, ShadowMethod>()
@@ -349,7 +353,7 @@ function facadeCode(
   const prototype = code.implementation.prototype as Record<string, unknown>
   const methods = new Map<string, FacadeMethod>()
   for (const [name, method] of Object.entries(contract.methods)) {
-    // Names with `$` are reserved for shadows and for methods that the runtime answers itself.
+    // Names with `$` are reserved for shadow methods and for built-in methods of the runtime.
     if (name.startsWith('$'))
       throw new TypeError(
         `the contract ${contract.name} has the method ${name}, but method names must not begin with $`

@@ -42,7 +42,7 @@ export function putMeta(layer: Layer, { className, meta }: StoredMeta): void {
   layer.entries.set(metaKey, Buffer.from(`${sha256Hex(text)} ${text}`))
 }
 
-/** Creates the marker file. From then on, an empty database in this directory counts as damaged. */
+/** Creates the marker file. From then on, an empty database in this directory is treated as damaged. */
 export async function markDirectory(directory: string): Promise<void> {
   if (await isMarked(directory)) return
   const file = await open(join(directory, markName), 'w')

@@ -12,7 +12,7 @@ export interface OpenWholeInit<K, V> {
   readonly make: () => Level<K, V>
   /** Returns the error for a damaged file. */
   readonly damaged: Damaged
-  /** Checks unverified database files for damage. Omit it if the caller has already checked the files. */
+  /** Checks the database files for damage. Omit it if the caller has already checked them. */
   readonly tables?: WholeTables | undefined
   /** How long to wait for a process that is about to close the database. Default: not at all. */
   readonly patience?: Patience | undefined

@@ -7,12 +7,13 @@ import { readMeta } from './meta.js'
 
 /**
  * Reads the version of the state in a directory, which the peer must know before starting its first host (§10). Returns `undefined` if
- * there has never been a state. Also checks unverified database files for damage.
+ * there has never been a state. Also looks for damage in database files that were not checked before.
  *
  * @throws InstarError StateDamaged, DiskFull, or DataDirectoryInUse if a host has the state open
  */
 export async function readStateMeta(directory: string, tables = new WholeTables()): Promise<StateMeta | undefined> {
-  // Opening a missing database would create it. If the file CURRENT does not exist, there has never been a database.
+  // Test for the file CURRENT first, because opening a missing database would create it. Without that file, there has never been a
+  // database.
   if (!(await exists(join(directory, 'CURRENT')))) return undefined
   const db = await openDatabase(directory, { tables })
   try {

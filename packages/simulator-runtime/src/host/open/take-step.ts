@@ -44,12 +44,12 @@ async function runStep(
   const code = init.code.steps.get(step.to)
   const isTwin = code?.map !== undefined
   const { prepared, ...found } = stored.meta
-  // A twin usually needs no transform here, because its state was built when the peer introduced its version (§8).
+  // A twin upgrade usually needs no transform here, because the new state was built when the peer began to serve the new version (§8).
   const meta = (isTwin ? upgraded(found, step) : undefined) ?? (await built(init, step, code, found, prepared))
   const { current, chainId, revision, spaces } = found
   const here = { current, chainId, revision, spaces }
-  // Choose the state to keep for rollback. Later steps of a multi-step upgrade keep the first step's copy. A copy from an earlier upgrade
-  // is replaced.
+  // Choose the state to keep for rollback. In an upgrade with several steps, keep the copy from before the first step. Replace a copy that
+  // is left from an earlier upgrade.
   const before = plan.wayBack?.by === 'copy' && found.before?.current === plan.wayBack.to ? found.before : here
   const taken: StoredMeta = {
     className: code?.className ?? stored.className,
@@ -85,7 +85,7 @@ async function built(
   if (work !== undefined && !isPrepared) await transform(init, to, work)
   const isSameContract = step.fromRevision === step.toRevision
   const { [String(step.toRevision)]: _used, ...future } = meta.spaces.future
-  // After the upgrade to a twin, the old version is still served from the old object's state.
+  // After a twin upgrade, the old version is still served from the old object's state.
   const past = code?.map === undefined ? made.past : meta.spaces.object
   return {
     ...meta,
@@ -135,8 +135,9 @@ async function workOf(
 }
 
 /**
- * Whether the peer builds the directory for a step. A new program gets a copy even without a migration, because it may change the files
- * and then fail. Only a program that is replicated or rolls back exactly works on the old directory.
+ * Whether the peer copies (and migrates) the data directory for an upgrade step. A new program gets a copy even without a migration,
+ * because it may change the files and then fail. Only a replicated program, or one that can roll back without data loss, keeps using the
+ * old directory.
  */
 function isMigration(
   { plan, programs }: BringInit,

@@ -148,7 +148,7 @@ export async function runTransform(run: TransformRun): Promise<void> {
     over ??= new InstarError('Stopped', `The transform to ${name} has ended.`)
     clearTimeout(timer)
     run.signal.removeEventListener('abort', abandon)
-    // If `stopped` rejects later, this avoids an unhandled rejection.
+    // `stopped` may still reject later. The handler here prevents an unhandled rejection.
     stopped.catch(() => undefined)
   }
 }

@@ -229,7 +229,8 @@ export class Outbox {
     try {
       if (!isNumbered) {
         await this.#openSession(receiver, waiting.send)
-        // The receiver is reachable again, so reset the attempt count. Keep only the attempts that ended in a new sequence number.
+        // The receiver is reachable again, so reset the attempt count. Count only the earlier attempts after which the call needed a new
+        // sequence number.
         waiting.attempts = waiting.renumbered
         return undefined
       }
@@ -285,8 +286,8 @@ export class Outbox {
   }
 
   /**
-   * Assigns all queued calls sequence numbers in a new session, or clears their numbers if `session` is absent. None of the calls may have
-   * run yet. The numbers must be on disk before a call is sent, or a power loss could make the call run twice.
+   * Gives all queued calls sequence numbers in a new session, or clears their numbers if `session` is absent. Use it only if none of the
+   * calls can have run. The numbers must be on disk before a call is sent, or a power loss could make the call run twice.
    */
   async #renumber(receiver: Receiver, session: string | undefined): Promise<void> {
     receiver.session = session === undefined ? undefined : { name: session, nextSeq: 1 }
@@ -304,7 +305,10 @@ export class Outbox {
     await this.#init.store.commitDurably(layer).catch(() => this.stop())
   }
 
-  /** Returns whether a call has expired. A call expires only after a minimum number of attempts, because the system clock can jump. */
+  /**
+   * Returns whether a call has expired. Age alone is not enough, because the system clock can jump. The call must also have had a minimum
+   * number of attempts.
+   */
   #isTooOld(waiting: Waiting): boolean {
     const { outboxAgeMsMax, outboxAttemptsMin } = this.#init.limits
     const isTooOld = waiting.attempts >= outboxAttemptsMin && this.#init.now() - waiting.send.at > outboxAgeMsMax

@@ -9,7 +9,7 @@ export interface Send {
   readonly version: number
   readonly method: string
   readonly args: Uint8Array
-  /** Marks the call as made by an object on behalf of another caller. `trail` names the command. */
+  /** The hop count, which shows the receiver that an object makes this call. `trail` names the command that made it. */
   readonly hops: number
   readonly trail: string
 }

@@ -21,10 +21,10 @@ export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
     case 'AnswerTooOld':
       return 'delivered'
     case 'MethodBanned':
-      // The receiver has temporarily banned the method because of an earlier call. Retry, because the ban will expire.
+      // The receiver has temporarily banned this caller from the method because of an earlier call. Retry, because the ban will expire.
       return 'retry'
     case 'DeadlineExceeded':
-      // The receiver has stored the timeout, so every retry with this sequence number would get the same error.
+      // If the receiver has stored the timeout, every retry with this sequence number would get the same error.
       if (thrown.detail.isStored === true) return thrown.detail.executed === 'no' ? 'renumber' : 'lost'
       // Prefer a new sequence number, in case the receiver stored this timeout under the old one. But keep the number if the call may have
       // run, so that it cannot run twice.

@@ -7,7 +7,10 @@ import type { HttpExchange } from '../call/http-answer.js'
 import type { ProgramControl } from './program-request.js'
 
 const answerBytesMax = 4 * 1024 * 1024
-/** The host closes idle connections sooner than common servers do. Otherwise a request could meet a connection that is being closed. */
+/**
+ * The host closes idle connections sooner than common servers do. Otherwise it could send a request just as the server closes the
+ * connection.
+ */
 const idleMs = 1000
 
 interface CallOptions {
@@ -54,11 +57,13 @@ export class ProgramClient {
       text = await readText(response)
     } catch (error) {
       const what = `the program did not answer ${verb} ${route.path}: ${messageOf(error)}`
-      // Some servers close the connection when a handler throws. The HTTP listener would repeat a GET that "has not run" for many seconds.
+      // Some servers close the connection when a handler throws. Do not report that as "has not run", or the peer's HTTP listener would
+      // retry the GET for many seconds.
       const isDropped =
         http !== undefined && !signal.aborted && (error as NodeJS.ErrnoException).code !== 'ECONNREFUSED'
       if (!isDropped) throw upgrading(what, verb === 'GET' ? 'no' : 'unknown')
-      // The status 502 makes this failure count against a trial, as it does for a piped request.
+      // The status 502 makes this failure count as an error in the trial's health check, as it would for a request that is forwarded
+      // unchanged.
       throw new CallError('Upgrading', { ...upgrading(what, 'unknown').detail, http: { status: 502, headers: [] } })
     }
     if (text === undefined) throw new Error(`the program answered ${verb} ${route.path} with more than 4 MiB`)
@@ -72,7 +77,7 @@ export class ProgramClient {
   }
 }
 
-/** Loads the module at its first use, so that the host of a class starts no slower. */
+/** Loads the module on first use, so that hosts without a program do not start more slowly. */
 function nodeHttp() {
   return process.getBuiltinModule('node:http')
 }

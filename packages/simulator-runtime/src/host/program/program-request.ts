@@ -1,11 +1,11 @@
 /**
- * What a host asks its peer to do with the program. A request names only versions and states. The peer takes all command lines from the
- * signed descriptors.
+ * What a host asks its peer to do with the program. A request contains only versions and names of states. The peer reads all command lines
+ * from the signed descriptors.
  *
  * - `start`: runs the program of `version` on the directory of `space`, unless it runs there already. Waits until the program is ready.
  * - `stop`: ends the running program, if there is one.
  * - `migrate`, `reverse`: copies the directory of `from` to `to`, and runs that command of `version` in the copy, if the version has one.
- * - `suspend`, `resume`: keeps the program from changing its files for a moment.
+ * - `suspend`, `resume`: pauses the program so that it cannot change its files, and lets it continue.
  */
 export type ProgramRequest =
   | { readonly action: 'start'; readonly version: number; readonly space: string }

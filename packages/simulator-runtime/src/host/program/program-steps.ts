@@ -4,7 +4,7 @@ import type { BringInit } from '../open/bring-init.js'
 import type { TransformWork } from '../open/transform.js'
 import type { ProgramRequest } from './program-request.js'
 
-/** Lets the peer copy and migrate a directory. A host that runs no programs has no files to migrate, and creates an empty directory. */
+/** Asks the peer to copy and migrate a directory. A host that runs no programs has no files to migrate, and creates an empty directory. */
 export function migration(
   { programs, directory }: BringInit,
   request: Extract<ProgramRequest, { readonly to: string }>
@@ -15,8 +15,8 @@ export function migration(
 }
 
 /**
- * Starts the program on the state `next`, before that state becomes the current one. So a program that never gets ready changes nothing.
- * Many programs migrate their files when they start, so an upgrade over several versions starts and stops each version on the way.
+ * Starts the program on the state `next` before that state becomes current, so that a program that never gets ready changes nothing. An
+ * upgrade over several versions starts and stops each version in turn, because many programs migrate their files at startup.
  *
  * @param previous the state from which `next` was built. If it is given, a failure deletes the new directory at once.
  */
@@ -30,7 +30,7 @@ export async function startProgram(init: BringInit, next: StateMeta, previous?: 
   try {
     await programs({ action: 'start', version, space })
   } catch (error) {
-    // The old program may need the disk space to start again.
+    // Delete the new directory now, because the old program may need the disk space to start again.
     if (previous !== undefined && previous.spaces.object !== space)
       await removeDirectory(directoryOf(init.directory, space))
     throw error

@@ -139,7 +139,10 @@ class DirectoryCopy {
 }
 
 const directoryMark = 'directory'
-/** A file modified within this interval is copied again. File timestamps are coarse, so a second change might leave the timestamp unchanged. */
+/**
+ * A file that was modified within this interval before its copy is copied again. File timestamps are coarse, so a second change might leave
+ * the timestamp unchanged.
+ */
 const freshMs = 50
 
 async function markOf(path: string): Promise<string> {
@@ -164,7 +167,7 @@ async function isShared(from: string, to: string): Promise<boolean> {
     await copyFile(from, to, constants.COPYFILE_FICLONE_FORCE)
     return true
   } catch {
-    // Most file systems cannot clone files. If there is another problem, it will appear when the file is read.
+    // Ignore the error, because most file systems cannot clone files. Any other problem will show when the file is read.
     return false
   }
 }

@@ -88,7 +88,7 @@ export async function copyState(init: CopyInit): Promise<CopiedState> {
 async function atOnce({ store, signal, programs }: CopyInit, lastFiles: () => Promise<void>): Promise<Snapshot> {
   signal.throwIfAborted()
   await store.idle()
-  // A program writes at any time. While it is suspended, its files are as consistent as after a crash.
+  // A program can write at any time, so suspend it. Its files are then as consistent as they would be after a crash.
   await programs?.({ action: 'suspend' })
   await lastFiles().finally(() => programs?.({ action: 'resume' }))
   return store.db.snapshot()

@@ -24,7 +24,7 @@ export interface TransformRehearsalInit extends Pick<
 
 /** The results of one complete run. Times are in milliseconds. Sizes are the bytes of keys and values. */
 export interface RehearsalRun {
-  /** The names of the new states. The states stay on disk as the baseline for later runs. */
+  /** The names of the new states. The states stay on disk, so that later runs can be compared with them. */
   readonly spaces: StateSpaces
   /** The time for opening the state and running all steps. It does not include the checks that only a rehearsal makes. */
   readonly tookMs: number
@@ -97,7 +97,7 @@ export class TransformRehearsal {
     })
   }
 
-  /** Starts a run, and calls `die` when the count of reads and writes reaches `operations`. */
+  /** Starts a run, and calls `die` after `operations` reads and writes. */
   begin(first: StateSpaces, operations: number, die: () => void): Promise<void> {
     return this.#onCopy(async db => {
       const watch = new Watch(count => {
@@ -131,7 +131,7 @@ export class TransformRehearsal {
       db,
       directory: this.#init.stateDirectory,
       code: this.#code,
-      // `nowMs` only timestamps retained old states, and a rehearsal retains none.
+      // The value of `nowMs` does not matter here. It only dates retained old states, and a rehearsal retains none.
       nowMs: 0,
       onProgress: progress => {
         watch.onProgress(progress)

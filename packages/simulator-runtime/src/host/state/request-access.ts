@@ -143,7 +143,10 @@ export class CommandAccess extends Revocable implements Access {
   }
 }
 
-/** The database access of a shadow. It wraps the access of the shadowed command, but is revoked early if the shadow times out (P2). */
+/**
+ * The database access of a shadow method, which mirrors a command in another version. It wraps the command's own access, but is revoked
+ * early if the method times out (P2).
+ */
 export class ShadowAccess extends Revocable implements Access {
   readonly #lender: CommandAccess
 

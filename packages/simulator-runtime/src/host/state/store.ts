@@ -102,8 +102,8 @@ export class Store {
   }
 
   /**
-   * Runs a background write to entries that are not in use yet. A failed write can leave a damaged record in LevelDB's log, and LevelDB
-   * would lose all later records. So after a failure, the store refuses all commands.
+   * Runs a background write to entries that are not in use yet. If it fails, the store refuses all commands. A failed write can leave a
+   * damaged record in LevelDB's log, and LevelDB would lose all later records.
    */
   async aside<T>(write: () => Promise<T>): Promise<T> {
     if (this.#broken !== undefined) throw this.#broken.error
@@ -180,7 +180,7 @@ export class Store {
     if (layer.entries.size === 0) return
     const sync = this.#sync || this.#syncNext
     this.#syncNext = false
-    // `level` copies the options into every operation, which is slow unless they are empty.
+    // Pass no options if possible, because `level` copies them into every operation, which is slow.
     await this.db.batch(toOperations(layer), sync ? { sync } : {})
   }
 

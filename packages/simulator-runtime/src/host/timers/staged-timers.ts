@@ -72,7 +72,7 @@ export class StagedTimers {
   /**
    * Checks that the author's code called a command on every stub that `ctx.setTimer` returned.
    *
-   * @param only limits the check to this façade
+   * @param only limits the check to the code of this version
    * @throws CallError OutOfContract
    */
   assertComplete(only?: Facade): void {

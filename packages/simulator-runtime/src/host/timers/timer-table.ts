@@ -9,17 +9,17 @@ import { afterPrefix } from '../state/view.js'
 import { decodeTimer, encodeTimer, type Timer } from './timer.js'
 
 interface Summary {
-  /** The number of timers per revision. Revisions without timers are omitted. */
+  /** The number of timers per contract version. Versions without timers are omitted. */
   readonly counts: Readonly<Record<string, number>>
-  /** The highest clock reading at which any timer was written. */
+  /** The latest system time at which a timer was written. */
   readonly clockMs: number
 }
 
 const summaryKey = 't!summary'
 
 /**
- * Stores timers in the state database, outside the states that upgrades replace. Each revision has a queue sorted by time, and an index
- * maps timer names to queue entries. Nothing is loaded into memory, so the number of timers does not affect a host's startup time.
+ * Stores timers in the state database, outside the states that upgrades replace. Each contract version has a queue sorted by time, and an
+ * index maps timer names to queue entries. Nothing is loaded into memory, so the number of timers does not affect a host's startup time.
  */
 export class TimerTable {
   readonly #store: Store
@@ -67,7 +67,7 @@ export class TimerTable {
     this.#write(layer, summaryKey, Buffer.from(JSON.stringify(summary)))
   }
 
-  /** Reads the timers of a revision, earliest first. */
+  /** Reads the timers of a contract version, earliest first. */
   async *queue(revision: number): AsyncGenerator<Timer> {
     const source = new CommandAccess(this.#store).entries(rangeOf(queuePrefix(revision)), false, -1)
     for await (const [, value] of eachOf(source)) {

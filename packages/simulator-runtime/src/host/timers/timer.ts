@@ -4,11 +4,11 @@ import { decodeValue, encodeValue } from '../../codec/codec.js'
 /** A scheduled call to one of the object's own commands. All timestamps are in milliseconds since 1970. */
 export interface Timer {
   readonly name: string
-  /** The contract revision to call, or {@link anyRevision}. */
+  /** The contract version to call, or {@link anyRevision}. */
   readonly revision: number
   readonly method: string
   readonly args: Uint8Array
-  /** The name under which the peer calls the command; see `toTimerCaller`. */
+  /** The caller name that the peer uses when it runs the command; see `toTimerCaller`. */
   readonly caller: string
   readonly dueMs: number
   /** The period of a recurring timer, or 0. */
@@ -23,7 +23,7 @@ export interface Timer {
   readonly writtenMs: number
 }
 
-/** A special revision value: the timer calls whichever version the peer is running. */
+/** A special value for `revision`: the timer calls whichever version the peer is running. */
 export const anyRevision = 0
 
 const retryMsMin = 1000
@@ -73,7 +73,7 @@ export function decodeTimer(bytes: Uint8Array): Timer | undefined {
   if (!Array.isArray(record) || record[0] !== format) return undefined
   const [, name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, setBy] =
     record as unknown[]
-  // Records of earlier releases name no caller.
+  // Records written by earlier releases have no `caller` field.
   const caller = toTimerCaller(typeof setBy === 'string' ? setBy : '')
   const isWhole =
     [name, method].every(each => typeof each === 'string') &&

@@ -19,7 +19,7 @@ export interface DueTimers {
   readonly nextMs: number
 }
 
-/** Selects one timer by its name, or all timers of a contract revision. */
+/** Selects one timer by its name, or all timers of a contract version. */
 export type TimerSelection = { readonly name: string } | { readonly revision: number }
 
 /** What a peer can do with the timers of its object. */
@@ -27,8 +27,8 @@ export interface TimerControl {
   /** The number of all timers. */
   readonly count: number
   /**
-   * Returns a batch of due timers for the given revisions, earliest first. A returned timer that is not run becomes due again after a
-   * delay.
+   * Returns a batch of due timers for the given contract versions, earliest first. If the peer does not run a returned timer, it becomes
+   * due again after a delay.
    */
   takeDue(revisions: readonly number[]): Promise<DueTimers>
   /** Returns the next timers, at most `countMax`. */
@@ -53,7 +53,7 @@ const clockToleranceMs = 60_000
 export class Timers implements TimerControl {
   readonly #init: TimersInit
   readonly #table: TimerTable
-  /** The latest time at which the peer will next ask for due timers. */
+  /** The peer will ask for due timers again at this time or earlier. */
   #nextMs = Infinity
   #reported: readonly number[] = []
 
@@ -66,7 +66,7 @@ export class Timers implements TimerControl {
     return Object.values(this.#table.summary().counts).reduce((sum, each) => sum + each, 0)
   }
 
-  /** Tells the peer which revisions have timers. */
+  /** Tells the peer which contract versions have timers. */
   start(): void {
     this.#report(this.#revisions())
   }
@@ -160,7 +160,8 @@ export class Timers implements TimerControl {
       const layer = new Layer()
       const result = await work(layer)
       await new Promise<void>((resolve, reject) => store.commit(layer, resolve, reject))
-      // Report only after all writes are stored, because the peer may retire a version as soon as that version has no timers left.
+      // Report only after all writes are stored, because the peer may stop serving an old version as soon as that version has no timers
+      // left.
       if (this.#revisions().join() !== this.#reported.join()) this.#report(this.#revisions())
       return result
     })

@@ -1,8 +1,9 @@
 import type { ObjectPlan, StateMeta, UpgradeStep } from '@instar/core'
 
 /**
- * Returns the `meta` record after a twin upgrade. Writing this record is the whole upgrade (§8). The twin becomes the object, and the old
- * object continues to serve the old version. Both keep their states, so no answer changes (R10) and no data is lost (R22).
+ * Returns the `meta` record after a twin upgrade. Writing this record is the whole upgrade (§8). The new version's simulation object
+ * becomes the object, and the old object continues to serve the old version. Both keep their states, so no answer changes (R10) and no data
+ * is lost (R22).
  */
 export function upgraded(meta: StateMeta, step: UpgradeStep): StateMeta | undefined {
   const { [String(step.toRevision)]: built, ...future } = meta.spaces.future
@@ -19,9 +20,9 @@ export function upgraded(meta: StateMeta, step: UpgradeStep): StateMeta | undefi
 }
 
 /**
- * Returns the `meta` record after a lossless rollback (R22). After a compatible upgrade, the old class reuses the current state. After a
- * twin upgrade, the old version's past simulation object becomes the object again. Simulation objects between the two versions become
- * future simulation objects.
+ * Returns the `meta` record after a lossless rollback (R22). If the upgrade kept the contract, the old class reuses the current state.
+ * After a twin upgrade, the old version's past simulation object becomes the object again. Simulation objects between the two versions
+ * become future simulation objects.
  */
 export function wentBack(meta: StateMeta, object: ObjectPlan): StateMeta | undefined {
   const { version: current, chainId, revision } = object

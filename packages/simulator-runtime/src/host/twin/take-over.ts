@@ -4,7 +4,7 @@ import { upgraded, wentBack } from './relabel.js'
 
 /**
  * Returns the new `meta` record if a running host can switch to the plan, or `undefined` if a new process is needed. The switch must need
- * no new code and no new state. That is the case when a twin and the object swap roles, and when a trial ends (§8, §10).
+ * no new code and no new state. That is the case for a twin upgrade and its rollback, and at the end of a trial (§8, §10).
  *
  * @param building versions whose state is still being built. The switch does not stop these builds.
  */
@@ -27,8 +27,8 @@ export function takenOver(
 
 function movedTo({ object, steps, goBack }: HostPlan, meta: StateMeta): StateMeta | undefined {
   if (object.version === meta.current) return meta
-  // Only a twin upgrade is rolled back within this process, because a new process would run the twin's code too. Other rollbacks need a new
-  // process, which also unloads the faulty code.
+  // Only a twin upgrade is rolled back within this process: a new process would not help, because it would run the new version's code too.
+  // Other rollbacks need a new process, which also unloads the faulty code.
   if (goBack !== undefined)
     return goBack === 'exact' && object.revision !== meta.revision ? wentBack(meta, object) : undefined
   let moved: StateMeta | undefined = meta

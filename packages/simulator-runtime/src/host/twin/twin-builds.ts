@@ -29,9 +29,9 @@ export interface TwinBuildsInit {
 }
 
 /**
- * Builds the state of every twin that the plan introduces, and then starts to serve the twin. A twin is a simulation object with a complete
- * state. Each twin is built from the version before it, so the lowest version comes first. If the process is killed, the next one starts
- * again (R13).
+ * Builds the state of every new twin in the plan, and then starts to serve its version. A twin is a simulation object with a complete
+ * state. Each twin is built from the version before it, so the lowest version comes first. If the process is killed, the next process
+ * starts the build again (R13).
  */
 export class TwinBuilds {
   readonly #init: TwinBuildsInit
@@ -45,7 +45,7 @@ export class TwinBuilds {
     this.#init = init
   }
 
-  /** Revisions of twins that are not served yet. */
+  /** The contract versions of twins that are not served yet. */
   get building(): readonly number[] {
     return [...this.#init.simulations.chain.building]
   }
@@ -61,7 +61,7 @@ export class TwinBuilds {
     this.#done = this.#buildAll().finally(() => (this.#isUnderWay = false))
   }
 
-  /** Revisions of twins whose state is being built now, or next. */
+  /** The contract versions of twins whose state is being built now, or will be built next. */
   get underWay(): readonly number[] {
     return this.#isUnderWay ? this.building : []
   }
@@ -123,7 +123,7 @@ export class TwinBuilds {
     })
     try {
       await build.catchUp()
-      // Commands wait until the state is complete. After that, every command also updates the twin.
+      // Block commands until the new state is complete. After that, every command also updates the new state.
       await lane.alone(async () => {
         this.#stopping.signal.throwIfAborted()
         await this.#finish(revision, space, await build.lastRound())

@@ -14,7 +14,7 @@ import * as z from 'zod'
 import type { Checked } from '../mistake.js'
 import { entriesView, mapValues } from './entries-view.js'
 
-// Accounts with their bookings, upgraded as a twin. Version 2 stores the day and the time of day in UTC instead of milliseconds.
+// Accounts with their bookings, with a twin upgrade. Version 2 stores the day and the time of day in UTC instead of milliseconds.
 
 export const centsMax = 5_000_000_000
 const account = z.string().max(40)

@@ -15,7 +15,8 @@ import * as z from 'zod'
 import type { Checked } from '../mistake.js'
 import { entriesView, mapValues } from './entries-view.js'
 
-// Chat rooms, upgraded as a twin. Version 2 has threads with ids such as "a general" and "a #1". Version 1 shows the messages of all threads.
+// Chat rooms, with a twin upgrade. Version 2 has threads with ids such as "a general" and "a #1". Version 1 shows the messages of all
+// threads.
 
 const room = z.string().regex(/^\w+$/)
 const text = z.string()

@@ -115,7 +115,7 @@ export class PastColorSet implements ObjectOf<typeof colorSet> {
   }
 
   async $replace({ args: [x, y], after }: Shadowed<typeof countedSet, 'replace'>) {
-    // Version 1's shadows get the same `before` and `after` states for both calls. So the second call must not depend on the first.
+    // Version 1 mirrors both calls with the same `before` and `after` states. So the second call must not depend on the first.
     return x === y ? [] : [v2.delete(x), v2.insertColor(y, await after.getColor(y))]
   }
 }
@@ -161,7 +161,7 @@ function show(set: Colours): string {
   return JSON.stringify(Object.entries(set).sort())
 }
 
-/** Builds three versions of the set class in which every simulation object shadows its delegate's commands. */
+/** Builds three versions of the set class. Every simulation object mirrors the commands of the next version toward the object. */
 export function countedSets(parts: Partial<Parts> = {}): Checked {
   const under = parts.under ?? shadowedUpgrade()
   const upgrade = countedUpgrade(parts)

@@ -2,7 +2,7 @@ import { defineUpgrade, type ObjectOf, type SimulationContext } from '@instar/si
 import type { Checked } from '../mistake.js'
 import { checked, colored, FutureColorSet, intSet, PastIntSet, transform } from './sets.js'
 
-/** Gets the calls for version 1 before the upgrade to version 2. If an element is deleted, this also deletes its colour. */
+/** Intercepts the calls to version 1 before the upgrade to version 2. If an element is deleted, this also deletes its colour. */
 export class IntSetMeanwhile implements ObjectOf<typeof intSet> {
   constructor(protected readonly ctx: SimulationContext<typeof intSet>) {}
 

@@ -205,7 +205,7 @@ export const colours: Lens<Colours> = {
   }
 }
 
-/** Both versions must contain the same numbers. At the introduction of version 2, all numbers become blue. */
+/** Both versions must contain the same numbers. When a peer starts to serve version 2, all numbers become blue. */
 export const coloursInit: SpecificationInit<typeof intSet, typeof colorSet, readonly string[], Colours> = {
   views: { old: numbers, new: colours },
   invariant: (old, next) => old.join() === Object.keys(next).sort().join() || 'the sets differ',

@@ -9,7 +9,7 @@ import type { intSet } from './sets.js'
 import { checked, colorSet, ColorSet, genesis, IntSet, v1, v2 } from './sets.js'
 import type { Checked } from '../mistake.js'
 
-// The upgrade to coloured numbers as a twin: the classes of both versions have a complete state.
+// The upgrade to coloured numbers as a twin upgrade: each version's class has a complete state.
 
 export class FutureColors extends ColorSet {
   async $insert({ args: [x] }: Shadowed<typeof intSet, 'insert'>) {

@@ -59,8 +59,8 @@ function pieceAt(bytes: Buffer, at: number, left: number): { kind: number; data:
 }
 
 /**
- * Determines why a log is unreadable from the given position onwards. The log was cut off if it ends in a partial piece (killed process) or
- * in zeros (power loss). Anything else means that it was damaged after being written.
+ * Determines why a log is unreadable from the given position onwards. The log was cut off if it ends in a partial record (killed process)
+ * or in zeros (power loss). Anything else means that it was damaged after being written.
  */
 function endAt(bytes: Buffer, at: number): 'cutOff' | 'damaged' {
   if (bytes.length - at < headerBytes) return 'cutOff'
