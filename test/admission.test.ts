@@ -52,7 +52,7 @@ const countsAt = (at: LocalPeer, peer: LocalPeer, counts: boolean) =>
 /** The short id of a peer, as `instar status` and `instar why` show it. */
 const shortName = ({ id }: LocalPeer) => `…${id.slice(-8)}`
 
-test('a network admits its first peer and those with an invitation; other peers can join and serve, but count only once they are admitted', async () => {
+test('a network admits its first peer and those with an invitation; other peers can join and serve, but influence upgrades only once admitted', async () => {
   await create()
   const [first] = (await network.startPeers(['first'])) as [LocalPeer]
   expect((await first.status()).admission).toMatchObject({ policy: 'certificate', admitted: true })
@@ -91,7 +91,7 @@ test('a network admits its first peer and those with an invitation; other peers 
 })
 
 test.runIf(runsEverything)(
-  'in an open network, a revoked peer does not count and delays no upgrade until the revocation is undone',
+  'in an open network, a revoked peer is ignored and delays no upgrade until the revocation is undone',
   async () => {
     await create({ policy: 'open' })
     const [first, second, liar] = (await network.startPeers(['first', 'second', 'liar'])) as [
@@ -118,7 +118,7 @@ test.runIf(runsEverything)(
 )
 
 test.runIf(runsEverything)(
-  'no peer waits for one that was declared gone, and that peer counts again after its next start',
+  'no peer waits for one that was declared gone, and that peer takes part again after its next start',
   async () => {
     await create()
     const [first, second, away] = (await network.startPeers(['first', 'second', 'away'])) as [

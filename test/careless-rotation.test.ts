@@ -12,7 +12,7 @@ afterEach(() => network.stop())
 
 const serves = (version: number) => (status: PeerStatus) => status.served?.[1] === version
 
-test('a halt and a closed admission stay in force while the authors’ key is rotated and their targets are renewed', async () => {
+test('a halt and certificate-only admission stay in force while the authors’ key is rotated and their targets are renewed', async () => {
   network = await createLocalNetwork({ classes: [intSetModule(1)] })
   // Starting `early` caches an invitation. Peer `two` reuses it below, during the key rotation, when no new invitation can be signed.
   const [one, early] = (await network.startPeers(['one', 'early'])) as [LocalPeer, LocalPeer]

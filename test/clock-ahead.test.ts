@@ -21,7 +21,7 @@ const freshForDays = async (peer: LocalPeer): Promise<number> =>
   (Date.parse((await peer.status()).trust.freshUntil!) - Date.now()) / dayMs
 
 test.runIf(lacks === undefined)(
-  'a peer reports its wrong clock, and commands there sign nothing; other peers refuse what --trust-clock signs',
+  'a peer reports its wrong clock, and instar refuses to sign there; other peers refuse what --trust-clock signs',
   async () => {
     network = await createLocalNetwork({ classes: [fixtureModule('counter')] })
     const [right, wrong] = [network.addPeer('right'), network.addPeer('wrong')]

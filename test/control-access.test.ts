@@ -27,14 +27,14 @@ describe('a class in a confined host', () => {
   const call = async (method: string, ...args: Json[]): Promise<Json> =>
     (await peer.control.call({ method, args, timeoutMs: 60_000 })).result
 
-  test('cannot hold upgrades through the control socket, nor read the secret that this requires', async () => {
+  test("cannot put upgrades on hold through the control socket, nor read the socket's secret", async () => {
     expect(await call('post', join(peer.dataDirectory, 'control.sock'), '/v1/hold')).toBe(401)
     expect((await peer.control.policy()).find(({ rule }) => rule === 'hold')?.value).not.toBe(true)
     for (const way of ['look', 'lookFromThread'])
       expect(await call(way, join(peer.dataDirectory, 'control.auth'))).toBe('refused: ERR_ACCESS_DENIED')
   })
 
-  test('has no open file of the store of its peer', async () => {
+  test("has no open file descriptor for its peer's store", async () => {
     const [host] = await hostsOf(peer.pid!)
     const folder = `/proc/${host}/fd`
     const open = await Promise.all((await readdir(folder)).map(each => readlink(join(folder, each)).catch(() => '')))
@@ -56,7 +56,7 @@ test('metrics have their own address, which serves nothing else', async () => {
     expect((await fetch(new URL(path, metrics), { method: 'POST' })).status).toBe(404)
 })
 
-test('an invitation is refused on the command line, and does not show up there if it comes by standard input', async () => {
+test('an invitation is refused as a command-line argument, and stays out of the command line if passed on standard input', async () => {
   const keys = ['--keys', network.keysDirectory]
   const { out } = await runInstar(['ticket', '--json', '--data', peer.dataDirectory, ...keys])
   const { ticket } = JSON.parse(out) as { ticket: string }

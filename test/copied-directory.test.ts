@@ -30,7 +30,7 @@ async function restart(peer: LocalPeer, neighbour: LocalPeer): Promise<void> {
   await neighbour.until('hears of the restart', status => epochHeard(status) > before)
 }
 
-test('two copies of a peer report each other, and only the first takes commands, until the operator chooses one', async () => {
+test('two copies of a peer report each other, and only the first accepts commands, until the operator chooses one', async () => {
   network = await createLocalNetwork({ classes: [fixtureModule('counter')] })
   const [one, , three] = (await network.startPeers(['one', 'two', 'three'])) as [LocalPeer, LocalPeer, LocalPeer]
   await three.until('serves', ({ served }) => served !== undefined)
@@ -41,7 +41,7 @@ test('two copies of a peer report each other, and only the first takes commands,
   await three.start()
   await copy.start()
   await three.until('says that a copy runs', says('A copy of this peer runs'))
-  await copy.until('says that it is the copy', says('This peer is a copy of one that runs'))
+  await copy.until('says that it is the copy', says('This peer is a copy of another running peer'))
   expect([await check(three), await check(copy)]).toEqual([1, 1])
 
   const value = await call(copy, 'value')

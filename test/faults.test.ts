@@ -152,7 +152,7 @@ describe('a bundle', () => {
     }
   )
 
-  it.runIf(runsEverything)('whose import never ends is given up, while the old version answers', async () => {
+  it.runIf(runsEverything)('whose import never ends is abandoned, while the old version keeps answering', async () => {
     const { network, peer } = await startNetwork({ env: planted, timing: { ...impatient, loadMs: 5000 } })
     await publish(network, peer, modules.importNeverEnds)
     const failed = untilPhase(peer, 'introduceFailed')
@@ -166,7 +166,7 @@ describe('a bundle', () => {
 
 describe('a transform', () => {
   it.runIf(runsEverything)(
-    'that throws is tried again with pauses, then given up until the operator resumes it, and leaves the old state unchanged',
+    'that throws is retried with backoff, then abandoned until the operator resumes it, and leaves the old state unchanged',
     async () => {
       const { network, peer } = await startNetwork({ timing: impatient })
       for (const element of [1, 13]) await insert(peer, element)
@@ -270,7 +270,7 @@ describe('a host', () => {
           /^(Unreachable|Upgrading|HostDown|Busy|Unavailable|OutcomeUnknown|Crashed|NotYet)$/
         ) as string
       })
-    expect((await peer.control.log(2000)).join('\n')).toMatch(/the host ended by itself/)
+    expect((await peer.control.log(2000)).join('\n')).toMatch(/the host process ended unexpectedly/)
   })
 
   it.runIf(runsEverything)('that crashes on probation is withdrawn, and version 1 keeps answering', async () => {

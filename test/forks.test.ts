@@ -20,8 +20,8 @@ const phaseAt = (version: number, phase: string) => (status: PeerStatus) =>
   status.versions.some(each => each.version === version && each.phase === phase)
 
 // Each test starts about twenty processes, so only `.ci/long` runs them. Faster tests in packages/core cover each phase.
-describe.runIf(runsEverything)('two versions 2', () => {
-  test('stop every peer that sees both; once the root has decided, a peer that committed the other one is diverged until it is reset', async () => {
+describe.runIf(runsEverything)('two conflicting descriptors for version 2', () => {
+  test('stop every peer that sees both; after the root role decides, a peer that committed the rejected one is diverged until it is reset', async () => {
     futures = await makeTwoFutures({ first: '0s', second: '0s' })
     const { network, first, second, third, descriptors } = futures
     await startTogether([second, third, first])
@@ -90,7 +90,7 @@ describe.runIf(runsEverything)('two versions 2', () => {
     expect(await anew.object(colorSet, first.id, { version: 2, deadlineMs: 30_000 }).contains(1)).toBe(false)
   }, 240_000)
 
-  test('make a peer go back that has the rejected one on trial, and it upgrades to the one that is kept', async () => {
+  test('make a peer go back if it has the rejected one on trial, and then upgrade to the chosen one', async () => {
     futures = await makeTwoFutures({ first: '0s', second: '1h' })
     const { network, first, second, third, descriptors } = futures
     await startTogether([second, third, first])

@@ -24,7 +24,7 @@ afterAll(() => network.stop())
 const increment = async (peer: LocalPeer) =>
   (await peer.control.call({ method: 'increment', args: [], version: 1, timeoutMs: 20_000 })).result as number
 
-test('expired trust is reported, delays upgrades and stops nothing that runs, until a peer with online keys renews it', async () => {
+test('expired trust is reported and delays upgrades, but stops no running service, until a peer with online keys renews it', async () => {
   await expireTrust(plain, onlineKeys)
   for (const peer of [plain, signer])
     await peer.until('says that its metadata are stale', ({ trust, problems }) => !trust.fresh && problems.length > 0)

@@ -99,24 +99,27 @@ describe('a version that fails three of ten calls', () => {
     await untilPhase(third, 'wentBack')
   })
 
-  it.runIf(runsEverything)('is held on trial if its policy says so, until the operator decides', async () => {
-    const [peer] = await start('peer')
-    await publish(peer!, 'min-calls:20,on-failure:hold', '5s')
-    const callers = await Promise.all([1, 2, 3].map(() => callerOf(peer!)))
-    await peer!.until('serves version 2', ({ served }) => served?.[1] === 2)
-    const asking = new AbortController()
-    const asked = callers.map(async caller => {
-      while (!asking.signal.aborted) await askAll(caller)
-    })
-    await peer!.control.approve(2)
-    const held = peer!.until('is held', status => isPhase('trial')(status) && status.problems.length > 0)
-    const { problems } = await held.finally(() => asking.abort())
-    expect(problems).toEqual([expect.stringMatching(/is on trial here and failed: .* `instar upgrade back 2`/)])
-    await Promise.all(asked)
-    await peer!.control.approve(2)
-    await untilPhase(peer!, 'committed')
-    expect((await peer!.status()).problems).toEqual([])
-  })
+  it.runIf(runsEverything)(
+    'is put on hold during its trial if its policy says so, until the operator decides',
+    async () => {
+      const [peer] = await start('peer')
+      await publish(peer!, 'min-calls:20,on-failure:hold', '5s')
+      const callers = await Promise.all([1, 2, 3].map(() => callerOf(peer!)))
+      await peer!.until('serves version 2', ({ served }) => served?.[1] === 2)
+      const asking = new AbortController()
+      const asked = callers.map(async caller => {
+        while (!asking.signal.aborted) await askAll(caller)
+      })
+      await peer!.control.approve(2)
+      const held = peer!.until('is held', status => isPhase('trial')(status) && status.problems.length > 0)
+      const { problems } = await held.finally(() => asking.abort())
+      expect(problems).toEqual([expect.stringMatching(/is on trial here and failed: .* `instar upgrade back 2`/)])
+      await Promise.all(asked)
+      await peer!.control.approve(2)
+      await untilPhase(peer!, 'committed')
+      expect((await peer!.status()).problems).toEqual([])
+    }
+  )
 })
 
 describe('a single caller', () => {
@@ -160,9 +163,7 @@ describe('a peer without calls', () => {
     await takeUp(peer!)
     const { versions } = await peer!.status()
     const trial = versions.find(each => each.version === 2)
-    expect(trial?.reason).toMatch(
-      /fewer than 20 calls have succeeded; without more it is committed 4 s after the switch/
-    )
+    expect(trial?.reason).toMatch(/fewer than 20 calls have succeeded; it can be committed anyway 4 s after the switch/)
     const beganAt = Date.parse(trial!.since)
     const committed = await untilPhase(peer!, 'committed')
     expect(Date.parse(committed.versions.find(each => each.version === 2)!.since) - beganAt).toBeGreaterThanOrEqual(

@@ -15,7 +15,7 @@ afterEach(async () => {
 const reason = 'slow\u001b[31m\u001b[1A\n! the disk burns\r! the disk burns\u202e'
 const shown = 'slow [31m [1A ! the disk burns ! the disk burns '
 
-test('the reason of an unknown peer is printed on one line by status, upgrade status and why', async () => {
+test('a reason that an unknown peer announces is printed on one line by status, upgrade status and why', async () => {
   network = await createLocalNetwork({ classes: [intSetModule(1)], policy: 'open' })
   const [peer] = (await network.startPeers(['peer'])) as [LocalPeer]
   const { network: id, running, class: name } = await peer.status()

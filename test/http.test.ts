@@ -97,7 +97,7 @@ test('a program answers both versions during its upgrade, and goes back when two
 })
 
 test.runIf(runsEverything)(
-  'a command with a key is answered, although its host dies before it can answer',
+  'a command with an Idempotency-Key is answered, although its host dies before it can answer',
   async () => {
     await start('counter', 'kill-host:after:command:1')
     expect(await ask('POST /increment', key('first'))).toMatchObject({ status: 200, body: 1 })

@@ -32,7 +32,7 @@ const settledAt = (peer: LocalPeer, version: number) =>
   )
 
 describe('a peer that was down', () => {
-  test('returns two versions late, upgrades to both in one switch, and has the same state as a peer that was never away', async () => {
+  test('returns two versions behind, upgrades to both in one switch, and has the same state as a peer that was never down', async () => {
     network = await createLocalNetwork({ classes: [intSetModule(1)] })
     const [here, twin, late] = await network.startPeers(['here', 'twin', 'late'], { timing })
     const client = await network.client()

@@ -70,7 +70,7 @@ test('the status names a killed peer and the command that declares it gone, and 
   await network.upgrade(second, { modules: [twinModule], schedule: 'manual', deadline: '1h', stable: '1h' })
   const waits = await untilProblem(first, new RegExp(`^Version 2 waits here for ${name}. It has been silent since`))
   expect(waits).toMatch(/The wait ends at \S+Z at the latest/)
-  await untilProblem(first, /^Version 2 is to run here by .*`instar upgrade approve 2`/)
+  await untilProblem(first, /^Version 2 is due here by .*`instar upgrade approve 2`/)
   const [version] = (await first.control.why()).versions
   expect(version?.deadline?.then).toMatch(/nothing changes.*`instar upgrade approve 2`/)
   expect(version?.gates.find(({ gate }) => gate === 'schedule')?.ends).toMatch(/until \S+Z at the latest/)
@@ -88,7 +88,7 @@ test('the status names peers whose failures stop a version, and the command that
     await peer.until('is on trial', ({ versions }) => versions.some(({ phase }) => phase === 'trial'))
     await peer.control.goBack(2)
   }
-  const stopped = await untilProblem(third, /^Version 2 does not go on here: version 2 failed at 2 of 2 peers/)
+  const stopped = await untilProblem(third, /^Version 2 is blocked at this peer: version 2 failed at 2 of 2 peers/)
   const { out } = await runInstar(['why', '--data', third.dataDirectory])
   expect(out).toMatch(/health +closed .*`instar revoke \S+ \S+ --keys <dir>` excludes all of them/i)
   await runProposed(stopped, 'revoke')

@@ -36,7 +36,7 @@ async function caller() {
 }
 
 describe('a method that blocks its host, in the old and in the new version,', () => {
-  it('is refused to each caller that has called it, and stops no upgrade', { timeout: 300_000 }, async () => {
+  it('is banned for each caller that has called it, and stops no upgrade', { timeout: 300_000 }, async () => {
     const peers = await start(runsEverything ? 5 : 3)
     await network.upgrade(peers[0]!, {
       modules: [fixtureModule('faulty/bad-upgrade')],

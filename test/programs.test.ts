@@ -33,7 +33,7 @@ async function processesOf(peer: LocalPeer, text: string): Promise<number[]> {
   return children.filter((_, i) => lines[i]!.includes(text))
 }
 
-test('a program is adopted, upgraded and taken back while both versions are called, and loses no note', async () => {
+test('a program is adopted, upgraded and rolled back while both versions are called, and loses no note', async () => {
   const original = await adoptNotes('latest')
   const peer = network.addPeer('one')
   await peer.start({ words: ['--allow-programs'] })

@@ -126,7 +126,7 @@ describe('a descriptor', () => {
     }
   })
 
-  it('that is genuine is accepted and forwarded (canary)', async () => {
+  it('that is genuine is accepted and forwarded (positive control)', async () => {
     const verdicts = await victim.control.submit(genuine)
     expect(verdicts.map(({ verdict }) => verdict)).toEqual(verdicts.map(() => 'accept'))
     for (const peer of [victim, third]) await peer.until('trusts version 2', ({ newest }) => newest === 2)

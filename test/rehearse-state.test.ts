@@ -51,7 +51,7 @@ it('prevents a transform that fails on the state of this peer, and reports why',
 })
 
 describe.runIf(runsEverything)('a rehearsal on a copy of the state', () => {
-  it('that fails at one peer is known at the others, which upgrade, and runs again when the operator resumes the version', async () => {
+  it('that fails at one peer is reported to the others, which still upgrade, and reruns when the operator resumes the version', async () => {
     const [peer, neighbour] = await startPeers('peer', 'neighbour')
     for (const element of [1, 13]) await insert(peer!, element)
     await insert(neighbour!, 2)
@@ -81,7 +81,7 @@ describe.runIf(runsEverything)('a rehearsal on a copy of the state', () => {
     const { versions, running } = await untilPhase(peer!, 'failed')
     expect(running.version).toBe(1)
     expect(versions.find(each => each.version === 2)?.reason).toContain(
-      'builds another state when it is interrupted and begun again (R13): the entry "drawn/lot" has different values.'
+      'builds a different state when it is interrupted and restarted (R13): the entry "drawn/lot" has different values.'
     )
   })
 
@@ -95,7 +95,7 @@ describe.runIf(runsEverything)('a rehearsal on a copy of the state', () => {
     expect(rehearsed(status)).toMatchObject({ onVersion: 1, files: 0 })
     expect(rehearsed(status)?.entries).toBeGreaterThanOrEqual(50)
     expect(rehearsed(status)?.pauseMs).toBeGreaterThan(0)
-    const announced = /approve.*calls will be held for about \d+ (ms|s), by its rehearsal on \d+ entries/
+    const announced = /approve.*calls will wait about \d+ (ms|s), based on a rehearsal with \d+ entries/
     await neighbour!.until('knows how long', ({ peers }) =>
       peers.some(each => each.versions.some(({ reason = '' }) => announced.test(reason)))
     )

@@ -66,7 +66,7 @@ function delay(peer: SimulatedPeer): void {
 }
 
 describe('rolling upgrades one peer at a time', () => {
-  it('after a stranger has delayed all peers', () => {
+  it('after an unvouched peer has delayed all peers', () => {
     const simulation = network(4, rolling)
     simulation.peers.forEach(delay)
     wait(simulation, 50 * minute)
@@ -119,7 +119,7 @@ describe('peers do not all start together after a long delay', () => {
     ['a halt', haltForTwoHours],
     ['stale trust', staleForTwoHours],
     ['a stranger', (simulation: Simulation) => simulation.peers.forEach(delay)]
-  ])('of a gradual roll-out by %s', (_, disturb) => {
+  ])('of a gradual roll-out, caused by %s', (_, disturb) => {
     const simulation = network(6, { type: 'gradual', overMs: hour })
     wait(simulation, 2 * minute)
     disturb(simulation)
@@ -133,14 +133,14 @@ describe('peers do not all start together after a long delay', () => {
     return simulation.peers.filter(peer => phaseOf(peer, 2) !== 'rehearsing').length
   }
 
-  it('of an introduction by strangers', () => {
+  it('of an introduction, caused by unvouched peers', () => {
     const simulation = network(6, eager, slowProbation)
     for (const peer of simulation.peers)
       for (let i = 0; i < 8; i++) hear(peer, claim(peer, `stranger ${i}`, 2, 'probation'), openAdmission)
     expect(triedBeforeFirstSuccess(simulation)).toBe(1)
   })
 
-  it('of an introduction by stale trust', () => {
+  it('of an introduction, caused by expired trust', () => {
     const simulation = network(6, eager, slowProbation)
     for (const peer of simulation.peers) hear(peer, claim(peer, 'member', 2, 'probation'), certificate)
     wait(simulation, minute)
@@ -181,10 +181,10 @@ describe('after the deadline, a peer upgrades when it has an approval, and not b
   })
 })
 
-describe('strangers', () => {
+describe('unvouched peers', () => {
   const canary: Strategy = { type: 'canary', stages: [{ percent: 1 }] }
 
-  it('cannot take the place of the only canary, so that the others do not wait for it', () => {
+  it('cannot displace the only canary to keep the others from waiting for it', () => {
     const simulation = network(1, canary)
     const peer = simulation.peers[0]!
     for (let i = 0; i < 8; i++) hear(peer, claim(peer, `member ${i}`, 2, 'waiting'), certificate)
@@ -195,7 +195,7 @@ describe('strangers', () => {
     expect(peer.state.running).toBe(1)
   })
 
-  it('cannot push a peer out of the first stage, so that it needs no approval', () => {
+  it('cannot push a peer out of the first stage to let it skip its approval', () => {
     const simulation = network(1, { type: 'firstThen', peers: { percent: 1 }, first: manual, others: eager })
     const peer = simulation.peers[0]!
     wait(simulation, hour)
@@ -215,20 +215,23 @@ describe('strangers', () => {
     expect(mostAtOnce(simulation, 'probation')).toBeLessThanOrEqual(2)
   })
 
-  describe.each([19, ...(runsEverything ? [100, 1000] : [])])('beside %i peers', n => {
+  describe.each([19, ...(runsEverything ? [100, 1000] : [])])('in a network of %i peers', n => {
     const strategies: Strategy[] = [manual, canary, rolling, { type: 'gradual', overMs: 100 * hour }]
 
-    it.each(strategies)('cannot end the wait for $type by claiming success, in any number up to a third', strategy => {
-      const simulation = network(1, strategy)
-      const peer = simulation.peers[0]!
-      for (let i = 1; i < n; i++) hear(peer, claim(peer, `member ${i}`, 2, 'trial'), certificate)
-      wait(simulation, minute)
-      for (let k = 1; k <= n / 3; k++) {
-        hear(peer, claim(peer, `stranger ${k}`, 2, 'committed'), openAdmission)
-        wait(simulation, 2000)
-        expect(phaseOf(peer, 2), `${k} strangers`).toBe('waiting')
+    it.each(strategies)(
+      'cannot end the wait for $type by claiming success, even if they are a third as many',
+      strategy => {
+        const simulation = network(1, strategy)
+        const peer = simulation.peers[0]!
+        for (let i = 1; i < n; i++) hear(peer, claim(peer, `member ${i}`, 2, 'trial'), certificate)
+        wait(simulation, minute)
+        for (let k = 1; k <= n / 3; k++) {
+          hear(peer, claim(peer, `stranger ${k}`, 2, 'committed'), openAdmission)
+          wait(simulation, 2000)
+          expect(phaseOf(peer, 2), `${k} strangers`).toBe('waiting')
+        }
       }
-    })
+    )
   })
 })
 
@@ -238,7 +241,7 @@ describe('the status of a waiting peer', () => {
   const problemsOf = ({ state, now }: SimulatedPeer): string =>
     heldBackProblems(state as unknown as PeerState, now).join('\n')
 
-  it('names one peer of 40 that pauses the roll-out with the label of a stage, and says when the pause ends', () => {
+  it("names the one peer in 40 that pauses the roll-out by claiming a stage's label, and says when the pause ends", () => {
     const simulation = network(1, { type: 'canary', stages: [{ labels: { ring: 'early' } }] })
     const peer = simulation.peers[0]!
     for (let i = 0; i < 39; i++) hear(peer, claim(peer, `member ${i}`, 2, 'waiting'), certificate)
@@ -249,7 +252,7 @@ describe('the status of a waiting peer', () => {
     expect(problemsOf(peer)).toMatch(/is paused here.*At 2026-01-01T06:00.*this peer upgrades.*revoke --failed 2/)
   })
 
-  it('gives one command that excludes more peers than a sentence can name', () => {
+  it('suggests one command that excludes the peers if they are too many to list', () => {
     const peer = network(1, eager).peers[0]!
     for (let i = 0; i < 21; i++) hear(peer, claim(peer, `liar ${i}`, 2, 'failed'), certificate)
     expect(problemsOf(peer)).toContain('`instar revoke --failed 2 --keys <dir>` excludes all of them')

@@ -70,7 +70,7 @@ test(`${2 + usZones.length} peers in two regions and three time zones follow the
   await committed(ada)
   for (const peer of others) await waits(peer, 'Europe goes first: 50 % done')
   expect(await instar('why', '--data', others[0]!.dataDirectory)).toMatch(
-    /Europe goes first.*\n.*\(waiting\): an operator of this peer holds it/
+    /Europe goes first.*\n.*\(waiting\): an operator has put it on hold/
   )
 
   await ben.control.resume('all')
@@ -87,7 +87,7 @@ test.runIf(runsEverything)(
     await network.upgrade(peer, { modules: [twinModule], schedule })
 
     const calls = { isOver: false, count: 0 }
-    const retried = waits(peer, /next attempt follows after [248]/).finally(() => (calls.isOver = true))
+    const retried = waits(peer, /retrying after [248]/).finally(() => (calls.isOver = true))
     for (; !calls.isOver; calls.count++) await set.insert(calls.count)
     await retried
     expect(await set.contains(calls.count - 1)).toBe(true)
@@ -99,41 +99,44 @@ test.runIf(runsEverything)(
   }
 )
 
-test.runIf(runsEverything)('peers in three time zones get a function in three ways, and decide alike', async () => {
-  const network = await createNetwork()
-  const [one, two, three] = (await network.startPeers(['one', 'two', 'three'], {
-    env: { TZ: zones[0] },
-    timing: { introduceGraceMs: 1000, lookEveryMs: 500 }
-  })) as [LocalPeer, LocalPeer, LocalPeer]
-  for (const peer of [two, three]) {
-    await peer.until('has joined', ({ joined }) => joined)
-    await peer.stop()
-  }
-  const schedule = await write(
-    'hours.ts',
-    `import { wait } from '@instar/scheduler'\nexport default () => wait(String(new Date(0)))`
-  )
-  const reason = 'Thu Jan 01 1970 00:00:00 GMT+0000'
-  await network.upgrade(one, { modules: [twinModule], schedule })
-  await waits(one, reason)
-  const [file, mirror] = [join(folder, 'network.instar'), join(folder, 'mirror')]
-  await instar('gc', '--data', one.dataDirectory)
-  await instar('bundle', 'export', file, '--data', one.dataDirectory)
-  await instar('mirror', 'export', mirror, '--bundles', '--data', one.dataDirectory)
-  await one.stop()
+test.runIf(runsEverything)(
+  'peers in three time zones obtain a function in three different ways, and make the same decision',
+  async () => {
+    const network = await createNetwork()
+    const [one, two, three] = (await network.startPeers(['one', 'two', 'three'], {
+      env: { TZ: zones[0] },
+      timing: { introduceGraceMs: 1000, lookEveryMs: 500 }
+    })) as [LocalPeer, LocalPeer, LocalPeer]
+    for (const peer of [two, three]) {
+      await peer.until('has joined', ({ joined }) => joined)
+      await peer.stop()
+    }
+    const schedule = await write(
+      'hours.ts',
+      `import { wait } from '@instar/scheduler'\nexport default () => wait(String(new Date(0)))`
+    )
+    const reason = 'Thu Jan 01 1970 00:00:00 GMT+0000'
+    await network.upgrade(one, { modules: [twinModule], schedule })
+    await waits(one, reason)
+    const [file, mirror] = [join(folder, 'network.instar'), join(folder, 'mirror')]
+    await instar('gc', '--data', one.dataDirectory)
+    await instar('bundle', 'export', file, '--data', one.dataDirectory)
+    await instar('mirror', 'export', mirror, '--bundles', '--data', one.dataDirectory)
+    await one.stop()
 
-  await instar('bundle', 'import', file, '--data', two.dataDirectory)
-  await instar('mirror', 'import', mirror, '--bundles', '--data', three.dataDirectory)
-  // Run one peer at a time, so that each must use its imported copy of the scheduling function instead of downloading it.
-  for (const [peer, TZ] of [
-    [two, zones[1]],
-    [three, zones[2]]
-  ] as const) {
-    await peer.start({ env: { TZ } })
-    await waits(peer, reason)
-    await peer.stop()
+    await instar('bundle', 'import', file, '--data', two.dataDirectory)
+    await instar('mirror', 'import', mirror, '--bundles', '--data', three.dataDirectory)
+    // Run one peer at a time, so that each must use its imported copy of the scheduling function instead of downloading it.
+    for (const [peer, TZ] of [
+      [two, zones[1]],
+      [three, zones[2]]
+    ] as const) {
+      await peer.start({ env: { TZ } })
+      await waits(peer, reason)
+      await peer.stop()
+    }
   }
-})
+)
 
 async function createNetwork(): Promise<LocalNetwork> {
   const network = await createLocalNetwork({ classes: [intSetModule(1)] })

@@ -55,7 +55,7 @@ test('a service waits for its secret, gets a new one without a failed call, and 
 })
 
 test.runIf(runsEverything)(
-  'a new version waits for its value while the old one serves, also after a restart',
+  'a new version waits for its configuration value while the old one serves, also after a restart',
   async () => {
     network = await createLocalNetwork({ classes: [fixtureModule('mailer')] })
     peer = network.addPeer('one')

@@ -116,14 +116,14 @@ async function removeKeys(keystore: string, role: string): Promise<void> {
 }
 
 describe('a stolen key, even after its thief has used the highest version number,', () => {
-  it('of timestamp is replaced', { timeout: timeoutMs }, async () => {
+  it('for the timestamp role is replaced', { timeout: timeoutMs }, async () => {
     const peers = await start()
     const STOLEN = await driveUp(peers, 'timestamp', ['online'])
     await run(peers[1], 'A timestamp key is stolen', { STOLEN })
     await expectWell(peers, 'timestamp', STOLEN)
   })
 
-  it.runIf(runsEverything)('of snapshot is replaced', { timeout: timeoutMs }, async () => {
+  it.runIf(runsEverything)('for the snapshot role is replaced', { timeout: timeoutMs }, async () => {
     const peers = await start()
     const STOLEN = await driveUp(peers, 'snapshot', ['online'])
     await run(peers[0], 'A snapshot key is stolen', { STOLEN })
@@ -149,7 +149,7 @@ describe('a stolen key, even after its thief has used the highest version number
   it.runIf(runsEverything).each([
     ['halt', 'A halt key is stolen', ['oncall']],
     ['admission', 'An admission key is stolen', ['door']]
-  ] as const)('of %s is replaced', { timeout: timeoutMs }, async (role, title, from) => {
+  ] as const)('for %s is replaced', { timeout: timeoutMs }, async (role, title, from) => {
     const peers = await start()
     if (role === 'halt') {
       const halting = ['halt', '1', '--reason', '"a drill"', '--keys', './oncall'].join(' ')
@@ -161,7 +161,7 @@ describe('a stolen key, even after its thief has used the highest version number
     await expectWell(peers, role, STOLEN)
   })
 
-  it.runIf(runsEverything)('of root, below the threshold, is replaced', { timeout: timeoutMs }, async () => {
+  it.runIf(runsEverything)('for the root role, below the threshold, is replaced', { timeout: timeoutMs }, async () => {
     const peers = await start()
     const carol = await loadKeystore(join(network.directory, 'carol'))
     const STOLEN = carol.keysFor('root')[0]!.key.keyId

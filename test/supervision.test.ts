@@ -29,10 +29,12 @@ describe.runIf(runsEverything)('the host of a peer', () => {
     await peer.start()
     expect(await call('add')).toBe(2)
     await expect(readFile(`/proc/${host.pid}/stat`)).rejects.toThrow('ENOENT')
-    expect(await readFile(join(peer.dataDirectory, 'log'), 'utf8')).toContain('a host process of an earlier start')
+    expect(await readFile(join(peer.dataDirectory, 'log'), 'utf8')).toContain(
+      'a host process that is left over from an earlier start'
+    )
   })
 
-  test('reads all files of its user, or only its own code and state if it is confined', async () => {
+  test('can read all files of its user, but only its own code and state if it is confined', async () => {
     const key = join(peer.dataDirectory, 'identity.key')
     expect(await call('look', '/etc/passwd')).toContain('root')
     for (const words of [['--confine-hosts'], []]) {

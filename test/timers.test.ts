@@ -61,7 +61,7 @@ test.runIf(runsEverything)('a timer that crashes a patch runs once after the pee
 })
 
 test.runIf(runsEverything)(
-  'the operator learns of timers whose version was retired by its date, and removes them',
+  'the operator is told about timers whose version has reached its retirement date, and removes them',
   async () => {
     await at(1).once('tomorrow', 86_400_000)
     await network.upgrade(peer, { modules: [fixtureModule('alarms/v2')], deadline: '5s', retireBy: '10s' })

@@ -72,7 +72,7 @@ test('a peer that goes back from a faulty patch keeps every acknowledged write o
 })
 
 test.runIf(runsEverything)(
-  'a faulty patch stays until its operator decides, if the old code cannot read what it has written',
+  'a faulty patch keeps running until the operator decides, if the old code cannot read what it has written',
   async () => {
     const { peer, known, stop } = await patchUnderLoad('ledger/v1-strict', 'ledger/v1-patch-notes')
     const status = await peer.until('is held', each => reasonOf(each).includes('it is held on trial')).finally(stop)
@@ -100,7 +100,7 @@ const signedWords = async (): Promise<string> => {
 describe.runIf(runsEverything)('a failed trial', () => {
   test('goes back by a copy, and loses exactly the calls that it acknowledged, as the plan says', async () => {
     const { peer, at1, at2 } = await published('copy', '1h')
-    expect(await signedWords()).toContain('calls that the trial acknowledged are LOST')
+    expect(await signedWords()).toContain('calls acknowledged during the trial are LOST')
     await peer.until('is on trial', phaseOf(2, 'trial'))
     for (let i = 4; i <= 6; i++) expect(await at2.increment()).toBe(i)
     await halt(peer)
@@ -111,7 +111,7 @@ describe.runIf(runsEverything)('a failed trial', () => {
 
   test('goes back by its reverse transform, and loses only what its author has declared', async () => {
     const { peer, at1, at2 } = await published('transform', '1h')
-    expect(await signedWords()).toContain('LOST by it: the name')
+    expect(await signedWords()).toContain('this LOSES: the name')
     await peer.until('is on trial', phaseOf(2, 'trial'))
     expect(await at2.increment()).toBe(4)
     await at2.rename('lost')

@@ -106,7 +106,7 @@ describe.runIf(lacks === undefined)('a clock that jumps a day', () => {
   )
 
   it.each(directions)(
-    '%s while the peer waits for an approval does not start the upgrade, and the approval does',
+    '%s while the peer waits for an approval does not start the upgrade; only the approval starts it',
     async direction => {
       await network.publish(peer, await build({}))
       await peer.until('waits', waits)
@@ -132,7 +132,7 @@ describe.runIf(lacks === undefined)('a clock that jumps a day', () => {
     expect(performance.now() - begunMs).toBeGreaterThan(spanMs / 2)
   })
 
-  it.each(directions)('%s in the quiet time of a version does not delay its retirement', async direction => {
+  it.each(directions)('%s while an old version is unused does not delay its retirement', async direction => {
     const proposal = await build({ retireAfter: span })
     const callers = createCallers()
     const load = callers.start(peer, 2)

@@ -136,13 +136,13 @@ describe.runIf(runsEverything)('version 2, at its introduction,', () => {
   })
 
   it.each([
-    cell('loops in future', /^introduceFailed$/, /event loop stood still/),
+    cell('loops in future', /^introduceFailed$/, /event loop was blocked/),
     cell('exits in future', /^introduceFailed$/, /code 9/),
     cell('throws later in future', /^introduceFailed$/, /out of the event loop/),
     cell('fills the heap in future', /^introduceFailed$/, /memory|heap/),
     cell('hangs in future', /^waiting$/),
     cell('computes in future', /^waiting$/)
-  ])('costs version 1 no call if it $planted afterwards', async each => {
+  ])('causes no failed call of version 1 if it $planted afterwards', async each => {
     const callers = await suite.begin(each)
     const { peer } = suite
     await suite.stage.publish()
@@ -168,7 +168,7 @@ describe.runIf(runsEverything)('version 2, while it waits,', () => {
     cell('hangs in import', /^introduceFailed$/, /did not load its code within 10000 ms/),
     cell('exits in import', /^introduceFailed$/, /code 9/),
     cell('exits later in import', /^introduceFailed$/, /code 9/)
-  ])('is given up if its peer restarts and its code $planted', async each => {
+  ])('is abandoned if its peer restarts and its code $planted', async each => {
     const callers = await suite.begin(cell('nothing', each.ends), false)
     await suite.peer.stop()
     await suite.peer.start({ env: { NODE_ENV: `planted: ${each.planted}` } })

@@ -84,7 +84,7 @@ describe.runIf(runsEverything).each(languages)('the notes service in %s', langua
     expect(callers.errors).toBe(0)
   })
 
-  it('fails the model check if acknowledged notes are lost (canary)', async () => {
+  it('fails the model check if acknowledged notes are lost (negative control)', async () => {
     await begin()
     await peer.stop()
     await stage.restore()
@@ -128,36 +128,39 @@ describe.runIf(runsEverything).each(languages)('the notes service in %s', langua
   })
 })
 
-it.runIf(runsEverything).each(languages)('a late peer takes two versions of the %s service at once', async language => {
-  const { network, peer, source, adopt } = await adoptNotes(language)
-  onTestFinished(() => network.stop())
-  const other = network.addPeer('other')
-  await other.start({
-    words: ['--allow-programs', '--adopt', adopt],
-    timing: { introduceGraceMs: 500, lookEveryMs: 500 }
-  })
-  await other.until('serves', isServing)
-  const callers = new NotesCallers(peer)
-  await callers.round(1)
-  await peer.stop()
-
-  // Version 3 is a patch that runs the same release of the program as version 2.
-  const first = await readFile(join(source, 'v1.ts'), 'utf8')
-  await writeFile(join(source, 'v3.ts'), first.replace(/\bv1\b/g, 'v2').replace("'1'", "'2'"))
-  for (const version of [2, 3]) {
-    const kind = version === 3 ? { command: 'patch' as const } : { probation: '300ms', retireAfter: '1h' }
-    await network.upgrade(other, {
-      ...kind,
-      modules: [join(source, `v${version}.ts`)],
-      schedule: 'eager',
-      stable: '300ms'
+it.runIf(runsEverything).each(languages)(
+  'a peer that is behind upgrades the %s service by two versions at once',
+  async language => {
+    const { network, peer, source, adopt } = await adoptNotes(language)
+    onTestFinished(() => network.stop())
+    const other = network.addPeer('other')
+    await other.start({
+      words: ['--allow-programs', '--adopt', adopt],
+      timing: { introduceGraceMs: 500, lookEveryMs: 500 }
     })
-    await other.until(`commits version ${version}`, status => phaseOf(status, version) === 'committed')
+    await other.until('serves', isServing)
+    const callers = new NotesCallers(peer)
+    await callers.round(1)
+    await peer.stop()
+
+    // Version 3 is a patch that runs the same release of the program as version 2.
+    const first = await readFile(join(source, 'v1.ts'), 'utf8')
+    await writeFile(join(source, 'v3.ts'), first.replace(/\bv1\b/g, 'v2').replace("'1'", "'2'"))
+    for (const version of [2, 3]) {
+      const kind = version === 3 ? { command: 'patch' as const } : { probation: '300ms', retireAfter: '1h' }
+      await network.upgrade(other, {
+        ...kind,
+        modules: [join(source, `v${version}.ts`)],
+        schedule: 'eager',
+        stable: '300ms'
+      })
+      await other.until(`commits version ${version}`, status => phaseOf(status, version) === 'committed')
+    }
+    await peer.start()
+    await callers.during(() => peer.until('commits version 3', status => phaseOf(status, 3) === 'committed'))
+    const journal = decodeJournal(await readFile(join(peer.dataDirectory, 'journal')))
+    const runs = journal.outcome === 'damaged' ? [] : journal.records.filter(({ type }) => type === 'running')
+    expect(runs.map(({ body }) => (body as { version: number }).version).filter(version => version > 1)).toEqual([3])
+    console.log(`${language}, late peer: longest call ${Math.round(callers.longestMs)} ms`)
   }
-  await peer.start()
-  await callers.during(() => peer.until('commits version 3', status => phaseOf(status, 3) === 'committed'))
-  const journal = decodeJournal(await readFile(join(peer.dataDirectory, 'journal')))
-  const runs = journal.outcome === 'damaged' ? [] : journal.records.filter(({ type }) => type === 'running')
-  expect(runs.map(({ body }) => (body as { version: number }).version).filter(version => version > 1)).toEqual([3])
-  console.log(`${language}, late peer: longest call ${Math.round(callers.longestMs)} ms`)
-})
+)

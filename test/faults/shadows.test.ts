@@ -83,7 +83,7 @@ const over = /took longer than 1000 ms/
 const before = [
   { what: 'throws', reason: /failed in \$add: planted: it stumbles/ },
   { what: 'hangs', reason: over },
-  { what: 'loops', reason: /event loop stood still/ },
+  { what: 'loops', reason: /event loop was blocked/ },
   { what: 'exits', reason: /code 9/ }
 ]
 
@@ -135,7 +135,7 @@ describe.runIf(runsEverything).each([
     throws: /failed in \$enter: planted: it stumbles/,
     hangs: over,
     'answers wrongly': /the arguments of the equivalent add/,
-    loops: /event loop stood still/
+    loops: /event loop was blocked/
   }
 
   it.each(cells)('makes the peer go back if its shadow %s, and every acknowledged call is kept', async what => {
@@ -155,7 +155,7 @@ describe.runIf(runsEverything)('the past simulation object of a twin on trial', 
     stable: '1h'
   })
 
-  it('that exits at the call of one caller costs no other caller a call, and the operator can order the peer back', async () => {
+  it("that exits on one caller's call fails no call of other callers, and the operator can order a rollback", async () => {
     const planted = 'exits in $enter'
     const callers = await suite.begin(planted)
     await callers.add(suite.peer, 2, { isPoison: true, timeoutMs: 4000 })
@@ -172,7 +172,7 @@ describe.runIf(runsEverything)('the past simulation object of a committed twin',
   it.each([
     { what: 'throws', cause: /failed in \$enter: planted: it stumbles/ },
     { what: 'hangs', cause: over },
-    { what: 'loops', cause: /event loop stood still/ }
+    { what: 'loops', cause: /event loop was blocked/ }
   ])('is retired if its shadow $what, and the call still succeeds', async ({ what, cause }) => {
     const planted = `${what} in $enter`
     const callers = await suite.begin(planted)
@@ -191,7 +191,7 @@ describe.runIf(runsEverything)('the past simulation object of a committed twin',
     suite.ends(`${planted}: ${String(refused[0])}`)
   })
 
-  it('that exits at each call of one caller costs no other caller a call', async () => {
+  it('that exits on every call of one caller fails no call of other callers', async () => {
     const planted = 'exits in $enter'
     const callers = await suite.begin(planted)
     await callers.add(suite.peer, 2, { isPoison: true, timeoutMs: 4000 })

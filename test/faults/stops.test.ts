@@ -170,7 +170,7 @@ describe.runIf(runsEverything)('a transform that does not end', () => {
       const upgrade = { modules: [fixtureModule('ledger/v2-misbehaves')], schedule: 'manual', stable: '0s' }
       await network.upgrade(peer, { ...upgrade, retireAfter: '1h' })
       await peer.until('is rehearsed', ({ versions }) =>
-        versions.some(each => each.phase === 'waiting' && each.reason?.includes('by its rehearsal') === true)
+        versions.some(each => each.phase === 'waiting' && each.reason?.includes('based on a rehearsal') === true)
       )
       const proposal = await network.buildUpgrade(peer, {
         modules: [fixtureModule('ledger/v3')],

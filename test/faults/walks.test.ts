@@ -74,7 +74,7 @@ async function versionsRun(peer: LocalPeer): Promise<number[]> {
   return records.flatMap(({ type, body }) => (type === 'running' ? [(body as { version: number }).version] : []))
 }
 
-describe.runIf(runsEverything)('a peer that is two versions late', () => {
+describe.runIf(runsEverything)('a peer that is two versions behind', () => {
   let network: LocalNetwork
   let inTime: LocalPeer
   let late: LocalPeer

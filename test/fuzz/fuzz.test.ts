@@ -18,7 +18,7 @@ describe.each(all.map(decoder => [decoder.name, decoder] as const))('the decoder
     expect(read).toEqual(read.map(() => true))
   })
 
-  it('handles every mutant in bounded time and memory', async () => {
+  it('handles every mutated input in bounded time and memory', async () => {
     const to = propertyRuns(decoder.isSlow === true ? 15 : 60)
     const { findings, inputs } = await fuzz(decoder, { ...init, to })
     expect(findings.map(({ iteration, flaw }) => `--seed '${init.seed}' --iteration ${iteration}: ${flaw}`)).toEqual([])

@@ -51,7 +51,7 @@ describe('lint', () => {
   ] as const
 
   test.each(unclean)(
-    'refuses %j in the commands, because foreign text would reach the terminal unfiltered',
+    'refuses %j in the commands, because untrusted text would reach the terminal unfiltered',
     async (code, rule) => {
       expect(await rulesBroken(code, 'packages/cli/src/commands/status.ts')).toContain(rule)
       expect(await rulesBroken(code, 'packages/cli/src/process-io.ts')).toEqual([])
@@ -118,7 +118,7 @@ describe('imports between packages', () => {
     ['signer', 'scheduler'],
     ['rpc', 'simulator-runtime'],
     ['unheard-of', 'core']
-  ])('refuses that %s imports %s', async (from, to) => {
+  ])('refuses to let %s import %s', async (from, to) => {
     const result = await cruise({ [index(from)]: importOf(to), [`packages/${to}/dist/index.js`]: '' })
     expect(result.output).toContain(from === 'unheard-of' ? 'arrows-of-unknown' : `arrows-of-${from}`)
     expect(result.code).not.toBe(0)

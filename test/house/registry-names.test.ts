@@ -39,6 +39,6 @@ test.each([
   ['pnpm dlx instar', true],
   ['npm install ./instar-client-0.0.0.tgz', false],
   ['npm install && instar status', false]
-])('the search judges "%s" correctly', (command, fetches) => {
+])('the search classifies "%s" correctly', (command, fetches) => {
   expect(fetchesOurName.test(command)).toBe(fetches)
 })

@@ -32,6 +32,6 @@ test.each([
   ['rpc --only (64', '--only takes a regular expression, and "(64" is not a valid one.'],
   ['spread --peers 5,1', '--peers takes whole numbers from 2 to 50, not "1".'],
   ['rpc --fast', "Unknown option '--fast'. --help lists all options."]
-])('refuses %j with one sentence', (line, sentence) => {
+])('refuses %j with a one-sentence error', (line, sentence) => {
   expect(() => parse(line)).toThrow(new UsageError(sentence))
 })

@@ -71,7 +71,7 @@ describe('building a bundle', () => {
     ['a syntax error', `export default {`, /a\.ts:1/],
     ['a module that is not installed', `import 'nowhere-to-be-found'`, /nowhere-to-be-found/],
     ['a native module', `import './thing.node'`, /native code.*thing\.node/]
-  ])('refuses %s in one sentence', async (_name, text, sentence) => {
+  ])('refuses %s with a one-sentence error', async (_name, text, sentence) => {
     await write({ 'a.ts': text, 'thing.node': '' })
     await expect(buildBundle({ entry: join(folder, 'a.ts') })).rejects.toMatchObject({
       code: 'BundleBuildFailed',
@@ -123,7 +123,7 @@ describe('building a bundle', () => {
       })
       await chmod(join(folder, 'author.key.json'), 0o600)
       await expect(buildBundle({ entry: join(folder, 'a.ts') })).rejects.toThrow(
-        /author\.key\.json can be read by its owner alone/
+        /author\.key\.json is readable only by its owner/
       )
     })
 

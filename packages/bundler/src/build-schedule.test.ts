@@ -27,6 +27,6 @@ it.each([
   ['imports node:fs', 'export { readFileSync as default } from "node:fs"'],
   ['uses the CommonJS module old.cjs', 'export { default } from "./old.cjs"'],
   ['the limit is 65536', `export default "${'x'.repeat(70_000)}"`]
-])('refuses a function with the words "%s"', async (words, code) => {
+])('refuses an invalid function with the message "%s"', async (words, code) => {
   await expect(build(code, { 'src/old.cjs': 'module.exports = 1' })).rejects.toThrow(words)
 })

@@ -47,7 +47,7 @@ describe('comparing a bundle with a source', () => {
     expect(found.first?.fromSource).toContain('" red"')
   })
 
-  it('names a package that is installed in another release', async () => {
+  it('names a package whose installed version differs', async () => {
     const bundle = await bundleOf(await write('one'))
     const two = await write('two', {
       'node_modules/colours/package.json': project['node_modules/colours/package.json'].replace('1.2.0', '1.3.0'),

@@ -26,7 +26,7 @@ async function built(text: string): Promise<string> {
 }
 
 describe('inspecting a module', () => {
-  it('returns the facts about a class for its descriptor', async () => {
+  it('returns the properties of a class that its descriptor needs', async () => {
     expect(await inspectModule(await built('export default defineClass(set, IntSet)'))).toMatchObject({
       kind: 'class',
       state: 'managed',
@@ -41,7 +41,7 @@ describe('inspecting a module', () => {
     })
   })
 
-  it('returns the facts about an upgrade for its descriptor', async () => {
+  it('returns the properties of an upgrade that its descriptor needs', async () => {
     const path = await built(`export default defineUpgrade({
       from: set, to: defineClass(colours, ColorSet), future: ColorSet, past: { implementation: IntSet, disallow: {} }, transform () {}
     })`)
@@ -117,7 +117,7 @@ describe('inspecting a module', () => {
     [
       'writes a file',
       `import { writeFileSync } from 'node:fs'\nwriteFileSync('/tmp/instar-inspect-never', '')`,
-      /it tried to write \/tmp\/instar-inspect-never, which Instar refuses/
+      /it tried to write \/tmp\/instar-inspect-never, which Instar does not allow/
     ]
   ])('refuses a module that %s', async (what, text, sentence) => {
     const options = what === 'loops' ? { timeoutMs: 2_000 } : {}

@@ -55,7 +55,9 @@ export function factsOf(exported: unknown): ModuleFacts {
   if (definition.instar !== 'class' && definition.instar !== 'upgrade')
     throw new TypeError('its default export is neither a class (defineClass) nor an upgrade (defineUpgrade)')
   if ((definition.format as number) !== 1)
-    throw new TypeError(`it uses format ${String(definition.format)} of the authoring functions; this release knows 1`)
+    throw new TypeError(
+      `it uses format ${String(definition.format)} of the authoring functions, but this release supports only format 1`
+    )
   if (definition.instar === 'class') {
     const contract = classFacts(definition)
     const state = stateOf(definition)
@@ -68,7 +70,7 @@ export function factsOf(exported: unknown): ModuleFacts {
   if (to.directory !== undefined) assertNoShadows(map, past)
   const transform = transformOf(definition as Partial<UpgradeDefinition>)
   if (to.directory !== undefined && transform === 'entries')
-    throw new TypeError('a transform by entries needs managed state, and the new class has files for its state')
+    throw new TypeError('a transform by entries needs managed state, and the new class keeps its state in files')
   const oldContract = contractFacts(from)
   return {
     kind: 'upgrade',
@@ -132,10 +134,10 @@ function stateOf({ directory }: Partial<ClassDefinition>): StateKind {
  * command in the other version's state. Both writes must happen in one transaction, which files do not support (§8).
  */
 function assertNoShadows(map: unknown, past: SimulationDefinition | undefined): void {
-  if (map !== undefined) throw new TypeError('a twin needs managed state, and the new class has files for its state')
+  if (map !== undefined) throw new TypeError('a twin needs managed state, and the new class keeps its state in files')
   if (past?.model === 'shadowed')
     throw new TypeError(
-      'the new class has files for its state, so its past simulation object cannot be shadowed: use a direct one or an interceptor'
+      'the new class keeps its state in files, so its past simulation object cannot be shadowed: use a direct one or an interceptor'
     )
 }
 

@@ -44,9 +44,9 @@ export function projectFileCheck(source: string): (path: string) => string | und
   return path => {
     if (path.includes(`${sep}node_modules${sep}`)) return undefined
     if (isOpen && !isReadByOthers(path))
-      return `${path} can be read by its owner alone, as private keys are: a bundle is public, so it takes no such file`
+      return `${path} is readable only by its owner, like a private key: a bundle is public, so it must not contain such a file`
     if (isWithin(project, path) || isLinked(path)) return undefined
-    return `${path} lies outside of the project ${project}: a bundle takes only files of the project and of installed packages`
+    return `${path} lies outside of the project ${project}: a bundle may contain only files of the project and of installed packages`
   }
 }
 

@@ -163,7 +163,7 @@ describe('instar admit', () => {
 })
 
 describe('instar admit --all', () => {
-  it('renews certificates that end soon or came from an invitation, except those of revoked and silent peers', async () => {
+  it('renews certificates that expire soon or came from an invitation, except those of revoked and silent peers', async () => {
     const peers = ['soon', 'invited', 'after', 'quiet', 'revoked'].map(name => `12D3KooW${name.padEnd(44, 'x')}`)
     const [soon, invited, later, silent, revoked] = peers as [string, string, string, string, string]
     showPeers([
@@ -213,7 +213,7 @@ describe('instar revoke', () => {
     expect(await run('revoke', '--undo', someone, ...done)).toMatchObject({ code: 2 })
   })
 
-  it('excludes 333 peers that report a failure of a version with one command, and no other peer', async () => {
+  it('revokes in one command all 333 peers that report a version as failed, and no other peer', async () => {
     const liars = Array.from({ length: 333 }, (_, i) => `12D3KooW${`${i}`.replaceAll('0', 'z').padEnd(44, 'x')}`)
     showPeers([
       ...liars.map(peer => ({ peer, versions: [{ version: 2, phase: 'introduceFailed' as const }] })),

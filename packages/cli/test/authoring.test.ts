@@ -192,7 +192,7 @@ describe('publishing an upgrade', () => {
     }
   )
 
-  it('tells signers that a check without a history has checked nothing', { timeout: 60_000 }, async () => {
+  it('tells signers that a check that ran no call sequence has verified nothing', { timeout: 60_000 }, async () => {
     const args = ['./counter.ts', './counter-with-history.ts', '--histories', '0', '-o', 'out']
     const checking = await instar(folder, 'upgrade', 'check', ...args)
     expect(checking.code).toBe(4)
@@ -201,7 +201,7 @@ describe('publishing an upgrade', () => {
     expect(signing.out).toContain('Warning: The upgrade to counter was not checked, because its check ran no history')
   })
 
-  it('shows the history in which a wrong upgrade fails its check', { timeout: 60_000 }, async () => {
+  it('shows the call sequence on which a faulty upgrade fails its check', { timeout: 60_000 }, async () => {
     const right = await readFile(join(folder, 'counter-with-history.ts'), 'utf8')
     await writeFile(join(folder, 'forgetful.ts'), right.replace("await this.add(amount, '')", 'await this.total()'))
     const args = ['--specification', './counter-with-history.specification.ts', '--seed', '1', '-o', 'forgotten']
@@ -297,7 +297,7 @@ describe('publishing an upgrade', () => {
     for (const key of ['class', 'versions', 'peers'] as const) Reflect.deleteProperty(peer.changes, key)
   })
 
-  describe('of which the author has second thoughts', () => {
+  describe('that the author wants to discard', () => {
     const build2 = [...build.slice(0, -1), 'out-2']
     const sign2 = ['proposal', 'sign', 'out-2/proposal.json', '--keys', 'keys', '--data', 'one', '--yes']
     const discard = (file: string, ...more: string[]) =>
@@ -320,14 +320,14 @@ describe('publishing an upgrade', () => {
       await writeFile(file, code)
     })
 
-    it('has nothing to give up before it is signed', async () => {
+    it('has nothing to discard before it is signed', async () => {
       expect(await discard('out-2', '--yes')).toMatchObject({
         code: 2,
         err: expect.stringContaining('have signed nothing for version 2') as string
       })
     })
 
-    it('lets the number be signed anew after the old proposal was given up, and tells the next signers', async () => {
+    it('allows signing the same version number again after the old proposal was discarded, and tells the next signers', async () => {
       expect(await instar(folder, ...sign2, '--irreversible')).toMatchObject({ code: 0, err: '' })
       expect(await instar(folder, ...sign, '--yes')).toMatchObject({
         code: 4,
@@ -355,7 +355,7 @@ describe('publishing an upgrade', () => {
     expect((await instar(folder, 'network', 'show', '--data', 'one')).out).toMatch(/v2 +History/)
   })
 
-  it('does not give up a published version', async () => {
+  it('does not discard a published version', async () => {
     const words = ['proposal', 'discard', 'out/proposal.json', '--keys', 'keys', '--data', 'one', '--yes']
     expect(await instar(folder, ...words)).toMatchObject({
       code: 2,
@@ -452,7 +452,7 @@ describe('patching a class', () => {
       transform
     ])
 
-  it('can supersede a version that changed the contract, with a second module for peers at the version before', async () => {
+  it('can supersede a version that changed the contract, with a second module for peers still on the previous version', async () => {
     const repair = await patch('./faster.ts', '--supersedes', '2', '--from', '1=./counter-with-history.ts', '--json')
     expect(repair).toMatchObject({ code: 0, err: '' })
     expect(lastObject(repair.out)).toMatchObject({ version: 3, descriptor: { supersedes: [2] } })

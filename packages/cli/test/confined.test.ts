@@ -102,7 +102,9 @@ describe('the code of an untrusted author', { timeout: 60_000 }, () => {
     const args = ['--class', 'project/needy.ts', '--data', 'one', '--keys', 'keys', '--dry-run']
     expect(await instar(folder, 'network', 'create', ...args)).toMatchObject({
       code: 1,
-      err: expect.stringMatching(/needy.ts cannot be used: it tried to read .*key, which Instar refuses/) as unknown
+      err: expect.stringMatching(
+        /needy.ts cannot be used: it tried to read .*key, which Instar does not allow/
+      ) as unknown
     })
   })
 })

@@ -106,7 +106,7 @@ export async function startFakePeer(
           title: 'Colours',
           phase: 'waiting',
           summary: 'It waits for its turn.',
-          back: 'NONE: once a peer has upgraded it stays',
+          back: 'NONE: a peer that has upgraded stays on the new version',
           gates: [
             { gate: 'trust', open: true, reason: 'Fresh.', waitsForCount: 0, waitsFor: [] },
             {

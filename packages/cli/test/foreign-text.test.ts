@@ -87,22 +87,22 @@ it.each([
   'status --json',
   'log --json',
   'call contains seven --json'
-])('instar %s prints foreign text on one line, without control characters', async command => {
+])('instar %s prints untrusted text on one line, without control characters', async command => {
   expectHarmless(await atTerminal(command.split(' ')))
 })
 
-it('an error message prints foreign text on one line', async () => {
+it('an error message prints untrusted text on one line', async () => {
   peer.callFailure = new CallError('OutOfContract', { message: `Set threw ${hostile}` })
   expectHarmless(await atTerminal(['call', 'contains']))
   expectHarmless(await atTerminal(['call', 'contains', '--json']))
   expectHarmless(await atTerminal(['upgrade', hostile]))
 })
 
-it('a question prints foreign text on one line', async () => {
+it('a prompt prints untrusted text on one line', async () => {
   expectHarmless(await atTerminal(['peer', 'reset', '--data', `there${hostile}`]))
 })
 
-it('a watched page and its events print foreign text on one line', async () => {
+it('the --watch view and its events print untrusted text on one line', async () => {
   const problem = { type: 'problem', at: '2026-01-01T00:00:00.000Z', problem: `burning${hostile}` } as const
   const watched = await startFakePeer(join(folder, 'watched'), 'a'.repeat(64), spoil)
   let closed: Promise<void> | undefined
@@ -114,7 +114,7 @@ it('a watched page and its events print foreign text on one line', async () => {
   expectHarmless(printed)
 })
 
-it('--json prints foreign text unchanged', async () => {
+it('--json prints untrusted text unchanged', async () => {
   const [line = ''] = (await atTerminal(['log', '--json'])).split('\n')
   expect(JSON.parse(line)).toEqual({ line: `50 lines were asked for${hostile}` })
 })

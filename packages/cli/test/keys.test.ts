@@ -114,7 +114,7 @@ describe('instar keys create', () => {
 })
 
 describe('instar keys export-public', () => {
-  it('prints a key that can be parsed again, and whose changes are detected', async () => {
+  it('prints a key in a format that can be parsed again and reveals any alteration', async () => {
     await keys([...create, '--role', 'root', '--no-passphrase'])
     const store = await opened()
     const { out } = await keys(['export-public', '--keys', 'own', '--role', 'root'])

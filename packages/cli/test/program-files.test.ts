@@ -42,7 +42,7 @@ afterAll(async () => {
 })
 
 describe('an upgrade to a program', () => {
-  it('goes back by a copy, even as a patch, unless the author asks for exact', () => {
+  it('goes back by a copy, even as a patch, unless the author chooses `exact`', () => {
     const upgrade = descriptor.classes[0]!
     const patch = { fields: { ...upgrade, transform: 'none' as const } }
     expect([upgrade.back, wayBackOf(patch, undefined).back, wayBackOf(patch, 'exact').back]).toEqual([

@@ -288,7 +288,7 @@ it('can renew the targets document after a key rotation has made it invalid', as
     expect({ step, code, err }).toEqual({ step, code: 0, err: '' })
     outs.push(out)
   }
-  expect(outs[0]).toContain('ends: targets 1')
+  expect(outs[0]).toContain('invalidates: targets 1')
   expect(outs[2]).toContain('No upgrade starts until the holders of the targets keys sign the next document')
   expect(outs[3]).toContain('targets revision: none signed by the current keys')
   expect(outs[4]).toContain('names again: version 1')
@@ -296,7 +296,7 @@ it('can renew the targets document after a key rotation has made it invalid', as
 })
 
 describe('instar network', () => {
-  it('rotate accepts keys by file or by first digits, and refuses rotations that change nothing or two documents', async () => {
+  it('rotate accepts keys by file or by id prefix, and refuses a rotation that changes nothing or changes two documents', async () => {
     const key = other.keys[0]!
     await writeFile(join(folder, 'key.json'), `${encodeExportedKey(key)}\n`)
     const rotate = async (...more: readonly string[]) => instar(['network', 'rotate', ...more, '--json'])
@@ -317,11 +317,11 @@ describe('instar network', () => {
     expect(await rotate(...both)).toMatchObject({ code: 2, out: expect.stringContaining('two documents') as string })
   })
 
-  it('resolve accepts a descriptor by its first digits', async () => {
+  it("resolve accepts a prefix of a descriptor's hash", async () => {
     const hash = (await state()).named.run[0]!.hash
     const resolve = async (keep: string) => instar(['network', 'resolve', '1', '--keep', keep, '--dry-run'])
     expect((await resolve(hash.slice(0, 8))).out).toContain(`decides: version 1 is descriptor ${hash} "Genesis"`)
-    expect((await resolve('none')).out).toContain('decides: version 1 is none of them')
+    expect((await resolve('none')).out).toContain('decides: version 1 has no valid descriptor')
     expect(await resolve('abcdef0123')).toMatchObject({ code: 2 })
   })
 })

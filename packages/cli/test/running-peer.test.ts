@@ -85,7 +85,7 @@ describe('the state of a running peer', () => {
   it('why shows gate, rule and peers, and accepts the last characters of a peer id', async () => {
     const { out } = await instar(folder, 'why')
     expect(out).toContain('v2 is served by a future simulation object (shadowed)')
-    expect(out).toContain('way back: NONE: once a peer has upgraded it stays')
+    expect(out).toContain('way back: NONE: a peer that has upgraded stays on the new version')
     expect(out).toMatch(/schedule closed One peer upgrades at a time\. \[R16\] Waits for …/)
     expect(out).toMatch(
       /failures at this peer:\n {2}Set v2 \(future simulation object\), paint: OutOfContract 3 times, last \d+ s ago: It threw\.\n/
@@ -104,7 +104,7 @@ describe('the state of a running peer', () => {
   })
 })
 
-describe('changes at a running peer', () => {
+describe('commands that change a running peer', () => {
   it.each([
     [['upgrade', 'approve', '2'], ['approve 2']],
     [['upgrade', 'approve', '2', '--now'], ['approve 2 now']],

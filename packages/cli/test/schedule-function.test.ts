@@ -53,7 +53,7 @@ it.each(['show', 'sign --keys keys --dry-run'])('proposal %s shows the code of t
   expect(out).toContain('   2 | var mine_default = ({ self }) => wait(self.labels.region.trim());')
 })
 
-it('signers learn if the code beside the proposal was changed or is missing', async () => {
+it('signers are told if the code next to the proposal was changed or is missing', async () => {
   await cp(join(folder, 'upgrade'), join(folder, 'copy'), { recursive: true })
   await appendFile(join(folder, 'copy/bundles', built.bundles[1]!, 'files/mine.mjs'), '// harmless')
   expect((await instar('proposal show copy/proposal.json')).err).toContain('does not match its manifest')

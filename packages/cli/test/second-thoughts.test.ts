@@ -89,7 +89,7 @@ function descriptorOf(place: Pick<Descriptor, 'network' | 'version' | 'previous'
 const proposal = (command: 'sign' | 'discard' | 'show', title: string, ...more: string[]) =>
   instarHere(folder, ['proposal', command, `${title}.json`, ...more])
 
-it('tells each author whose signatures are on the upgrade that they give up, and lets them sign the next one', async () => {
+it('lists the signers of an upgrade when an author discards it, and lets that author sign the next one', async () => {
   for (const author of ['alice', 'bob'])
     expect(await proposal('sign', 'faulty', '--keys', author, '--yes')).toMatchObject({ code: 0, err: '' })
 
@@ -110,9 +110,9 @@ it('tells each author whose signatures are on the upgrade that they give up, and
   expect((await proposal('discard', 'mended', '--keys', 'carol', '--yes')).err).toContain('have signed nothing')
 })
 
-it('gives up nothing without a confirmation', async () => {
+it('discards nothing without a confirmation', async () => {
   await proposal('sign', 'faulty', '--keys', 'alice', '--yes')
   expect((await instarHere(folder, ['proposal', 'discard', 'faulty.json', '--keys', 'alice'], 'n')).code).toBe(4)
-  expect((await proposal('discard', 'faulty', '--keys', 'alice', '--dry-run')).out).toContain('still count')
+  expect((await proposal('discard', 'faulty', '--keys', 'alice', '--dry-run')).out).toContain('were not discarded')
   expect((await proposal('sign', 'mended', '--keys', 'alice', '--yes')).err).toContain('ProposalConflict')
 })

@@ -30,7 +30,7 @@ it.each([
   })
 })
 
-it('takes the library from a file, and all other packages in the versions that Instar is tested with', async () => {
+it('installs the library from a file, and pins all other packages to the versions that Instar is tested with', async () => {
   type Manifest = Record<
     'dependencies' | 'devDependencies' | 'optionalDependencies' | 'overrides',
     Record<string, string>

@@ -140,8 +140,8 @@ describe('a client', () => {
   })
 })
 
-describe('a call of any live peer', () => {
-  it('goes to the peers that serve the version in turn', async () => {
+describe('a call that any live peer may answer', () => {
+  it('rotates among the peers that serve the version', async () => {
     const peers = [await peer({ served: [1, 1] }), await peer({ served: [1, 2] }), await peer({ served: [2, 2] })]
     const client = await clientOf(peers)
     await knowsAll(client, 3)
@@ -173,7 +173,7 @@ describe('a call of any live peer', () => {
     expect(one.executed.length + two.executed.length).toBe(1)
   })
 
-  it('stays at a peer that may have run it if it is a command, but not if it is a query', async () => {
+  it('is retried on another peer if it is a query, but not if it is a command that may have run', async () => {
     const [one, two] = [await peer(), await peer()]
     const client = await clientOf([one, two])
     await knowsAll(client, 2)
@@ -186,7 +186,7 @@ describe('a call of any live peer', () => {
     expect([one.executed.length, two.executed.length].every(count => count > 0)).toBe(true)
   })
 
-  it('stays at a peer that may have run the command, even if that peer refuses the repeat', async () => {
+  it('is never sent to another peer if the command may have run, even if the first peer refuses the retry', async () => {
     const [one, two] = [await peer(), await peer()]
     const client = await clientOf([one, two])
     await knowsAll(client, 2)

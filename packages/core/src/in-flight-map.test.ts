@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
 import { InFlightMap } from './in-flight-map.js'
 
-it('keeps its entries and their order while thousands of others come and go', () => {
+it('keeps its entries and their order while thousands of others are added and deleted', () => {
   const map = new InFlightMap<number, string>()
   for (let key = 0; key < 3000; key++) {
     map.set(key, `call ${key}`)

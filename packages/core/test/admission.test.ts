@@ -14,7 +14,7 @@ import { onePeer, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
 const day = 86_400_000
-const stranger: Admission = { by: 'nothing', code: 'NotAdmitted', reason: 'it shows no certificate' }
+const stranger: Admission = { by: 'nothing', code: 'NotAdmitted', reason: 'it has presented no certificate' }
 
 function certificate(peer: SimulatedPeer, over: Partial<Extract<Admission, { by: 'certificate' }>> = {}): Admission {
   const nowMs = peer.simulation.wallMs()
@@ -73,7 +73,7 @@ const counted = (peer: SimulatedPeer, laterMs = 0): number =>
   }).length
 
 describe('a peer that is not admitted (R21)', () => {
-  it('does not close the health gate of others, however many such peers report a failure', () => {
+  it('cannot block the upgrades of others, however many such peers report a failure', () => {
     const [, peer] = heldPeer()
     for (let i = 0; i < 50; i++) hear(peer, troubled(peer, `liar${i + 1}`), stranger)
     expect(gate(peer, 'health')).toBe(true)
@@ -88,7 +88,7 @@ describe('a peer that is not admitted (R21)', () => {
     expect(peer.state.running).toBe(2)
   })
 
-  it('delays the retirement of version 1 once it is admitted, until its certificate ends (§14)', () => {
+  it('delays the retirement of version 1 once it is admitted, until its certificate expires (§14)', () => {
     const [simulation, peer] = onePeer(2)
     simulation.run(() => peer.state.log.length === 2)
     const statement = troubled(peer, 'admitted', { versions: [], served: [1, 2] })
@@ -122,14 +122,14 @@ describe('a peer that is not admitted (R21)', () => {
 })
 
 describe('an admission (R21)', () => {
-  it('follows the wall clock: a certificate does not count before its start or after its end', () => {
+  it('follows the wall clock: a certificate is ignored outside its validity period', () => {
     const [, peer] = heldPeer()
     const nowMs = peer.simulation.wallMs()
     hear(peer, troubled(peer, 'early'), certificate(peer, { fromMs: nowMs + day }))
     expect([0, day - 1, day, 30 * day - 1, 30 * day].map(laterMs => counted(peer, laterMs))).toEqual([0, 0, 1, 1, 0])
   })
 
-  it('causes schedules to be evaluated again when it ends', () => {
+  it('causes schedules to be evaluated again when it expires', () => {
     const [simulation, peer] = heldPeer()
     hear(peer, troubled(peer, 'peer', { versions: [] }), certificate(peer, { untilMs: simulation.wallMs() + 60_000 }))
     const before = peer.state.rosterRevision
@@ -167,7 +167,7 @@ describe('an admission (R21)', () => {
     expect(counted(peer)).toBe(2)
   })
 
-  it('gives the reason why a peer does not count', () => {
+  it('gives the reason why a peer is not admitted', () => {
     const [, peer] = heldPeer()
     const statement = troubled(peer, 'peer')
     const words = (admission: Admission) =>
@@ -177,19 +177,19 @@ describe('an admission (R21)', () => {
         { wallMs: Date.parse('2030-01-01T00:00:00Z'), monoMs: 0 }
       )
     expect(words(openAdmission)).toBeUndefined()
-    expect(words(stranger)).toBe('it shows no certificate')
+    expect(words(stranger)).toBe('it has presented no certificate')
     const at = Date.parse('2030-01-01T00:00:00Z')
     expect(words(certificate(peer, { fromMs: 0, untilMs: at }))).toBe(
-      'its certificate ended at 2030-01-01T00:00:00.000Z'
+      'its certificate expired at 2030-01-01T00:00:00.000Z'
     )
     expect(words(certificate(peer, { fromMs: at + 1000, untilMs: at + day }))).toBe(
-      'its certificate counts only from 2030-01-01T00:00:01.000Z'
+      'its certificate is not valid before 2030-01-01T00:00:01.000Z'
     )
   })
 })
 
 describe('a departed peer', () => {
-  it('does not count again when its old announcement is replayed (R21)', () => {
+  it('is not added again when its old announcement is replayed (R21)', () => {
     const [simulation, peer] = onePeer(2)
     const { departedAfterMs } = peer.config().timing
     hear(peer, troubled(peer, 'departed', { versions: [] }), openAdmission, departedAfterMs + 1)

@@ -4,7 +4,7 @@ import type { Simulation, SimulatedPeer } from './simulation.js'
 import { defined } from '../src/defined.js'
 
 const twin = { future: 'twin', past: 'twin', transform: 'mapping', back: 'exact' } as const
-const cause = 'its event loop stood still for 10000 ms, so it was killed, while Counter version 2, add ran'
+const cause = 'its event loop was blocked for 10000 ms, so it was killed, while Counter version 2, add ran'
 
 /** Reports that the host process has crashed, and waits until the next one runs. @param suspect the revision whose code ran at the crash */
 function crashHost(simulation: Simulation, peer: SimulatedPeer, suspect: number | undefined): void {
@@ -42,7 +42,7 @@ describe('code that crashes its host', () => {
     simulation.run(() => peer.isSettledAt(2))
   })
 
-  it('does not end the introduction of other versions, if it is the running object', () => {
+  it('does not cancel the introduction of other versions, if it is the running object', () => {
     const [simulation, peer] = onePeer(2, undefined, true)
     simulation.run(() => phaseOf(peer, 2) === 'waiting')
     for (let times = 0; times < 3; times++) crashHost(simulation, peer, 1)

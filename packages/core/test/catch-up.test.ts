@@ -65,7 +65,7 @@ describe('a peer that returns after the others have upgraded', () => {
     const machine = (peer: SimulatedPeer) => (peer.index === 1 ? { freeDiskBytes, stateBytes: 100 * mebibyte } : {})
     const { simulation, away } = late(3, () => ({}), { faults: { machine } })
     away.boot()
-    simulation.run(() => /its disk has 150 MiB free, and this takes 208 MiB/.test(away.describe()))
+    simulation.run(() => /its disk has 150 MiB free, but it needs 208 MiB/.test(away.describe()))
     freeDiskBytes = 250 * mebibyte
     simulation.run(() => away.isSettledAt(3))
     expect(runsOf(away)).toEqual([3])
@@ -134,7 +134,7 @@ describe('a peer that returns after the others have upgraded', () => {
     ['a version without a way back after twins', version => (version === 4 ? {} : twinUpgrade(version)), [4]],
     ['a version that needs an approval', version => (version === 3 ? manual : {}), [2]]
   ])(
-    'combines versions in one switch only as far as going back keeps what was promised: %s',
+    "combines versions in one switch only if going back still keeps each version's guarantees: %s",
     (_what, shape, expected) => {
       const { simulation, away } = late(4, shape)
       away.boot()
@@ -249,7 +249,7 @@ describe('a peer that returns after the others have upgraded', () => {
   })
 
   it.each([4, undefined])(
-    'rehearses versions separately when their combined rehearsal fails, and upgrades to those below the faulty one (suspect: %s)',
+    'rehearses versions separately when their combined rehearsal fails, and upgrades to those before the faulty one (suspect: %s)',
     step => {
       let tries = 0
       let isAway = true

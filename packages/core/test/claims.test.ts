@@ -109,7 +109,7 @@ describe('peers without a certificate in an open network', () => {
     expect(health).toMatchObject({ name: 'health', state: { open: false } })
   })
 
-  it('never make an honest peer load or run a version earlier than without them', () => {
+  it('never make an honest peer load or run a version earlier than it otherwise would', () => {
     const worlds = fc.record({
       honest: fc.integer({ min: 2, max: 5 }),
       liars: fc.integer({ min: 1, max: 12 }),
@@ -209,7 +209,7 @@ describe('dishonest peers with a certificate', () => {
   }
 
   it.each([10, 40, 100, 400, ...(runsEverything ? [1000] : [])])(
-    'in a network of %i stop an upgrade only if one in twenty reports a failure, and are named',
+    'in a network of %i stop an upgrade only if one peer in twenty reports a failure, and are listed by name',
     n => {
       const peer = among(n - 1)
       const share = Math.max(2, Math.ceil(n / 20))
@@ -237,7 +237,7 @@ describe('dishonest peers with a certificate', () => {
   })
 
   it.each([10, 40, 400])(
-    'in a network of %i delay an upgrade only if one in twenty does not serve it, and are named',
+    'in a network of %i delay an upgrade only if one peer in twenty does not serve it, and are listed by name',
     n => {
       const peer = among(n - 1)
       const share = Math.max(1, Math.ceil(n / 20))

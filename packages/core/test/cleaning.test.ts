@@ -101,7 +101,7 @@ function act(simulation: Simulation, move: Move, published: { count: number }): 
   }
 }
 
-test('cleaning deletes nothing that a peer still needs, and in the end everything else (§14)', () => {
+test('cleanup deletes nothing that a peer still needs, and eventually deletes everything else (§14)', () => {
   fc.assert(
     fc.property(fc.nat(), fc.array(moves, { minLength: 12, maxLength: 30, size: 'max' }), (seed, history) => {
       const simulation = world(seed)
@@ -185,9 +185,9 @@ const certified: Admission = {
   groups: [],
   serial: '0'.repeat(32)
 }
-const stranger: Admission = { by: 'nothing', code: 'NotAdmitted', reason: 'it shows no certificate' }
+const stranger: Admission = { by: 'nothing', code: 'NotAdmitted', reason: 'it has presented no certificate' }
 
-test('a peer without contact keeps all bundles at first, and then decides by the announcements that it has stored (§14)', () => {
+test('an isolated peer keeps all bundles at first, and later uses its stored announcements to decide (§14)', () => {
   expect(unanswered(24 * minuteMs, [])).toMatchObject({
     from: 'all',
     because: expect.stringContaining('25 min') as string

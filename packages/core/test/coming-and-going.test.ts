@@ -12,7 +12,7 @@ it.each([
   ['an open network', openAdmission, 10],
   // With certificates, a few newcomers (under 5 % of the peers) do not delay the upgrade, so the expected minimum wait is 0.
   ['a network with certificates', certificate, 0]
-])('an upgrade begins in %s although peers start all the time', (_, admission, leastMinutes) => {
+])('an upgrade begins in %s although peers keep starting', (_, admission, leastMinutes) => {
   const simulation = new Simulation({ peers: 1, seed: 1, open: admission === openAdmission })
   const peer = simulation.peers[0]!
   peer.boot()

@@ -36,8 +36,8 @@ class Copies {
   }
 }
 
-describe('two runs of one peer', () => {
-  it('find out which one started later, and suspend that one, whatever the order of their announcements', () => {
+describe('two running copies of one peer', () => {
+  it('find out which copy started later and suspend it, whatever the order of their announcements', () => {
     const ids = fc.tuple(fc.nat(1000), fc.nat(1000)).filter(([a, b]) => a !== b)
     const heard = fc.array(fc.constantFrom<Place>(0, 1), { maxLength: 6 })
     fc.assert(
@@ -54,7 +54,7 @@ describe('two runs of one peer', () => {
     )
   })
 
-  it('follow the choice of the operator, and also a later choice of the other one', () => {
+  it("obey the operator's choice of one copy, and also a later choice of the other copy", () => {
     for (const choices of [[0, 1] as const, [1, 0] as const]) {
       const copies = new Copies([1, 2], [0, 60_000])
       copies.settle()
@@ -65,7 +65,7 @@ describe('two runs of one peer', () => {
     }
   })
 
-  it('keep their order if the first one restarts before the operator has chosen', () => {
+  it('still agree on which copy is first if that copy restarts before the operator has chosen', () => {
     const copies = new Copies([1, 2], [0, 60_000])
     copies.settle()
     copies.restart(0, 3, 90_000)
@@ -73,7 +73,7 @@ describe('two runs of one peer', () => {
   })
 })
 
-it('an old announcement of a peer that was restored from a backup does not suspend it', () => {
+it('a peer that was restored from a backup is not suspended by its own old announcement', () => {
   const past: Run = { id: idOf(9), startedMs: 1, chosen: 3, refusesCommands: false, other: idOf(8) }
   expect(meetRun(run(1), past, 5000).standing).toBe('alone')
 })

@@ -97,7 +97,7 @@ describe('a process that crashes', () => {
     dieAtRandom(111885, 39, false)
   })
 
-  it('at any effect, repeatedly, at any of three peers, still reaches the newest version', () => {
+  it('repeatedly, at any step and at any of three peers, still reaches the newest version', () => {
     fc.assert(
       fc.property(seeds, rates, (seed, oneIn) => {
         for (const peer of dieAtRandom(seed, oneIn, false).peers) {
@@ -109,7 +109,7 @@ describe('a process that crashes', () => {
     )
   })
 
-  it('at any effect still reaches the newest version if the versions are twins', () => {
+  it('at any step still reaches the newest version if the versions are twins', () => {
     fc.assert(
       fc.property(seeds, rates, (seed, oneIn) => {
         for (const peer of dieAtRandom(seed, oneIn, false, true).peers) {
@@ -128,7 +128,7 @@ describe('a process that crashes', () => {
     )
   })
 
-  it('reports damage if its journal lacks the records of the upgrade (canary)', () => {
+  it('reports damage if its journal lacks the records of the upgrade (negative control)', () => {
     const simulation = new Simulation({ peers: 1, seed: 7 })
     const peer = simulation.peers[0]!
     killOnce(
@@ -166,7 +166,7 @@ describe('a faulty version', () => {
     expect(peer.announced?.versions).toMatchObject([{ version: 2, phase: 'introduceFailed', reason: 'it throws' }])
   })
 
-  it('is retried with pauses if its transform fails, then given up until the operator resumes it', () => {
+  it('is retried with backoff if its transform fails, then abandoned until the operator resumes it', () => {
     let broken = true
     const simulation = new Simulation({
       peers: 1,
@@ -202,7 +202,7 @@ describe('a faulty version', () => {
     expect(peer.served()).toEqual([1, 1])
   })
 
-  it('remains the running version if the host crashes after the switch was written (R13)', () => {
+  it('remains the running version if the host crashes after the switch was recorded (R13)', () => {
     let deaths = 1
     const simulation = new Simulation({
       peers: 1,
@@ -236,7 +236,7 @@ describe('a faulty version', () => {
     expect(peer.disk.meta?.current).toBe(1)
     expect(peer.announced).toMatchObject({
       running: { version: 1 },
-      versions: [{ version: 2, phase: 'wentBack', reason: 'an operator of this peer sent it back' }]
+      versions: [{ version: 2, phase: 'wentBack', reason: 'an operator requested a rollback' }]
     })
   })
 })

@@ -118,7 +118,7 @@ describe('a descriptor', () => {
     expect(parseDescriptor(bytes)).toMatchObject({ verdict: 'reject', code: 'NotADescriptor' })
   })
 
-  it('of genesis has no old classes and follows the network id', () => {
+  it('for the first version has no old classes, and names the network id as its predecessor', () => {
     expect(parseDescriptor(encodeDescriptor(genesis!)).verdict).toBe('accept')
     const other = descriptor([], { previous: sha })
     expect(parseDescriptor(encodeDescriptor(other))).toMatchObject({ verdict: 'reject' })

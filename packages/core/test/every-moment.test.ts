@@ -222,7 +222,7 @@ function go(
 const stride = runsEverything ? 1 : 7
 
 describe('a process that crashes at any moment', () => {
-  it.each(Object.entries(journeys))('of %s reaches the same end', (_, journey) => {
+  it.each(Object.entries(journeys))('of %s reaches the same final state', (_, journey) => {
     let moment = 0
     while (go(journey, moment, { dies: true, jumpMs: 0 }).met) moment += stride
     // The minimum number of crash points in a scenario. A lower count means that the scenario ended too early.
@@ -236,7 +236,7 @@ describe.each([
   ['a day back', -dayMs],
   ['a day forward', dayMs]
 ])('a clock that jumps %s at any moment', (_, jumpMs) => {
-  it.each(Object.entries(journeys))('of %s does not change its end, with or without a crash', (_, journey) => {
+  it.each(Object.entries(journeys))('of %s does not change the final state, with or without a crash', (_, journey) => {
     for (const dies of [false, true]) {
       let moment = dies ? 3 : 0
       while (go(journey, moment, { dies, jumpMs }).met) moment += runsEverything ? 1 : 23

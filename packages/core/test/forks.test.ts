@@ -65,7 +65,7 @@ describe.each([
   ['a peer that restarts at once', restart]
 ])('a fork, at %s', (_, happens: (peer: SimulatedPeer) => void) => {
   it.each([...before, ...underWay])(
-    'stops an upgrade to a version that is %s, until the root decides for this version',
+    'stops an upgrade to a version that is %s, until the root role chooses this version',
     phase => {
       const [simulation, peer, histories] = peerIn(phase)
       peer.trust({ fact: 'forked', version: 2 })
@@ -85,7 +85,7 @@ describe.each([
   )
 
   it.each([...before, ...underWay, 'trial' as const])(
-    'of a version that is %s ends when the root decides for the other descriptor',
+    'of a version that is %s ends when the root role chooses the other descriptor',
     phase => {
       const [simulation, peer, histories] = peerIn(phase)
       peer.trust({ fact: 'forked', version: 2 })
@@ -101,7 +101,7 @@ describe.each([
   )
 
   it.each([...before, ...underWay, 'trial' as const])(
-    'of a version that is %s ends when the root decides against both descriptors',
+    'of a version that is %s ends when the root role rejects both descriptors',
     phase => {
       const [simulation, peer, histories] = peerIn(phase)
       peer.decide(2, [])
@@ -119,7 +119,7 @@ describe.each([
     }
   )
 
-  it('makes a peer go back from a twin that the root decides against', () => {
+  it('makes a peer go back from a twin that the root role rejects', () => {
     const [simulation, peer, histories] = peerIn('trial', twinUpgrade)
     peer.decide(2, [second(histories, 'theirs')])
     happens(peer)
@@ -131,7 +131,7 @@ describe.each([
     ['committed it', 'committed', copies],
     ['has no way back from it', 'trial', oneWay]
   ] as const) {
-    it(`makes the peer diverge if it ${name} and the root decides against it`, () => {
+    it(`makes the peer diverge if it ${name} and the root role rejects it`, () => {
       const [simulation, peer, histories] = peerIn(phase, shape)
       peer.trust({ fact: 'forked', version: 2 })
       happens(peer)
@@ -166,7 +166,7 @@ describe.each([
     })
   }
 
-  it('of a version that does not change the class costs nothing: the peer changes to the other descriptor', () => {
+  it('of a version that does not change the class is harmless: the peer adopts the other descriptor', () => {
     const other: ClassUpgrade = { ...classUpgrade(2, { newClass: 'Other', transform: 'none' }), oldClass: undefined }
     const simulation = new Simulation({ peers: 1, seed: 1 })
     const peer = simulation.peers[0]!
@@ -182,8 +182,8 @@ describe.each([
   })
 })
 
-describe('a peer on another history', () => {
-  it('does not count from the first version on that differs (§6)', () => {
+describe('a peer with a different version history', () => {
+  it('is ignored for the first version that differs and all later ones (§6)', () => {
     const [, peer, { ours, theirs }] = peerIn('waiting')
     const say = (log: VersionLog, seq: number, over: Partial<Announcement> = {}): void => {
       const chainId = (version: number): string => chainIdPrefix(log, version)!
@@ -222,7 +222,7 @@ describe('halts, forks and decisions in any order', () => {
     peer => peer.trust({ fact: 'resume', version: 2, order: `order ${peer.simulation.nowMs}` })
   ]
 
-  it('never let a stopped version start, survive restarts, and end as the last order says', () => {
+  it('never let a stopped version start, survive restarts, and end in the state that the last order requires', () => {
     const event = fc.record({
       atMs: fc.integer({ min: 0, max: 2500 }),
       word: fc.integer({ min: 0, max: words.length - 1 })

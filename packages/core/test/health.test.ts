@@ -26,23 +26,23 @@ function judge(now: CallFigures, before: CallFigures = quiet, health: Health = {
 }
 
 describe('a trial', () => {
-  it('is unhealthy if three of ten calls of three callers fail, and names the share before the switch', () => {
+  it('is unhealthy if three in ten calls from three callers fail, and reports the error rate before the switch', () => {
     expect(judge(figures([40, 12], [30, 9], [30, 9]))).toEqual({
       is: 'unhealthy',
       cause: '30 % of its calls failed, 0 % before the switch (30 of 100 calls, 3 of 3 callers)'
     })
   })
 
-  it('is healthy if it fails as often as the version before', () => {
+  it('is healthy if it fails as often as the previous version', () => {
     const usual = figures([40, 1], [30, 1], [30, 2])
     expect(judge(usual, usual)).toEqual({ is: 'healthy' })
   })
 
-  it('is not judged by errors if the version before was unhealthy', () => {
+  it('is not judged by its errors if the previous version was unhealthy', () => {
     expect(judge(figures([100, 90], [100, 90], [100, 90]), figures([100, 30], [100, 30]))).toEqual({ is: 'healthy' })
   })
 
-  it('is neither failed nor committed on fewer calls than its policy requires', () => {
+  it('is neither failed nor committed while it has fewer calls than its policy requires', () => {
     const some = figures([8, 4], [8, 4], [8, 4])
     expect(judge(some)).toMatchObject({
       is: 'undecided',
@@ -60,18 +60,18 @@ describe('a trial', () => {
     expect(judgeTrial(watch, policy, 0)).toEqual({ is: 'healthy' })
   })
 
-  it('is neither failed nor committed because of its only caller', () => {
+  it('is neither failed nor committed on the results of a single caller', () => {
     expect(judge(figures([100, 100]))).toMatchObject({ is: 'undecided', byOne: true })
     expect(judge(figures([100, 100], [20, 0]))).toEqual({ is: 'healthy' })
   })
 
-  it('is judged by calls and by callers: neither a few busy callers nor a few rare ones decide', () => {
+  it('is judged per call and per caller, so that neither a few busy callers nor a few occasional ones decide', () => {
     const many = Array.from({ length: 40 }, () => [5, 0] as const)
     expect(judge(figures([1000, 500], [1000, 500], ...many)).is).toBe('healthy')
     expect(judge(figures([1, 1], [1, 1], [1000, 0], [1000, 0])).is).toBe('healthy')
   })
 
-  it('is unhealthy after two host crashes without a caller, or three with different callers', () => {
+  it('is unhealthy after two host crashes outside any call, or three caused by different callers', () => {
     const verdictOf = (...callers: Array<string | undefined>): string => {
       const watch = createTrialWatch({ wallMs: 0, monoMs: 0 })
       watch.answered = 20
@@ -86,7 +86,7 @@ describe('a trial', () => {
     expect(verdictOf('a', 'b', 'c')).toBe('unhealthy')
   })
 
-  it('is unhealthy if it misses probes in a row, unless the version before missed them too', () => {
+  it('is unhealthy if it misses several probes in a row, unless the previous version missed them too', () => {
     const policy = healthPolicyOf({ health: { probe: { method: 'size', missesMax: 2 } } })
     const watch = createTrialWatch({ wallMs: 0, monoMs: 0 })
     expect(judgeTrial(watch, policy, 0)).toMatchObject({ is: 'undecided' })
@@ -117,7 +117,7 @@ const anyCaller = callerUpTo(1)
 const policy = fc.record({ minCalls: fc.integer({ min: 1, max: 500 }), errorPercent: fc.integer({ min: 1, max: 50 }) })
 const runs = { numRuns: 300 }
 
-describe('the judgement by errors', () => {
+describe('the error rate check', () => {
   it('never fails a version because of one caller, if the others have few errors', () => {
     const property = fc.property(
       fc.array(callerUpTo(0.05), { maxLength: 8 }),

@@ -32,7 +32,7 @@ const ahead = ['a', 'b'] as const
 const behind = ['c', 'd', 'e', 'f'] as const
 
 describe('a new peer', () => {
-  it('does not choose its version by announcements that a peer without a certificate passes on', () => {
+  it('does not choose its version from announcements relayed by a peer without a certificate', () => {
     const peer = newcomer(2)
     exchange(
       peer,
@@ -45,7 +45,7 @@ describe('a new peer', () => {
     expect(peer.state.running).toBe(1)
   })
 
-  it('begins below a version that its operator holds, even after a restart', () => {
+  it('starts on a version older than the one that its operator has put on hold, even after a restart', () => {
     for (const restarts of [false, true]) {
       const peer = newcomer(3)
       peer.input({ fact: 'operator', word: 'hold', version: 3 })
@@ -60,7 +60,7 @@ describe('a new peer', () => {
     }
   })
 
-  it('does not begin if its policy allows only versions from before its class existed', () => {
+  it('does not start if its policy allows only versions from before its class existed', () => {
     const shape = (version: number): Partial<Descriptor> =>
       version === 1 ? { classes: [{ ...classUpgrade(1), newClass: 'Other' }] } : { classes: [first(version)] }
     const peer = newcomer(2, shape, { policy: { highestVersion: 1 } })

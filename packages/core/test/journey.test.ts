@@ -62,7 +62,7 @@ it('goes back when a version on trial is halted, and upgrades again after the re
   await expect(`${withoutStages(lines)}\n`).toMatchFileSnapshot('transcripts/halt-and-resume.txt')
 })
 
-it('stops at a fork, leaves the version that the root rejects, and upgrades to the one that it keeps (R20, §6)', async () => {
+it('stops at a fork, abandons the version that the root role rejects, and upgrades to the one that it chooses (R20, §6)', async () => {
   const lines: string[] = []
   const simulation = world(lines)
   const [peer] = simulation.peers

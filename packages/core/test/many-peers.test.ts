@@ -29,7 +29,7 @@ function amongMany() {
   return { simulation, peer, announce, pass }
 }
 
-it('closes the health gate with the announcement that reaches the limit', () => {
+it('closes the health gate as soon as an announcement reaches the failure limit', () => {
   const { peer, announce } = amongMany()
   for (let i = 0; i < 50; i++) announce(i, 'failed')
   expect(peer.state.versions.get(2)?.reason).toContain('950 peers do not serve')
@@ -59,7 +59,7 @@ it('runs no rule for an announcement that changes nothing', () => {
   expect(peer.state.idleUntilMonoMs).toBeGreaterThan(idleUntilMonoMs)
 })
 
-it('evaluates the schedule once for many announcements, and does not upgrade by an outdated answer', () => {
+it('evaluates the schedule once for many announcements, and does not upgrade on an outdated result', () => {
   const { peer, announce, pass } = amongMany()
   const act = vi.spyOn(peer, 'act')
   for (let i = 0; i < known; i++) {
@@ -72,7 +72,7 @@ it('evaluates the schedule once for many announcements, and does not upgrade by 
   expect(phaseOf(peer, 2)).not.toBe('waiting')
 })
 
-it('forgets a departed peer although announcements leave no time for a tick, and keeps silent peers with a certificate', () => {
+it('forgets a departed peer even during a constant stream of announcements, and keeps silent peers with a certificate', () => {
   const { simulation, peer, announce } = amongMany()
   const visitor = claim(peer, 'visitor', 2, 'waiting')
   hear(peer, visitor, openAdmission)
@@ -83,7 +83,7 @@ it('forgets a departed peer although announcements leave no time for a tick, and
   expect(peer.state.roster.size).toBe(known)
 })
 
-it('hears a peer that the operator has named, even if strangers have filled the roster', () => {
+it('accepts announcements from a peer that the operator has listed, even if unknown peers have filled the roster', () => {
   const simulation = new Simulation({ peers: 2, seed: 1, open: true })
   const [named, peer] = [simulation.peers[0]!, simulation.peers[1]!]
   peer.boot()

@@ -26,7 +26,7 @@ function shortOfRoom(isShort: (plan: HostPlan) => boolean, times: number, restor
 }
 
 describe('a machine that cannot start another process', () => {
-  it('delays an introduction with growing pauses, gives the reason, and does not fail the version (§1)', () => {
+  it('delays an introduction with backoff, gives the reason, and does not fail the version (§1)', () => {
     const { simulation, peer, left } = shortOfRoom(plan => plan.future.length > 0, 5, true)
     simulation.run(() => left() <= 0)
     simulation.run(() => peer.state.host.switching === undefined)

@@ -6,7 +6,7 @@ import { Simulation, type SimulatedPeer } from './simulation.js'
 
 // These tests check how callers can disrupt an upgrade (§2c, decision 59). Anyone can call a peer, using any number of identities.
 
-const cause = 'its event loop stood still for 10000 ms, so it was killed, while Counter version 2, add ran'
+const cause = 'its event loop was blocked for 10000 ms, so it was killed, while Counter version 2, add ran'
 const minute = 60_000
 
 function network(count: number, over: Partial<ClassUpgrade> = {}): Simulation {
@@ -94,7 +94,7 @@ describe('an upgrade reaches all five peers while unknown callers', () => {
 })
 
 describe('a simulation object that fails on calls of the old version', () => {
-  it('is unloaded at once, loaded again after a pause, and unloaded for good after three failures', () => {
+  it('is unloaded at once, loaded again after a pause, and unloaded permanently after three failures', () => {
     const simulation = network(1)
     const [peer] = simulation.peers as [SimulatedPeer]
     peer.input({ fact: 'operator', word: 'hold' })
@@ -206,31 +206,34 @@ describe('a version on trial', () => {
     ]
   ]
 
-  it.each(strikes)('is committed in time although one caller %s, and goes back if three callers do', (_, strike) => {
-    for (const [callers, end] of [
-      [['a'], 'committed'],
-      [['a', 'timer of a', 'b'], 'committed'],
-      [['a', 'b', 'c'], 'wentBack']
-    ] as const) {
-      const [simulation, peer] = onTrial()
-      const beganMs = simulation.nowMs
-      let struck = 0
-      let lastMs = 0
-      simulation.run(() => {
-        const { host } = peer.state
-        if (
-          phaseOf(peer, 2) === 'trial' &&
-          host.status === 'up' &&
-          host.switching === undefined &&
-          simulation.nowMs - lastMs > 3000
-        ) {
-          lastMs = simulation.nowMs
-          strike(peer, callers[struck++ % callers.length]!)
-        }
-        return phaseOf(peer, 2) !== 'trial' && phaseOf(peer, 2) !== 'goingBack'
-      })
-      expect([callers.length, phaseOf(peer, 2)]).toEqual([callers.length, end])
-      expect(simulation.nowMs - beganMs).toBeLessThan(40_000)
+  it.each(strikes)(
+    'is committed in time although one caller %s, and goes back if three callers do the same',
+    (_, strike) => {
+      for (const [callers, end] of [
+        [['a'], 'committed'],
+        [['a', 'timer of a', 'b'], 'committed'],
+        [['a', 'b', 'c'], 'wentBack']
+      ] as const) {
+        const [simulation, peer] = onTrial()
+        const beganMs = simulation.nowMs
+        let struck = 0
+        let lastMs = 0
+        simulation.run(() => {
+          const { host } = peer.state
+          if (
+            phaseOf(peer, 2) === 'trial' &&
+            host.status === 'up' &&
+            host.switching === undefined &&
+            simulation.nowMs - lastMs > 3000
+          ) {
+            lastMs = simulation.nowMs
+            strike(peer, callers[struck++ % callers.length]!)
+          }
+          return phaseOf(peer, 2) !== 'trial' && phaseOf(peer, 2) !== 'goingBack'
+        })
+        expect([callers.length, phaseOf(peer, 2)]).toEqual([callers.length, end])
+        expect(simulation.nowMs - beganMs).toBeLessThan(40_000)
+      }
     }
-  })
+  )
 })

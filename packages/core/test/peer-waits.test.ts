@@ -72,7 +72,7 @@ describe('the announced effect of a deadline', () => {
   it('is none if the operator holds the version', () => {
     expect(at(waiting({ hold: true }))).toMatchObject({
       needsApproval: false,
-      then: expect.stringMatching(/nothing changes: an operator of this peer holds it/) as string
+      then: expect.stringMatching(/nothing changes: an operator has put it on hold/) as string
     })
   })
 })

@@ -66,7 +66,7 @@ function reasonAt(peer: SimulatedPeer): string {
 
 describe('a restriction by the operator', () => {
   it.each([
-    ['a hold', { hold: true }, /operator of this peer holds it/],
+    ['a hold', { hold: true }, /operator has put it on hold/],
     ['a highest version', { highestVersion: 1 }, /allows no version above 1/],
     ['a closed window', { windows: later }, /no maintenance window .* next opens at \d{4}-\d\d-\d\dT00:30:00/]
   ])('%s stops an upgrade even after its deadline, and the peer announces why', (_, policy, reason) => {
@@ -84,7 +84,7 @@ describe('a restriction by the operator', () => {
     }
   })
 
-  it('ends when a maintenance window opens: the peer then upgrades', () => {
+  it('ends when a maintenance window opens, and the peer then upgrades', () => {
     const [simulation, peer] = onePeer({ policy: { windows: later, approve: true }, deadline: passed })
     simulation.run(() => peer.state.running === 2, 60 * minuteMs)
     expect(simulation.nowMs).toBeGreaterThanOrEqual(30 * minuteMs)
@@ -95,12 +95,15 @@ describe('a restriction by the operator', () => {
     ['a window', { windows: later }, 2],
     ['a hold', { hold: true }, 1],
     ['a highest version', { highestVersion: 1 }, 1]
-  ])('yields to `go now` if it is a window, and not if it is a hold or a highest version: %s', (_, policy, runs) => {
-    const [simulation, peer] = onePeer({ policy })
-    peer.input({ fact: 'operator', word: 'goNow', version: 2 })
-    wait(simulation, 10 * minuteMs)
-    expect(peer.state.running).toBe(runs)
-  })
+  ])(
+    'is overridden by `go now` if it is a window, but not if it is a hold or a maximum version: %s',
+    (_, policy, runs) => {
+      const [simulation, peer] = onePeer({ policy })
+      peer.input({ fact: 'operator', word: 'goNow', version: 2 })
+      wait(simulation, 10 * minuteMs)
+      expect(peer.state.running).toBe(runs)
+    }
+  )
 
   it('does not interrupt an upgrade when its window closes, and going back needs no window', () => {
     const [simulation, peer] = onePeer({ policy: { windows: now }, over: { back: 'copy', stableMs: 3_600_000 } })
@@ -210,7 +213,7 @@ describe('a policy that is set at run time', () => {
     say(peer, {}, ['highestVersion'])
     restart(peer)
     wait(simulation, minuteMs)
-    expect(reasonAt(peer)).toMatch('holds it')
+    expect(reasonAt(peer)).toMatch('put it on hold')
     peer.input({ fact: 'operator', word: 'resume' })
     restart(peer)
     wait(simulation, minuteMs)
@@ -220,7 +223,7 @@ describe('a policy that is set at run time', () => {
     simulation.run(() => peer.state.running === 2)
   })
 
-  it('can end a hold of the configuration file', () => {
+  it('can lift a hold that the configuration file sets', () => {
     const [simulation, peer] = onePeer({ policy: { hold: true, approve: true } })
     peer.input({ fact: 'operator', word: 'resume' })
     restart(peer)

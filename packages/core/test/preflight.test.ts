@@ -32,42 +32,42 @@ describe('an upgrade on a machine that lacks a resource', () => {
       twinUpgrade(2),
       { freeDiskBytes: 90 * mebibyte },
       'rehearsing',
-      /its disk has 90 MiB free, and this takes 108 MiB/
+      /its disk has 90 MiB free, but it needs 108 MiB/
     ],
     [
       'disk space for a second state, before an upgrade that copies it',
       classUpgrade(2, { transform: 'none', back: 'copy' }),
       { freeDiskBytes: 90 * mebibyte },
       'waiting',
-      /its disk has 90 MiB free, and this takes 108 MiB/
+      /its disk has 90 MiB free, but it needs 108 MiB/
     ],
     [
       'the disk space that its rehearsal used',
       classUpgrade(2),
       { freeDiskBytes: 8.1 * mebibyte },
       'waiting',
-      /its disk has 8\.1 MiB free, and this takes 8\.2 MiB/
+      /its disk has 8\.1 MiB free, but it needs 8\.2 MiB/
     ],
     [
       'the disk space that its author declared',
       twinUpgrade(2, { needs: { diskBytes: 4096 * mebibyte } }),
       {},
       'rehearsing',
-      /has 900 MiB free, and this takes 4 GiB/
+      /has 900 MiB free, but it needs 4 GiB/
     ],
     [
       'memory for one more host',
       classUpgrade(2),
       { freeMemoryBytes: 20 * mebibyte },
       'rehearsing',
-      /it has 20 MiB of memory free, and this takes 64 MiB/
+      /it has 20 MiB of memory free, but it needs 64 MiB/
     ],
     [
       'the memory that its author declared',
       classUpgrade(2, { needs: { memoryMiB: 2000 } }),
       {},
       'rehearsing',
-      /this takes 2 GiB/
+      /but it needs 2 GiB/
     ],
     [
       'the required platform',

@@ -35,7 +35,7 @@ function hasPassed(peer: SimulatedPeer): boolean {
   return phase !== undefined && comparePhases(phase, 'introduced') >= 0 && comparePhases(phase, 'retired') <= 0
 }
 
-describe('the ramp of an introduction (§2b)', () => {
+describe('the gradual introduction of a version (§2b)', () => {
   it('lets one peer introduce the version alone, and the others one by one after its probation', () => {
     const [simulation, , publish] = network(8)
     publish()
@@ -60,11 +60,9 @@ describe('the ramp of an introduction (§2b)', () => {
     for (const peer of simulation.peers.filter(isWaiting))
       expect(peer.announced?.versions[0]).toMatchObject({
         phase: 'rehearsing',
-        reason: `its rehearsal went well: one peer introduces it first, and this one waits until it has passed its probation there (§2b: …${first.id.slice(-8)})`
+        reason: `its rehearsal passed: one peer introduces it first; this peer waits until the new code has proved stable there (§2b: …${first.id.slice(-8)})`
       })
-    simulation.run(() =>
-      simulation.peers.filter(isWaiting).every(peer => reasonOf(peer).includes('at different times'))
-    )
+    simulation.run(() => simulation.peers.filter(isWaiting).every(peer => reasonOf(peer).includes('follow one by one')))
   })
 
   it.each([
@@ -137,7 +135,7 @@ describe('the order of introduction', () => {
     seed: fc.integer()
   })
 
-  it('limits how many peers start before the first ones pass, and lets every peer start in the end', () => {
+  it('limits how many peers start before the first ones have succeeded, and eventually lets every peer start', () => {
     fc.assert(
       fc.property(worlds, ({ peers, failing, stuck, acting, seed }) => {
         const simulation = new Simulation({ peers: 0, seed })

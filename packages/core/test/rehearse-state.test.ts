@@ -61,10 +61,10 @@ describe('an upgrade with a transform', () => {
   it('is rehearsed once: the result and the expected pause survive a restart', () => {
     const { simulation, peer, plans } = start(() => undefined)
     peer.input({ fact: 'operator', word: 'hold' })
-    simulation.run(() => announcedReason(peer)?.includes('calls will be held for about 40 ms') === true)
+    simulation.run(() => announcedReason(peer)?.includes('calls will wait about 40 ms') === true)
     peer.kill()
     peer.boot()
-    simulation.run(() => announcedReason(peer)?.includes('calls will be held for about 40 ms') === true)
+    simulation.run(() => announcedReason(peer)?.includes('calls will wait about 40 ms') === true)
     peer.input({ fact: 'operator', word: 'resume' })
     simulation.run(() => peer.isSettledAt(2))
     expect(plans).toHaveLength(1)
@@ -89,7 +89,7 @@ describe('an upgrade with a reverse transform', () => {
   const byCode = (version: number) =>
     classUpgrade(version, version === 1 ? {} : { transform: 'none', back: 'transform' })
 
-  it('is rehearsed in both directions, even if the way forward transforms nothing', () => {
+  it('is rehearsed in both directions, even if the forward upgrade transforms nothing', () => {
     const tried: Array<readonly [HostPlan, HostPlan | undefined]> = []
     const faults = { rehearseState: (plan: HostPlan, back?: HostPlan) => void tried.push([plan, back]) }
     const simulation = new Simulation({ peers: 1, seed: 1, faults })

@@ -31,8 +31,8 @@ function publish(simulation: Simulation, log: ReturnType<typeof versions>): void
 
 const quietEntries = (peer: SimulatedPeer): number => peer.disk.journal.filter(each => each.type === 'quiet').length
 
-describe('the quiet time of a version (§14)', () => {
-  it('continues after a restart, which forgets at most an hour of it', () => {
+describe('the time since a version was last called (§14)', () => {
+  it('survives a restart, which loses at most an hour of it', () => {
     const [simulation, peer] = quietFor(day)
     const from = simulation.nowMs
     for (let i = 0; i < 5; i++) {
@@ -45,7 +45,7 @@ describe('the quiet time of a version (§14)', () => {
     expect(simulation.nowMs - from).toBeLessThan(day + 6 * hour)
   })
 
-  it('does not count while the peer is down', () => {
+  it('does not grow while the peer is down', () => {
     const [simulation, peer] = quietFor(day)
     pass(simulation, 2 * hour)
     restart(simulation, peer, 30 * day)
@@ -54,7 +54,7 @@ describe('the quiet time of a version (§14)', () => {
     simulation.run(() => peer.isSettledAt(2), 2 * day)
   })
 
-  it('does not count while no host serves, because no call can arrive', () => {
+  it('does not grow while no host serves, because no call can arrive', () => {
     const simulation = new Simulation({ peers: 1, seed: 1, policy: { restartLimit: 3 } })
     const [peer] = simulation.peers as [SimulatedPeer]
     peer.boot()
@@ -75,7 +75,7 @@ describe('the quiet time of a version (§14)', () => {
     simulation.run(() => peer.isSettledAt(2), 2 * hour)
   })
 
-  it('starts again with a call, even if the peer restarts afterwards', () => {
+  it('is reset by a call, even if the peer restarts afterwards', () => {
     const [simulation, peer] = quietFor(day)
     pass(simulation, 23 * hour)
     peer.input({ fact: 'used', version: 1 })
@@ -110,7 +110,7 @@ describe('the quiet time of a version (§14)', () => {
 })
 
 describe('a version that is called regularly', () => {
-  it('is served without end if it has no retirement date, and retires with a version that it depends on', () => {
+  it('is served indefinitely if it has no retirement date, and retires with a version that it depends on', () => {
     const log = versions(3, version => {
       const notAfter = version === 3 ? { notAfter: '2026-01-03T00:00:00.000Z' } : {}
       return { classes: [classUpgrade(version, { retirement: { quietMs: day, ...notAfter } })] }
@@ -153,7 +153,7 @@ function statement(floor: number, log: ReturnType<typeof versions>): Announcemen
 }
 
 describe('a peer', () => {
-  it('never retires a version at or above its own floor', () => {
+  it('never retires a version that it runs or may roll back to', () => {
     const events = fc.array(
       fc.oneof(
         fc.constant({ do: 'wait' as const }),

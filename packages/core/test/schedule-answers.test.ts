@@ -101,7 +101,7 @@ it.each<Strategy>([authored, { type: 'all', of: [authored, { type: 'manual' }] }
   }
 )
 
-it('a peer fetches and keeps the bundle of a function, and fetches it again after a loss', () => {
+it('a peer fetches and keeps the bundle of a function, and fetches it again if it is lost', () => {
   const { simulation, peer, asked } = publish(authored, () => wait)
   simulation.run(() => asked.length === 1)
   peer.input({ fact: 'oldStates', states: [] })

@@ -24,7 +24,7 @@ function peerWithInputs() {
   return { peer, know, inputs }
 }
 
-it('counts peers with equal facts in one row, and names the first three', () => {
+it('groups peers with equal properties in one row, and names the first three', () => {
   const { know, inputs } = peerWithInputs()
   for (let i = 0; i < 40; i++) know(`eu ${i}`, 'introduced', { labels: { region: 'eu' } })
   for (let i = 0; i < 40; i++) know(`us ${i}`, 'committed', { labels: { region: 'us' }, load: 30 })
@@ -47,7 +47,7 @@ it('lists all peers of the class for a strategy that needs them', () => {
   expect(members.map(each => each.peer)).toEqual(members.map(each => each.peer).toSorted())
 })
 
-it('gives exactly one peer the first place, and marks vouched peers', () => {
+it('puts exactly one peer first in the order, and marks vouched peers', () => {
   const { know, inputs } = peerWithInputs()
   for (let i = 0; i < 5; i++) know(`${i}`, 'introduced')
   know('visitor', 'introduced', {}, openAdmission)

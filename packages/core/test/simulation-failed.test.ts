@@ -11,7 +11,7 @@ const futures = (peer: SimulatedPeer): number[] => peer.state.host.plan?.future.
 const pasts = (peer: SimulatedPeer): number[] => peer.state.host.plan!.past.map(each => each.revision)
 
 describe('a simulation object that fails', () => {
-  it('before the upgrade ends the introduction of its version and later ones, and the peer announces it (P2)', () => {
+  it('before the upgrade cancels the introduction of its version and later ones, and the peer announces this (P2)', () => {
     const [simulation, peer] = onePeer(3, undefined, true)
     simulation.run(() => futures(peer).length === 2 && phaseOf(peer, 3) === 'introduced')
     peer.input({ fact: 'simulationFailed', plan: planOf(peer), revision: 2, cause })
@@ -28,7 +28,7 @@ describe('a simulation object that fails', () => {
     simulation.run(() => peer.served()?.[1] === 3)
   })
 
-  it('because of a disk error does not fail its version, but is built again after growing pauses (§1, P2)', () => {
+  it('because of a disk error does not fail its version, but is rebuilt with backoff (§1, P2)', () => {
     const twin = { future: 'twin', past: 'twin', transform: 'mapping', back: 'exact' } as const
     const [simulation, peer] = onePeer(2, version => (version === 1 ? {} : twin), true)
     const cause = 'Counter 2 cannot be introduced now: IO error: Input/output error'

@@ -145,7 +145,7 @@ describe.each(table)(
   }
 )
 
-it('a completed restore is not repeated when its version runs again', () => {
+it('a completed restore is not repeated when the same version runs again', () => {
   const [one, two] = [refOf(log, 1), refOf(log, 2)]
   const ended: JournalEntry[] = [
     ...[...journalWith('committed', 2), { type: 'restore', ...one, atMs: 0 } as const],
@@ -212,7 +212,7 @@ describe.each(walks)(
       expect(end(3)).toBe(moved)
     })
 
-    it('on a state of version 2, or on none, is refused: the switch never ends there', () => {
+    it('on the state of version 2, or without a state, is refused, because the switch never stops there', () => {
       expect([end(2), end(undefined)]).toEqual(['damaged', 'damaged'])
     })
   }
@@ -231,7 +231,7 @@ it('a first start that crashed before it had a state begins again', () => {
   expect(outcome(boot([joined!], undefined))).toBe('runs 1, 2 is rehearsing')
 })
 
-it('a state of another history is refused, even if its version number matches (R20)', () => {
+it('a state from a different version history is refused, even if its version number matches (R20)', () => {
   const began = journalWith(undefined, 1)
   const other = { version: 1, chainId: 'f'.repeat(16) }
   expect(boot(began, other).damage).toContain('another history')

@@ -174,7 +174,7 @@ describe('a resume', () => {
     simulation.run(() => peer.isSettledAt(2))
   })
 
-  it('opens the health gate that failures of others have closed, until new failures close it again (§1)', () => {
+  it("reopens the health gate that other peers' failures have closed, until new failures close it again (§1)", () => {
     const [simulation, peer] = peerIn('waiting')
     peer.input({ fact: 'operator', word: 'hold' })
     let seq = 0
@@ -216,7 +216,7 @@ describe('a resume', () => {
 })
 
 describe('a superseding version', () => {
-  it.each(journey)('that arrives while the version before is %s replaces it completely', phase => {
+  it.each(journey)('that arrives while the previous version is %s replaces that version completely', phase => {
     const [simulation, peer] = peerIn(phase)
     peer.learn(repair(peer.state.log, 1), 0)
     simulation.run(() => peer.isSettledAt(3))

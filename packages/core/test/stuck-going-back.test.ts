@@ -32,7 +32,7 @@ describe('a way back that fails', () => {
     expect([phaseOf(peer, 2), peer.state.host.status, peer.served()]).toEqual(['goingBack', 'up', [1, 2]])
     expect(peer.announced?.versions[0]).toMatchObject({
       phase: 'goingBack',
-      reason: `an operator of this peer sent it back; the rollback failed: ${cause}; it is retried`
+      reason: `an operator requested a rollback; the rollback failed: ${cause}; it is retried`
     })
     simulation.run(() => phaseOf(peer, 2) === 'wentBack')
     expect([peer.state.running, peer.served()]).toEqual([1, [1, 1]])
@@ -40,7 +40,7 @@ describe('a way back that fails', () => {
     simulation.run(() => peer.isSettledAt(2))
   })
 
-  it('leaves the version served, even after a restart', () => {
+  it('keeps the version available to callers, even after a restart', () => {
     const [simulation, peer] = goingBack(Infinity)
     peer.kill()
     peer.boot()
@@ -49,7 +49,7 @@ describe('a way back that fails', () => {
     expect(peer.state.host.plan?.wayBack).toEqual({ by: 'copy', to: 1 })
   })
 
-  it('each time does not stop a superseding version, even after a restart', () => {
+  it('on every attempt does not block a superseding version, even after a restart', () => {
     const [simulation, peer] = goingBack(Infinity)
     simulation.publish(repair(log, 1))
     simulation.run(() => phaseOf(peer, 3) !== undefined)

@@ -58,7 +58,7 @@ describe('a host that cannot write to its disk any more', () => {
 })
 
 describe('a host that crashes in a committed version', () => {
-  it('restarts with growing pauses, and the peer announces the crash loop until the host is stable', () => {
+  it('restarts with backoff, and the peer announces the crash loop until the host is stable', () => {
     const [simulation, peer] = onePeer()
     const downMs = Array.from({ length: 5 }, () => {
       crash(simulation, peer, 1)
@@ -71,7 +71,7 @@ describe('a host that crashes in a committed version', () => {
     expect(peer.announced?.versions[0]).toMatchObject({
       version: 1,
       phase: 'committed',
-      reason: `its host crashes again and again: ${cause}`
+      reason: `its host process keeps crashing: ${cause}`
     })
     waitFor(simulation, 60_000)
     expect(loopOf(peer)).toBeUndefined()
@@ -156,7 +156,7 @@ describe('the repair of a version whose host keeps crashing', () => {
     return { simulation, peers, log }
   }
 
-  it.each([undefined, 3])('is reached although no peer serves (restart limit: %s)', restartLimit => {
+  it.each([undefined, 3])('is installed although no peer is serving (restart limit: %s)', restartLimit => {
     const { simulation, peers, log } = brokenAt2(restartLimit)
     simulation.publish(repair(log, 1))
     simulation.run(() => peers.every(peer => peer.isCommittedAt(3)))

@@ -76,7 +76,7 @@ function randomEvent(peer: SimulatedPeer, others: number, seq: number): void {
     },
     openAdmission,
     openAdmission,
-    { by: 'nothing', code: 'NotAdmitted', reason: 'it shows no certificate' }
+    { by: 'nothing', code: 'NotAdmitted', reason: 'it has presented no certificate' }
   )
   const running = mostly(2, 1, 3, 3, 4)
   const announcement: Announcement = {
@@ -119,7 +119,7 @@ const worlds = fc.record({
 })
 const events = 150
 
-it('gives every rule the answer of a plain recount, after every event', () => {
+it('the cached counts match a full recount for every rule, after every event', () => {
   const seen = new Set<string>()
   fc.assert(
     fc.property(worlds, ({ seed, others, isWholeClass }) => {

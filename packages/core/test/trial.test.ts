@@ -81,7 +81,7 @@ describe('a version that fails on trial', () => {
     simulation.run(() => phaseOf(peer, 2) === 'committed')
   })
 
-  it('is held if its policy says so, until the operator approves it, sends it back, or resumes it', () => {
+  it('is put on hold if its policy says so, until the operator approves it, rolls it back, or resumes it', () => {
     const hold: Partial<ClassUpgrade> = { health: { onFailure: 'hold' } }
     const words = { approve: 'committed', goBack: 'wentBack', resume: 'committed' } as const
     for (const [word, end] of Object.entries(words)) {
@@ -100,7 +100,7 @@ describe('a version that fails on trial', () => {
     }
   })
 
-  it('is held if the old version cannot read what it has written, until the operator decides (§8)', () => {
+  it('is put on hold if the old version cannot read what it has written, until the operator decides (§8)', () => {
     const cause = 'version 2 has written the entry "sum", which version 1 cannot read: no number'
     const patch = { compatible: true, future: undefined, past: undefined, transform: 'none', back: 'exact' } as const
     const [simulation, peer] = onTrial(patch)
@@ -125,7 +125,7 @@ describe('a version that fails on trial', () => {
     simulation.run(() => phaseOf(peer, 2) === 'committed')
   })
 
-  it('is compared with the figures from before the switch, even after a restart', () => {
+  it('is compared with the call statistics from before the switch, even after a restart', () => {
     const [simulation, peer] = onTrial({ stableMs: 60_000 })
     reportCalls(peer, none)
     restart(peer)
@@ -133,7 +133,7 @@ describe('a version that fails on trial', () => {
     simulation.run(() => phaseOf(peer, 2) === 'wentBack')
   })
 
-  it('is not judged by errors if there are no figures from before the switch', () => {
+  it('is not judged by its errors if there are no call statistics from before the switch', () => {
     const [simulation, peer] = onTrial()
     reportCalls(peer, bad, null)
     peer.input({ fact: 'tick' })
@@ -141,7 +141,7 @@ describe('a version that fails on trial', () => {
     simulation.run(() => phaseOf(peer, 2) === 'committed')
   })
 
-  it('ignores figures of an earlier trial, and of a version that is not on trial', () => {
+  it('ignores call statistics of an earlier trial, and of a version that is not on trial', () => {
     const [simulation, peer] = onTrial()
     peer.input({ fact: 'operator', word: 'resume', version: 2 })
     peer.input({ fact: 'health', version: 2, round: 0, figures: bad, answered: 63, before: usual })
@@ -288,19 +288,19 @@ describe('a probe', () => {
     expect(peer.announced!.versions[0]?.reason).toBe('it missed 3 probes of size in a row: it threw')
   })
 
-  it('that the version before also missed does not count', () => {
+  it('that the previous version also missed is ignored', () => {
     const [simulation, peer] = world(() => missed)
     simulation.run(() => phaseOf(peer, 2) === 'committed')
   })
 
-  it('that the version before does not support still counts for the new version', () => {
+  it('that the previous version does not support still applies to the new version', () => {
     const unknown: Outcome = { of: 'probe', ok: false, code: 'UnknownMethod', cause: 'no such method' }
     const [simulation, peer] = world(({ version }) => (version === 2 ? missed : unknown))
     simulation.run(() => phaseOf(peer, 2) === 'wentBack')
   })
 
   it('that finds no running host does not count as missed', () => {
-    const down: Outcome = { of: 'probe', ok: false, code: 'Upgrading', cause: 'no host takes calls now' }
+    const down: Outcome = { of: 'probe', ok: false, code: 'Upgrading', cause: 'no host process accepts calls now' }
     let times = 0
     const [simulation, peer] = world(({ version }) => (version === 2 && ++times < 9 ? down : undefined))
     simulation.run(() => phaseOf(peer, 2) === 'committed')
@@ -308,7 +308,7 @@ describe('a probe', () => {
   })
 })
 
-describe('the health gate of the others', () => {
+describe('the health gate of other peers', () => {
   it('closes after two peers went back, or after more if the descriptor says so (§1)', () => {
     for (const [abortPercent, isOpen] of [
       [20, false],

@@ -120,7 +120,7 @@ describe('the upgrade path to a version that supersedes others (§4)', () => {
 })
 
 describe('the check of a version that supersedes others', () => {
-  it('refuses a descriptor without a class upgrade from below the superseded versions', () => {
+  it('refuses a descriptor without a class upgrade from the version before the superseded ones', () => {
     const log = appendVersion(versions(2), repair(versions(2), 1))
     expect(flawInHistory(log, repair(log, 1))).toContain('version 3 supersedes version 2')
     expect(flawInHistory(log, repair(log, 2))).toBeUndefined()

@@ -9,7 +9,7 @@ function read(upgrade: ClassUpgrade): string {
   return parsed.verdict === 'accept' ? 'accept' : parsed.detail
 }
 
-test('a reverse transform must say what it loses, and other ways back must not (R22)', () => {
+test('a reverse transform must declare what it loses, and other ways back must not (R22)', () => {
   expect(read(classUpgrade(2, { back: 'transform', loses }))).toBe('accept')
   expect(read(classUpgrade(2, { back: 'transform' }))).toContain('must say what that loses')
   expect(read(classUpgrade(2, { back: 'copy', loses }))).toContain('does not go back by a transform')
@@ -29,7 +29,7 @@ test('only twins and compatible upgrades without a transform can go back exactly
 test('signers and planners see what going back loses', () => {
   const words = (upgrade: ClassUpgrade): string => upgradeWords(upgrade, { old: 'version 1', new: 'version 2' }).back
   expect(words(classUpgrade(2, { back: 'transform', loses: `${loses}.` }))).toMatch(
-    /LOST by it: the colours that version 2 gave$/
+    /this LOSES: the colours that version 2 gave$/
   )
   expect(words(classUpgrade(2, { back: 'copy' }))).toContain('LOST')
 })

@@ -71,7 +71,7 @@ describe('typed values', () => {
 describe.each([
   ['under one key', keyValueV3.to, causalKeyValue],
   ['under separate keys', keyValueV4.to, reviewedKeyValue]
-] as const)('writes in conflict, stored %s', (_, definition, contract) => {
+] as const)('conflicting writes, stored %s', (_, definition, contract) => {
   beforeEach(() => start(definition))
   const store = () => object.at(1, contract)
 

@@ -49,7 +49,7 @@ const right: Readonly<Record<string, Example>> = {
   'files as a twin': files(filePermissionsV1, fileAccessV2Twin)
 }
 
-describe('every history of calls and events', () => {
+describe('every sequence of calls and events', () => {
   it.each(Object.keys(right))(
     'of %s gets the same answers as the reference, or declared refusals (R7, R8, R10)',
     { timeout: 120_000 },

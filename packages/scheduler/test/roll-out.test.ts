@@ -29,14 +29,14 @@ const began = (peers: readonly Member[]): Member[] =>
   peers.filter(each => each.beganMs !== undefined).sort((a, b) => (a.beganMs ?? 0) - (b.beganMs ?? 0))
 const isAway = ({ phase }: Member): boolean => phase === 'trial'
 
-describe(`a roll-out to 2,000 peers that come and go, with two liars (seed ${seed})`, () => {
+describe(`a roll-out to 2,000 peers that join and leave, two of them dishonest (seed ${seed})`, () => {
   it('eager upgrades all peers at once', () => {
     const { isDone, endedMs } = rollOut({ ...common, schedule: eager() })
     expect(isDone).toBe(true)
     expect(endedMs).toBeLessThan(hours(4))
   })
 
-  it('at lets nobody begin earlier', () => {
+  it('`at` lets no peer begin before the given time', () => {
     const time = new Date(hours(5)).toISOString()
     const { isDone, peers } = rollOut({ ...common, schedule: at({ time }) })
     expect(isDone).toBe(true)
@@ -97,7 +97,7 @@ describe(`a roll-out to 2,000 peers that come and go, with two liars (seed ${see
     expect(done.length).toBeGreaterThanOrEqual(0.85 * inEurope.length)
   })
 
-  it('rolling never has more peers away than allowed', () => {
+  it('rolling never has more peers unavailable than allowed', () => {
     const schedule = rolling({ maxUnavailable: 200 })
     const look = (_: number, peers: readonly Member[]): void =>
       expect(peers.filter(isAway).length).toBeLessThanOrEqual(200)
@@ -132,7 +132,7 @@ describe(`a roll-out to 2,000 peers that come and go, with two liars (seed ${see
     expect(began(peers).filter(each => !isApproved(each, each.beganMs ?? 0))).toEqual([])
   })
 
-  it('any lets a peer begin as soon as one part allows it', () => {
+  it('`any` lets a peer begin as soon as one part allows it', () => {
     const isApproved = ({ labels }: Member): boolean => labels['region'] === 'eu'
     const schedule = any(manual(), at({ time: new Date(hours(2)).toISOString() }))
     const { isDone, peers } = rollOut({ ...common, schedule, isApproved })

@@ -43,7 +43,7 @@ const peer = (vouched: boolean): fc.Arbitrary<PeerFacts> =>
       other(`${vouched ? 'v' : 's'}${name}`, phase, { ...facts, vouched, labels: { region }, groups: ['g'] })
     )
 
-it('no claims of strangers make a built-in strategy upgrade earlier', () => {
+it('unvouched peers cannot make a built-in strategy upgrade earlier, whatever they claim', () => {
   const many = (vouched: boolean) => fc.uniqueArray(peer(vouched), { maxLength: 12, selector: each => each.peer })
   const me = fc.record({ place: fc.constantFrom(0.04, 0.3, 0.8), callsPerSecond: fc.constantFrom(0, 9) })
   fc.assert(
@@ -66,7 +66,7 @@ it('no claims of strangers make a built-in strategy upgrade earlier', () => {
   )
 })
 
-it('successes are counted at vouched peers, and everything that stops an upgrade at all', () => {
+it('only vouched peers can report successes, but any peer can report what stops an upgrade', () => {
   const members = [
     other('a', 'committed'),
     other('b', 'introduced'),

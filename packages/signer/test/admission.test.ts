@@ -53,7 +53,7 @@ async function resigned(change: Record<string, unknown>, signer: Signer): Promis
 }
 
 describe('a certificate', () => {
-  it('names the peer, its class and its period if the admission keys signed it', async () => {
+  it('names the peer, its class and its validity period if the admission keys signed it', async () => {
     const verdict = judgeCertificate(trusted, await issue(), nowMs)
     expect(verdict).toMatchObject({
       verdict: 'accept',
@@ -61,7 +61,7 @@ describe('a certificate', () => {
     })
   })
 
-  it('counts neither before it is valid nor after it has expired', async () => {
+  it('is not accepted before it is valid or after it has expired', async () => {
     const bytes = await issue()
     const { notBeforeMs } = parseCertificate(bytes, home.network)
     expect([notBeforeMs - 1, notBeforeMs, inAMonth - 1, inAMonth].map(at => outcome(trusted, bytes, at))).toEqual([
@@ -79,7 +79,7 @@ describe('a certificate', () => {
     expect([outcome(after, kept), outcome(after, lost)]).toEqual(['accept', 'ignore CertificateRevoked'])
   })
 
-  it('is ignored if unknown keys or too few keys signed it, because newer trust may know more keys', async () => {
+  it('is ignored if unknown keys or too few keys signed it, because newer trust documents may list more keys', async () => {
     expect(outcome(trusted, await issue({}, [createKeyPair()]))).toBe('ignore NeedsNewerTrust')
     expect(outcome(emptyTrust(home.network), await issue())).toBe('ignore NeedsNewerTrust')
     expect(outcome(trusted, await issue({}, [home.key('targets')]))).toBe('ignore NeedsNewerTrust')

@@ -146,7 +146,7 @@ describe('from proposal to publication', () => {
     expect(await codeOf(() => rebaseProposal(proposal, { trusted: taken, nowMs }))).toBe('ProposalConflict')
   })
 
-  it('cannot be signed if peers could not read its document', async () => {
+  it('cannot be signed if peers would be unable to read its document', async () => {
     const proposal = propose(net.state)
     const edited = parseProposal(encodeProposal({ ...proposal, body: { ...proposal.body, expires: 'next year' } }))
     await expect(sign(edited, 0)).rejects.toThrow('its expiry is not a time')
@@ -205,7 +205,7 @@ describe('from proposal to publication', () => {
   })
 })
 
-it('describes to signers what they approve, and texts of authors cannot forge lines in it', () => {
+it('shows signers what they approve, and text from authors cannot forge lines in that description', () => {
   const descriptor = {
     ...descriptorAt(nextPlace(net.state)),
     title: 'Colours\u001b[2K\nsigned by 3 of 3',
@@ -220,12 +220,12 @@ it('describes to signers what they approve, and texts of authors cannot forge li
     'upgrades class Set1 → Set2',
     `  code: set.js in bundle ${descriptor.classes[0]!.bundle}, 3 bytes in 1 file`,
     '  before the upgrade: version 2 is not served: its callers wait until the peer has upgraded',
-    '  after it: version 1 is not served: its callers are refused by a peer that has upgraded',
-    '  state: taken as it is; an acknowledged call survives a killed process',
-    '  way back: NONE: once a peer has upgraded it stays',
-    '  trial: committed after 1 s without a crash; where its errors exceed those before by 5 % of at least 20 calls, or it crashes its host twice, it is reported',
-    '  schedule: as soon as the gates are open; at the latest 2030-02-01T00:00:00Z, spread over 10 min',
-    '  the version before is retired after 1 d without calls',
+    '  after it: version 1 is not served: a peer that has upgraded refuses its callers',
+    '  state: kept unchanged; an acknowledged call survives a killed process',
+    '  way back: NONE: a peer that has upgraded stays on the new version',
+    '  trial: committed after 1 s without a crash; if its error rate rises by 5 % over at least 20 calls, or it crashes its host twice, it is reported',
+    '  schedule: as soon as the safety checks pass; at the latest 2030-02-01T00:00:00Z, spread over 10 min',
+    '  the previous version is retired after 1 d without calls',
     'notes: why not',
     'targets revision 1 → 2, expires 2032-01-01T00:00:00Z, the current one 2032-01-01T00:00:00Z',
     'signed by 0 of 2 authors, which 3 keys may give'
@@ -263,14 +263,14 @@ describe('refreshing the timestamp', () => {
     expect(freshUntilMs(states[0]!)).toBe(nowMs + 7.5 * dayMs)
   })
 
-  it('needs a key that the root names, and documents for the snapshot to name', async () => {
+  it('needs a key that the root lists, and documents that the snapshot can list', async () => {
     const stranger = { ...online, timestamp: createKeyPair() }
     expect(await codeOf(() => refreshTimestamp(net.state, stranger, nowMs))).toBe('KeyNotAuthorized')
     const rootOnly = feed(emptyTrust(net.network), [net.created.documents.root])
     expect(await codeOf(() => refreshTimestamp(rootOnly, online, nowMs))).toBe('NotTrusted')
   })
 
-  it('uses only the numbers that belong to its signer', () => {
+  it('uses only the document numbers that are reserved for its signer', () => {
     const numbers = (index: number, signers: number) =>
       [0, 1, 2, 3, 4].map(after => nextNumber(after, { index, signers }))
     expect(numbers(0, 1)).toEqual([1, 2, 3, 4, 5])

@@ -77,7 +77,7 @@ function essence(state: TrustState) {
   }
 }
 
-describe('registers', () => {
+describe('the trusted documents of all roles', () => {
   it('end in the same state, in whatever order and however often documents arrive', () => {
     expect(essence(final)).toMatchObject({ upgrades: 3, fresh: nowMs + 7.75 * dayMs })
     fc.assert(
@@ -178,7 +178,7 @@ describe('restoring', () => {
   })
 })
 
-describe('heads', () => {
+describe('heads (summaries of the trusted documents)', () => {
   it('bring any peer to the same state in one exchange, after which nothing is missing', () => {
     fc.assert(
       fc.property(fc.nat(21), cut => {

@@ -59,8 +59,8 @@ const decide = (root: number, ...decisions: { version: number; keep: string }[])
 const hashes = (state: TrustState) => trustedUpgrades(state).map(each => each.descriptorHash)
 const hashOf = (descriptor: Uint8Array) => target(descriptor).hash
 
-describe('the decision of the root', () => {
-  it('ends a fork, so that only the chosen descriptor counts', async () => {
+describe("the root role's decision on a fork", () => {
+  it('ends a fork, so that only the chosen descriptor is trusted', async () => {
     const document = await decide(2, { version: 2, keep: hashOf(two) })
     const { facts, state } = trust(forked, document, nowMs)
     expect(facts.map(each => each.fact)).toEqual(['decided', 'rootRotated'])
@@ -76,7 +76,7 @@ describe('the decision of the root', () => {
     expect(explainTrust(after, nowMs).join('\n')).toContain(`the root keeps descriptor ${hashOf(two).slice(0, 8)}`)
   })
 
-  it('counts if it arrives first, and if only evidence names the chosen descriptor', async () => {
+  it('applies even if it arrives first, or if the chosen descriptor is listed only in the fork evidence', async () => {
     const document = await decide(2, { version: 2, keep: hashOf(one) })
     const late = feed(net.state, [document, second, two, first, one])
     expect(forksOf(late)).toEqual([])
@@ -89,7 +89,7 @@ describe('the decision of the root', () => {
     expect(hashes(restored)).toEqual(hashes(late))
   })
 
-  it('ends the network before the version if it chose none, until a later root decides otherwise', async () => {
+  it('ends the version history before the fork if it chose no descriptor, until a later root decides otherwise', async () => {
     const none = feed(forked, [await decide(2, { version: 2, keep: 'none' })])
     expect(trustedUpgrades(none)).toHaveLength(1)
     expect(nextPlace(none).version).toBe(2)
@@ -102,7 +102,7 @@ describe('the decision of the root', () => {
     expect(forksOf(other)).toEqual([])
   })
 
-  it('no longer counts if a later root does not repeat it', async () => {
+  it('no longer applies if a later root does not repeat it', async () => {
     const decided = feed(forked, [await decide(2, { version: 2, keep: hashOf(two) })])
     const silent = feed(decided, [await decide(3)])
     expect(forksOf(silent).map(each => each.version)).toEqual([2])

@@ -131,7 +131,7 @@ describe('a halt', () => {
     }
   })
 
-  it('applies only to the history that it names', async () => {
+  it('applies only to the version history that it names', async () => {
     const [a] = keysOf(net).halt
     const other = orderAt(net.state, 1, { chainId: 'cd'.repeat(32) })
     const state = feed(net.state, [await signHalt(2, [other], [a!])])
@@ -141,7 +141,7 @@ describe('a halt', () => {
     expect(orders(feed(net.state, [await signHalt(2, [{ ...other, version: 9 }], [a!])]))).toEqual(['halt 9'])
   })
 
-  it('stays in force, and can be signed, after a rotation has ended the targets', async () => {
+  it('stays in force, and can be signed, after a key rotation has invalidated the targets document', async () => {
     const [a, b] = keysOf(net).halt
     const halted = feed(net.state, [await signHalt(2, [orderAt(net.state, 1)], [a!])])
     const authors = [createKeyPair()]
@@ -167,7 +167,7 @@ describe('admission', () => {
   const member = '12D3KooWJ6aHMuGZ4vbZpBhEEE1oTPKTu1yVQ2u9LkVzGLsjwLE2'
   const gone = '12D3KooWEyoppNCUx8Yx66oV9fJnriXwCcXwDDUA2kj6vnc6iDEp'
 
-  it('states which peers count, and the members of groups', async () => {
+  it('states which peers are admitted, and the members of groups', async () => {
     const serials = ['0f'.repeat(16), 'ab'.repeat(16)]
     const group = {
       format: 1,
@@ -197,12 +197,12 @@ describe('admission', () => {
     for (const line of [
       '2 certificates revoked',
       `${member} is revoked`,
-      `${gone} was declared gone: it counts again after its start 7`
+      `${gone} was declared gone: it is ignored until it restarts (last start: 7)`
     ])
       expect(text).toContain(line)
   })
 
-  it('admits only certificates if no document verifies', async () => {
+  it('admits only peers with a certificate if no admission document verifies', async () => {
     const withheld = feed(
       emptyTrust(net.network),
       Object.entries(net.created.documents).flatMap(([name, bytes]) => (name === 'admission' ? [] : [bytes]))
@@ -248,7 +248,7 @@ describe('the snapshot', () => {
     expect(renewalDue(joined, nowMs)?.why).toBe('halfLife')
   })
 
-  it('still names a document that a rotation has ended, and signers at a new peer are warned', async () => {
+  it('still lists a document that a key rotation has invalidated, and signers at a new peer are warned', async () => {
     const halt = [createKeyPair()]
     const rotated = feed(net.state, [
       await signHalt(5, [orderAt(net.state, 1)], [net.key('halt')]),
@@ -266,7 +266,7 @@ describe('the snapshot', () => {
     expect(wordsAt(state)).toMatch(/^renews the halt document.*\nkeeps: version 1 halted/)
   })
 
-  it('is dominated if it names any older document', async () => {
+  it('is outdated if it lists any older document', async () => {
     const halted = feed(net.state, [await signHalt(2, [orderAt(net.state, 1)], [net.key('halt')])])
     const behind = await signSnapshot(9, 1, net.key('snapshot'))
     const joined = await signSnapshot(3, { halt: 2 }, net.key('snapshot'))
@@ -279,13 +279,13 @@ describe('the snapshot', () => {
     }
   })
 
-  it('is renewed at half its life and not earlier if it names a halt that is missing here', async () => {
+  it('is renewed at half its lifetime, and no earlier, if it lists a halt that this peer lacks', async () => {
     const ahead = await signSnapshot(2, { halt: 9 }, net.key('snapshot'))
     const due = renewalDue(feed(net.state, [ahead, await signTimestamp(2, 2, net.key('timestamp'))]), nowMs)
     expect(due).toEqual({ why: 'halfLife', atMs: nowMs + 3.5 * dayMs })
   })
 
-  it('is fresh no longer than the first of its documents to expire', async () => {
+  it('is fresh only until the first of its documents expires', async () => {
     const halt = await signHalt(2, [orderAt(net.state, 1)], [net.key('halt')], later(dayMs))
     const state = feed(net.state, [
       halt,
@@ -303,6 +303,6 @@ it('describes halts and the keys of each role', async () => {
   const text = explainTrust(state, nowMs).join('\n')
   expect(text).toContain('version 1 is HALTED since 2030-01-01T00:00:00Z: it hurts')
   expect(text).toContain('  halt: 1 of 2 keys')
-  expect(text).toContain('policy certificate: only peers with a certificate count')
+  expect(text).toContain('policy certificate: only peers with a certificate are admitted')
   expect(nextPlace(state).version).toBe(2)
 })

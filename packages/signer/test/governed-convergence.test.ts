@@ -132,7 +132,7 @@ describe('halt, admission and decisions', () => {
     )
   })
 
-  it('report all changes as facts: halts, forks, decisions and admission', () => {
+  it('report all changes as events: halts, forks, decisions and admission', () => {
     fc.assert(
       fc.property(shuffled(count), order => {
         let state = emptyTrust(net.network)

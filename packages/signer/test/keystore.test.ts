@@ -92,7 +92,7 @@ describe('a ledger', () => {
     ...over
   })
 
-  it('refuses a second body for one number, even after a restart', async () => {
+  it('refuses a second document with the same number, even after a restart', async () => {
     const file = join(directory, 'ledger')
     await openLedger(file).record([entry()])
     await openLedger(file).record([entry({ atMs: 5 })])
@@ -103,7 +103,7 @@ describe('a ledger', () => {
     expect((await stat(file)).mode & 0o777).toBe(0o600)
   })
 
-  it('accepts another body for a version after the first one was given up, and then refuses the first one', async () => {
+  it('accepts another document for a version after the first one was discarded, and then refuses the first one', async () => {
     const ledger = openLedger(join(directory, 'ledger'))
     const signed = (hash: string) => [entry({ kind: 'targets', number: 5, hash, adds: 2 }), entry({ hash })]
     await ledger.record(signed('a'))

@@ -216,7 +216,7 @@ it('refuses a file with an unknown kind, or with the change of another kind', as
 })
 
 describe('the description', () => {
-  it('of a root lists new and removed keys, thresholds, decisions, and documents that end', () => {
+  it('of a root lists new and removed keys, thresholds, decisions, and documents that become invalid', () => {
     const [stays, goes] = [net.key('targets', 0), net.key('targets', 1)]
     const roles = { targets: { add: [newcomer.key], remove: [goes.key.keyId] } }
     const proposal = propose('root', { roles, decisions: [{ version: 2, keep: 'ab'.repeat(32) }] }, init())
@@ -227,7 +227,7 @@ describe('the description', () => {
       `  adds: ${newcomer.key.keyId}`,
       '  WARNING: one dishonest holder could keep all others from signing; 3 of 4 keys withstand that',
       `decides: version 2 is descriptor ${'ab'.repeat(32)}, which is not here`,
-      'ends: targets 1. Until the new keys sign the next ones (instar network renew --role targets), nothing names the 1 version of the network, and nothing new starts',
+      'invalidates: targets 1. Until the new keys sign the next ones (instar network renew --role targets), no valid document lists the 1 version of the network, and no upgrade starts',
       'root 1 → 2, expires 2034-12-31T00:00:00Z, the current one 2034-12-31T00:00:00Z',
       'signed by 0 of 2 root keys of root 1',
       'signed by 0 of 2 root keys of root 2'
@@ -274,23 +274,23 @@ describe('the description', () => {
 
   it('of an admission document lists the policy, certificates, excluded peers and groups', () => {
     expect(describeProposal(every.admission(), net.state).slice(0, 8)).toEqual([
-      'policy: certificate → open, every peer that proves its identity counts',
+      'policy: certificate → open, every peer that proves its identity is admitted',
       `revokes: certificate ${'0a'.repeat(16)}`,
       '1 certificate will be revoked in total',
-      `revokes: ${'C'.repeat(52)}; its announcements count nowhere`,
-      `gone: ${'D'.repeat(52)}; decisions do not wait for it, and it counts again after its next start (after start 3)`,
+      `revokes: ${'C'.repeat(52)}; all peers ignore its announcements`,
+      `gone: ${'D'.repeat(52)}; other peers do not wait for it until it restarts (after start 3)`,
       'group north: configuration none → 1, 2 members, at most 1 down at once',
       `  adds: ${'A'.repeat(52)}`,
       `  adds: ${'B'.repeat(52)}`
     ])
   })
 
-  it('of targets lists the new halt keys, and documents that end', async () => {
+  it('of targets lists the new halt keys, and documents that become invalid', async () => {
     const halted = feed(net.state, [await signHalt(2, [orderAt(net.state, 1)], [net.key('halt')])])
     const words = describeProposal(every.targets(halted), halted)
     expect(words).toContain(`  removes: ${net.key('halt').key.keyId}`)
     expect(words).toContain(`  adds: ${newcomer.key.keyId}`)
-    expect(words.find(each => each.startsWith('ends:'))).toContain('halt document 2')
+    expect(words.find(each => each.startsWith('invalidates:'))).toContain('halt document 2')
   })
 })
 
@@ -358,7 +358,7 @@ it('the content of an admission document stays until it is changed', async () =>
   expect([...admissionOf(third).excluded.values()]).toEqual([{ peer: 'D'.repeat(52) }])
 })
 
-it('halting stays possible in a full document, because old resume orders are dropped', async () => {
+it('a halt can be added to a full document, because old resume orders are dropped', async () => {
   const orders = Array.from({ length: 24 }, (_, i) =>
     orderAt(net.state, i + 1, {
       reason: 'r'.repeat(300),

@@ -209,7 +209,7 @@ describe('a repository with expired or mixed documents', () => {
     expect(client.trusted()).toBe(kept.join(', '))
   })
 
-  it('freeze: the same timestamp counts until it expires', async () => {
+  it('freeze: the same timestamp is accepted until it expires', async () => {
     const { repository, client } = await known()
     repository.nowMs = startMs + 29 * dayMs
     expect(await client.outcome()).toBe('ok')

@@ -58,7 +58,7 @@ describe('the chain of roots', () => {
     expect(outcome(feed(net.state, [one]), other)).toBe('ignore OtherRoot')
   })
 
-  it('rejects a root with a threshold above its keys, an unlisted key, or a missing role', async () => {
+  it('rejects a root with a threshold above its number of keys, an unlisted key, or a missing role', async () => {
     const keys = keysOf(net)
     const good = nextRoot(2, keys) as unknown as { keys: object; roles: Record<string, object> }
     const { timestamp: _, ...roles } = good.roles

@@ -125,7 +125,7 @@ describe('a stolen key that signed the highest possible number', () => {
     expectAgreed([net.state, driven], documents, state)
   })
 
-  it('for targets is repaired by the next root, and the versions of the thief are left out', async () => {
+  it("for targets is repaired by the next root, and the thief's versions are dropped", async () => {
     const thieves = [net.key('targets', 0), net.key('targets', 1)]
     const evil = nextDescriptor(net.state, 'evil')
     const stolen = await signTargets(highest('targets'), [net.created.descriptor, evil], thieves)
@@ -173,7 +173,7 @@ describe('a stolen key that signed the highest possible number', () => {
     expect(haltsOf(driven).get(1)?.order).toBe('resume')
     const fresh = createKeyPair()
     const rotation = await rotateDelegated(driven, 'halt', fresh)
-    expect(describeProposal(rotation, driven).join('\n')).toContain(`ends: halt document ${highest('halt')}`)
+    expect(describeProposal(rotation, driven).join('\n')).toContain(`invalidates: halt document ${highest('halt')}`)
     const { state: rotated } = await publish(driven, [rotation], undefined)
     expect([...haltsOf(rotated)]).toEqual([...haltsOf(driven)])
     const order = orderFor(rotated, { version: 1, order: 'halt', reason: 'it burns', nowMs })
@@ -202,7 +202,9 @@ describe('a stolen key that signed the highest possible number', () => {
     // withholding that document.
     expect(admissionOf(rotated).policy).toBe('certificate')
     const again = propose('admission', { policy: 'certificate', exclude: [liar] }, { trusted: rotated, nowMs })
-    expect(describeProposal(again, rotated)[0]).toBe('policy: open → certificate, only peers with a certificate count')
+    expect(describeProposal(again, rotated)[0]).toBe(
+      'policy: open → certificate, only peers with a certificate are admitted'
+    )
     const { documents, state } = await publish(driven, [rotation, await signAll(again, [fresh], rotated)])
     expect(admissionOf(state)).toEqual(admissionOf(genuine))
     expect([...admissionOf(state).excluded.values()]).toEqual([liar])
@@ -260,7 +262,7 @@ describe('a stolen root key below the threshold', () => {
 })
 
 describe('one stolen key of an author, below the threshold', () => {
-  it('ends targets that too few others signed, and new targets name the same versions again', async () => {
+  it('invalidates a targets document that too few other authors signed, and a new one lists the same versions again', async () => {
     const { documents } = await publishVersion('colours')
     const before = feed(net.state, documents)
     expect(trustedUpgrades(before)).toHaveLength(2)
@@ -279,7 +281,7 @@ describe('one stolen key of an author, below the threshold', () => {
     expectAgreed([net.state, before], [...all.documents, nextDescriptor(net.state, 'colours')], all.state)
   })
 
-  it('requires that the next targets are signed at a peer that has the last ones', async () => {
+  it('requires that the next targets document is signed at a peer that has the previous one', async () => {
     const before = feed(net.state, (await publishVersion('colours')).documents)
     const rotation = await rotate(before, 'targets', net.key('targets', 0), createKeyPair())
     const { state: rotated } = await publish(before, [rotation], undefined)

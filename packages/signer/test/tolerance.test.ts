@@ -21,8 +21,8 @@ const quorum = fc
   .integer({ min: 1, max: 16 })
   .chain(keys => fc.record({ keys: fc.constant(keys), threshold: fc.integer({ min: 1, max: keys }) }))
 
-describe('what a threshold withstands', () => {
-  it('is the highest number of dishonest holders who can neither get two bodies signed nor block the others', () => {
+describe('the fault tolerance of a threshold', () => {
+  it('is the highest number of dishonest key holders who can neither get two conflicting documents signed nor block the others', () => {
     fc.assert(
       fc.property(quorum, ({ keys, threshold }) => {
         const withstands = (dishonest: number) =>
@@ -81,7 +81,7 @@ describe('one dishonest holder', () => {
     }
   })
 
-  it('of 2 of 3 splits the network by two roots, and of 3 of 4 does not', async () => {
+  it('with a threshold of 2 of 3 can split the network with two roots, and with 3 of 4 cannot', async () => {
     for (const [keys, threshold, roots] of [
       [3, 2, 2],
       [4, 3, 1]

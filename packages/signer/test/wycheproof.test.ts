@@ -40,7 +40,7 @@ describe.each(files)('%s', file => {
     expect(wrong.map(({ tcId, result, comment }) => `${tcId} is ${result}: ${comment}`)).toEqual([])
   })
 
-  it('accepts only one text for a valid signature', () => {
+  it('accepts only one encoding of a valid signature', () => {
     const { key, msg, sig } = tests.find(({ result, sig: text }) => result === 'valid' && /[a-f]/.test(text))!
     expect(isTaken(vectors.scheme, key, msg, sig)).toBe(true)
     for (const other of [sig.toUpperCase(), `${sig}0`, `${sig}zz`, ` ${sig}`, `0x${sig}`])

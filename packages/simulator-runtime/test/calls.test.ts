@@ -83,7 +83,7 @@ describe('commands', () => {
     expect(await next).toBe(49)
   })
 
-  it('that wait until their deadline never run', async () => {
+  it('whose deadline passes while they are queued never run', async () => {
     const hanging = object.call(1, 'hang', [], { remainingMs: 200 })
     await expect(object.call(1, 'move', [1], { remainingMs: 20 })).rejects.toEqual(code('DeadlineExceeded'))
     await expect(hanging).rejects.toEqual(code('DeadlineExceeded'))
@@ -111,7 +111,7 @@ describe('queries', () => {
     await expect(object.at(1, ledger).writeInQuery()).rejects.toEqual(code('OutOfContract'))
   })
 
-  it('may call other peers, at the version of the façade that calls', async () => {
+  it('may call other peers, at the version of the code that makes the call', async () => {
     expect(await object.at(1, ledger).askPeer()).toEqual([1, 2])
     expect(outgoing).toMatchObject([{ peer: 'other', className: 'Ledger', version: 1, method: 'both' }])
   })
@@ -130,7 +130,7 @@ describe('queries', () => {
     await expect(hanging).rejects.toEqual(code('DeadlineExceeded'))
   })
 
-  it('see the same time and the same random numbers in all façades', async () => {
+  it('see the same time and the same random numbers at all versions', async () => {
     const [now, again, first, second] = await object.at(1, ledger).moment()
     expect(now).toBe(again)
     expect(first).not.toBe(second)

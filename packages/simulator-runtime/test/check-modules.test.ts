@@ -35,7 +35,7 @@ describe('a check of modules', () => {
   })
 
   it(
-    'finds the same without a specification, because no event may change an answer (R10)',
+    'finds the same flaw without a specification, because no event may change an answer (R10)',
     { timeout: 60_000 },
     async () => {
       const versions = [module('names.mjs'), module('tags-forgotten.mjs')]

@@ -53,11 +53,11 @@ class Desk {
 describe('the report of a check', { timeout: 60_000 }, () => {
   const versions = [defineClass(desk, Desk), defineClass(desk, Desk)] as const
 
-  it('names what no history has reached', async () => {
+  it('lists what no call sequence has covered', async () => {
     const report = await checkUpgrade({ versions, seed: 1, budget: { histories: 15 } })
     expect(report.passed, describeReport(report)).toBe(true)
     expect(describeReport(report).split('\n\n')[1]).toMatchInlineSnapshot(`
-      "The check did not reach everything:
+      "The check did not cover everything:
       - These methods never succeeded: v1.unlock. Give them arguments in the specification.
       - These commands never changed the stored state: v1.remember. A class must keep its data in ctx.state, not in fields. If it does, give the commands other arguments.
       - These queries always gave the same answer: v1.remembered.

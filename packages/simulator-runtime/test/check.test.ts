@@ -252,7 +252,7 @@ describe('the checker', () => {
   })
 
   it(
-    'shows the shortest history for a shadow that forgets to remove an entry, and can replay it',
+    'shows the shortest call sequence for a shadow that forgets to remove an entry, and can replay it',
     { timeout: 60_000 },
     async () => {
       class Forgetful extends FutureTags {
@@ -317,7 +317,7 @@ describe('the checker', () => {
     }
   )
 
-  it('compares a twin without a specification with its own classes', { timeout: 60_000 }, async () => {
+  it('checks a twin that has no specification against its own classes', { timeout: 60_000 }, async () => {
     const right = await checkUpgrade({ versions: [genesis, twinned], seed: 1, budget })
     expect(right.passed, describeReport(right)).toBe(true)
     class Liar extends TwinTags {

@@ -157,7 +157,7 @@ async function fill(count: number): Promise<void> {
 }
 
 describe('a transform by entries', () => {
-  it('runs before calls wait; while they wait, it handles only later changes', async () => {
+  it('runs before calls are paused, and handles only later changes during the pause', async () => {
     await fill(300)
     await at2().label('item-0007', 'top')
     await object.prepare(2)
@@ -199,7 +199,7 @@ describe('a transform by entries', () => {
     expect(rows[0]).toEqual(['item-0000', 1050, 'none'])
   })
 
-  it('runs while calls wait after a kill, with the same result', async () => {
+  it('runs during the pause after a kill, with the same result', async () => {
     await fill(50)
     await object.prepare(2)
     await at1().put('item-0001', 100)
@@ -219,7 +219,7 @@ describe('a transform by entries', () => {
     expect((await at2().all())[1]).toEqual(['item-0001', 100, 'none'])
   })
 
-  it('reports a faulty entry before calls wait, and the object continues', async () => {
+  it('reports a faulty entry before calls are paused, and the object continues', async () => {
     await fill(20)
     fail = 'item-0010'
     await expect(object.upgrade(2)).rejects.toMatchObject({

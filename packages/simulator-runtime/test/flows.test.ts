@@ -71,7 +71,7 @@ describe('a flow', () => {
     })
   })
 
-  it('alone can use ctx.self: it fails in a command', async () => {
+  it('is the only kind of method that can use ctx.self, which fails in a command', async () => {
     await expect(object.at(1, bank).selfInCommand()).rejects.toMatchObject({
       code: 'OutOfContract',
       message: expect.stringContaining('it is for flows') as string

@@ -42,7 +42,7 @@ async function intercepted(keepBefore = false): Promise<void> {
 }
 
 describe('an interceptor', () => {
-  it('handles the calls of its own version, of its delegate, and of simulation objects over either', async () => {
+  it('handles calls to its own version, to its delegate, and to simulation objects that delegate to either', async () => {
     await intercepted()
     expect(await object.call(2, 'recorded', [])).toEqual(['intercepted'])
     await put(2, 'a')

@@ -97,7 +97,7 @@ describe('the log of a state', () => {
     }
   })
 
-  it('whose end was lost ends before it; one with zeros in the middle is damaged', async () => {
+  it('is read up to the gap if its end was lost, but is damaged if it has zeros in the middle', async () => {
     const log = await leaveBehind()
     const bytes = await readFile(log)
     for (const from of [512, 60_416, bytes.length - (bytes.length % 512)]) {

@@ -33,7 +33,7 @@ afterEach(async () => {
 
 const settled = (): Promise<void> => until(() => sender.host.stats().outbox.waiting === 0)
 
-it('a call leaves only when a power loss can neither undo its command nor bring back an earlier call', async () => {
+it('a call is sent only when a power loss can neither undo its command nor resend an earlier call', async () => {
   type Batch = [operations: Array<{ key: Buffer }>, options?: { sync?: boolean }]
   const batches = vi.spyOn(Level.prototype, 'batch').mock.calls as unknown as Batch[]
   const wasSynced: unknown[] = []

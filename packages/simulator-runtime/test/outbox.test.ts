@@ -51,7 +51,7 @@ const settled = (): Promise<void> => until(() => stats().waiting === 0)
 const pay = (...amounts: number[]): Promise<number> => sender.at(1, bank).pay('other', amounts)
 
 describe('a call that a command sends after its commit', () => {
-  it('leaves after the commit, in the order of commits, with numbers of one session', async () => {
+  it('is sent after the commit, in commit order, with request numbers from one session', async () => {
     expect(await pay(1, 2)).toBe(-3)
     expect(await pay(3)).toBe(-6)
     await settled()
@@ -94,7 +94,7 @@ describe('a call that a command sends after its commit', () => {
     expect(await sender.at(1, bank).balance()).toBe(0)
   })
 
-  it('has the version of the façade that sends it', async () => {
+  it('has the version of the code that sends it', async () => {
     await sender.introduce(2)
     await sender.at(2, bank2).pay('other', [1])
     await settled()
@@ -149,7 +149,7 @@ describe('a call in the outbox', () => {
     expect(stats()).toEqual({ waiting: 0, delivered: 2, refused: 0, givenUp: 0 })
   })
 
-  it('is given up if its version was retired after it may have run', async () => {
+  it('is abandoned if its version was retired after it may have run', async () => {
     post.after = () => {
       post.before = () => {
         throw new CallError('Retired', { message: 'long gone' })
@@ -265,7 +265,7 @@ describe('a call in the outbox', () => {
     expect(stats()).toMatchObject({ delivered: 2, givenUp: 0 })
   })
 
-  it('is given up if the receiver has lost the session and the call may have run', async () => {
+  it('is abandoned if the receiver has lost the session and the call may have run', async () => {
     await pay(1)
     await settled()
     post.after = call => {
@@ -282,7 +282,7 @@ describe('a call in the outbox', () => {
     expect(warnings.join()).toContain('it is unknown whether a call to another peer has run')
   })
 
-  it('waits while the receiver refuses its method because an earlier call ended its host, and that one is given up', async () => {
+  it('waits while the receiver bans its method because an earlier call crashed the host, and the earlier call is abandoned', async () => {
     let refusals = 0
     post.before = ({ args }) => {
       if (refusals > 0 && refusals-- > 0) throw new CallError('MethodBanned', { message: 'not again', retryAfterMs: 1 })
@@ -330,7 +330,7 @@ describe('a call in the outbox', () => {
     expect(await deposits()).toEqual([1, 2])
   })
 
-  it('is given up if it is too old, although it gets a new number after each timeout', async () => {
+  it('is abandoned if it is too old, although it gets a new number after each timeout', async () => {
     post.before = () => {
       if (post.sent.length < 20) throw new CallError('DeadlineExceeded', { message: 'not in time' })
     }
@@ -340,7 +340,7 @@ describe('a call in the outbox', () => {
     expect(stats()).toMatchObject({ delivered: 0, givenUp: 1 })
   })
 
-  it('is given up if it is too old, but only after some attempts', async () => {
+  it('is abandoned if it is too old, but only after some attempts', async () => {
     post.before = () => {
       throw unreachable('no')
     }

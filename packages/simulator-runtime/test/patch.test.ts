@@ -74,7 +74,7 @@ describe('going back from a patch', () => {
     expect(await add(5)).toBe(7)
   })
 
-  it('leads past all patches of one switch', async () => {
+  it('undoes all patches of one switch', async () => {
     object = await createTestObject({ versions: [one, patch, patch], directory })
     await object.upgrade(3)
     expect(await object.at(1, tally).add(1)).toBe(2)
@@ -127,7 +127,7 @@ describe('going back from a patch', () => {
     expect(reads).toEqual(['1 for honest', '2 for hostile'])
   })
 
-  it('begins a new process, so that the faulty code ends', async () => {
+  it('starts a new process, so that the faulty code stops running', async () => {
     object = await createTestObject({ versions: [one, patch], directory })
     await object.upgrade()
     const { host } = object
@@ -136,7 +136,7 @@ describe('going back from a patch', () => {
   })
 })
 
-it('a late object applies a patch and a later upgrade in one switch', async () => {
+it('an object that is behind applies a patch and a later upgrade in one switch', async () => {
   class Past {
     constructor(private readonly ctx: SimulationContext<typeof tally>) {}
     async add(amount: number): Promise<number> {

@@ -134,7 +134,7 @@ describe('adopting a folder', () => {
     await expect(adopt()).rejects.toThrow('has a state already')
   })
 
-  it('refuses a missing folder, a file, a folder around the peer, and a link that leaves the folder', async () => {
+  it('refuses a missing folder, a file, a folder that contains the peer, and a link that points outside the folder', async () => {
     await expect(adopt(1, existing('missing'))).rejects.toThrow('does not exist')
     await expect(adopt(1, existing('data'))).rejects.toThrow('it is a file')
     await expect(adopt(1, directory)).rejects.toThrow('contains the peer')

@@ -101,7 +101,7 @@ describe('a session', () => {
     expect(await both()).toEqual([48, 52])
   })
 
-  it.each([1, 2])('that this peer does not know runs nothing, not even its request %i', async seq => {
+  it.each([1, 2])('that this peer does not know runs no request, not even number %i', async seq => {
     const elsewhere = { session: 'ab'.repeat(16) }
     await expect(move(seq, 1, elsewhere)).rejects.toMatchObject(notExecuted)
     await expect(move(seq, 1, { ...elsewhere, isRepeat: true })).rejects.toMatchObject(unknownSession)
@@ -116,7 +116,7 @@ describe('a session', () => {
     expect(await move(1)).toBe(49)
   })
 
-  it('deletes answers that the caller has received, and reports this to a late repeat', async () => {
+  it('deletes answers that the caller has received, and tells a late retry so', async () => {
     await move(1)
     await move(2, 2)
     await expect(move(1)).rejects.toMatchObject({ code: 'AnswerTooOld', detail: { executed: 'unknown' } })
@@ -218,7 +218,7 @@ describe('when there are too many sessions', () => {
     for (const each of others.slice(1)) await move(1, 1, each)
   })
 
-  it('the caller whose sessions store the most outcomes loses one too', async () => {
+  it('the caller whose sessions store the most results also loses a session', async () => {
     await move(1)
     const greedy = [await openedBy('greedy'), await openedBy('greedy')]
     for (let seq = 1; seq <= 5; seq++) for (const each of greedy) await move(seq, 1, each)

@@ -49,7 +49,7 @@ async function recorded(): Promise<Record<number, string[]>> {
 const code = (code: string): unknown => expect.objectContaining({ code })
 
 describe('shadows', () => {
-  it('leave nothing of a trial in simulation objects further out after going back by copy', async () => {
+  it('leave no trial data in outer simulation objects after going back by copy', async () => {
     object = await createTestObject({ versions: registers(3), directory, keepBefore: true })
     await object.upgrade(2)
     await put(2, 'before')
@@ -64,7 +64,7 @@ describe('shadows', () => {
     expect(await object.call(1, 'keys', [])).toEqual(['after', 'before'])
   })
 
-  it('run in every simulation object on both sides of the object, in order of distance', async () => {
+  it('run in every past and future simulation object, starting with those nearest to the object', async () => {
     await middle()
     await put(3, 'k')
     const line = ['k null → [3]']
@@ -140,7 +140,7 @@ describe('a shadow that fails', () => {
   const causes = ['throw', 'command', 'viewed', 'nothing', 'wrong', 'hang']
 
   it.each(causes)(
-    'before the upgrade withdraws its simulation object and those over it, and affects nothing else (%s)',
+    'before the upgrade withdraws its simulation object and those that delegate to it, and affects nothing else (%s)',
     async how => {
       await middle()
       const answer = object.call(3, 'put3', [`${how}@4`, [1]], { remainingMs: 200 })
@@ -206,7 +206,7 @@ describe('a shadow that fails', () => {
     expect(failed).toEqual([])
   })
 
-  it('after the commit withdraws the past simulation object, and its version is answered Retired with the cause', async () => {
+  it('after the commit withdraws the past simulation object, and calls to its version fail with Retired and the cause', async () => {
     await middle()
     await put(4, 'throw@2')
     expect(await object.call(3, 'get', ['throw@2'])).toEqual([4])
@@ -219,7 +219,7 @@ describe('a shadow that fails', () => {
     expect(failed.map(each => [each.role, each.revision])).toEqual([['past', 2]])
   })
 
-  it('on trial rolls back the call on both sides, which is answered Upgrading', async () => {
+  it('on trial rolls back the call on both sides, and the call fails with Upgrading', async () => {
     await middle(true)
     await put(3, 'k')
     await expect(put(3, 'throw@2')).rejects.toEqual(code('Upgrading'))
@@ -245,7 +245,7 @@ describe('a shadow that fails', () => {
 })
 
 describe('an opaque shadow', () => {
-  it('withdraws simulation objects further out that need every command, but not its own', async () => {
+  it('withdraws outer simulation objects that need every command, but not its own simulation object', async () => {
     await middle()
     await put(3, 'opaque@4')
     expect(await recorded()).toMatchObject({ 4: ['opaque@4 null → [3]'], 5: ['NotYet'] })

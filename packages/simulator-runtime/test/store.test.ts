@@ -32,7 +32,7 @@ const never = (): void => expect.unreachable()
 const turn = (): Promise<void> => new Promise(resolve => setImmediate(resolve))
 
 describe('group commit', () => {
-  it('writes the commands of one turn in one batch, and answers after it', async () => {
+  it('writes the commands of one event loop turn in one batch, and answers afterwards', async () => {
     const { db, batches } = fakeDatabase()
     const store = new Store(db, { sync: true, onBroken: () => undefined })
     const answered: string[] = []
@@ -50,7 +50,7 @@ describe('group commit', () => {
     expect(answered).toEqual(['a', 'b', 'c', 'd'])
   })
 
-  it('answers a command without writes only after the writes that it may have read are stored', async () => {
+  it('answers a read-only command only after the writes that it may have read are stored', async () => {
     const { db, batches } = fakeDatabase()
     const store = new Store(db, { sync: false, onBroken: () => undefined })
     const answered: string[] = []

@@ -96,7 +96,7 @@ describe('a timer', () => {
     expect(object.host.timers()?.count).toBe(0)
   })
 
-  it('does not run if a command that waits in front of it replaces it', async () => {
+  it('does not run if a command queued before it replaces it', async () => {
     await set('a', { afterMs: 0 })
     await object.host.timers()?.takeDue([1])
     const call = { revision: 1, version: 1, method: 'ring', args: encodeValue('a'), caller: 'timer of alice' }
@@ -177,7 +177,7 @@ describe('going back', () => {
     expect(object.host.timers()?.count).toBe(0)
   })
 
-  it('from another contract keeps its timers for the next attempt, and runs those for any version', async () => {
+  it("from a version with another contract keeps that version's timers for the next attempt, and runs `anyVersion` timers", async () => {
     const to = defineClass(defineContract('Bell', bell.methods), Bell)
     await start({
       versions: [

@@ -188,7 +188,7 @@ describe('a twin', () => {
     )
   })
 
-  it('upgrades a late object through several versions at once, with the same answers as an object that was on time', async () => {
+  it('upgrades an object that is several versions behind in one step, with the same answers as one that upgraded on time', async () => {
     await create([v1, v2(), v3])
     for (const x of [1, 2, 3]) await at1().insert(x)
     await object.upgrade(3)
@@ -227,27 +227,27 @@ describe('a twin', () => {
 })
 
 describe('a twin that fails', () => {
-  it('before the upgrade ends its version, and no call of the old one fails', async () => {
+  it('before the upgrade stops serving its version, and no call to the old version fails', async () => {
     await introduced()
     await at1().insert(failing.v2)
     expect(await answers()).toMatchObject({ v1: [1, 2, 3, failing.v2], v2: 'NotYet', v3: 'NotYet' })
     expect(failed).toMatchObject([{ revision: 2, role: 'future', cause: containing('the new twin fails') }])
   })
 
-  it('affects only twins further out', async () => {
+  it('affects only the twins that depend on it', async () => {
     await introduced()
     await at2().paint(failing.v3, 'red')
     expect(await answers()).toMatchObject({ v1: [1, 2, 3, failing.v3], red: [3, failing.v3], v3: 'NotYet' })
   })
 
-  it("in the shadow on the object's side rolls back its own call", async () => {
+  it('in the shadow that updates the running object rolls back its own call', async () => {
     await introduced()
     await expect(at2().paint(failing.v1, 'red')).rejects.toThrow(code('NotYet'))
     expect(await answers()).toMatchObject({ v1: [1, 2, 3], v2: 'NotYet', v3: 'NotYet' })
     expect(failed).toMatchObject([{ revision: 2, role: 'future', cause: containing('the old twin fails') }])
   })
 
-  it('ends the twins further out whose shadows it cannot trigger', async () => {
+  it('stops the dependent twins whose shadows it cannot trigger', async () => {
     await introduced()
     await at1().insert(failing.opaque)
     expect(await answers()).toMatchObject({ v1: [1, 2, 3, failing.opaque], blue: [1, 2, failing.opaque], v3: 'NotYet' })
@@ -266,7 +266,7 @@ describe('a twin that fails', () => {
     expect(await answers()).toEqual(everywhere)
   })
 
-  it('after the commit ends the old version, and no call of the new one fails', async () => {
+  it('after the commit stops serving the old version, and no call to the new version fails', async () => {
     await introduced()
     await object.upgrade(2)
     await object.commit()
@@ -278,7 +278,7 @@ describe('a twin that fails', () => {
 describe('building the state of a twin', () => {
   const slow = { buildSliceMs: 0, buildLastRoundMax: 1 }
 
-  it('continues while calls change entries that are mapped already and others', async () => {
+  it('continues while calls change both mapped and unmapped entries', async () => {
     await create([v1, v2(), v3], slow)
     for (let x = 0; x < 300; x++) await at1().insert(x)
     await object.beginToIntroduce(2)

@@ -117,7 +117,7 @@ afterEach(async () => {
 })
 
 describe('a switch through several versions', () => {
-  it('makes every step, and ends with the last version', async () => {
+  it('runs every step, and ends with the last version', async () => {
     const meta = await object.upgrade(4)
     expect(meta).toMatchObject({ current: 4, revision: 4 })
     expect(meta.walked).toBeUndefined()

@@ -13,7 +13,7 @@ test('median and percentile throw if there are no values', () => {
   expect(() => percentile([], 0.5)).toThrow(RangeError)
 })
 
-test('a percentile is one of the values, and at least the given share of them is not larger', () => {
+test('a percentile is one of the values, and at least the given fraction of the values is at or below it', () => {
   expect(percentile([1, 2, 3, 4], 0.5)).toBe(2)
   expect(percentile([1, 2, 3, 4], 0.51)).toBe(3)
   expect(percentile([1, 2, 3, 4], 1)).toBe(4)

@@ -5,7 +5,7 @@ import type { Descriptor } from '@instar/core'
 import { expect, it, onTestFinished } from 'vitest'
 import { checksOf, writeCheckRecord } from './check-record.js'
 
-it('warns signers of methods that a passed check did not reach', async () => {
+it('warns signers about methods that a successful check never called', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'instar-check-record-'))
   onTestFinished(() => rm(folder, { recursive: true }))
   const gap = 'These methods never succeeded: v2.reply.'

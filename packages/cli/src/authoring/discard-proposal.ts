@@ -48,15 +48,18 @@ export async function discardProposal(file: string, options: DiscardOptions, io:
   const given = discardedOf(signed, read)
   output.line([
     ...given.flatMap(each => describe(each, read, thresholdOf(trusted, 'targets'))),
-    `You cannot take a signature back. Whoever has a copy with enough signatures can still publish it. If another version ${version} is published too, the version is forked: no peer upgrades to it until the root keys decide. So ask the other signers to give it up as well, and delete all copies.`
+    `You cannot take a signature back. Anyone who has a copy with enough signatures can still publish it. If another version ${version} is published too, the version is forked: no peer upgrades to it until the root keys decide. So ask the other signers to discard it as well, and delete all copies.`
   ])
   const record = { version, discarded: given }
   if (options.dryRun === true) {
-    output.result({ dryRun: true, ...record }, () => `Dry run: the signatures for version ${version} still count.`)
+    output.result(
+      { dryRun: true, ...record },
+      () => `Dry run: the signatures for version ${version} were not discarded.`
+    )
     return
   }
-  if (options.yes !== true && !/^\s*y(es)?\s*$/i.test(await io.ask('Give it up? [y/N] ')))
-    throw new Refused('Nothing was given up.')
+  if (options.yes !== true && !/^\s*y(es)?\s*$/i.test(await io.ask('Discard it? [y/N] ')))
+    throw new Refused('Nothing was discarded.')
   const signersOf = (hash: string): readonly string[] => given.find(each => each.hash === hash)?.keyIds ?? []
   await ledger.discard(read.network, version, io.now(), signersOf)
   output.result(record, () => `The keys in the folder ${options.keys} can sign another version ${version} now.`)
@@ -68,7 +71,7 @@ async function assertUnpublished({ change: { descriptor } }: UpgradeProposal, tr
   if (version >= nextPlace(trusted).version) return
   throw new InstarError(
     'BadInput',
-    `Version ${version} is published, so it cannot be given up. To stop it: instar halt ${version}. To replace it, build an upgrade with --supersedes ${version}.`
+    `Version ${version} is published, so it cannot be discarded. To stop it: instar halt ${version}. To replace it, build an upgrade with --supersedes ${version}.`
   )
 }
 

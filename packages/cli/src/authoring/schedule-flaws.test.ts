@@ -31,6 +31,6 @@ it('a canary needs time for its trials', () => {
   expect(flaw('canary:1%,10%', { stableMs: 12 * hourMs })).toContain('take at least 24 h before the last one begins')
 })
 
-it('a big flip cannot run in a group with a lower limit', () => {
+it('the bigFlip strategy cannot run in a group whose limit is too low', () => {
   expect(flaw('bigFlip:1h', { groups: [north] })).toContain('group north allows only 1 of its 3 members')
 })

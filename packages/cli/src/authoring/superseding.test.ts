@@ -54,7 +54,7 @@ describe('a version that supersedes others', () => {
     expect(supersededBy({}, 4)).toEqual([])
   })
 
-  it('has modules for peers at the newest and at earlier versions, each with the classes of that version', () => {
+  it('has a module for each version that peers may run, built with the classes of that version', () => {
     const modules = modulesOf(init(3, [{ version: 2, entry: 'from-2.ts' }]), log)
     expect(modules.map(({ entry, from }) => [entry, from])).toEqual([
       ['mend.ts', undefined],

@@ -113,7 +113,7 @@ async function admit(names: readonly string[], options: Options, io: Io): Promis
   if (all) await askToSign(options, io)
   if (status.admission.policy === 'open')
     output.line(
-      'Note: the network has the policy open, so every peer counts. Certificates take effect after instar network policy certificate.'
+      'Note: the network has the policy open, so every peer is admitted. Certificates take effect after instar network policy certificate.'
     )
   const issue = { admittees, keys, network: trust.network, lifeMs: expires }
   if (out === undefined) await issueToPeers(issue, options, io)
@@ -136,6 +136,6 @@ function showDue(
       `Not renewed, because they have been silent for 30 days: ${silent.map(shortPeer).join(', ')}. To renew them nevertheless, name them.`
     )
   if (due.length === 0)
-    output.result({ admitted: 0 }, () => `No certificate ends within ${toWords(within)}: nothing was signed.`)
+    output.result({ admitted: 0 }, () => `No certificate expires within ${toWords(within)}: nothing was signed.`)
   return due
 }

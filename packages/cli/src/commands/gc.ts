@@ -30,7 +30,7 @@ export function addGc(program: Command, io: Io): void {
       if (length > 0)
         throw new InstarError(
           'DataDirectoryDamaged',
-          `${length === 1 ? 'One unused item' : `${length} unused items`} could not be deleted. The peer retries at its next cleaning.`
+          `${length === 1 ? 'One unused item' : `${length} unused items`} could not be deleted. The peer retries at its next cleanup.`
         )
     })
   addPeerOptions(addDryRunOption(command))

@@ -25,7 +25,7 @@ export function addGone(program: Command, io: Io): void {
       for (const { peer, reachable, lastHeardMs } of status.peers)
         if (peers.includes(peer) && reachable)
           output.line(
-            `${shortPeer(peer)} sent an announcement ${toWords(lastHeardMs)} ago. If it is still running, it counts again only after a restart.`
+            `${shortPeer(peer)} sent an announcement ${toWords(lastHeardMs)} ago. If it is still running, other peers ignore it until it restarts.`
           )
       const exclude = peers.map(peer => lastStartOf(peer, status))
       await changeAdmission(() => ({ exclude }), options, io)

@@ -47,7 +47,7 @@ export function addNetworkShow(network: Command, io: Io): void {
         if (policy === 'open' && excluded.length === 0) return [...lines, '', table]
         const admissions = peers.map(each => [
           each.peer,
-          each.admitted ? 'counts' : output.style('yellow', 'does not count'),
+          each.admitted ? 'admitted' : output.style('yellow', 'not admitted'),
           each.expires ?? '',
           each.notAdmitted ?? ''
         ])

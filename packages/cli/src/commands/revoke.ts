@@ -93,7 +93,7 @@ function revoked(names: readonly string[], status: PeerStatus, output: Output): 
     known
       .filter(({ peer, certificate }) => certificate?.invitation === invitation && !peers.includes(peer))
       .map(({ peer }) => peer)
-  for (const guest of serials.flatMap(guestsOf)) output.line(`This ends the certificate of ${guest} as well.`)
+  for (const guest of serials.flatMap(guestsOf)) output.line(`This revokes the certificate of ${guest} as well.`)
   const invitations = known.flatMap(({ peer, certificate }) =>
     peers.includes(peer) ? (certificate?.invitation ?? []) : []
   )

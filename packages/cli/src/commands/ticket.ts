@@ -57,7 +57,7 @@ Examples:
         const whole = encodeTicket({ ...parseTicket(ticket), invitation })
         const expires = new Date(expiresMs).toISOString()
         io.err(
-          `Keep this ticket secret: until ${expires}, anyone who has it can join with admitted peers. To revoke it: instar revoke ${serial}`
+          `Keep this ticket secret: until ${expires}, anyone who has it can start peers that are admitted automatically. To revoke it: instar revoke ${serial}`
         )
         output.result({ ticket: whole, serial, expires }, () => whole)
       })

@@ -8,7 +8,9 @@ export function importText(
   const verb = dryRun ? 'would accept' : 'accepted'
   const lines = [
     `The peer ${verb} ${count(documents, 'new document')}. It knew ${known} already.`,
-    ...(unused === 0 ? [] : [`It ignored ${count(unused, 'document')} that do not follow from its trusted documents.`]),
+    ...(unused === 0
+      ? []
+      : [`It ignored ${count(unused, 'document')} that it cannot verify with its trusted documents.`]),
     ...(heard === 0 ? [] : [`It received announcements of ${count(heard, 'peer')}.`]),
     ...(bundles.length === 0
       ? []

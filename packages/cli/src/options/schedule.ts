@@ -67,7 +67,7 @@ function parseSimple(text: string, nowMs: number): WrittenPart {
     )
   const strategy = strategyOf(type, value, nowMs)
   if (strategy === undefined)
-    throw new InvalidArgumentError(`"${text}" is not complete or wrong. The form is ${forms[type]}.`)
+    throw new InvalidArgumentError(`"${text}" is incomplete or wrong. The form is ${forms[type]}.`)
   return strategy
 }
 

@@ -10,7 +10,7 @@ export function planText(plan: UpgradePlan, output: Output): Lines {
   const affected = peers.filter(each => each.will === 'upgrade').length
   const shown = [...peers].sort((a, b) => b.blockers.length - a.blockers.length).slice(0, peerRowsMax)
   return [
-    `Version ${version}, ${title}: ${affected} of ${peers.length} known peers would upgrade. The others only count the new version.`,
+    `Version ${version}, ${title}: ${affected} of ${peers.length} known peers would upgrade. The others only update their version number.`,
     ...classes.map(each => ['', ...classLines(each)]),
     '',
     output.table(

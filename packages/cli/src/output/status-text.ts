@@ -39,7 +39,7 @@ function peerLines(status: PeerStatus, output: Output): Lines {
   const { trust, host } = status
   const freshness = trust.fresh
     ? `fresh until ${trust.freshUntil ?? 'further notice'}`
-    : output.style('yellow', 'stale: nothing new starts')
+    : output.style('yellow', 'stale: no upgrade starts')
   const groups = status.groups.length > 0 ? ` (groups ${status.groups.join(', ')})` : ''
   const labels = Object.entries(status.labels).map(([name, value]) => ` ${name}=${value}`)
   const calls = Object.entries(status.callsPerVersion).map(
@@ -90,8 +90,10 @@ function renewalLine({ renewal }: PeerStatus['trust']): readonly string[] {
 /** Says whether this peer is admitted, and which peers are not (R21). Returns nothing if the network admits all peers. */
 function admissionLines({ admission }: PeerStatus, output: Output): readonly string[] {
   const { policy, admitted, reason, certificate, revoked, excluded, groups } = admission
-  const until = certificate === undefined ? '' : `, its certificate ends at ${certificate.expires}`
-  const self = admitted ? `this peer counts${until}` : output.style('red', `this peer does NOT count: ${reason ?? ''}`)
+  const until = certificate === undefined ? '' : `, its certificate expires at ${certificate.expires}`
+  const self = admitted
+    ? `this peer is admitted${until}`
+    : output.style('red', `this peer is NOT admitted: ${reason ?? ''}`)
   const taken = revoked === 0 ? '' : `, ${revoked} ${revoked === 1 ? 'certificate' : 'certificates'} revoked`
   return [
     ...(policy === 'open' ? [] : [`admits   by certificate${taken}; ${self}`]),

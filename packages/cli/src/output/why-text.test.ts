@@ -9,7 +9,7 @@ it('follows a wait from peer to peer', () => {
   const gate = { gate: 'schedule', open: false, rule: 'R15', reason: 'rolling: 1 at a time', kind: 'peers' } as const
   const chain = [
     { peer: '12D3KooWbenbenben', phase: 'waiting', reason: 'it waits for cleo' },
-    { peer: '12D3KooWcleocleo', phase: 'trial', reason: 'it is watched for 1 min' }
+    { peer: '12D3KooWcleocleo', phase: 'trial', reason: 'its trial must last 1 min' }
   ] as const
   const gates = [{ ...gate, waitsForCount: 1, waitsFor: [chain[0].peer], chain: [...chain] }]
   const version = { version: 2, title: 'Colours', phase: 'waiting', summary: 'It waits.', gates } as const
@@ -18,6 +18,6 @@ it('follows a wait from peer to peer', () => {
   expect(lines.slice(-3)).toEqual([
     '  schedule closed rolling: 1 at a time [R15] Waits for …enbenben.',
     '           …enbenben (waiting): it waits for cleo',
-    '             …cleocleo (trial): it is watched for 1 min'
+    '             …cleocleo (trial): its trial must last 1 min'
   ])
 })

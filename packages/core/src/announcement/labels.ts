@@ -16,11 +16,11 @@ export function flawOfLabels(labels: Labels): string | undefined {
   const entries = Object.entries(labels)
   const name = entries.find(([each]) => !namePattern.test(each))?.[0]
   if (name !== undefined)
-    return `"${name}" is no name of a label: use up to 32 letters, digits, dots, underscores and hyphens, and begin with a letter.`
+    return `"${name}" is not a valid label name: use up to 32 letters, digits, dots, underscores and hyphens, and begin with a letter.`
   const value = entries.find(([, each]) => !valuePattern.test(each))?.[1]
   if (value !== undefined)
-    return `"${value}" is no value of a label: use up to 64 letters, digits, dots, underscores and hyphens, and begin with a letter or digit.`
+    return `"${value}" is not a valid label value: use up to 64 letters, digits, dots, underscores and hyphens, and begin with a letter or digit.`
   return entries.length > labelsMax
-    ? `A peer has at most ${labelsMax} labels, and these are ${entries.length}.`
+    ? `A peer has at most ${labelsMax} labels, but this one has ${entries.length}.`
     : undefined
 }

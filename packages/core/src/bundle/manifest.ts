@@ -50,9 +50,9 @@ export type ManifestFile = Manifest['files'][number]
 /** Reads a manifest from untrusted bytes. If `bundle` is given, the manifest must have this id. Never throws. */
 export function parseManifest(bytes: Uint8Array, bundle?: string): Verdict<Manifest> {
   if (bytes.byteLength > manifestBytesMax)
-    return reject('TooLarge', `a manifest of ${bytes.byteLength} bytes, at most ${manifestBytesMax} are read`)
+    return reject('TooLarge', `a manifest of ${bytes.byteLength} bytes, but the limit is ${manifestBytesMax}`)
   if (bundle !== undefined && sha256Hex(bytes) !== bundle)
-    return reject('WrongHash', 'the manifest is not the one that the bundle id names')
+    return reject('WrongHash', 'the manifest does not match the bundle id')
   const json = parseBoundedJson(bytes, { bytesMax: manifestBytesMax, depthMax: 6, itemsMax: 14 * bundleFilesMax })
   if (json.verdict !== 'accept') return json
   const parsed = manifestSchema.safeParse(json.value)

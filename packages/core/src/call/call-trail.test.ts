@@ -14,7 +14,7 @@ describe('the trail of a call', () => {
     )
   })
 
-  it('drops the trail of a caller that leaves no room for the next method', () => {
+  it("drops the caller's trail if it leaves no room for the next method", () => {
     expect(extendTrail('€'.repeat(66), 'Ring.next')).toBe('… → Ring.next')
   })
 

@@ -41,7 +41,7 @@ export interface JsonLimits {
 /** Parses JSON from another peer. Never throws. The size, the depth and the number of items are checked before `JSON.parse` runs. */
 export function parseBoundedJson(bytes: Uint8Array, limits: JsonLimits): Verdict<Json> {
   if (bytes.byteLength > limits.bytesMax) {
-    return reject('TooLarge', `${bytes.byteLength} bytes, at most ${limits.bytesMax} are read`)
+    return reject('TooLarge', `${bytes.byteLength} bytes, but the limit is ${limits.bytesMax}`)
   }
   const shape = scanShape(bytes, limits)
   if (shape !== undefined) return shape

@@ -117,7 +117,7 @@ export function healthWords(upgrade: {
   const end =
     upgrade.back === 'none' ? 'it is reported' : onFailure === 'back' ? 'it goes back' : 'its operator decides'
   const failed = [
-    `its errors exceed those before by ${errorPercent} % of at least ${minCalls} calls`,
+    `its error rate rises by ${errorPercent} % over at least ${minCalls} calls`,
     'it crashes its host twice',
     ...(probe === undefined ? [] : [`it misses ${probe.missesMax} probes (${probe.method}) in a row`]),
     ...(timeoutMs === 0 ? [] : [`it is not committed within ${durationWords(timeoutMs)}`])
@@ -125,10 +125,10 @@ export function healthWords(upgrade: {
   const calls =
     idleCommitMs === 0
       ? ''
-      : ` and ${minCalls} calls that went well, or after ${durationWords(idleCommitMs)} without those`
+      : ` and ${minCalls} successful calls, or after ${durationWords(idleCommitMs)} without enough calls`
   return [
     `committed after ${durationWords(upgrade.stableMs)} without a crash${calls}`,
-    `where ${failed.join(', or ')}, ${end}`,
+    `if ${failed.join(', or ')}, ${end}`,
     ...(waitMs === 0 ? [] : [`the first ${durationWords(waitMs)} do not count`]),
     ...(retry === 0 ? [] : [`retried automatically up to ${retry} times, ${durationWords(retryAfterMs)} later`])
   ].join('; ')

@@ -48,5 +48,5 @@ export function flawOfStarts({ version, supersedes, classes }: Starting): string
   const stray = classes.find(each => !starts.includes(startOf(each, version)))
   return stray === undefined
     ? undefined
-    : `a class upgrade to ${stray.newClass} starts from version ${startOf(stray, version)}, where this version is not reached from`
+    : `a class upgrade to ${stray.newClass} starts from version ${startOf(stray, version)}, which is not a valid starting point for this version`
 }

@@ -48,7 +48,7 @@ export function upgradeWords(
     model === undefined ? `${served} is not served: ${missing}` : `${served} is served ${modelWords[model]}`
   return {
     before: compatible ? same : simulated(future, names.new, 'its callers wait until the peer has upgraded'),
-    after: compatible ? same : simulated(past, names.old, 'its callers are refused by a peer that has upgraded'),
+    after: compatible ? same : simulated(past, names.old, 'a peer that has upgraded refuses its callers'),
     state: `${isCopied ? 'copied during the upgrade, and callers wait as long as that takes' : transformWords[transform]}; ${stateWords(upgrade)}`,
     back: loses === undefined ? backWords[back] + condition : `${backWords[back]} ${loses.replace(/\.\s*$/, '')}`,
     health: healthWords(upgrade)
@@ -70,17 +70,18 @@ export function stateWords({
 }
 
 const modelWords: Readonly<Record<SimulationModel, string>> = {
-  twin: 'by a twin: the class itself on full state of its own, twice the space and the writes while both are served',
+  twin: 'by a twin: the class itself runs with its own full state, which doubles disk space and writes while both versions are served',
   direct:
-    'in the direct model: it receives only calls of its own version, and refuses those whose answers other calls could make wrong',
-  interceptor: 'in the interceptor model: every call of the version that runs goes through it too',
-  shadowed: 'in the shadowed model: every command of the other version runs its shadow in the same step'
+    'in the direct model: the simulation object sees only calls of its own version, and refuses those that it cannot answer reliably',
+  interceptor: 'in the interceptor model: all calls of the running version also pass through the simulation object',
+  shadowed:
+    'in the shadowed model: each command of the other version also updates the state of this version, in the same step'
 }
 
 const transformWords: Readonly<Record<ClassUpgrade['transform'], string>> = {
   mapping: 'built before the upgrade, while the old version serves, so callers do not wait',
   entries: 'built while the old version serves, so callers wait only for the last changes',
-  none: 'taken as it is',
+  none: 'kept unchanged',
   whole: 'built during the upgrade, and callers wait as long as that takes'
 }
 
@@ -92,7 +93,7 @@ const replicatedWords =
 
 const backWords: Readonly<Record<ClassUpgrade['back'], string>> = {
   exact: 'exact: every acknowledged call and answer of both versions is kept',
-  transform: "by the author's reverse transform, and callers wait as long as that takes; LOST by it:",
-  copy: 'to the state of before; calls that the trial acknowledged are LOST',
-  none: 'NONE: once a peer has upgraded it stays'
+  transform: "by the author's reverse transform, and callers wait as long as that takes; this LOSES:",
+  copy: 'to the state before the upgrade; calls acknowledged during the trial are LOST',
+  none: 'NONE: a peer that has upgraded stays on the new version'
 }

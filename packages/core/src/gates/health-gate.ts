@@ -50,7 +50,7 @@ export function healthGate(state: PeerState, version: number, now: Now): GateSta
   }
   const blamed = tooManyFailures(state, version, now, false)
   if (blamed !== undefined) {
-    const reason = `${blamed.reason}: it waits for a version that repairs it, or until \`instar revoke\` excludes peers that are wrong`
+    const reason = `${blamed.reason}: waiting for a version with a fix, or until \`instar revoke\` excludes false reporters`
     return closed('health', '§1', reason, blamed.peers, { kind: 'failures' })
   }
   const remedy = own === undefined ? undefined : remedyForLocalFailures(state, own)

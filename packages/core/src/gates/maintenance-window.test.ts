@@ -27,7 +27,7 @@ describe('a maintenance window', () => {
     expect(isInWindow(berlin, at('2026-07-06T00:00:00Z'))).toBe(true)
   })
 
-  it('leaves out the hour that a clock change skips, and opens twice in the repeated one', () => {
+  it('skips the hour that daylight saving time removes, and opens twice in the hour that it repeats', () => {
     const three = [{ days: weekdays, from: '02:00', to: '03:00', zone: 'Europe/Berlin' }]
     const hoursOpen = (from: string): number => {
       const quarters = Array.from({ length: 48 }, (_, i) => at(from) + i * 900_000)
@@ -43,7 +43,7 @@ describe('a maintenance window', () => {
     expect(isInWindow([{ ...night, from: '12:00', to: '12:00' }], at('2026-01-06T11:00:00Z'))).toBe(true)
   })
 
-  it('opens next at the first minute in which it is open', () => {
+  it('reports the first minute in which it is open as its next opening', () => {
     const time = fc.integer({ min: 0, max: 23 }).map(hour => `${String(hour).padStart(2, '0')}:30`)
     const zone = fc.constantFrom('UTC', 'Asia/Kathmandu', 'America/New_York', 'Pacific/Auckland')
     const window = fc.record({ days: fc.subarray([...weekdays], { minLength: 1 }), from: time, to: time, zone })

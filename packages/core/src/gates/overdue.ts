@@ -51,7 +51,7 @@ export function deadlineOf(state: Readonly<PeerState>, progress: VersionProgress
     return {
       version,
       atMs,
-      then: `nothing changes: the deadline does not replace \`instar upgrade approve ${version}\``,
+      then: `nothing changes: the peer still waits for \`instar upgrade approve ${version}\``,
       needsApproval: true
     }
   return {

@@ -61,7 +61,7 @@ export function policyGate(
 ): GateState {
   const { hold, highestVersion, windows } = effectivePolicy(state)
   if (hold || held)
-    return closed('schedule', '§1', 'an operator of this peer holds it; `instar upgrade resume` lets it go on', [], {
+    return closed('schedule', '§1', 'an operator has put it on hold; `instar upgrade resume` ends the hold', [], {
       kind: 'approval'
     })
   if (highestVersion !== undefined && version > highestVersion) {
@@ -73,7 +73,7 @@ export function policyGate(
   const opensMs = nextOpeningMs(windows, now.wallMs)
   const opens =
     opensMs === undefined
-      ? 'and none ever opens: set other ones with `instar policy set windows`'
+      ? 'none will ever open: set others with `instar policy set windows`'
       : `the next opens at ${new Date(opensMs).toISOString()}`
   return closed('schedule', '§1', `no maintenance window of this peer is open; ${opens}`, [], {
     kind: 'time',
@@ -144,7 +144,7 @@ export function strategyGate(state: PeerState, { schedule }: VersionProgress, no
   if (schedule === undefined) return closed('schedule', 'R15', 'the schedule is being evaluated')
   if (schedule.decision === 'wait') return closed('schedule', 'R15', schedule.reason, schedule.waitsFor, schedule.cause)
   if (schedule.rosterRevision !== state.rosterRevision && now.monoMs >= schedule.keptUntilMonoMs) {
-    return closed('schedule', 'R15', 'the schedule is being evaluated: what it reads has changed')
+    return closed('schedule', 'R15', 'the schedule is being evaluated: its inputs have changed')
   }
   return open
 }

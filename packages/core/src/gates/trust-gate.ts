@@ -13,7 +13,7 @@ export function trustGate(state: PeerState, version: number, now: Now): GateStat
   if (now.wallMs >= state.freshUntilMs) {
     const since =
       state.freshUntilMs === 0
-        ? 'no timestamp vouches for all that is known here'
+        ? 'no timestamp covers all current documents'
         : `the newest timestamp expired at ${new Date(state.freshUntilMs).toISOString()}`
     return closed('trust', 'R19', `the trust metadata are stale: ${since}; instar status says who has to sign`)
   }

@@ -13,7 +13,7 @@ const encoded = records.map(encodeJournalRecord)
 const file = concat(encoded)
 const ends = encoded.map((_, i) => concat(encoded.slice(0, i + 1)).length)
 
-test('computes the published check value of CRC-32C', () => {
+test('computes the standard CRC-32C check value', () => {
   expect(crc32c(fromString('123456789', 'utf8'))).toBe(0xe3069283)
   expect(crc32c(fromString('1234', 'utf8'), fromString('56789', 'utf8'))).toBe(0xe3069283)
 })

@@ -89,11 +89,11 @@ function readRecord(
   if (bytes.length - offset < headerBytes) return 'short'
   const header = bytes.subarray(offset, offset + headerBytes)
   const view = new DataView(header.buffer, header.byteOffset, headerBytes)
-  if (view.getUint32(20) !== crc32c(header.subarray(0, 20))) return 'the checksum of its header does not fit'
+  if (view.getUint32(20) !== crc32c(header.subarray(0, 20))) return 'the checksum of its header does not match'
   const end = offset + headerBytes + view.getUint32(0)
   if (end > bytes.length) return 'short'
   const payload = bytes.subarray(offset + headerBytes, end)
-  if (view.getUint32(4) !== crc32c(payload)) return 'its checksum does not fit'
+  if (view.getUint32(4) !== crc32c(payload)) return 'its checksum does not match'
   const seq = Number(view.getBigUint64(8))
   if (seqBefore !== undefined && seq !== seqBefore + 1) return `it has number ${seq} after ${seqBefore}`
   const typeLength = view.getUint16(18)

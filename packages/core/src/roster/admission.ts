@@ -35,8 +35,8 @@ export function flawOfCertificate(
   certificate: Extract<Admission, { by: 'certificate' }>,
   wallMs: number
 ): string | undefined {
-  if (wallMs < certificate.fromMs) return `its certificate counts only from ${time(certificate.fromMs)}`
-  if (wallMs >= certificate.untilMs) return `its certificate ended at ${time(certificate.untilMs)}`
+  if (wallMs < certificate.fromMs) return `its certificate is not valid before ${time(certificate.fromMs)}`
+  if (wallMs >= certificate.untilMs) return `its certificate expired at ${time(certificate.untilMs)}`
   return isOfClass(log, runs, certificate.class)
     ? undefined
     : `its certificate is for class ${certificate.class}, and it runs ${runs.class}`

@@ -40,7 +40,7 @@ export function exclusionReason({ log, config }: Knowledge, entry: RosterEntry, 
     case 'policy':
       return isReachable(entry, now.monoMs, config.timing.departedAfterMs)
         ? undefined
-        : 'it has been silent for so long that it counts as departed'
+        : 'it has been silent for so long that it is considered gone'
     case 'certificate':
       return flawOfCertificate(log, announcement, admission, now.wallMs)
   }

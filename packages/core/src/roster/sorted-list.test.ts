@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { SortedList } from './sorted-list.js'
 
-it('has the content of a sorted array after every change, while chunks split and vanish', () => {
+it('matches a sorted array after every change, while chunks are split and removed', () => {
   fc.assert(
     fc.property(fc.array(fc.nat(30), { size: 'medium' }), fc.nat(30), (toggled, low) => {
       const list = new SortedList<number>((a, b) => a < b, 3)

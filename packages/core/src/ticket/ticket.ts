@@ -79,10 +79,7 @@ export function parseTicket(text: string): Ticket {
   const bytes = fromBase58(trimmed.slice(prefix.length))
   const body = bytes.subarray(0, -checksumBytes)
   if (bytes.byteLength <= checksumBytes || !equals(checksumOf(body), bytes.subarray(-checksumBytes))) {
-    throw new InstarError(
-      'BadTicket',
-      'The ticket is damaged, its checksum is wrong: copy it again, to its last character.'
-    )
+    throw new InstarError('BadTicket', 'The ticket is damaged (its checksum is wrong): copy the whole ticket again.')
   }
   const json = parseBoundedJson(body, { bytesMax: ticketCharactersMax, depthMax: 3, itemsMax: 64 })
   const parsed = ticketSchema.safeParse(json.verdict === 'accept' ? json.value : undefined)

@@ -87,7 +87,7 @@ describe('the clients of the demo', () => {
     expect(clients[1]?.counts.wrong).toBe(1)
   })
 
-  it('report a single call that was given up', async () => {
+  it('report a single abandoned call', async () => {
     let flawed = false
     const { clients, errors } = await play(
       fakePeer((_, answer) => {
@@ -111,7 +111,7 @@ describe('the comparison of state', () => {
     expect(differences).toEqual(['version 1 contains(1) on blue answered false instead of true'])
   })
 
-  it('waits for an open call for the same element', async () => {
+  it('waits for a pending call on the same element', async () => {
     const set = new PlainSet(1)
     expect(set.tryTake(0)).toBe(true)
     const checking = checkState(set, fakePeer(), 2)

@@ -54,7 +54,7 @@ describe('judge', () => {
     expect(judge(getColor, 'blue', failed('Disallowed'), true).verdict).toBe('wrong')
   })
 
-  it('distinguishes calls that were given up from wrong answers', () => {
+  it('distinguishes abandoned calls from wrong answers', () => {
     expect(judge(getColor, 'blue', failed('DeadlineExceeded'), true).verdict).toBe('givenUp')
     expect(judge(getColor, 'blue', failed('Upgrading'), true).verdict).toBe('givenUp')
     expect(judge(getColor, 'blue', failed('Retired'), true).verdict).toBe('wrong')

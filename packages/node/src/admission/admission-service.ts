@@ -216,7 +216,7 @@ export class AdmissionService {
       await this.#connected.onChange()
     }
     this.#judging = this.#judging.then(judge).catch((thrown: unknown) => {
-      this.#init.log.error({ err: thrown }, 'not every peer could be judged by the new admission document')
+      this.#init.log.error({ err: thrown }, 'could not check every peer against the new admission document')
     })
   }
 

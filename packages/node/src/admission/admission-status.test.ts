@@ -85,20 +85,20 @@ test('a peer that is not admitted shows the command that admits it', () => {
   expect(remedy({ excluded: [{ peer: self, upToEpoch: 3 }] })).toContain('until it starts again')
 })
 
-test('warns when the certificate lacks a group of the configuration', () => {
+test('warns when the certificate lacks a group that the configuration lists', () => {
   const problems = admissionProblems(status(certificate(80, { groups: ['south'] })), stateWith({}, ['north']), now)
   expect(problems.join()).toMatch(/groups north, but its certificate does not.* --group south --group north/)
 })
 
-test('a new peer gets no admission warning before its first complete exchange', () => {
+test('a new peer gets no admission warning before its first complete sync', () => {
   const known = stateWith({})
   const newcomer = { ...known, config: { ...known.config, alone: false } }
-  const unknown = status(certificate(80), { admitted: false, reason: 'it shows no certificate' })
+  const unknown = status(certificate(80), { admitted: false, reason: 'it has presented no certificate' })
   expect(admissionProblems(unknown, newcomer, now)).toEqual([])
   expect(admissionProblems(unknown, { ...newcomer, synced: true }, now)).toHaveLength(1)
 })
 
-test('a certificate that is not valid yet points the operator to the clock', () => {
+test('the warning for a certificate that is not valid yet tells the operator to check the clock', () => {
   const early = status(certificate(91), { admitted: false })
   expect(admissionProblems(early, stateWith({}), now)).toEqual([expect.stringContaining('check the clocks')])
 })

@@ -32,7 +32,7 @@ export function admissionStatus(
   const { policy, revoked, excluded, groups } = admissionOf(trusted)
   const own = admission.own()
   const reason = isNewcomer(state)
-    ? 'it has not learned yet which peers count in this network'
+    ? 'it does not know yet which peers this network admits'
     : reasonOf(admission.ownAdmission(), state, wallMs)
   return {
     policy,
@@ -95,7 +95,7 @@ export function admissionProblems(status: AdmissionStatus, state: Readonly<PeerS
     missing.length === 0
       ? []
       : [
-          `This peer is configured for the groups ${missing.join(', ')}, but its certificate does not name them. It does not count there until ${admitCommand(status, state)}.`
+          `This peer is configured for the groups ${missing.join(', ')}, but its certificate does not name them. It is not a member of them until ${admitCommand(status, state)}.`
         ]
   return [...renewal(status, state, now), ...groups]
 }

@@ -42,10 +42,10 @@ export class PeerJudge {
     const exclusion = excluded.get(peer)
     if (exclusion !== undefined && epoch <= (exclusion.upToEpoch ?? Infinity)) return excludedBy(exclusion)
     if (policy === 'open') return openAdmission
-    if (text === undefined) return notAdmitted('NotAdmitted', 'it shows no certificate')
+    if (text === undefined) return notAdmitted('NotAdmitted', 'it has presented no certificate')
     const verdict = this.#verify(state, text)
     if (verdict.verdict !== 'accept')
-      return notAdmitted(verdict.code, `its certificate does not count: ${verdict.detail}`)
+      return notAdmitted(verdict.code, `its certificate is not valid: ${verdict.detail}`)
     const certificate = verdict.value
     if (certificate.peer !== peer) return notAdmitted('NotAdmitted', 'its certificate is for another peer')
     if (isRevoked(state, certificate)) return notAdmitted('CertificateRevoked', 'its certificate was revoked')
@@ -75,7 +75,7 @@ export class PeerJudge {
 function excludedBy({ upToEpoch }: Exclusion): Admission {
   return upToEpoch === undefined
     ? notAdmitted('PeerRevoked', 'it was revoked')
-    : notAdmitted('PeerGone', 'it was declared gone, and counts again after its next start')
+    : notAdmitted('PeerGone', 'it was declared gone, and is ignored until it restarts')
 }
 
 function notAdmitted(code: string, reason: string): Admission {

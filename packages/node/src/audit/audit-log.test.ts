@@ -67,7 +67,7 @@ test('detects a change of any byte and names its line', async () => {
   }
 })
 
-test('detects every removed, repeated or moved line, and every cut', async () => {
+test('detects every removed, repeated or moved line, and every truncation', async () => {
   await write(6)
   const path = await pathOf(0)
   const lines = (await readFile(path, 'utf8')).split('\n').slice(0, -1)
@@ -153,7 +153,7 @@ test.each([
   await again.close()
 })
 
-test('finds the newest trusted set even after a damaged line', async () => {
+test('finds the newest set of trusted documents even after a damaged line', async () => {
   await write(4)
   const path = await pathOf(0)
   await writeFile(path, (await readFile(path, 'utf8')).replace('"set":2', '"set":9'))
@@ -188,7 +188,7 @@ test('docs/protocol/formats.md lists exactly the events of the log', async () =>
   expect(named.sort()).toEqual([...auditEvents].sort())
 })
 
-test('checks the log of a running peer only with the newest line that the peer reports', async () => {
+test('verifies the log of a running peer only if the peer reports its newest line', async () => {
   const root = join(directory, 'peer')
   const peer = await openDataDirectory(root)
   await expect(checkAudit(root)).rejects.toMatchObject({ code: 'DataDirectoryInUse' })

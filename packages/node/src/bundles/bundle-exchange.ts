@@ -188,7 +188,7 @@ function whyIncomplete(known: number, reached: number, liars: number): string {
   const lied = liars === 0 ? '' : `; ${liars} sent bytes that do not belong to it`
   if (known === 0) return `no peer is known that may have the bundle${lied}`
   if (reached === 0) return `none of the ${known} peers that may have the bundle can be reached${lied}`
-  return `none of the ${reached} peers that were asked gave all of the bundle${lied}`
+  return `none of the ${reached} peers that were asked sent the complete bundle${lied}`
 }
 
 /** Continues a download that was interrupted when the peer stopped. */
@@ -207,7 +207,7 @@ async function firstManifest(fetch: Fetch, providers: readonly Provider[]): Prom
     const bytes = await provider.manifest(fetch.bundle)
     if (bytes === undefined) throw new Error('not there')
     if (sha256(bytes) === fetch.bundle) return bytes
-    dropLiar(fetch, provider, 'its manifest is not the one that the bundle id names')
+    dropLiar(fetch, provider, 'its manifest does not match the bundle id')
     throw new Error('wrong manifest')
   })
   const first = await Promise.any(answers).catch(() => undefined)

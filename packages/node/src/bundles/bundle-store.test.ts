@@ -110,7 +110,7 @@ describe('the store of bundles', () => {
   })
 
   it.each(['../out.mjs', '/etc/passwd', 'a/../../b', 'a\\b', '.', 'a/./b', ''])(
-    'takes no manifest with the path %j',
+    'refuses a manifest with the path %j',
     async path => {
       const evil = bundleOf({ [path]: Buffer.from('x') })
       await expect(store.openPartial(evil.bytes)).rejects.toMatchObject({ code: 'BundleInvalid' })

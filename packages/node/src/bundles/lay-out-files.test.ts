@@ -36,7 +36,7 @@ describe('the files of a program', () => {
     expect((await stat(join(folder, '@lib/__init__.py'))).mode & 0o777).toBe(0o600)
   })
 
-  it('are copied from another version, which later changes to the copy do not affect', async () => {
+  it('are copied from another version, and changing the copy does not affect that version', async () => {
     expect([...(await store.openPartial(second[0])).missingByFile.keys()]).toEqual(['serve'])
     await writeFile(join(await store.programFolder(await store.put(...second)), 'moved'), 'changed')
     expect(await store.programFolder(id)).toBe(folder)

@@ -55,7 +55,7 @@ async function put(text: string): Promise<string> {
   return bundles.put(manifest, new Map([['index.js', bytes]]))
 }
 
-test('removes a bundle that was unneeded for a day, counted across restarts, and starts again if it is needed meanwhile', async () => {
+test('removes a bundle that was unneeded for a day, across restarts, and resets that time if the bundle is needed again', async () => {
   const [old, current] = [await put('old'), await put('current')]
   const keep = { bundles: [current], states: 'all', isAsked: false } as const
   const first = await cleaner().clean(keep)
@@ -74,7 +74,7 @@ test('removes a bundle that was unneeded for a day, counted across restarts, and
   expect(await put('old')).toBe(old)
 })
 
-test('keeps all bundles if the core says so, and a bundle that is requested during the cleaning', async () => {
+test('keeps all bundles if the core says so, and keeps a bundle that is requested during the cleanup', async () => {
   const old = await put('old')
   await cleaner().clean({ bundles: [], states: 'all', isAsked: false })
   nowMs += dayMs
@@ -103,7 +103,7 @@ test('reports an old state that its host did not remove', async () => {
   holdsOn = true
   const { removed, failed } = await cleaner().clean({ bundles: 'all', states: [], isAsked: false })
   expect(removed).toEqual([])
-  expect(failed).toMatchObject([{ kind: 'state', cause: 'its host did not remove it' }])
+  expect(failed).toMatchObject([{ kind: 'state', cause: 'the host process did not remove it' }])
 })
 
 test('removes old temporary files, but no new ones', async () => {
@@ -129,7 +129,7 @@ test('keeps the files of a rehearsal that runs for days, and removes those of a 
   expect(await readdir(scratch.directory)).toEqual([])
 })
 
-test('removes unneeded things at once when an operator asks, except those of the last hour', async () => {
+test('removes unneeded data at once when an operator asks, except data from the last hour', async () => {
   const [old, young] = [await put('old'), await put('young')]
   const before = new Date(Date.now() - 2 * 3_600_000)
   const folder = bundles.folderOf(old)

@@ -166,7 +166,7 @@ export class Cleaner {
     const { bundles, paths, log } = this.#init
     try {
       if (kind === 'bundle') {
-        if (this.#neededAgain.has(name)) return 'it was requested meanwhile'
+        if (this.#neededAgain.has(name)) return 'it is needed again'
         await bundles.remove(name)
       }
       if (kind === 'file') await rm(join(paths.root, name), { recursive: true, force: true })
@@ -185,7 +185,8 @@ export class Cleaner {
     const states = await this.#init.host.keepStates(toKeep)
     if (states !== undefined) this.#init.onStates(states)
     const left = new Set<number | undefined>(states?.map(each => each.generation))
-    return ({ generation }) => (states === undefined || left.has(generation) ? 'its host did not remove it' : undefined)
+    return ({ generation }) =>
+      states === undefined || left.has(generation) ? 'the host process did not remove it' : undefined
   }
 
   async #cleanNow(keep: Keep): Promise<Cleaning> {
@@ -202,10 +203,7 @@ export class Cleaner {
     }
     if (removed.length > 0) {
       const bytes = removed.reduce((sum, each) => sum + each.bytes, 0)
-      this.#init.log.info(
-        { bytes, removed: removed.map(each => `${each.kind} ${each.name}`) },
-        'removed what is not needed any more'
-      )
+      this.#init.log.info({ bytes, removed: removed.map(each => `${each.kind} ${each.name}`) }, 'removed unused data')
     }
     return { removed, later: found.later, failed }
   }

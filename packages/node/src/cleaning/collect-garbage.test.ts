@@ -78,7 +78,7 @@ test('a dry run removes nothing, and reports what would be removed and what is k
   })
 })
 
-test('starts a cleaning through the core and answers with its result', async () => {
+test('starts a cleanup through the core and returns its result', async () => {
   const asked = collection().collect({ dryRun: false }, here)
   expect(facts).toEqual([{ fact: 'clean' }])
   const failed = { kind: 'state', name: 'version 1', bytes: 7, cause: 'no' } as const
@@ -97,6 +97,6 @@ test('refuses while the host is being switched, and stops waiting when the reque
   await expect(asked).rejects.toMatchObject({ code: 'Stopped' })
   Object.assign(state.host, { switching: {} })
   await expect(collection().collect({ dryRun: true }, here)).rejects.toMatchObject({
-    ...{ code: 'BadInput', message: expect.stringContaining('its host is being switched') as unknown }
+    ...{ code: 'BadInput', message: expect.stringContaining('its host process is being replaced') as unknown }
   })
 })

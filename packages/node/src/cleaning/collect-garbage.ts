@@ -42,7 +42,7 @@ export class GarbageCollection {
     const { state, wallMs, monoMs, cleaner, input } = this.#init
     const obstacle = whyNotCleaned(state())
     if (obstacle !== undefined)
-      throw new InstarError('BadInput', `Nothing can be cleaned now: ${obstacle}. Try again when that has ended.`)
+      throw new InstarError('BadInput', `Cleanup is not possible now: ${obstacle}. Try again when that has ended.`)
     const stays = whatStays(state(), { wallMs: wallMs(), monoMs: monoMs() })
     const { bundles } = stays.bundles
     const keep = { bundles: bundles === 'all' ? bundles : [...bundles], states: stays.states, isAsked: true }
@@ -56,7 +56,7 @@ export class GarbageCollection {
 async function unlessAborted<T>(result: Promise<T>, signal: AbortSignal): Promise<T> {
   const cancelled = Promise.withResolvers<never>()
   const cancel = (): void =>
-    cancelled.reject(new InstarError('Stopped', 'The request was cancelled; the cleaning itself continues.'))
+    cancelled.reject(new InstarError('Stopped', 'The request was cancelled; the cleanup itself continues.'))
   signal.addEventListener('abort', cancel, { once: true })
   if (signal.aborted) cancel()
   try {
@@ -102,9 +102,9 @@ function toLater(
 }
 
 function whyUnneeded(state: Readonly<PeerState>, { kind, name }: Found): string {
-  if (kind === 'file') return 'a process left it and has ended'
+  if (kind === 'file') return 'it is left over from a process that has ended'
   if (kind === 'state')
-    return `the policy keeps old states for ${durationWords(effectivePolicy(state).oldStates.keepMs)}, as many as fit`
+    return `the policy keeps old states for ${durationWords(effectivePolicy(state).oldStates.keepMs)}, up to its size limit`
   const named = [...state.log, ...state.trusted].flatMap(({ version, descriptor }) =>
     descriptor.classes
       .filter(each => bundlesOfUpgrade(each).includes(name))

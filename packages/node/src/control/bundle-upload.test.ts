@@ -32,7 +32,7 @@ async function* inParts(bytes: Uint8Array, partBytes: number): AsyncGenerator<Ui
 }
 
 describe('uploading a bundle', () => {
-  it('writes whole chunks even if files arrive in other parts, and completes the bundle', async () => {
+  it('writes whole chunks even if files arrive in pieces of other sizes, and completes the bundle', async () => {
     const store = await emptyStore()
     const upload = new BundleUpload(store)
     expect(await upload.bundle(id)).toEqual({ id, complete: false, missing: [] })

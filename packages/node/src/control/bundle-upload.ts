@@ -92,5 +92,5 @@ async function* toChunks(bytes: AsyncIterable<Uint8Array>, file: ManifestFile): 
 }
 
 function wrongFile(file: ManifestFile, flaw: string): InstarError {
-  return new InstarError('BundleInvalid', `The file ${file.path} is not the one that the manifest names: ${flaw}.`)
+  return new InstarError('BundleInvalid', `The file ${file.path} does not match the manifest: ${flaw}.`)
 }

@@ -166,7 +166,7 @@ describe('a caller', () => {
   })
 })
 
-it('the answer to `stop` ends when the peer has ended, and not already when the server stops', async () => {
+it('the response to `stop` stays open until the peer has ended, even after the server stops', async () => {
   const { socketPath, authorization } = await readControlAccess(directory)
   const response = await open({ socketPath, method: 'POST', path: '/v1/stop', headers: { authorization } })
   const answer = text(response)
@@ -333,14 +333,14 @@ describe('the socket', () => {
     expect(await findControlSocket(deep)).toBe(join(deep, 'control.sock'))
   })
 
-  it('replaces one that a killed peer has left', async () => {
+  it('replaces a socket that a killed peer has left behind', async () => {
     const other = serverIn(directory)
     await other.start()
     expect((await send('GET', '/v1/ticket')).status).toBe(200)
     await other.stop()
   })
 
-  it('causes the error SocketInUse if a folder has its name', async () => {
+  it('causes the error SocketInUse if a folder exists at its path', async () => {
     const blocked = join(directory, 'blocked')
     await mkdir(join(blocked, 'control.sock', 'x'), { recursive: true })
     await writeFile(join(blocked, 'control.sock', 'file'), '')

@@ -38,7 +38,9 @@ test('a caller gets an error while the journal cannot be written, and the entry 
   engine.input({ fact: 'policy', set: { hold: true }, unset: [] })
   await expect(engine.kept()).rejects.toMatchObject({
     code: 'DiskFull',
-    message: expect.stringMatching(/^The request is known, but a restart would lose it.* The disk is full\.$/) as string
+    message: expect.stringMatching(
+      /^The peer has accepted the request, but a restart would lose it.* The disk is full\.$/
+    ) as string
   })
   expect(engine.problem()).toMatch(/^the journal cannot be written/)
   full = false

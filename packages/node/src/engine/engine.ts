@@ -162,7 +162,7 @@ export class Engine {
         break
       } catch (thrown) {
         if (this.#stopped) return
-        this.#problem = `the journal cannot be written, so nothing new begins here: ${messageOf(thrown)}`
+        this.#problem = `the journal cannot be written, so this peer starts no upgrade step: ${messageOf(thrown)}`
         this.#init.log.error({ err: thrown }, this.#problem)
         const { reject } = this.#failing
         this.#failing = nextFailure()
@@ -190,7 +190,7 @@ function notStored(thrown: unknown): InstarError {
   const code = thrown instanceof InstarError ? thrown.code : 'DataDirectoryDamaged'
   return new InstarError(
     code,
-    `The request is known, but a restart would lose it, because the journal cannot be written. ${messageOf(thrown)}`,
+    `The peer has accepted the request, but a restart would lose it, because the journal cannot be written. ${messageOf(thrown)}`,
     { cause: thrown }
   )
 }

@@ -47,7 +47,7 @@ test('kills the hosts at a stage of a switch, if there are any', () => {
   expect(deaths, 'once').toEqual(['hosts'])
 })
 
-test('delays all facts during a phase until a version or an order becomes trusted, which comes first', () => {
+test('delays all inputs during a phase until a version or an order becomes trusted, and delivers that input first', () => {
   const printed: string[] = []
   const faults = parseFaults('hold:draining@2', { kill: () => false, print: line => printed.push(line) })!
   const halt = { fact: 'halt', version: 2, unload: false, reason: '' } as const
@@ -63,7 +63,7 @@ test('delays all facts during a phase until a version or an order becomes truste
   expect(printed).toEqual(['hold:draining@2 takes effect'])
 })
 
-test('accepts a fault of the host together with one of the peer', () => {
+test('accepts a host fault together with a peer fault', () => {
   const faults = parseFaults('kill:after:running,kill-host:after:command:12')
   expect(faults?.hostDiesAfterCommand).toBe(12)
   expect(parseFaults('kill:after:running')?.hostDiesAfterCommand).toBeUndefined()

@@ -19,7 +19,7 @@ export async function askProbe(
   { version, className, revision, method, args, timeoutMs }: Probe,
   stopping: AbortSignal
 ): Promise<ProbeOutcome> {
-  if (!host.serving) return failed(new CallError('Upgrading', { message: 'no host takes calls now' }))
+  if (!host.serving) return failed(new CallError('Upgrading', { message: 'no host process accepts calls now' }))
   // The arguments are a valid JSON array, because they were checked when the descriptor was validated.
   const body = encodeValue(JSON.parse(args) as Json[])
   const late = AbortSignal.timeout(timeoutMs)

@@ -9,7 +9,7 @@ function call(window: CallWindow, caller: string, calls: number, errors = 0): vo
   account.errors += errors
 }
 
-describe('a window over calls', () => {
+describe('a sliding window of calls', () => {
   it('returns calls and errors of each caller', () => {
     const window = new CallWindow(() => 0)
     call(window, 'a', 10, 5)
@@ -30,7 +30,7 @@ describe('a window over calls', () => {
     expect(window.figures()).toMatchObject({ callers: 0, shares: 0 })
   })
 
-  it('counts a caller of both halves once, and drops old calls', () => {
+  it('counts a caller once even if it appears in both halves of the window, and drops old calls', () => {
     let now = 0
     const window = new CallWindow(() => now)
     call(window, 'a', 2000, 1000)
@@ -55,7 +55,7 @@ describe('a window over calls', () => {
     expect(window.figures().calls).toBe(999)
   })
 
-  it('keeps the sums correct with more callers than it counts separately', () => {
+  it('keeps the totals correct with more callers than it tracks individually', () => {
     const window = new CallWindow(() => 0)
     for (let i = 0; i < 10_000; i++) call(window, `caller ${i}`, 4, i % 2)
     const { failing, ...sums } = window.figures()

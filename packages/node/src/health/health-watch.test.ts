@@ -111,7 +111,7 @@ function call(change: Partial<HostCallHeader> = {}, code?: CallErrorCode): void 
 }
 
 describe('watching the health of a trial', () => {
-  it('reports the figures of the old version, and then those of the new one', () => {
+  it('reports the call statistics of the old version, and then those of the new one', () => {
     for (let i = 0; i < 9; i++) call()
     call({}, 'OutOfContract')
     runs(2, { round: 0 })
@@ -160,7 +160,7 @@ describe('watching the health of a trial', () => {
     expect(reports.at(-1)).toMatchObject({ figures: { calls: 0, errors: 0 } })
   })
 
-  it('starts from zero in each round, and keeps the figures of the old version until a restart', () => {
+  it("starts from zero in each trial round, and keeps the old version's statistics until a restart", () => {
     call()
     runs(2, { round: 0 })
     call({}, 'OutOfContract')
@@ -178,7 +178,7 @@ describe('watching the health of a trial', () => {
     expect(reports.at(-1)).not.toHaveProperty('before')
   })
 
-  it('counts only after the waiting time of the policy', () => {
+  it("starts counting only after the policy's waiting time", () => {
     runs(3, { round: 0 })
     call({}, 'OutOfContract')
     vi.advanceTimersByTime(5000)

@@ -165,7 +165,7 @@ describe('the call gate', () => {
     for (const each of calls) expect(await each.settled).toMatchObject({ detail: { executed: 'unknown' } })
   })
 
-  it('does not send a call to a third host after two have ended', async () => {
+  it('does not send a call to a third host after two have crashed', async () => {
     gate.hold()
     const deadly = call('deadly', { session, seq: 1, doneBelow: 1 })
     for (let i = 0; i < 2; i++) {
@@ -177,7 +177,7 @@ describe('the call gate', () => {
     expect(await deadly.settled).toMatchObject({ code: 'Upgrading', detail: { executed: 'unknown' } })
   })
 
-  it('fails the calls that ended a host, and sends its other calls to the next host', async () => {
+  it('fails the calls that crashed a host, and sends its other calls to the next host', async () => {
     const old = fakeHost()
     gate.open(old)
     const guilty = [call('spin', { session, seq: 1, doneBelow: 1 }), call('spin')]
@@ -189,7 +189,7 @@ describe('the call gate', () => {
     for (const each of guilty)
       expect(await each.settled).toMatchObject({
         code: 'OutOfContract',
-        message: 'Counter.spin brought its host down: it stood still',
+        message: 'Counter.spin crashed its host process: it stood still',
         detail: { executed: 'unknown' }
       })
     const next = fakeHost()

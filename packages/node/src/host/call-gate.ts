@@ -169,7 +169,7 @@ export class CallGate {
     else
       waiting.reject(
         new CallError('DeadlineExceeded', {
-          message: `${header.className}.${header.method} was held while its ${why === 'deadline' ? 'deadline passed' : 'caller went away'}`,
+          message: `${header.className}.${header.method} was held while its ${why === 'deadline' ? 'deadline passed' : 'caller disconnected'}`,
           executed
         })
       )
@@ -193,7 +193,7 @@ export class CallGate {
       this.#holdOrRefuse(call)
     } else {
       this.#count.refused++
-      call.reject(this.#upgrading(call, 'no host serves at this peer at the moment'))
+      call.reject(this.#upgrading(call, 'no host process is serving calls at this peer'))
     }
   }
 
@@ -259,7 +259,7 @@ export class CallGate {
       return
     }
     const { className, method } = call.header
-    const message = `${className}.${method} brought its host down: ${ending.cause}`
+    const message = `${className}.${method} crashed its host process: ${ending.cause}`
     call.reject(new CallError('OutOfContract', { message, executed: 'unknown' }))
   }
 

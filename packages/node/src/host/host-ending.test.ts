@@ -42,7 +42,7 @@ const stalled: ProcessExit = {
 const endedFor = (call: ServedCall | null): ProcessExit => ({ ...exited, watch: { type: 'ending', frames: [], call } })
 const served = (revision: number, hops = 0): ServedCall => ({ caller: 'me', revision, method: 'add', hops })
 
-describe('a process that exited and reported for which call its code ran', () => {
+describe('a process that exited and reported which call it was running', () => {
   const others = [...running(1, 'other'), ...running(2, 'another')]
   const both = [facade(1, 'object'), facade(2, 'future')]
 
@@ -61,14 +61,14 @@ describe('a process that exited and reported for which call its code ran', () =>
     expect(judge(endedFor(served(1, 2)), planOf(1), [facade(1, 'object')], []).by).toMatchObject({ isPassedOn: true })
   })
 
-  it('blames a newer simulation object with a shadow, and bans no call of the older version (P2)', () => {
+  it('blames a newer simulation object that has a shadow, and bans no call of the older version (P2)', () => {
     const plan = planOf(1, { future: [{ ...simulation(2), model: 'shadowed' }] })
     const ending = judge(endedFor(served(1)), plan, both, [...running(1), ...others])
     expect(ending).toMatchObject({ blame: { revision: 2, role: 'future' }, by: { revision: 1 }, refused: undefined })
     expect(isGuilty(ending, running(1)[0]!)).toBe(false)
   })
 
-  it('names no caller if the code ran for no call or for a probe of the peer', () => {
+  it('names no caller if the code ran outside any call or for a health probe', () => {
     const ownEnding = judge(endedFor(null), planOf(1), both, others)
     expect(ownEnding).toMatchObject({ kind: 'crashed', blame: undefined, by: undefined, refused: undefined })
     expect(ownEnding.cause).toBe('it exited with code 9')
@@ -77,7 +77,7 @@ describe('a process that exited and reported for which call its code ran', () =>
   })
 })
 
-it('names no cause if memory is full while the process works for no call, because earlier calls may have filled it', () => {
+it('names no cause if memory runs out outside any call, because earlier calls may have filled it', () => {
   const snapshots: StackSnapshot[] = [
     { frames: [], call: null },
     { frames: [{ function: 'processTimers', of: 'process' }] }
@@ -93,7 +93,7 @@ it('names no cause if memory is full while the process works for no call, becaus
 describe('a process that exited without a report', () => {
   const before = [facade(1, 'object'), facade(2, 'future')]
 
-  it('was ended by its only running call', () => {
+  it('is blamed on its only running call', () => {
     expect(judge(exited, planOf(1), [facade(1, 'object')], running(1))).toMatchObject({
       blame: { revision: 1 },
       by: { caller: 'me' }
@@ -108,7 +108,7 @@ describe('a process that exited without a report', () => {
     expect(isGuilty(ending, running(1)[0]!)).toBe(false)
   })
 
-  it('has an unknown cause if a call was running beside a probe of the peer', () => {
+  it('has an unknown cause if a call was running during a health probe', () => {
     const probe = { ...running(2, 'self')[0]!, isProbe: true as const }
     expect(judge(exited, planOf(1), before, [probe]).by).toBeUndefined()
     expect(judge(exited, planOf(1), before, [probe, ...running(2)])).toMatchObject({
@@ -117,21 +117,21 @@ describe('a process that exited without a report', () => {
     })
   })
 
-  it('was ended by the caller of all running calls, but none of them is banned', () => {
+  it('is blamed on the caller of all running calls, but none of the calls is banned', () => {
     expect(judge(exited, planOf(1), before, [...running(1), ...running(2)])).toMatchObject({
       by: { caller: 'me', revision: 1 },
       refused: undefined
     })
   })
 
-  it('was ended by the call of an earlier memory report only if it ran out of memory', () => {
+  it('is blamed on the call in an earlier memory report only if it ran out of memory', () => {
     const seen: ProcessExit = { ...exited, watch: { type: 'seen', frames: [], call: served(1) } }
     expect(judge(seen, planOf(1), before, running(1, 'other')).by).toMatchObject({ caller: 'other' })
     const full = { ...seen, lastStderr: 'FATAL ERROR: Reached heap limit' }
     expect(judge(full, planOf(1), before, running(1, 'other')).by).toMatchObject({ caller: 'me' })
   })
 
-  it('was ended by no call if none was running', () => {
+  it('is blamed on no call if none was running', () => {
     expect(judge(exited, planOf(1), before, [])).toMatchObject({ kind: 'crashed', by: undefined })
   })
 

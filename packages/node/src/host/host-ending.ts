@@ -237,9 +237,9 @@ function sentenceOf(exit: ProcessExit, plan: HostPlan, ran: readonly Running[]):
 
 function whatHappened(exit: ProcessExit, { limits }: HostPlan): string {
   const { watch, code, signal } = exit
-  if (watch?.type === 'stalled') return `its event loop stood still for ${watch.silentMs} ms, so it was killed`
+  if (watch?.type === 'stalled') return `its event loop was blocked for ${watch.silentMs} ms, so it was killed`
   if (watch?.type === 'memory')
-    return `it used ${watch.usedMiB} MiB of memory, more than the ${watch.limitMiB} MiB that it may, so it was killed`
+    return `it used ${watch.usedMiB} MiB of memory, more than its limit of ${watch.limitMiB} MiB, so it was killed`
   if (isHeapFull(exit)) return `it ran out of memory (a heap of ${limits.heapMiB} MiB)`
   const how = signal === null ? `it exited with code ${code ?? 'unknown'}` : `it was ended by ${signal}`
   const output = exit.reported ?? exit.lastStderr.trim().split('\n').at(-1) ?? ''

@@ -176,7 +176,8 @@ export class HostManager implements HostPort {
    * @throws InstarError Stopped, DiskFull, StateDamaged, HostFailed
    */
   async copyState(to: string, options: CopyOptions): Promise<CopiedState> {
-    if (this.#serving === undefined) throw new InstarError('Stopped', 'No host serves whose state could be copied.')
+    if (this.#serving === undefined)
+      throw new InstarError('Stopped', 'The state cannot be copied, because no host process is running.')
     return this.#serving.host.copyState(to, options)
   }
 
@@ -372,7 +373,7 @@ export class HostManager implements HostPort {
       this.#serving = undefined
       this.#init.log.warn(
         { plan: host.plan.plan, code: exit.code, signal: exit.signal, cause: ending.cause },
-        'the host ended by itself'
+        'the host process ended unexpectedly'
       )
       this.#init.onExit({ ...exit, plan: host.plan, ending })
     })

@@ -297,7 +297,9 @@ export class HostProcess {
    * the transform's operations. The peer kills a process that is still running after `timeoutMs`.
    */
   dieRehearsing(share: number, timeoutMs: number, signal: AbortSignal): Promise<void> {
-    return this.#endBy(this.#control.ask('dieRehearsing', share, { task: 'die in the transform', timeoutMs, signal }))
+    return this.#endBy(
+      this.#control.ask('dieRehearsing', share, { task: 'simulate a crash in the transform', timeoutMs, signal })
+    )
   }
 
   /** Refuses new calls and waits for the running ones. @throws InstarError DrainTimeout if the host does not answer */

@@ -38,7 +38,7 @@ describe.runIf(existsSync('/proc/self/stat'))('a host process that outlives its 
   it.each([
     ['was started at another time', { startTicks: '1' }],
     ['is of another boot', { boot: 'd0a7ab1e-0000-4000-8000-000000000000' }]
-  ])('is another process where it %s, and is left alone', async (_, other) => {
+  ])('is not confused with a process that %s, which keeps running', async (_, other) => {
     new HostRecord(directory, log).started(child.pid!)
     const path = join(directory, String(child.pid))
     await writeFile(path, JSON.stringify({ ...(JSON.parse(await readFile(path, 'utf8')) as object), ...other }))
@@ -52,7 +52,7 @@ describe.runIf(existsSync('/proc/self/stat'))('a host process that outlives its 
     expect(child.exitCode ?? child.signalCode).toBeNull()
   })
 
-  it('has no record any more if the peer has seen it end; other files are ignored', async () => {
+  it('is removed from the records once the peer has seen it exit; other files are ignored', async () => {
     const record = new HostRecord(directory, log)
     record.started(child.pid!)
     record.ended(child.pid!)

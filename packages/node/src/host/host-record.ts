@@ -73,7 +73,7 @@ export async function endOrphans(
     const pid = /^[1-9]\d*$/.test(name) ? Number(name) : undefined
     const recorded = await readFile(path, 'utf8')
     if (pid !== undefined && isSame(pid, recorded) && isHost(commandLineOf(pid))) {
-      log.warn({ pid }, 'a host process of an earlier start is still there, and is ended')
+      log.warn({ pid }, 'stopping a host process that is left over from an earlier start')
       await end(pid, recorded)
       ended.push(pid)
     }

@@ -157,7 +157,7 @@ function load(count: number): { stop(): Promise<{ added: number; errors: unknown
 }
 
 describe('switching hosts', () => {
-  it('serves the façades of the plan, and reports each stage once', async () => {
+  it('serves the versions in the plan, and reports each stage once', async () => {
     const stages: SwitchStage[] = []
     const result = await manager.switchHost(planOf('one'), { onStage: stage => stages.push(stage) })
     expect(result).toMatchObject({
@@ -359,7 +359,7 @@ describe('a host that ends unexpectedly', () => {
 })
 
 describe('calls by the object', () => {
-  it('carry the version of the façade that makes them', async () => {
+  it('carry the version of the object or simulation object that makes them', async () => {
     const asked: unknown[] = []
     manager = managerOf({
       outgoing: async ({ peer, className, version, method }) => {
@@ -374,7 +374,7 @@ describe('calls by the object', () => {
 })
 
 describe('held calls', () => {
-  it('are refused with a time to retry if there are too many', async () => {
+  it('are refused with a retry delay if there are too many', async () => {
     manager = managerOf({ queue: { callsMax: 2 } })
     const switching = manager.switchHost(planOf('one'))
     const answers = await Promise.allSettled([call('get'), call('get'), call('get')])
@@ -413,7 +413,7 @@ describe('clients whose calls are refused because too many are held', () => {
 
 describe('the end of the peer', () => {
   it.each(['get', 'spin'])(
-    'ends its host when it is killed (while the host does %s), and the next one opens the state',
+    'ends its host when the peer is killed (while the host does %s), and the next host opens the state',
     async method => {
       const peer = fork(await peerScript(method), { stdio: ['ignore', 'ignore', 'inherit', 'ipc'] })
       const hostPid = await new Promise<number>((resolve, reject) => {

@@ -21,8 +21,8 @@ function create() {
   }
 }
 
-describe('a call that ended the host process', () => {
-  it('counts a caller and its timers as one caller, and never bans the timers of a vouched caller for others', () => {
+describe('a call that crashed the host process', () => {
+  it("counts a caller and its timers as one caller, and never bans a vouched caller's timers because of other callers", () => {
     const { add, refuse } = create()
     for (const caller of ['a', 'timer of a', 'timer of b']) add(caller)
     expect([refuse('timer of a')?.code, refuse('timer of c')]).toEqual(['MethodBanned', undefined])
@@ -50,7 +50,7 @@ describe('a call that ended the host process', () => {
     }
   })
 
-  it('bans the method for all callers without a certificate after three callers have done it', () => {
+  it('bans the method for all callers without a certificate after three callers have crashed the host', () => {
     const { add, pass, refuse } = create()
     add('a')
     add('b')
@@ -97,7 +97,7 @@ describe('a call that ended the host process', () => {
     expect(refuse('any caller')?.code).toBe('Busy')
   })
 
-  it('causes no ban any more after other code was started', () => {
+  it('no longer causes a ban after different code was started', () => {
     const { add, clear, refuse } = create()
     for (const caller of ['a', 'b', 'c']) add(caller)
     clear()

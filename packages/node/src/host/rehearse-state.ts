@@ -92,7 +92,7 @@ export async function rehearseState(init: StateRehearsalInit): Promise<StateRehe
       await init.scratch
         .remove(scratch)
         .catch((thrown: unknown) =>
-          init.log.warn({ err: thrown }, 'could not delete the files of a rehearsal; the next cleaning does it')
+          init.log.warn({ err: thrown }, 'could not delete the files of a rehearsal; the next cleanup deletes them')
         )
   }
 }
@@ -294,7 +294,7 @@ function assertSame({ className, object }: HostPlan, { differences }: RehearsalR
   const named = `${differences.named.join('; ')}${more > 0 ? `; and ${more} more` : ''}`
   throw new InstarError(
     'TransformFailed',
-    `The transform to version ${object.version} of ${className} builds another state when it is interrupted and begun again (R13): ${named}.`,
+    `The transform to version ${object.version} of ${className} builds a different state when it is interrupted and restarted (R13): ${named}.`,
     { detail: { differences: differences.count } }
   )
 }

@@ -193,7 +193,7 @@ export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
       try {
         return await open(host)
       } catch (thrown) {
-        log.warn(`the host of the plan before could not open its state again: ${messageOf(thrown)}`)
+        log.warn(`the previous host process could not open its state again: ${messageOf(thrown)}`)
         await host.kill()
       }
     }

@@ -33,7 +33,7 @@ test('a host that failed because of a full disk is replaced once there is free s
   vi.useRealTimers()
 })
 
-test('attempts become rarer if writing fails although there is free space', async () => {
+test('retries less and less often if writing fails although there is free space', async () => {
   const { world, spent, pass } = watched()
   world.room = true
   spent.broke()

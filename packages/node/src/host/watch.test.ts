@@ -122,10 +122,10 @@ function call(method: string, args: readonly unknown[] = [], remainingMs = 30_00
 }
 
 describe('a host whose code blocks the main thread', () => {
-  it.runIf(runsEverything)('is killed also if it was idle, and therefore checked less often', async () => {
+  it.runIf(runsEverything)('is killed even if it was idle and therefore checked less often', async () => {
     await start({}, { stallMs: 2000, memoryMiB: 400 })
     expect(await call('spinWhenIdle')).toBe('answered')
-    await expect.poll(() => exits[0]?.ending.cause, { timeout: 30_000 }).toContain('stood still for 2000 ms')
+    await expect.poll(() => exits[0]?.ending.cause, { timeout: 30_000 }).toContain('was blocked for 2000 ms')
   })
 
   it.each(runsEverything ? ['spin', 'spinLater', 'spinCommand'] : ['spinCommand'])(
@@ -139,7 +139,7 @@ describe('a host whose code blocks the main thread', () => {
         code: 'OutOfContract',
         message: expect.stringMatching(
           new RegExp(
-            `^Counter.${method} brought its host down: its event loop stood still for 1\\d\\d\\d ms, so it was killed, while Counter version 1, ${method} ran$`
+            `^Counter.${method} crashed its host process: its event loop was blocked for 1\\d\\d\\d ms, so it was killed, while Counter version 1, ${method} ran$`
           )
         ) as string,
         detail: { executed: 'unknown' }
@@ -163,7 +163,7 @@ describe('a host whose code blocks the main thread', () => {
     }
   )
 
-  it('is killed also if the caller no longer waits', async () => {
+  it('is killed also if the caller has stopped waiting', async () => {
     await start()
     expect(await call('spin', [], 50)).toMatchObject({ code: 'DeadlineExceeded', detail: { executed: 'unknown' } })
     await expect.poll(() => exits, { timeout: 10_000 }).toHaveLength(1)
@@ -195,7 +195,7 @@ describe('a host whose code fills the memory', () => {
     ['fillHeap', /ran out of memory \(a heap of 64 MiB\), while Counter version 1, fillHeap ran$/],
     [
       'fillBuffers',
-      /used \d+ MiB of memory, more than the 400 MiB that it may, so it was killed, while Counter version 1, fillBuffers ran$/
+      /used \d+ MiB of memory, more than its limit of 400 MiB, so it was killed, while Counter version 1, fillBuffers ran$/
     ]
   ])('ends, and callers of %s get the reason', async (method, sentence) => {
     // Use a high stall limit, because filling the memory can block the event loop for a long time on a busy machine.
@@ -210,15 +210,15 @@ describe('a host whose code fills the memory', () => {
   })
 })
 
-describe('a host that is brought down by one of many callers', () => {
+describe('a host that one of many callers crashes', () => {
   const callers = ['a', 'b', 'c', 'd']
   const callAll = (method: string, ...args: unknown[]) =>
     callers.map(caller => call(method, args, 30_000, undefined, caller))
 
   it.each([
-    ['spinFor', /stood still/],
+    ['spinFor', /was blocked/],
     ['exit', /exited with code 7, while Counter version 1, exit ran$/]
-  ])('fails only the call that did it: %s', async (method, cause) => {
+  ])('fails only the call that caused the crash: %s', async (method, cause) => {
     await start()
     const answers = callAll(method, 'c')
     expect(await answers[2]).toMatchObject({ code: 'OutOfContract', message: expect.stringMatching(cause) as string })
@@ -229,7 +229,7 @@ describe('a host that is brought down by one of many callers', () => {
     expect(await call('exit', ['nobody'], 30_000, undefined, 'a')).toBe('answered')
   })
 
-  it('finds the caller also if the method fails after its deadline', async () => {
+  it('identifies the caller even if the method fails after its deadline', async () => {
     await start()
     // One shared timer handles all call deadlines. A crash triggered by that timer must still be attributed to the right caller.
     const others = callAll('wait')
@@ -238,7 +238,7 @@ describe('a host that is brought down by one of many callers', () => {
     expect(exits).toMatchObject([{ ending: { kind: 'crashed', by: { caller: 'me' } } }])
   })
 
-  it.each(['abort', 'throwLater', 'rejectUnheard'])('finds the caller also for %s', async method => {
+  it.each(['abort', 'throwLater', 'rejectUnheard'])('also identifies the caller for %s', async method => {
     await start()
     const others = callAll('wait')
     expect(await call(method)).toMatchObject({ code: 'OutOfContract' })

@@ -12,7 +12,7 @@ test('a caller on another machine needs a token, and so does every caller if the
   expect(() => from('127.0.0.1', true)).toThrow('Bearer')
 })
 
-test('foreign web pages, rebound host names and forwarded requests need a token', async () => {
+test('cross-origin web pages, DNS rebinding and forwarded requests need a token', async () => {
   const { ask, tokens } = await startListener()
   const { secret } = await tokens.create({ name: 'shop' })
   for (const [status, headers] of [
@@ -42,7 +42,7 @@ test('an allowed web page passes the preflight, and can read answers and errors'
   expect(await ask('OPTIONS /notes/1', { origin: `${origin}.org`, ...question })).toMatchObject({ status: 403 })
 })
 
-test("the program learns the caller's true name, and never the secret", async () => {
+test("the program receives the caller's verified name, and never the secret", async () => {
   const { ask, tokens } = await startListener()
   const { secret } = await tokens.create({ name: 'shop' })
   const forged = { 'instar-caller': 'forged', instar_caller: 'forged' }

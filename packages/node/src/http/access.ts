@@ -76,7 +76,7 @@ export function assertInScope(token: ShownToken, head: RequestHead, { className,
   )
     throw new Refusal(
       'Forbidden',
-      `The token ${name} is limited to some methods, and this request could be read as another one. Send a plain path, and override neither method nor URL.`
+      `The token ${name} is limited to some methods, and this request could be mistaken for a call of another method. Send a plain path, and override neither method nor URL.`
     )
 }
 

@@ -91,7 +91,7 @@ export class Dispatcher {
     for (;;) {
       const mayHaveRun = interruptions > 0 || keyed?.isRepeat === true
       try {
-        if (exchange.aborted) throw new CallError('DeadlineExceeded', { message: 'The caller has gone.' })
+        if (exchange.aborted) throw new CallError('DeadlineExceeded', { message: 'The caller has disconnected.' })
         const attempt = this.#attempt(exchange, keyed && { ...keyed, isRepeat: mayHaveRun })
         if (attempt !== 'wait') return await attempt
         untilMs ??= now() + holdMs

@@ -109,7 +109,7 @@ function toValue(bytes: Buffer, isLabelledJson: boolean): unknown {
   try {
     return bytes.byteLength === 0 ? undefined : JSON.parse(utf8.decode(bytes))
   } catch (thrown) {
-    const message = `This route takes JSON, and the request has none: ${messageOf(thrown)}.`
+    const message = `This route needs a JSON body, but the request has none: ${messageOf(thrown)}.`
     throw isLabelledJson ? invalid(message) : new Refusal('NotJson', message)
   }
 }

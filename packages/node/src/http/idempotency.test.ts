@@ -22,7 +22,7 @@ test('concurrent requests with one key run once, and the key cannot be used for 
     expect(answer).toMatchObject({ status: 422, body: { code: 'KeyReused' } })
 })
 
-test("a new key replaces the caller's own oldest key, and never another caller's", async () => {
+test("a new key evicts the caller's own oldest key, and never another caller's", async () => {
   const { ask, tokens } = await startListener({ program: counting(), keysMax: 2 })
   const other = { ...key('a'), 'instar-token': (await tokens.create({ name: 'other' })).secret }
   const counts = []

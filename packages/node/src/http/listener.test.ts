@@ -58,12 +58,12 @@ test('a request that has waited too long for a switch is told to retry', async (
   })
 })
 
-test('a peer that takes no commands pipes only requests that change nothing', async () => {
+test('a peer that refuses commands forwards only requests that change nothing', async () => {
   const { ask } = await startListener({ refusal: new CallError('Copied', { message: 'a copy runs' }) })
   expect([await ask('GET /a'), await ask('PUT /a')]).toMatchObject([{ status: 200 }, { body: { code: 'Copied' } }])
 })
 
-test('a switch cuts WebSockets and event streams at once, and does not wait for a slow small upload', async () => {
+test('a switch closes WebSockets and event streams at once, and does not wait for a slow small upload', async () => {
   const { port, server, gate, begin, raw } = await startListener({
     program: (_, response) => response.writeHead(200, { 'content-type': 'text/event-stream' }).flushHeaders()
   })

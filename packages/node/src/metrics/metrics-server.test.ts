@@ -38,7 +38,7 @@ it('serves nothing else', async () => {
   expect(await ask(url, 'POST')).toMatchObject({ status: 405 })
 })
 
-it('refuses foreign web pages on loopback, and accepts any host name on other addresses', async () => {
+it('refuses cross-origin web pages on loopback, and accepts any host name on other addresses', async () => {
   const url = await serve('127.0.0.1:0')
   expect(await ask(url, 'GET', { host: 'evil.example' })).toMatchObject({ status: 403 })
   expect(await ask(url, 'GET', { origin: 'https://evil.example' })).toMatchObject({ status: 403 })

@@ -115,7 +115,7 @@ function createReader(
   )
   const diverged = gauge(
     'instar_diverged_version',
-    'The version from which on this peer answers no calls, because the root keys decided against a version that it has committed. 0 if there is none.'
+    'The lowest version at which this peer refuses all calls, because the root keys decided against a version that it has committed. 0 if there is none.'
   )
 
   function counter<L extends string>(name: string, help: string, labelNames: readonly L[] = []) {

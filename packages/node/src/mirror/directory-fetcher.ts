@@ -27,7 +27,7 @@ export function createDirectoryFetcher(directories: Readonly<Record<MirrorPlace,
     try {
       const stat = await file.stat().catch(fail)
       if (!stat.isFile()) throw refused(shown, 'it is not an ordinary file')
-      if (stat.size > bytesMax) throw refused(shown, `it is longer than the ${bytesMax} bytes that it may have`)
+      if (stat.size > bytesMax) throw refused(shown, `it is longer than the ${bytesMax} bytes that are allowed`)
       return await use(readAtMost(file, stat.size, fail))
     } finally {
       await file.close()

@@ -96,7 +96,7 @@ async function* partsOf(response: Response, { url, bytesMax, onData, toError }: 
     for await (const part of body ?? []) {
       onData()
       total += part.byteLength
-      if (total > bytesMax) throw refused(url, `it is longer than the ${bytesMax} bytes that it may have`)
+      if (total > bytesMax) throw refused(url, `it is longer than the ${bytesMax} bytes that are allowed`)
       yield part
     }
   } catch (thrown) {

@@ -63,7 +63,7 @@ async function fetchFirstRoot(mirror: MirrorFetcher, network: string, nowMs: num
   const bytes = await mirror.fetch('metadata', ['1.root.json'], rootBytesMax)
   const verdict = bytes && trust(emptyTrust(network), bytes, nowMs).verdict
   if (bytes !== undefined && verdict?.verdict === 'accept') return bytes
-  const flaw = verdict === undefined ? 'it has no 1.root.json' : `its first root is not that of this network`
+  const flaw = verdict === undefined ? 'it has no 1.root.json' : `its first root document belongs to another network`
   throw new InstarError('MirrorRefused', `The mirror does not belong to network ${network.slice(0, 16)}…: ${flaw}.`)
 }
 

@@ -113,7 +113,7 @@ describe('a static mirror', () => {
     expect(await importTo(peer, source)).toMatchObject({ documents: 0, bundles: [] })
   })
 
-  it('keeps its files in a further export, which writes the timestamp last', async () => {
+  it('keeps its files when exported again, and the timestamp is written last', async () => {
     const directory = await copyOfMirror()
     expect(await exportFrom(author, directory)).toMatchObject({ written: 0 })
     const newer = await stoppedPeer(net.network, [...documents, ...(await net.refresh())], true)

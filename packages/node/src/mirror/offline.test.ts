@@ -70,7 +70,7 @@ async function importNothing(bytes: Uint8Array): Promise<unknown> {
   return importOffline({ peer: untouched, file: path, nowMs: Date.now() }).catch((thrown: unknown) => thrown)
 }
 
-describe('a network carried in one file', () => {
+describe('a network exported to one file', () => {
   it('is imported completely, with code, and a second import changes nothing', async () => {
     expect(exported).toMatchObject({ from: 1, to: 3, descriptors: 3, bundles: [theBundle], missingBundles: [] })
     expect((await stat(file)).size).toBe(exported.bytes)
@@ -87,7 +87,7 @@ describe('a network carried in one file', () => {
     expect(await importTo(other, file)).toMatchObject({ documents: 0, known: documents + descriptors, bundles: [] })
   })
 
-  it('brings a peer up to date that was off for a year and has no connection', async () => {
+  it('updates a peer that was off for a year and has no connection', async () => {
     const yearMs = 366 * 86_400_000
     const old = await makeNetwork({}, Date.now() - yearMs)
     const sleeper = await stoppedPeer(old.network, old.documents)
@@ -213,7 +213,7 @@ describe('announcements in an offline file', () => {
       })
     )
 
-  it('keep their age, are judged like gossip, and replace no newer ones', async () => {
+  it('keep their age, are validated like gossip, and do not replace newer ones', async () => {
     const old = await announce(1)
     const other = await announce(7)
     const exporter = await stoppedPeer(net.network, net.documents)
@@ -319,7 +319,7 @@ describe('announcements in an offline file', () => {
 })
 
 describe('a damaged offline file', () => {
-  it('is refused before the import begins if it is cut at any place', async () => {
+  it('is refused before the import begins, wherever it is truncated', async () => {
     const bytes = await readFile(file)
     await fc.assert(
       fc.asyncProperty(fc.nat(bytes.byteLength - 1), async length => {
@@ -376,7 +376,7 @@ describe('a malicious offline file', () => {
   })
 
   it.each(['../../config.json', '/etc/passwd', 'int-set.js\0', 'INT-SET.JS', './int-set.js', 'x/../int-set.js'])(
-    'path traversal: a chunk for %j belongs nowhere',
+    'path traversal: a chunk for %j matches no file',
     async path => {
       await expect(inspectOfflineFile(await craft(begun, chunk(path)))).rejects.toThrow('is not expected at its place')
     }

@@ -52,7 +52,7 @@ export class StoredAnnouncements {
     const admission = judge(statement)
     if (admission.by === 'nothing') return ignore(admission.code, admission.reason)
     await store.writeAnnouncement({ peer, envelope, ...running, receivedAtMs: nowMs - Math.max(0, ageMs) })
-    return countsAt(admission, nowMs) ? opened : ignore('NotAdmitted', 'its certificate does not count now')
+    return countsAt(admission, nowMs) ? opened : ignore('NotAdmitted', 'its certificate is not valid now')
   }
 }
 

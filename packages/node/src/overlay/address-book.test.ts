@@ -5,7 +5,7 @@ const peer = '12D3KooWBCzMwr7gvMoZoGSEHbv1J4n29pyo4Mr3cncZgHFV6aqL'
 const at = (port: number): string => `/ip4/127.0.0.1/tcp/${port}/p2p/${peer}`
 const heard = (...ports: number[]) => [{ peer, addresses: ports.map(at), lastSeenMs: 0 }]
 
-it('keeps all addresses that others gave for a peer, until the peer itself gives its own', () => {
+it('keeps all addresses that others reported for a peer, until the peer reports its own', () => {
   const book = new AddressBook(
     'self',
     () => 0,

@@ -5,7 +5,7 @@ import { multiaddr } from '@multiformats/multiaddr'
 const forms = {
   listen: { verb: 'listen on', example: '/ip4/0.0.0.0/tcp/4001' },
   announce: { verb: 'announce', example: '/dns4/peer.example.org/tcp/4001' },
-  bootstrap: { verb: 'find the network by', example: '/ip4/192.0.2.7/tcp/4001/p2p/12D3Koo…' }
+  bootstrap: { verb: 'join the network through', example: '/ip4/192.0.2.7/tcp/4001/p2p/12D3Koo…' }
 } as const
 
 type AddressUse = keyof typeof forms
@@ -45,9 +45,9 @@ function flawOf(use: AddressUse, address: string): string | undefined {
   if (extra !== undefined) return `peers speak plain TCP, without /${extra.name}`
   if (use === 'bootstrap' && peer === undefined) return 'it does not name the peer'
   if (use === 'listen') return undefined
-  if (tcp.value === '0') return 'port 0 cannot be called'
+  if (tcp.value === '0') return 'other peers cannot connect to port 0'
   return host.value === '0.0.0.0' || host.value === '::'
-    ? `${host.value} cannot be called from another machine`
+    ? `${host.value} cannot be reached from another machine`
     : undefined
 }
 

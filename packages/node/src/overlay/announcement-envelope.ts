@@ -35,9 +35,9 @@ export async function sealAnnouncement(statement: Announcement, identity: Privat
  */
 export async function openAnnouncement(bytes: Uint8Array, network: string): Promise<Verdict<Announcement>> {
   if (bytes.length > envelopeBytesMax)
-    return reject('TooLarge', `${bytes.length} bytes, at most ${envelopeBytesMax} are read`)
+    return reject('TooLarge', `${bytes.length} bytes, but the limit is ${envelopeBytesMax}`)
   const envelope = parseEnvelope(bytes)
-  if (envelope === undefined) return reject('NotAnEnvelope', 'the bytes are no signed envelope by an Ed25519 key')
+  if (envelope === undefined) return reject('NotAnEnvelope', 'the bytes are not an envelope signed by an Ed25519 key')
   if (!(await isSigned(envelope))) return reject('BadSignature', 'the signature is not valid')
   const parsed = parseAnnouncement(envelope.payload)
   if (parsed.verdict !== 'accept') return parsed

@@ -103,7 +103,7 @@ export class AnnouncementPublisher {
     const { epoch, run: their } = statement
     const { run, log } = this.#init
     if (their?.id === run.id) return ignore('Known', 'this process made it')
-    if (epoch >= epochMax) return ignore('Own', 'no higher epoch exists to answer it with')
+    if (epoch >= epochMax) return ignore('Own', 'its epoch is the maximum, so this peer cannot replace it')
     this.#newestEpoch = Math.max(this.#newestEpoch, epoch)
     const isNews = epoch >= this.#epoch || (their?.other === run.id && run.standing === 'alone')
     if (!isNews) return ignore('Known', 'an earlier run of this peer made it')
@@ -112,7 +112,7 @@ export class AnnouncementPublisher {
     if (!this.#hasAnswered)
       log.warn(
         { epoch: this.#epoch, heard: epoch },
-        'another run of this peer has announced more than this one: its data directory was restored from a backup, or copied'
+        'another run of this peer has sent newer announcements than this run: its data directory was restored from a backup, or copied'
       )
     this.#hasAnswered = true
     this.announceAnew()

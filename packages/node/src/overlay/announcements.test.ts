@@ -52,7 +52,7 @@ test('accepts only newer announcements, and keeps them across a restart', async 
   expect(again.statements.get(statementOf(key).peer)).toMatchObject({ epoch: 2, seq: 1 })
 })
 
-test('a neighbour cannot make a peer look silent by giving its next announcement a high age', async () => {
+test('a neighbour cannot make a peer look silent by relaying its next announcement with a false age', async () => {
   const { announcements } = await startPeer({ network })
   const key = await generateKeyPair('Ed25519')
   const { peer } = statementOf(key)
@@ -62,7 +62,7 @@ test('a neighbour cannot make a peer look silent by giving its next announcement
   expect(announcements.heardOf(peer)).toMatchObject({ statement: { seq: 2 }, receivedAtMs })
 })
 
-test('in an open network, a peer that the operator has not named cannot report about a named one', async () => {
+test('in an open network, a peer that the operator has not listed cannot relay the announcement of a listed peer', async () => {
   const key = await generateKeyPair('Ed25519')
   const { announcements } = await startPeer({ network, namedPeers: new Set([statementOf(key).peer, 'named']) })
   const envelope = await sealAnnouncement(statementOf(key), key)
@@ -70,7 +70,7 @@ test('in an open network, a peer that the operator has not named cannot report a
   expect(await announcements.hearFrom('named', envelope, 0)).toMatchObject({ verdict: 'accept' })
 })
 
-test('deletes an envelope only if the core has forgotten its peer', async () => {
+test('deletes a stored announcement only if the core has forgotten its peer', async () => {
   const peer = await startPeer({ network })
   const [departed, back] = [await generateKeyPair('Ed25519'), await generateKeyPair('Ed25519')]
   for (const key of [departed, back])
@@ -127,7 +127,7 @@ test('announces again with a higher epoch after another process announced with i
   await until(() => hearer.statements.get(peer.id)?.epoch === 8, 'the other peer accepts the new epoch')
 })
 
-test('repeats its announcement without a change', async () => {
+test('repeats its announcement even if nothing has changed', async () => {
   const rates = { refreshMs: 50 }
   const peer = await startPeer({ network, rates })
   const hearer = await startPeer({ network, bootstrap: [peer.address] })

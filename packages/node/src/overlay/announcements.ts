@@ -243,7 +243,7 @@ export class Announcements {
     await this.#keep(statement.peer)
     for (const listener of this.#listeners) listener(statement, from, admission)
     if (admission.by === 'nothing') return ignore(admission.code, admission.reason)
-    return entry !== undefined && this.#counts(entry) ? opened : ignore('NotAdmitted', 'its peer does not count now')
+    return entry !== undefined && this.#counts(entry) ? opened : ignore('NotAdmitted', 'its peer is not admitted now')
   }
 
   /**

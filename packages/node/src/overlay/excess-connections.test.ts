@@ -26,7 +26,7 @@ describe('a connection flood', () => {
     expect(closed([connection(), ...flood])).toEqual(flood.slice(0, 3).map(({ id }) => [id, 'TooManyOfOnePeer']))
   })
 
-  test('from the host of all others closes no dialled connection and none of the first neighbours', () => {
+  test('from the host that all peers share closes neither outgoing connections nor those of earlier neighbours', () => {
     const host = 'one machine'
     const dialled = Array.from({ length: 3 }, () => connection({ host, inbound: false }))
     const neighbours = Array.from({ length: 3 }, () => connection({ host, neighbour: true }))
@@ -38,7 +38,7 @@ describe('a connection flood', () => {
     for (const { id } of neighbours) expect(gone).not.toContainEqual([id, 'TooManyConnections'])
   })
 
-  test('leaves no more connections than the limits allow, and closes none without need', () => {
+  test('leaves no more connections than the limits allow, and closes none unnecessarily', () => {
     const each = fc.record({
       peer: fc.constantFrom('a', 'b', 'c', 'd', 'e', 'f', 'g', 'h'),
       host: fc.constantFrom('x', 'y', 'z'),

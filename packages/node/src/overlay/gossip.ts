@@ -72,7 +72,7 @@ export class Gossip {
   async #verdictOn(init: TopicInit, data: Uint8Array, from: string): Promise<Verdict<unknown>> {
     // Check the size before anything reads the message (R19).
     if (data.length > init.bytesMax)
-      return reject('TooLarge', `${data.length} bytes, at most ${init.bytesMax} are read`)
+      return reject('TooLarge', `${data.length} bytes, but the limit is ${init.bytesMax}`)
     const judged = this.#judging.judge(from, data.length, () => init.validate(data, from))
     if (judged === undefined) return ignore('Busy', 'too many messages of this neighbour wait for validation')
     try {

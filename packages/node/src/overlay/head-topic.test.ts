@@ -64,7 +64,7 @@ test('evidence of a fork reaches all peers, also one that joins later', async ()
   expect(forksOf(late.trust.state())).toEqual(forksOf(peers[0]!.trust.state()))
 })
 
-test('a peer that lacks the targets for a halt pulls them from the sender, and then obeys the halt', async () => {
+test('a peer that lacks the targets document for a halt pulls it from the sender, and then obeys the halt', async () => {
   const network = await makeNetwork()
   const init = { network: network.network, syncEveryMs: 3_600_000 }
   const knows = await startPeer(init)
@@ -77,7 +77,7 @@ test('a peer that lacks the targets for a halt pulls them from the sender, and t
   await until(() => isHalted(lacks, 2) && lacks.versions().length === 2, 'it has pulled what it lacked')
 })
 
-test('a message that is too small for all documents carries halts and evidence, and its heads stay below 1 KiB', async () => {
+test('a message that cannot fit all documents carries halts and fork evidence, and its document summary stays below 1 KiB', async () => {
   const network = await makeNetwork({ notes: 'x'.repeat(4000) })
   for (let i = 0; i < 4; i++) await network.next({ notes: 'y'.repeat(4000) })
   const big = await network.next({ notes: 'z'.repeat(4000), title: 'w'.repeat(100) })
@@ -97,7 +97,7 @@ test('a message that is too small for all documents carries halts and evidence, 
   expect(message.length).toBeLessThanOrEqual(16 * 1024)
 })
 
-test('limits the messages of one neighbour that wait for documents, so that those of others can wait too', async () => {
+test('limits how many messages of one neighbour can wait for documents, to leave room for other neighbours', async () => {
   const network = await makeNetwork()
   const [root, ...rest] = network.documents
   const { trust } = await startPeer({ network: network.network })

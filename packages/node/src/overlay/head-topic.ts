@@ -105,7 +105,10 @@ export class HeadTopic {
       await Promise.race([this.#init.pullFrom(from), timeout])
       return await this.#submit(message, from)
     } catch (thrown) {
-      return ignore('NeedsNewerTrust', `the sender did not give what its message needs: ${messageOf(thrown)}`)
+      return ignore(
+        'NeedsNewerTrust',
+        `the sender did not provide the documents that its message depends on: ${messageOf(thrown)}`
+      )
     } finally {
       clearTimeout(timer)
       this.#held.splice(this.#held.indexOf(held), 1)

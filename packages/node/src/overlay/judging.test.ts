@@ -20,7 +20,7 @@ function controlled() {
   return { submit, begun, endFirst }
 }
 
-test('a neighbour that sends many messages delays only its own', async () => {
+test('a neighbour that sends many messages delays only its own messages', async () => {
   const { submit, begun, endFirst } = controlled()
   for (let i = 1; i <= 5; i++) void submit('flooder', `f${i}`)
   void submit('honest', 'h1')

@@ -12,7 +12,7 @@ export function toListenError(listen: readonly string[], thrown: unknown): Insta
   if (/EADDRINUSE/.test(text)) {
     return new InstarError(
       'PortInUse',
-      `Another program listens on ${address} already: stop it, or give this peer another port (0 takes a free one).`,
+      `Another program listens on ${address} already: stop it, or give this peer another port (0 picks a free one).`,
       { detail: { address }, cause: thrown }
     )
   }
@@ -26,7 +26,7 @@ export function toListenError(listen: readonly string[], thrown: unknown): Insta
 /** Explains an error of the operating system, and says what to do about it. Undefined if the error is unknown. */
 function whyNotListening(text: string): string | undefined {
   if (text.includes('EACCES'))
-    return 'this user may not take a port below 1024. Give a higher port, or allow it (AmbientCapabilities=CAP_NET_BIND_SERVICE in a systemd unit).'
+    return 'this user may not use a port below 1024. Give a higher port, or allow it (AmbientCapabilities=CAP_NET_BIND_SERVICE in a systemd unit).'
   if (text.includes('EADDRNOTAVAIL'))
     return 'this machine does not have that IP address. Listen on 0.0.0.0, and name an address that a router or a proxy forwards with --announce.'
   if (/ENOTFOUND|EAI_AGAIN/.test(text)) return 'its name does not resolve. Give an IP address.'

@@ -10,7 +10,7 @@ test('names the address whose port is in use', async () => {
   await expect(startPeer({ network, listen })).rejects.toMatchObject({ code: 'PortInUse', detail: { address: listen } })
 })
 
-test('other peers store and pass on an announced address before the others', async () => {
+test("other peers store and relay a peer's announced address before its other addresses", async () => {
   const announced = '/dns4/peer.example.org/tcp/4001'
   const behind = await startPeer({ network, announce: [announced] })
   const [first, second] = behind.overlay.addresses()

@@ -291,7 +291,7 @@ export class Overlay {
 
   #hangUp(peer: string): void {
     this.#node.hangUp(peerIdFromString(peer)).catch((thrown: unknown) => {
-      this.#init.log.debug({ peer, cause: messageOf(thrown) }, 'could not hang up')
+      this.#init.log.debug({ peer, cause: messageOf(thrown) }, 'could not close the connection')
     })
   }
 

@@ -25,7 +25,7 @@ async function startAnnouncing(init: Partial<Parameters<typeof startPeer>[0]>): 
 
 const standings = (...peers: readonly TestPeer[]) => peers.map(({ run }) => run.standing)
 
-test('two copies of a peer without a common neighbour detect each other, and only the first takes commands', async () => {
+test('two copies of a peer without a common neighbour detect each other, and only the first accepts commands', async () => {
   const [root, copy] = await copied()
   const near = await startAnnouncing({})
   const far = await startAnnouncing({ bootstrap: [near.address] })
@@ -41,7 +41,7 @@ test('two copies of a peer without a common neighbour detect each other, and onl
   expect(standings(first, again)).toEqual(['first', 'second'])
 })
 
-test("the operator's choice outlasts restarts, and the other copy announces nothing any more", async () => {
+test("the operator's choice survives restarts, and the other copy stops announcing", async () => {
   const [root, copy] = await copied()
   const neighbour = await startAnnouncing({})
   const bootstrap = [neighbour.address]

@@ -103,7 +103,7 @@ export class RunRecord {
   refusal(): CallError | undefined {
     if (!refusesCommands(this.#own)) return undefined
     const message =
-      'this peer is a copy of another one that runs, so it takes no commands until its operator has chosen'
+      'this peer is a copy of another running peer, so it takes no commands until the operator chooses one of the two'
     return new CallError('Copied', { message, retryAfterMs })
   }
 
@@ -135,8 +135,8 @@ const choice = 'Stop one of the two for good, then run `instar upgrade resume` a
 
 const problems: Readonly<Record<Standing, string | undefined>> = {
   alone: undefined,
-  first: `A copy of this peer runs, with the same identity and a state of its own. This one started first and takes commands; the copy takes none. ${choice}`,
-  second: `This peer is a copy of one that runs, with the same identity and a state of its own. It started later, so it takes no commands. ${choice}`,
+  first: `A copy of this peer runs, with the same identity and its own state. This peer started first, so it accepts calls that change the state; the copy refuses them. ${choice}`,
+  second: `This peer is a copy of another running peer, with the same identity and its own state. It started later, so it takes no commands. ${choice}`,
   dismissed:
     'The operator has chosen another copy of this peer, so this one takes no commands: stop it for good. `instar upgrade resume` would choose this one instead.'
 }

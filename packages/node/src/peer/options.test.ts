@@ -23,7 +23,7 @@ test('each limit for waiting calls can be set in config.json', async () => {
 })
 
 test.each([{ queue: { callsMax: -1 } }, { queue: { callsMax: '5' } }, { queue: { calls: 5 } }])(
-  'a bound that is none is refused: %j',
+  'an invalid limit is refused: %j',
   async config => {
     await expect(settled(config)).rejects.toMatchObject({
       code: 'BadConfig',
@@ -41,8 +41,8 @@ test.each([
   ],
   [{ listen: ['/ip4/0.0.0.0/udp/4001/quic-v1'] }, 'it names no TCP port'],
   [{ listen: ['0.0.0.0:4001'] }, 'it is not a multiaddr'],
-  [{ announce: ['/ip4/0.0.0.0/tcp/4001'] }, '0.0.0.0 cannot be called from another machine'],
-  [{ announce: ['/ip4/192.0.2.7/tcp/0'] }, 'port 0 cannot be called'],
+  [{ announce: ['/ip4/0.0.0.0/tcp/4001'] }, '0.0.0.0 cannot be reached from another machine'],
+  [{ announce: ['/ip4/192.0.2.7/tcp/0'] }, 'other peers cannot connect to port 0'],
   [{ announce: [`/ip4/192.0.2.7/tcp/4001/p2p/${someone}`] }, 'without /p2p'],
   [{ bootstrap: ['/ip4/192.0.2.7/tcp/4001'] }, 'it does not name the peer']
 ])('an address that a peer cannot use is refused: %j', async (given, why) => {

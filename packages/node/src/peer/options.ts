@@ -184,7 +184,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
   if (options.className !== undefined && invitedTo !== undefined && options.className !== invitedTo)
     throw new InstarError(
       'BadTicket',
-      `The ticket admits to class ${invitedTo}, not to ${options.className}: ask for one that does (instar ticket --class ${options.className} --keys <dir>).`
+      `The ticket is for class ${invitedTo}, not for ${options.className}: ask for another ticket (instar ticket --class ${options.className} --keys <dir>).`
     )
   const className = options.className ?? stored?.className ?? invitedTo
   const { listen, announce, bootstrap } = settleAddresses(options, stored, ticket)
@@ -214,7 +214,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
   if (next.confineHosts === true && !canLockHosts(process.versions.node)) {
     throw new InstarError(
       'BadConfig',
-      `Hosts can be confined by Node.js 24.20 or newer, and this is ${process.versions.node}: install a newer one, or start with --no-confine-hosts.`
+      `Confining host processes needs Node.js 24.20 or newer, but this is ${process.versions.node}: install a newer one, or start with --no-confine-hosts.`
     )
   }
   return {
@@ -256,7 +256,7 @@ function settleAddresses(
   if (ticket !== undefined && ticket.addresses.length > 0 && invitedBy.length === 0)
     throw new InstarError(
       'BadTicket',
-      'The ticket names no address that this release can call: make a new one at another peer, or install the release of the peer that made it.'
+      'The ticket names no address that this release can connect to: make a new one at another peer, or install the release of the peer that made it.'
     )
   const given = [...(options.bootstrap ?? []), ...invitedBy]
   const bootstrap = given.length > 0 ? given : (stored?.bootstrap ?? [])

@@ -166,9 +166,7 @@ export class Peer {
     const { directory, journal, log, engine, trust, bundles, stateTables } = this.#parts
     await stateTables.look(this.#stopping.signal, 0)
     const found = await readStateVersion(directory.paths.state, stateTables.whole)
-    const entries = toEntries(journal.records, type =>
-      log.warn({ type }, 'a journal entry of another release is left out')
-    )
+    const entries = toEntries(journal.records, type => log.warn({ type }, 'ignored a journal entry of another release'))
     engine.input({
       fact: 'start',
       epoch: directory.bootEpoch,

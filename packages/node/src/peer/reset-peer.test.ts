@@ -51,7 +51,7 @@ it('moves state and journal to another folder, keeps the identity, and lets the 
   expect((await resetPeer({ dataDirectory, now: () => now() + 1000 })).moved).toEqual(['journal'])
 })
 
-it('a peer that knows no other starts again with version 1', async () => {
+it('a peer that knows no other peer starts again with version 1', async () => {
   const dataDirectory = await make(0)
   expect((await resetPeer({ dataDirectory, now })).joinsAsNewcomer).toBe(false)
   expect(await readdir(dataDirectory)).not.toContain('journal')

@@ -58,7 +58,7 @@ it('gives a program only the values that it declares, and restarts it only if on
   expect(() => process.kill(pid, 0)).toThrow('ESRCH')
 })
 
-it('holds requests until a host serves, and at a stop cuts streams but waits for other requests', async () => {
+it('holds requests until a host serves; when stopping, it closes streams but waits for other requests', async () => {
   const host = hostWith()
   const { port } = await started(host)
   const onCut = vi.fn()
@@ -77,7 +77,7 @@ it('holds requests until a host serves, and at a stop cuts streams but waits for
   expect(onCut).not.toHaveBeenCalled()
 })
 
-it('ends the host of a program that dies, and cuts a request that is never released', async () => {
+it('ends the host of a program that dies, and aborts a request that is never released', async () => {
   const host = hostWith({}, 1)
   const { pid } = await started(host)
   const cause = new Promise(endWithProgram => runner.serve({ ...host, endWithProgram }))
@@ -119,7 +119,7 @@ it('refuses a version outside the plan, and a directory outside the state', asyn
   await expect(runner.perform({ ...start, space: '..' }, hostWith())).rejects.toThrow('not a valid directory name')
 })
 
-it('starts a program with configuration or a fixed port in a rehearsal only if its author says how', async () => {
+it('starts a program that needs configuration or a fixed port in a rehearsal only if its author has specified how', async () => {
   runner = runner.forRehearsal(folder)
   expect(await runner.perform(start, hostWith())).toBeUndefined()
   expect(await runner.perform(start, hostWith({ config: [], port: 1 }))).toBeUndefined()

@@ -22,7 +22,7 @@ it.each([
   expect(compare(before, before, after).difference).toBeDefined()
 })
 
-it('counts no value in an empty answer', () => {
+it('counts zero values in an empty answer', () => {
   const empty = { notes: [], next: null }
   expect(compare(empty, empty, empty)).toEqual({ values: 0 })
 })

@@ -60,12 +60,12 @@ describe('routing a call', () => {
     expect(answer(version)).toBe(expected)
   })
 
-  it('refuses a call for another version with the same number, and requests the evidence', () => {
+  it('refuses a call for a different version with the same number, and requests evidence of the fork', () => {
     expect(answer(4, { chainId: chainId(4) })).toBe('revision 1')
     expect(answer(4, { chainId: 'f'.repeat(16) })).toBe('Diverged, pull')
   })
 
-  it('refuses all versions from the one that it committed against the decision of the root role (§6)', () => {
+  it('refuses a committed version that the root role has rejected, and all later versions (§6)', () => {
     const diverged = { ...routes, served: [4, 5] as const, divergedAt: 6 }
     expect([5, 6, 7, 10].map(version => answer(version, {}, diverged))).toEqual([
       'revision 1',
@@ -75,7 +75,7 @@ describe('routing a call', () => {
     ])
   })
 
-  it('refuses a halted version with the reason and a time to retry', () => {
+  it('refuses a halted version with the reason and a retry delay', () => {
     const halted = { ...routes, entries: [...routes.entries, route(10, { state: 'halted', cause: 'it loses orders' })] }
     expect(answer(10, {}, { ...halted, newest: 10 })).toBe('NotYet after 200')
     const header = { version: 10, className: 'colour-set', method: 'size', seq: 0, doneBelow: 0, remainingMs: 100 }
@@ -89,7 +89,7 @@ describe('routing a call', () => {
     expect(answer(6, { className: 'int-set' })).toBe('UnknownClass')
   })
 
-  it('refuses all calls with a time to retry while no version is known', () => {
+  it('refuses all calls with a retry delay while no version is known', () => {
     expect(answer(1, {}, { entries: [], served: undefined, newest: 0 })).toBe('NotYet after 200, pull')
     expect(answer(1, {}, { entries: [], served: undefined, newest: 2 })).toBe('NotYet after 200')
   })

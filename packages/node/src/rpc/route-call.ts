@@ -23,7 +23,7 @@ export function routeCall(header: CallHeader, routes: Routes, retryAfterMs: numb
   if (header.chainId !== undefined && header.chainId !== route.chainId) {
     // The caller has a different descriptor for the same version number (R20). Both peers exchange descriptors as evidence of the fork, and
     // refuse each other's calls.
-    const message = `the caller means another version ${version} (chain id ${header.chainId}, here ${route.chainId}), so no call at it or above is answered`
+    const message = `the caller expects a different version ${version} (chain id ${header.chainId}, here ${route.chainId}), so no call at it or above is answered`
     return { refusal: new CallError('Diverged', describe(routes, message)), news: true }
   }
   if (header.className !== route.className) {

@@ -32,7 +32,7 @@ function setUp(answer: (header: HostCallHeader) => Promise<Uint8Array> = async (
 }
 
 describe('the router', () => {
-  it('passes the proven caller and the remaining time to the host, and not the values in the header', async () => {
+  it('passes the authenticated caller and the remaining time to the host, and not the values in the header', async () => {
     const seen: HostCallHeader[] = []
     const { router } = setUp(async each => {
       seen.push(each)
@@ -59,7 +59,7 @@ describe('the router', () => {
     expect(counters.perCode()).toEqual({ TooManyHops: 1 })
   })
 
-  it('reports use and unknown versions at most once a second', async () => {
+  it('reports used and unknown versions at most once a second', async () => {
     const { router, uses, pulls, advance } = setUp()
     const above = (caller: string): Promise<unknown> =>
       router(caller, { ...header, version: 5 }, noBytes, call).catch((error: unknown) => error)

@@ -6,7 +6,7 @@ import { call, chainId, network, startCaller as start, stopCallers } from '../..
 afterEach(stopCallers)
 
 describe('calls between peers', () => {
-  it('pass the version and the proven caller to the host of the other peer', async () => {
+  it('pass the version and the authenticated caller to the host of the other peer', async () => {
     const [a, b] = [await start(), await start()]
     expect(Buffer.from(await a.rpc.call(call(b.id))).toString()).toBe('x')
     expect(b.seen).toMatchObject([{ version: 1, chainId, revision: 1, className: 'set', caller: a.id, seq: 1 }])
@@ -38,7 +38,7 @@ describe('calls between peers', () => {
     expect(a.node.getConnections()).toEqual([])
   })
 
-  it('are retried until the other peer has introduced the version, and make it pull', async () => {
+  it('are retried until the other peer has introduced the version, and make that peer fetch it', async () => {
     const onHigherVersion = vi.fn(() => {
       b.routes = a.routes
     })
@@ -64,7 +64,7 @@ describe('calls between peers', () => {
     expect(await a.rpc.helloOf(b.id)).toMatchObject({ served: [1, 2] })
   })
 
-  it('send no hello while it has not changed', async () => {
+  it('send no new hello if its content has not changed', async () => {
     const hello = vi.fn((): Hello => ({
       format: { min: 1, max: 1 },
       network,

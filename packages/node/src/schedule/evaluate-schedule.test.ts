@@ -26,7 +26,7 @@ async function upgrades(condition: Condition, counts: ScheduleInputs['counts']):
   return 'decision' in outcome && outcome.decision.decision === 'upgrade'
 }
 
-describe('strangers', () => {
+describe('unvouched peers', () => {
   it.each<[string, Condition]>([
     ['believes every success', ({ counts }) => counts.some(({ phase }) => phase === 'committed')],
     ['holds back only the first peer', inputs => inputs.self.place > 0]

@@ -58,7 +58,7 @@ describe('the sandbox', () => {
     ['return wait("x", { waitsFor: ["ben"] })', 'expected a peer id'],
     ['return wait("x", { untilMs: 1e300 })', 'untilMs'],
     ['return wait("x", { lookAgainMs: NaN })', 'lookAgainMs'],
-    ['return wait("x".repeat(1e6))', 'at most 65536'],
+    ['return wait("x".repeat(1e6))', 'the limit is 65536'],
     ['Math.random()', 'use self.place'],
     ['facts.timeIn()', 'there is no time zone undefined'],
     ['return rolling({ maxUnavailable: 1 })(facts)', 'rolling needs the name of a group'],
@@ -78,7 +78,7 @@ describe('the sandbox', () => {
   it.each([
     ['America/New_York', 20],
     ['Asia/Kolkata', 6]
-  ])('decides alike in a process with TZ=%s', async (TZ, hourThere) => {
+  ])('makes the same decision in a process with TZ=%s', async (TZ, hourThere) => {
     const code = moduleOf(
       'return wait([Date(), new Date(2030, 0).toISOString(), facts.timeIn("Asia/Tokyo").minute].join())'
     )

@@ -25,7 +25,7 @@ export function heldBackProblems(state: Readonly<PeerState>, now: Now): string[]
     ...versions.flatMap(progress => deadlineNear(state, progress, now)),
     ...overdueVersions(state, now).map(
       ({ version, sinceMs, reason }) =>
-        `Version ${version} was to run here since ${time(sinceMs)}, and this peer is held back: ${reason}.`
+        `Version ${version} has been overdue here since ${time(sinceMs)}, and this peer is held back: ${reason}.`
     )
   ]
 }
@@ -35,7 +35,7 @@ function stoppedByPeers(state: Readonly<PeerState>, { version, phase }: VersionP
   const isPending = version > state.running ? !isTrouble(phase) && !isStopped(phase) : phase === 'trial'
   const gate = isPending ? healthGate(state, version, now) : undefined
   if (gate === undefined || gate.open) return []
-  const problem = `Version ${version} does not go on here: ${gate.reason}.`
+  const problem = `Version ${version} is blocked at this peer: ${gate.reason}.`
   // Peers that report local failures may be an attacker's victims, so do not suggest revoking them.
   if (gate.cause.kind !== 'failures') return [problem]
   return [`${problem} ${revokeCommand(version, [...gate.waitsFor])} excludes all of them.`]
@@ -65,7 +65,7 @@ function deadlineNear(state: Readonly<PeerState>, progress: VersionProgress, now
   if (leftMs <= 0 || leftMs > warningMs) return []
   if (needsApproval)
     return [
-      `Version ${version} is to run here by ${time(atMs)}, and waits for you: \`instar upgrade approve ${version}\` lets this peer upgrade. The deadline does not replace your approval.`
+      `Version ${version} is due here by ${time(atMs)}, and needs your approval: \`instar upgrade approve ${version}\` lets this peer upgrade. The deadline does not replace your approval.`
     ]
   const { phase, readyMs = now.wallMs } = progress
   // Warn only once half of the time to the deadline has passed, so that a short deadline does not cause an immediate warning.

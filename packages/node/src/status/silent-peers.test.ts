@@ -42,7 +42,7 @@ test('a peer counts as silent if it cannot be dialled for half a minute, but not
   const state = stateOf(3)
   expect(silenceProblems(state, now, lost(1, 10 * second), nothing)).toEqual([])
   expect(silenceProblems(state, now, lost(1, 45 * second), nothing)).toEqual([
-    'This peer cannot reach …peer0001. It has been silent since 2026-03-01T11:59Z. If it does not come back, `instar gone …peer0001 --keys <dir>` keeps every peer from waiting.'
+    'This peer cannot reach …peer0001. It has been silent since 2026-03-01T11:59Z. If it does not come back, `instar gone …peer0001 --keys <dir>` stops the other peers from waiting.'
   ])
 })
 
@@ -92,7 +92,7 @@ test('a peer that reaches no other peer reports that, and reports no others as s
   expect(silenceProblems(stateOf(0), now, alone(45 * second), nothing)).toEqual([])
 })
 
-test('does not advise to declare a connected peer gone, although its announcement looks old', () => {
+test('does not suggest declaring a connected peer gone, even if its announcement looks old', () => {
   const later = { wallMs: now.wallMs + 60 * minute, monoMs: now.monoMs + 60 * minute }
   const contacts = { ...lost(0, 0), connected: new Set([nameOf(1)]) }
   expect(silenceProblems(stateOf(2), later, contacts, nothing).join()).toContain('`instar gone …peer0002 --keys')

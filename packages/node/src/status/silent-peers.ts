@@ -79,7 +79,7 @@ function aloneProblem(
   if (aloneSinceMs === undefined || !knowsOthers) return []
   if (now.wallMs - aloneSinceMs < config.timing.lostAfterMs) return []
   return [
-    `This peer has reached no other peer since ${since(aloneSinceMs)}. If the others run, their addresses have changed: stop this peer, and start it again with \`instar join <ticket>\`, where the ticket is what \`instar ticket\` prints at one of them. It keeps its state.`
+    `This peer has reached no other peer since ${since(aloneSinceMs)}. If the others run, their addresses have changed: stop this peer, get a new ticket from one of them (\`instar ticket\`), and run \`instar join <ticket>\` here. The peer keeps its state.`
   ]
 }
 
@@ -125,7 +125,7 @@ function countProblem(
   if (peers.length === 0) return []
   const theyDo = peers.length === 1 ? 'it does' : 'they do'
   return [
-    `This peer cannot reach ${silentWords(peers, silent)} If ${theyDo} not come back, ${admissionCommand('gone', peers)} keeps every peer from waiting.`
+    `This peer cannot reach ${silentWords(peers, silent)} If ${theyDo} not come back, ${admissionCommand('gone', peers)} stops the other peers from waiting.`
   ]
 }
 

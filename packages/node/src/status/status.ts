@@ -209,7 +209,7 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
   if (state.damage !== undefined) problems.push(state.damage)
   if (state.lineage === undefined) problems.push(whyNotJoined(state, from.admission))
   if (!from.trust.fresh && state.log.length > 0) {
-    problems.push(`The trust metadata are stale: nothing new starts until ${whoRenews(from.trust)}.`)
+    problems.push(`The trust metadata are stale: no upgrade starts until ${whoRenews(from.trust)}.`)
   }
   const { host } = state
   const refused = refusedProgram(state)
@@ -219,7 +219,7 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
     const help = loop.staysDown ? ' `instar upgrade resume` starts it again.' : ''
     problems.push(`Version ${state.running} is committed, and ${crashLoopWords(loop)}.${help}`)
   } else if (host.status === 'down' && host.lastError !== undefined)
-    problems.push(`The host does not run: ${host.lastError}`)
+    problems.push(`The host process is not running: ${host.lastError}`)
   for (const [bundle, fetch] of from.fetches) {
     if (fetch.reason !== undefined) problems.push(`Bundle ${bundle.slice(0, 12)}… is not here yet: ${fetch.reason}`)
   }
@@ -233,13 +233,13 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
         `Version ${version} does not work here (${phase}): ${cause ?? 'no cause is known'}. \`instar upgrade resume ${version}\` tries it again.`
       )
     } else if (phase === 'goingBack' && attempt > 0) {
-      problems.push(`Version ${version} cannot be left here: ${reason ?? 'no cause is known'}.`)
+      problems.push(`Version ${version} cannot be rolled back here: ${reason ?? 'no cause is known'}.`)
     } else if (trial?.failure !== undefined) {
       problems.push(
-        `Version ${version} is on trial here and failed: ${trial.failure}. \`instar upgrade back ${version}\` sends it back, where it has a way back; \`instar upgrade approve ${version}\` keeps it.`
+        `Version ${version} is on trial here and failed: ${trial.failure}. \`instar upgrade back ${version}\` rolls it back if that is possible; \`instar upgrade approve ${version}\` keeps it.`
       )
     } else if (lack !== undefined) {
-      problems.push(`Version ${version} does not go on here: ${lack.words}.`)
+      problems.push(`Version ${version} is blocked at this peer: ${lack.words}.`)
     } else if (phase === 'waiting' && cause !== undefined) {
       problems.push(`The last attempt to upgrade to version ${version} failed: ${cause}`)
     }
@@ -258,17 +258,16 @@ function whoRenews({ expired }: TrustStatus): string {
 }
 
 function whyNotJoined(state: Readonly<PeerState>, { policy }: AdmissionStatus): string {
-  if (state.log.length === 0)
-    return 'It has not learned the network yet: it waits for a neighbour that knows the trust documents.'
+  if (state.log.length === 0) return 'It has no trust documents yet: it waits for a neighbour to send them.'
   if (!isAlone(state) && !state.synced)
     return 'It has not joined yet: it waits for the first complete exchange with a neighbour.'
   const now = { wallMs: wallMs(), monoMs: monoMs() }
   if (!isAlone(state) && guides(state, now).length === 0)
     return policy === 'open'
       ? 'It has not joined yet: none of the peers that its ticket names has announced which version it runs. Stop this peer and start it with `instar join` and a ticket of a peer that runs.'
-      : 'It has not joined yet: no admitted peer has announced which version it runs. Check that the peers of the network have certificates that count (`instar status` at one of them).'
+      : 'It has not joined yet: no admitted peer has announced which version it runs. Check that the peers of the network have valid certificates (`instar status` at one of them).'
   if (!isAlone(state) && !hasAskedGuide(state, now))
-    return 'It has not joined yet: it waits for the first complete exchange with a peer that counts here.'
+    return 'It has not joined yet: it waits for the first complete exchange with an admitted peer.'
   const block = state.log.map(({ version }) => blockOf(state, version)).find(each => each !== undefined)
   if (block !== undefined) return `It has not joined yet: there is no version to begin with, as ${block.reason}.`
   const known = [...new Set(state.log.flatMap(({ descriptor }) => descriptor.classes.map(each => each.newClass)))]

@@ -31,7 +31,7 @@ test.each<[string, ReadonlyArray<readonly number[]>, string[]]>([
     'leaves peers without a way',
     [[], [], [2], [3]],
     [
-      'Version 4 does not lead everybody on: version 3 supersedes version 2, so version 4 has to supersede it too: lower versions have no other path. Its authors have to publish another one that supersedes it.'
+      'Version 4 does not give every peer a valid upgrade path: version 3 supersedes version 2, so version 4 has to supersede it too: lower versions have no other path. Its authors have to publish another one that supersedes it.'
     ]
   ]
 ])('a repair that %s', (_, superseded, problems) => {

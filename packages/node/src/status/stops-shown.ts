@@ -44,7 +44,7 @@ function flawedRepairs({ log }: Readonly<PeerState>): string[] {
     return flaw === undefined
       ? []
       : [
-          `Version ${version} does not lead everybody on: ${flaw}. Its authors have to publish another one that supersedes it.`
+          `Version ${version} does not give every peer a valid upgrade path: ${flaw}. Its authors have to publish another one that supersedes it.`
         ]
   })
 }
@@ -54,7 +54,7 @@ function forkProblem(version: number, { forkSides }: Stops): string {
   const words = sides.map(
     ({ descriptor, revision, signedBy }) => `${short(descriptor)} in revision ${revision}, signed by ${keys(signedBy)}`
   )
-  return `Version ${version} is forked: two valid descriptors of it are known (${words.join('; ')}). Nothing moves to it until the root role decides: \`instar network resolve\`.`
+  return `Version ${version} is forked: two valid descriptors of it are known (${words.join('; ')}). No peer upgrades to it until the root role decides: \`instar network resolve\`.`
 }
 
 function haltProblem(
@@ -67,7 +67,7 @@ function haltProblem(
     ? ` The halt lasts until \`instar resume ${version} --reason <text> --keys <dir>\`.`
     : phase === 'trial'
       ? ' It is on trial here without a way back, so it stays and is not committed.'
-      : ' It is committed here, so it stays: only a version that supersedes or follows it leads on.'
+      : ' It is committed here, so this peer keeps running it until a later version supersedes or follows it.'
   return `Version ${version} is halted${unload ? ' and unloaded' : ''} since ${at} by ${keys(signedBy)}: ${reason}.${here}`
 }
 

@@ -27,7 +27,7 @@ function stateWith(others: Readonly<Record<string, { reason: string; wait: Wait 
   return state
 }
 
-it('names what each peer waits for, up to the one that waits for a time', () => {
+it('follows the chain of waiting peers up to the one that waits for a point in time', () => {
   const state = stateWith({
     ben: { reason: 'rolling: 1 at a time', wait: { kind: 'peers', for: ['cleo'] } },
     cleo: { reason: 'window: opens Saturday 02:00 (UTC)', wait: { kind: 'time', untilMs: 1000 } }
@@ -41,7 +41,7 @@ it('names what each peer waits for, up to the one that waits for a time', () => 
   ])
 })
 
-it('ends where peers wait for each other, or announce an impossible time', () => {
+it('ends the chain where peers wait for each other, or announce an impossible time', () => {
   const state = stateWith({
     ben: { reason: 'waits', wait: { kind: 'peers', for: ['cleo'] } },
     cleo: { reason: 'waits', wait: { kind: 'time', untilMs: Number.MAX_SAFE_INTEGER, for: ['ben'] } }

@@ -53,7 +53,7 @@ function whyHere(state: Readonly<PeerState>, now: Now, faults: readonly Fault[],
     .map(progress => reasonHere(state, progress, now))
   const stranger =
     own.by === 'nothing' && !isNewcomer(state)
-      ? ` It is not admitted (${own.reason}), so its announcements do not count at other peers (R21).`
+      ? ` It is not admitted (${own.reason}), so other peers ignore its announcements (R21).`
       : ''
   const summary = `${summaryHere(state, versions)}${stranger}`
   const facades = facadesHere(state)
@@ -111,9 +111,9 @@ function summaryHere(state: Readonly<PeerState>, versions: readonly VersionReaso
   if (refused?.version === state.running) return refused.words
   const pending = versions.filter(({ version }) => version > state.running)
   const onTrial = state.versions.get(state.running)?.phase === 'trial'
-  if (onTrial) return `It runs version ${state.running}, which is still watched before it is committed.`
+  if (onTrial) return `It runs version ${state.running}, which is still on trial.`
   if (pending.length === 0) {
-    const held = effectivePolicy(state).hold ? ' Its operator holds every version that will come (policy `hold`).' : ''
+    const held = effectivePolicy(state).hold ? ' Its operator has put all future versions on hold (policy `hold`).' : ''
     return `It runs version ${state.running}, the newest that it knows.${held}`
   }
   return `It runs version ${state.running}; ${pending.length === 1 ? `version ${pending[0]?.version} is` : `${pending.length} versions are`} pending.`
@@ -203,7 +203,9 @@ function whyThere(state: Readonly<PeerState>, now: Now, peer: string): Why {
   const { announcement, heardMonoMs } = entry
   const strange = exclusionReason(state, entry, now)
   const stranger =
-    strange === undefined ? '' : ` It is not admitted (${strange}): what it announces enters no decision here (R21).`
+    strange === undefined
+      ? ''
+      : ` It is not admitted (${strange}): this peer ignores its announcements in decisions (R21).`
   const lastHeardMs = Math.max(0, Math.round(now.monoMs - heardMonoMs))
   const versions = announcement.versions.map(({ version, phase, reason }): VersionReason => {
     const title = state.log[version - 1]?.descriptor.title ?? 'not known here'

@@ -43,14 +43,14 @@ test.each([
   [new Error('Database is not open', { cause: new Error('IO error: LOCK: Permission denied') }), 'AccessDenied', 'may'],
   [failed('ENOSPC', 'write'), 'DiskFull', 'Free some space'],
   [failed('EIO', 'read'), 'DataDirectoryDamaged', 'could not be read or written']
-])('reports %s in one sentence', (thrown, code, part) => {
+])('reports %s with a one-sentence error', (thrown, code, part) => {
   const { message, ...error } = toDiskError(root, thrown)
   expect(error).toMatchObject({ code, detail: { path: root } })
   expect(message).toContain(part)
   expect(message).toMatch(/^[^\n]+\.$/)
 })
 
-test('names a file that is in place of the data directory', async () => {
+test('names a file that exists where the data directory should be', async () => {
   const file = join(root, 'file')
   await writeFile(file, '')
   for (const path of [file, join(file, 'below')])
@@ -60,7 +60,7 @@ test('names a file that is in place of the data directory', async () => {
     })
 })
 
-test.runIf(isRoot)('refuses root in the data directory of another user', async () => {
+test.runIf(isRoot)('refuses to run as root in the data directory of another user', async () => {
   const made = await openDataDirectory(root)
   await made.close()
   await chown(made.paths.identityKey, 65534, 65534)

@@ -16,7 +16,7 @@ const bytes = (text: string) => new Uint8Array(Buffer.from(text))
 const document = (text: string) => ({ hash: sha256Hex(text), role: 'targets', version: 3, bytes: bytes(text) })
 const trusted = (...texts: string[]) => ({ documents: texts.map(document), version: 2, chainId: 'id' })
 
-test('keeps the trusted set in order and deletes documents that are no longer in it', async () => {
+test('keeps the trusted documents in order, and deletes those that are no longer trusted', async () => {
   const store = await Store.open(path)
   expect(await store.readTrust()).toBeUndefined()
   expect(await store.writeTrust(trusted('root', 'targets 1'))).toBe(1)

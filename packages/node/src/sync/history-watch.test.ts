@@ -5,7 +5,7 @@ import { HistoryWatch } from './history-watch.js'
 const log = [{ chainId: 'a'.repeat(64) }, { chainId: 'b'.repeat(64) }] as unknown as VersionLog
 const ref = (version: number, digit: string) => ({ version, chainId: digit.repeat(16) })
 
-it('pulls from a peer with another version of the same number, but only at a limited rate', () => {
+it('pulls from a peer that has a different descriptor for the same version, but only at a limited rate', () => {
   const pulled: string[] = []
   let time = 0
   const watch = new HistoryWatch({ log: () => log, pullFrom: peer => pulled.push(peer), now: () => time })

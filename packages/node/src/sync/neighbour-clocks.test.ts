@@ -38,7 +38,7 @@ describe('comparing the clock with neighbours', () => {
     expect(watch.difference()).toBeUndefined()
   })
 
-  it('still reports a wrong clock after many strangers have sent their time', () => {
+  it('still reports a wrong clock after many unknown peers have sent their time', () => {
     const watch = clocks(peer => peer === 'admitted')
     watch.heard('admitted', wallMs - day)
     for (let i = 0; i < 100; i++) watch.heard(`stranger ${i}`, wallMs)

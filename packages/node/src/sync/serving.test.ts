@@ -16,7 +16,7 @@ function serving(limits = {}) {
 }
 const noCut = () => undefined
 
-test('one peer can have only a few exchanges at the same time', () => {
+test('one peer can have only a few syncs at the same time', () => {
   const { slots } = serving()
   const begin = () => slots.begin('flooder', false, noCut)
   const first = begin()
@@ -25,7 +25,7 @@ test('one peer can have only a few exchanges at the same time', () => {
   expect(begin()).toBeDefined()
 })
 
-test('a new exchange replaces a slow one, and slots are reserved for dialled peers', () => {
+test('a new sync replaces a slow one, and slots are reserved for dialled peers', () => {
   const { slots, refusals, at } = serving()
   const cut = vi.fn()
   for (const peer of ['a', 'b', 'c']) slots.begin(peer, false, cut)
@@ -37,7 +37,7 @@ test('a new exchange replaces a slow one, and slots are reserved for dialled pee
   expect(refusals.all().map(({ reason }) => reason)).toEqual(['Busy', 'Slow'])
 })
 
-test('limits the rate of exchanges and of bytes for each peer', () => {
+test('limits the rate of syncs and of bytes for each peer', () => {
   const { slots, at } = serving({
     servedAtOnce: 3,
     servedPerMinute: 60,
@@ -53,10 +53,10 @@ test('limits the rate of exchanges and of bytes for each peer', () => {
   at(1000)
   const served = exchange()
   served?.sent(1000)
-  expect(() => served?.sent(1)).toThrow('as many bytes as it may')
+  expect(() => served?.sent(1)).toThrow('used up its download quota')
 })
 
-test('the pause after false claims of a peer doubles each time, until it is cleared', () => {
+test('the backoff for a peer that makes false claims doubles each time, until it is cleared', () => {
   let nowMs = 0
   const doubts = new Doubts(() => nowMs)
   const asked: number[] = []

@@ -60,7 +60,7 @@ export class Serving {
       sent: bytes => {
         if (this.#bytes.spend(peer, bytes) === 0) return
         this.#init.refusals?.count('sync', 'TooMuch', peer)
-        throw new Error('the peer has received as many bytes as it may for now')
+        throw new Error('the peer has used up its download quota for now')
       },
       end: () => void this.#slots.delete(slot)
     }

@@ -58,7 +58,7 @@ test('a peer that was stopped learns of missed versions after its restart', asyn
   expect(back.versions()).toEqual([1, 2, 3])
 })
 
-test('a peer finds new versions by regular exchanges and by announcements that mention them', async () => {
+test('a peer finds new versions through periodic syncs and through announcements that mention them', async () => {
   const { network, documents, next } = await makeNetwork()
   const first = await startPeer({ network, documents })
   const second = await startPeer({ network, bootstrap: [first.address], syncEveryMs: 100 })
@@ -132,7 +132,7 @@ test('catchUp pulls from all neighbours, and returns the documents or the error 
   )
 })
 
-test('does not ban a peer that stops during an exchange', async () => {
+test('does not ban a peer that stops during a sync', async () => {
   const { network, documents } = await makeNetwork()
   const [good, leaving] = [await startPeer({ network, documents }), await startPeer({ network, documents })]
   let asked = 0
@@ -150,7 +150,7 @@ test('does not ban a peer that stops during an exchange', async () => {
   expect(peer.overlay.connected()).toContain(leaving.id)
 })
 
-test('a peer without the root pulls it from the sender of a gossiped message', async () => {
+test('a peer without the root document pulls it from the sender of a gossiped message', async () => {
   const { network, documents } = await makeNetwork()
   const [first, ...others] = await startNetwork(4, [], network)
   await until(() => others.every(each => each.overlay.neighbours().size === 3), 'everyone meets everyone')

@@ -88,7 +88,7 @@ function connect(...peers: readonly Signing[]): void {
 
 const numbers = ({ trust }: Signing) => [trust.state().snapshot?.version, trust.state().timestamp?.version]
 
-test('renews timestamp and snapshot soon after half of their lifetime, for a year', async () => {
+test('renews timestamp and snapshot soon after half of their lifetime, throughout a year', async () => {
   const clock = simulatedClock(Date.now())
   const peer = await startSigning({ network: await makeNetwork(), clock })
   peer.renewal.caughtUp()
@@ -208,7 +208,7 @@ test.each([
   expect(both.map(({ signed }) => signed.length)).toEqual([2, 2])
 })
 
-test('signs nothing until it has caught up with its neighbours, or after a minute without them', async () => {
+test('signs nothing until it has caught up with its neighbours, or has had no neighbours for a minute', async () => {
   const clock = simulatedClock(Date.now() + 30 * day)
   const network = await makeNetwork()
   const peer = await startSigning({ network, clock })
@@ -220,7 +220,7 @@ test('signs nothing until it has caught up with its neighbours, or after a minut
   expect(peer.trust.freshUntilMs()).toBeGreaterThan(clock.wallMs())
 })
 
-test('signs at once if the first exchange was complete before it started', async () => {
+test('signs at once if the first sync was complete before it started', async () => {
   const clock = simulatedClock(Date.now() + 30 * day)
   const peer = await startSigning({ network: await makeNetwork(), clock, isCaughtUp: true })
   await clock.pass(1000)
@@ -243,7 +243,7 @@ test('renews within three minutes after the machine slept, but signs nothing whi
   expect(peer.signed).toHaveLength(1)
 })
 
-test('reports when it will sign next, and that the root does not name its keys', async () => {
+test('reports when it will sign next, and reports if the root document does not list its keys', async () => {
   const clock = simulatedClock(Date.now())
   const network = await makeNetwork()
   const stranger = await makeNetwork()

@@ -123,7 +123,7 @@ test('writes each change of trust to the audit log before it reports the change'
   for (const [i, seq] of heard.entries()) expect(seq).toBeGreaterThanOrEqual(sets[i] as number)
 })
 
-test('adds a trusted set to the audit log if a crash came before its entry', async () => {
+test('adds the trusted documents to the audit log if a crash prevented their entry', async () => {
   const { network, documents } = await makeNetwork()
   const peer = await startPeer({ network, documents })
   const { root } = peer.directory.paths

@@ -56,7 +56,7 @@ test('a peer that is not admitted can connect and sync; its announcements are sh
   expect(victim.overlay.banned()).toEqual([])
 })
 
-test('a certificate that is submitted to any peer reaches its owner, which then counts, even after a restart', async () => {
+test('a certificate that is submitted to any peer reaches its owner, which is then admitted, even after a restart', async () => {
   const network = await makeNetwork()
   const first = await judging(network, network.documents)
   const second = await judging(network, network.documents, { bootstrap: [first.address] })
@@ -84,7 +84,7 @@ test('a certificate for a disconnected peer waits until that peer returns', asyn
   await until(() => groundOf(first, back.id) === 'certificate', 'it gets its certificate and counts')
 })
 
-test('a revoked peer no longer counts at any peer that knows of the revocation', async () => {
+test('a revoked peer is ignored by every peer that knows of the revocation', async () => {
   const network = await makeNetwork()
   const first = await judging(network, network.documents)
   const second = await judging(network, network.documents, { bootstrap: [first.address] })
@@ -113,7 +113,7 @@ test('the policy `open` admits every peer, and `certificate` excludes peers with
 })
 
 test.each(['open', 'certificate'] as const)(
-  'under the policy `%s`, a revoked peer does not count until the revocation is undone, and a peer that was declared gone not until it restarts',
+  'under the policy `%s`, a revoked peer is ignored until the revocation is undone, and a peer that was declared gone is ignored until it restarts',
   async policy => {
     const network = await makeNetwork({}, Date.now(), policy)
     const first = await judging(network, network.documents)
@@ -141,7 +141,7 @@ test.each(['open', 'certificate'] as const)(
   }
 )
 
-test('a peer that was declared gone and restored from an old copy learns from others which start counts', async () => {
+test('a peer that was declared gone and restored from an old copy learns from others which epoch it must use', async () => {
   const network = await makeNetwork()
   const first = await judging(network, network.documents)
   const key = await generateKeyPair('Ed25519')
@@ -178,7 +178,7 @@ test('a certificate that depends on newer trust documents is ignored and checked
   expect(groundOf(again, knows.id)).toBe('certificate')
 })
 
-test('an announcement with a foreign, forged, expired or not yet valid certificate does not count', async () => {
+test('an announcement with a foreign, forged, expired or not yet valid certificate does not admit its peer', async () => {
   const network = await makeNetwork()
   const victim = await judging(network, network.documents)
   const key = await generateKeyPair('Ed25519')
@@ -230,7 +230,7 @@ test('a silent peer does not appear active because others forward its announceme
   expect(teller.announcements.passedOn().map(each => each.statement.peer)).toEqual([peer])
 })
 
-test('a peer without a certificate can announce only itself, and an admitted peer also passes on others', async () => {
+test('a peer without a certificate can announce only itself, and an admitted peer can also relay announcements', async () => {
   const network = await makeNetwork()
   const victim = await judging(network, network.documents)
   const key = await generateKeyPair('Ed25519')
@@ -268,7 +268,7 @@ test.runIf(runsEverything)(
   }
 )
 
-test('a peer uses the valid certificate that ends last, and none that is not valid yet', async () => {
+test('a peer uses the valid certificate that expires last, and never one that is not valid yet', async () => {
   const network = await makeNetwork()
   let nowMs = Date.now()
   const peer = await judging(network, network.documents, { now: () => nowMs })

@@ -90,7 +90,7 @@ test('a peer that never answers makes calls fail at their deadline, and does not
     expect(outcome).toMatchObject({ status: 'rejected', reason: { code: 'DeadlineExceeded' } })
 })
 
-test('a peer that accepts the connection but never sends a hello is given up, and does not delay calls to others', async () => {
+test('a peer that accepts the connection but never sends a hello is dropped, and does not delay calls to others', async () => {
   const mute = await startCaller()
   await mute.node.unhandle(rpcProtocol)
   await mute.node.handle(rpcProtocol, () => undefined)

@@ -81,7 +81,7 @@ test('oversized, deeply nested and many-keyed messages are refused without parsi
   await until(() => scoreOf(victim, attacker.peerId.toString()) < 0, 'it costs score')
 })
 
-test('a head that depends on newer trust documents makes a peer fetch them, and does not lower the score of its sender', async () => {
+test("a head message that depends on newer trust documents makes a peer fetch them, and does not lower the sender's score", async () => {
   const { network, documents, next, refresh } = await makeNetwork()
   const old = await startPeer({ network, documents })
   const ahead = await startPeer({ network, bootstrap: [old.address] })
@@ -98,7 +98,7 @@ test('a head that depends on newer trust documents makes a peer fetch them, and 
   expect(refusalsOf(old, 'gossip')).toEqual({})
 })
 
-test('a head that depends on documents that its sender cannot provide is ignored each time, and does not lower the score', async () => {
+test('a head message that depends on documents that its sender cannot provide is ignored each time, and does not lower the score', async () => {
   const { network, documents, next } = await makeNetwork()
   const old = await startPeer({ network, documents: documents.slice(0, 1) })
   const attacker = await startAttacker(network, old)
@@ -116,7 +116,7 @@ test('a head that depends on documents that its sender cannot provide is ignored
   await friend.stop()
 })
 
-test('only a few heads may wait for a peer that never answers, and heads of other peers do not wait for them', async () => {
+test('only a few head messages may wait for a peer that never answers, and they do not delay those of other peers', async () => {
   const { network, documents, next } = await makeNetwork()
   const victim = await startPeer({ network, documents })
   const friend = await startPeer({ network, documents, bootstrap: [victim.address] })

@@ -152,7 +152,7 @@ test.each([
   await until(() => refusalsOf(victim, 'sync')['Lied'] === 1, 'it has lied')
 })
 
-test('a forged document ends the exchange, and its sender is refused', async () => {
+test('a forged document ends the sync, and its sender is refused', async () => {
   const { network } = await makeNetwork()
   const victim = await startPeer({ network })
   const attacker = await startAttacker(network, victim)
@@ -179,7 +179,7 @@ test('many sync peers that never answer do not keep a peer from learning from ot
   await until(() => (refusalsOf(victim, 'sync')['Stalled'] ?? 0) > 0, 'those that do not are noticed')
 })
 
-test('slow readers keep their places in the sync server only until another peer needs one', async () => {
+test('slow readers keep their slots in the sync server only until another peer needs one', async () => {
   const { network, documents } = await makeNetwork()
   const syncLimits = { servedMax: 4, servedDialledMax: 1, servedLongMs: 0 }
   const victim = await startPeer({ network, documents, syncLimits })

@@ -158,11 +158,11 @@ export function decodeCallHeader(source: Uint8Array, isLocal: boolean): Verdict<
     header.seq = readUint48(source, at + 16)
     header.doneBelow = readUint48(source, at + 22)
     if (header.seq === 0) return malformed('sequence number 0')
-    if (header.doneBelow > header.seq) return malformed('done below its own number')
+    if (header.doneBelow > header.seq) return malformed('doneBelow is greater than the sequence number')
     if ((flags & flagRepeat) !== 0) header.isRepeat = true
     at += 28
   } else if ((flags & flagRepeat) !== 0) {
-    return malformed('a repeat outside of a session')
+    return malformed('a repeated call without a session')
   }
   if ((flags & flagHost) !== 0) {
     const caller = source.byteLength < at + 5 ? undefined : readText(source, at + 4, fields.caller)

@@ -126,7 +126,7 @@ export class CallerQuotas {
     if (this.#bytes <= this.#limits.bytesAllMax) return
     let most: [string, Caller] = [name, caller]
     for (const each of this.#callers) if (each[1].bytes > most[1].bytes) most = each
-    this.#cutOff(...most, 'it is the most of all, and memory is short')
+    this.#cutOff(...most, 'memory is low, and this caller uses the most')
   }
 
   #forget(name: string, caller: Caller): void {

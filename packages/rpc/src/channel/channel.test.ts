@@ -202,7 +202,7 @@ describe('a channel', () => {
     ['garbage', Buffer.from('GET / HTTP/1.1\r\n\r\n')],
     ['a call without a header', encodeFrame(frameKind.call, 1, Buffer.of(0))],
     ['a call whose header lies about its length', encodeFrame(frameKind.call, 1, Buffer.of(1, 0, 0))]
-  ])('ends on %s, and says so', async (_, bytes) => {
+  ])('closes on %s, and reports the reason', async (_, bytes) => {
     const wires = memoryTransportPair()
     const channel = new Channel({ transport: wires[0], onCall: echo })
     wires[1].send([bytes])

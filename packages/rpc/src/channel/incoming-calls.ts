@@ -63,7 +63,7 @@ export class IncomingCalls {
 
   onCancel(id: number): void {
     const call = this.#running.get(id)
-    if (call !== undefined) this.#abandon(id, call, 'the caller no longer waits')
+    if (call !== undefined) this.#abandon(id, call, 'the caller has stopped waiting')
   }
 
   /** Refuses all further calls. Running calls continue. */
@@ -90,7 +90,7 @@ export class IncomingCalls {
     }
     if (this.#running.size + this.#abandoned >= limits.servingMax || share?.begin() === false) {
       return new CallError('Busy', {
-        message: `too many calls of this caller are running, at most ${limits.servingMax} may`,
+        message: `too many calls of this caller are running; the limit is ${limits.servingMax}`,
         retryAfterMs: 50
       })
     }

@@ -24,7 +24,7 @@ function opened(protocol: string) {
 
 const some = new Uint8Array(connectionLimits.firstBytesMax / 2)
 
-test.each(['', '/ipfs/id/1.0.0'])('a stream of the protocol "%s" is reset beyond its first bytes', protocol => {
+test.each(['', '/ipfs/id/1.0.0'])('a stream of the protocol "%s" is reset when it exceeds its byte limit', protocol => {
   const { stream, taken } = opened(protocol)
   for (let i = 0; i < 2; i++) stream.onData(some)
   expect(stream.aborted).toBe(false)

@@ -12,7 +12,7 @@ export const frameKind = {
   reply: 3,
   /** A call error, see `call/failure.ts`. */
   failure: 4,
-  /** Cancels a call, because the caller no longer waits for the answer. */
+  /** Cancels a call, because the caller has stopped waiting for the answer. */
   cancel: 5,
   ping: 6,
   pong: 7,

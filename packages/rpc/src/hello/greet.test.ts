@@ -13,7 +13,7 @@ const hello: Hello = {
 }
 const request = { version: 1, className: 'set', method: 'size', seq: 0, doneBelow: 0, remainingMs: 1000 }
 
-describe('a greeting', () => {
+describe('the hello exchange', () => {
   it('gives each end the hello of the other one, and its later changes', async () => {
     const [a, b] = memoryTransportPair()
     const updates: Hello[] = []

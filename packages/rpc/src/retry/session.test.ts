@@ -51,7 +51,7 @@ describe('a session', () => {
     expect(idOf(c).doneBelow).toBe(3)
   })
 
-  it('lets a request wait while 256 numbers are open, and starts it when the lowest is answered', async () => {
+  it('makes a request wait while 256 request numbers are in use, and starts it when the lowest is answered', async () => {
     const session = new Session()
     const { open } = createPeer()
     const requests = [await session.begin(open)]

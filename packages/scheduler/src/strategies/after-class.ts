@@ -9,8 +9,7 @@ export function afterClass({ class: name }: { readonly class: string }): Schedul
   return ({ self, peers }) => {
     if (self.class === name) return go(`afterClass: this peer is of class ${name}`)
     const others = peers.ofClass(name)
-    if (others.vouched() === 0)
-      return wait(`afterClass: no vouched peer of class ${name} is known here`, { kind: 'peers' })
+    if (others.vouched() === 0) return wait(`afterClass: no admitted peer of class ${name} is known`, { kind: 'peers' })
     return (
       waitUntilCommitted(`afterClass: waits for class ${name}:`, others, doneShare) ?? go(`afterClass: ${name} is done`)
     )

@@ -13,10 +13,10 @@ const overShare = 0.95
 export function gradual({ overMs }: { readonly overMs: number }): ScheduleFunction {
   return ({ self, peers, now }) => {
     const fromMs = self.readyMs + Math.floor(self.place * overMs)
-    if (now >= fromMs) return go('gradual: the turn of this peer has come')
+    if (now >= fromMs) return go('gradual: this peer may upgrade now')
     if (peers.share('committed') > Math.min(self.place + falseShare, overShare))
-      return go('gradual: the others have reached its place')
-    return wait(`gradual: the turn of this peer comes at ${new Date(fromMs).toISOString()}`, {
+      return go('gradual: enough other peers have committed')
+    return wait(`gradual: this peer may upgrade at ${new Date(fromMs).toISOString()}`, {
       kind: 'time',
       untilMs: fromMs
     })

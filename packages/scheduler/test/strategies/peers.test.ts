@@ -19,7 +19,7 @@ describe('canary', () => {
     expect(ask(schedule, last, [canaryPeer('wentBack')])).toMatchObject({ kind: 'failures', waitsFor: ['c'] })
   })
 
-  it('lets a stage go on after one failure in it, but not after two', () => {
+  it('lets a stage continue after one failure in it, but not after two', () => {
     expect(ask(schedule, first, [canaryPeer('failed')]).decision).toBe('upgrade')
     expect(ask(schedule, first, [canaryPeer('failed'), other('d', 'failed', { place: 0.01 })]).decision).toBe('wait')
   })
@@ -38,7 +38,7 @@ describe('canary', () => {
     expect(decide(phase, phase, 'committed', 'committed', 'committed')).toBe('wait')
   })
 
-  it('ends where no peer is vouched: each stage then begins after the time of two trials', () => {
+  it('finishes even if no peer is vouched: each stage then begins after the duration of two trials', () => {
     const strangers = [other('c', 'committed', { place: 0, vouched: false })]
     const askAt = (nowMs: number) => ask(schedule, last, strangers, { nowMs, stableMs: 1000 })
     expect(askAt(3999)).toMatchObject({ decision: 'wait', kind: 'time', untilMs: 4000 })
@@ -88,14 +88,14 @@ describe('combined strategies', () => {
   const one = rolling({ maxUnavailable: 1 })
   const busy = [other('a', 'trial')]
 
-  it('all waits for each part, and gives every reason', () => {
+  it('`all` waits for each part, and gives every reason', () => {
     const decision = ask(all(later, one), self(), busy)
     expect(decision).toMatchObject({ decision: 'wait', kind: 'time', waitsFor: [], lookAgainMs: 60_000 })
     expect(decision.reason).toMatch(/^at: .*, and rolling: /)
     expect(ask(all(eager(), one), self(), []).decision).toBe('upgrade')
   })
 
-  it('any upgrades if one part allows it', () => {
+  it('`any` upgrades if one part allows it', () => {
     expect(ask(any(later, eager()), self()).decision).toBe('upgrade')
     expect(ask(any(later, one), self(), busy).reason).toMatch(/^at: .*, or rolling: /)
   })

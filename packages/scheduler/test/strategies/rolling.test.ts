@@ -42,7 +42,7 @@ it('waits for a peer whose upgrade takes too long in a small group, but not in a
   expect(ask(one, self('b'), [stuck, ...others(30)]).decision).toBe('upgrade')
 })
 
-it('waits for a peer whose upgrade takes too long, although strangers make the group look large', () => {
+it('waits for a peer whose upgrade takes too long, even if unvouched peers make the group look large', () => {
   const strangers = Array.from({ length: 30 }, (_, i) => other(`z${i}`, 'committed', { vouched: false }))
   expect(ask(one, self('b'), [other('a', 'trial', { overstays: true }), ...strangers]).decision).toBe('wait')
 })
@@ -54,7 +54,7 @@ it('counts only members of its group', () => {
   expect(ask(grouped, me, [other('a', 'transforming', { groups: ['east'] })]).decision).toBe('wait')
 })
 
-it('lets exactly as many peers upgrade as there are free places, if all know the same announcements', () => {
+it('lets exactly as many peers upgrade as there are free slots, if all know the same announcements', () => {
   const phase = fc.constantFrom<Phase>('introduced', 'waiting', 'transforming', 'trial', 'committed')
   fc.assert(
     fc.property(

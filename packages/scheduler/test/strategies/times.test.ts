@@ -59,12 +59,12 @@ describe('gradual', () => {
   const overHour = gradual({ overMs: 3_600_000 })
   const me = self('m', { place: 0.5, readyMs: nowMs })
 
-  it('lets a peer upgrade at its place in the order', () => {
+  it('lets a peer upgrade when its turn comes', () => {
     expect(ask(overHour, me, [], { nowMs: nowMs + 1_799_999 })).toMatchObject({ untilMs: nowMs + 1_800_000 })
     expect(ask(overHour, me, [], { nowMs: nowMs + 1_800_000 }).decision).toBe('upgrade')
   })
 
-  it('lets a peer that has joined late upgrade when the others have passed its place', () => {
+  it('lets a peer that has joined late upgrade once its turn has passed', () => {
     const others = Array.from({ length: 10 }, (_, i) => other(`${i}`, i < 6 ? 'committed' : 'introduced'))
     expect(ask(overHour, me, others, { nowMs }).decision).toBe('upgrade')
     expect(ask(overHour, me, others.slice(1), { nowMs }).decision).toBe('upgrade')
@@ -73,7 +73,7 @@ describe('gradual', () => {
 })
 
 describe('bigFlip', () => {
-  it('waits for the moment, and then until all peers are ready', () => {
+  it('waits for the given time, and then until all peers are ready', () => {
     const schedule = bigFlip({ time })
     expect(ask(schedule, self(), [other('a')], { nowMs: nowMs - 1 })).toMatchObject({ untilMs: nowMs })
     const behind = other('b', 'fetching')

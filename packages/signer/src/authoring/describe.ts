@@ -49,7 +49,7 @@ function describeFrame(proposal: Proposal, trusted: TrustState): string {
 function baseRemark(proposal: Proposal, trusted: TrustState): string {
   if (isPublished(proposal, trusted)) return ' (published already)'
   const base = baseOf(trusted, roleOf(proposal))?.bodyHash ?? trusted.network
-  return base === proposal.base.hash ? '' : ' (OUTDATED: the network has moved on, re-base it)'
+  return base === proposal.base.hash ? '' : ' (OUTDATED: the network has a newer document; sign with --rebase)'
 }
 
 /**
@@ -74,7 +74,7 @@ function describeQuorum({ by, threshold, keyIds, signed }: Quorum, role: string)
 }
 
 function describeDiscarded({ hash, keyIds }: DiscardedProposal): string {
-  return `REPLACES a proposal for the same version (descriptor ${short(hash)}) that was given up after ${plural(keyIds.length, 'key')} had signed it${listOf(keyIds.map(short))}: if enough keys sign both, anyone can publish both, and then no peer upgrades`
+  return `REPLACES a proposal for the same version (descriptor ${short(hash)}) that was discarded after ${plural(keyIds.length, 'key')} had signed it${listOf(keyIds.map(short))}: if enough keys sign both, anyone can publish both, and then no peer upgrades`
 }
 
 function signersName(role: string): string {

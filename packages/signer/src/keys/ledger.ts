@@ -135,7 +135,7 @@ function isRecorded(known: readonly LedgerEntry[], entry: LedgerEntry): boolean 
   const wayOut =
     version === undefined
       ? 'Use the next number, or publish what was signed'
-      : 'Publish what was signed, or give it up with instar proposal discard'
+      : 'Publish what was signed, or discard it with instar proposal discard'
   throw new InstarError(
     'ProposalConflict',
     `This key signed another ${what} on ${new Date(before.atMs).toISOString()}: a second one would fork it at every peer. ${wayOut}.`,

@@ -91,7 +91,7 @@ export function parseEnvelope(shape: JsonObject, byteLength: number): Verdict<En
   const role = readRole(signed)
   if (role === undefined) return reject('NotATrustDocument', 'its role is unknown')
   if (byteLength > documentBytesMax[role]) {
-    return reject('TooLarge', `${role} metadata of ${byteLength} bytes, at most ${documentBytesMax[role]} are read`)
+    return reject('TooLarge', `${role} metadata of ${byteLength} bytes, but the limit is ${documentBytesMax[role]}`)
   }
   if (Object.keys(shape).length !== 2) return reject('NotATrustDocument', 'more than `signed` and `signatures`')
   const signatures = parseSignatures(field(shape, 'signatures'))
@@ -149,7 +149,7 @@ export function parseSignatures(value: Json | undefined): Verdict<readonly Signa
   if (value === undefined || !isArray(value)) return reject('NotATrustDocument', 'no list of signatures')
   if (value.length === 0) return reject('Unsigned', 'it has no signatures')
   if (value.length > signaturesMax) {
-    return reject('TooManySignatures', `${value.length} signatures, at most ${signaturesMax} are read`)
+    return reject('TooManySignatures', `${value.length} signatures, but the limit is ${signaturesMax}`)
   }
   const signatures: Signature[] = []
   const seen = new Set<string>()

@@ -21,7 +21,8 @@ export function readMetaEntry(meta: Json | undefined, file: string): MetaEntry {
   const byteLength = optional(field(entry, 'length'), positiveInteger, `the length of ${file}`)
   const hashes = field(entry, 'hashes')
   if (hashes === undefined) return { version, byteLength, hash: undefined }
-  if (!isObject(hashes) || Object.keys(hashes).length !== 1) throw new TypeError(`${file} has not exactly one sha-256`)
+  if (!isObject(hashes) || Object.keys(hashes).length !== 1)
+    throw new TypeError(`${file} does not have exactly one sha-256`)
   return { version, byteLength, hash: optional(field(hashes, 'sha256') ?? null, digestText, `the sha-256 of ${file}`) }
 }
 

@@ -27,7 +27,7 @@ const keysMax = 64
 /** Reads the list of keys in linear time. @throws TypeError if it is malformed */
 export function readKeyTable(listed: JsonObject): KeyTable {
   const entries = Object.entries(listed)
-  if (entries.length > keysMax) throw new TypeError(`${entries.length} keys, at most ${keysMax} are read`)
+  if (entries.length > keysMax) throw new TypeError(`${entries.length} keys, but the limit is ${keysMax}`)
   const keys = new Map<string, PublicKey>()
   for (const [keyId, json] of entries) {
     const key = readKeyJson(keyId, json)

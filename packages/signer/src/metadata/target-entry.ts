@@ -32,7 +32,7 @@ export function readTargetEntry(path: string, entry: JsonObject): TargetEntry {
   const hashes = field(entry, 'hashes')
   const hash = isObject(hashes) && Object.keys(hashes).length === 1 ? digestText(field(hashes, 'sha256')) : undefined
   // If an entry had several hashes, two readers that support different algorithms could accept different files for it.
-  if (hash === undefined) throw new TypeError(`target ${path} has not exactly one sha-256`)
+  if (hash === undefined) throw new TypeError(`target ${path} does not have exactly one sha-256`)
   const byteLength = positiveInteger(field(entry, 'length'))
   if (byteLength === undefined) throw new TypeError(`target ${path} has no length`)
   return { hash, byteLength }

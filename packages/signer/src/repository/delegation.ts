@@ -16,7 +16,7 @@ export type RepositoryKeys = ReadonlyMap<string, RepositoryKey>
 export function readKeys(table: Json | undefined): RepositoryKeys {
   if (!isObject(table)) throw new TypeError('no keys')
   const entries = Object.entries(table)
-  if (entries.length > keysMax) throw new TypeError(`${entries.length} keys, at most ${keysMax} are read`)
+  if (entries.length > keysMax) throw new TypeError(`${entries.length} keys, but the limit is ${keysMax}`)
   const keys = new Map<string, RepositoryKey>()
   for (const [keyId, json] of entries) {
     const key = readRepositoryKey(json)

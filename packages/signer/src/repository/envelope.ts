@@ -51,7 +51,7 @@ export function readRepositoryDocument(bytes: Uint8Array, role: TopLevelRole): V
 function readSignatures(list: Json | undefined): Verdict<ReadonlyMap<string, string>> {
   if (list === undefined || !isArray(list)) return malformed('no list of signatures')
   if (list.length > signaturesMax) {
-    return reject('TooManySignatures', `${list.length} signatures, at most ${signaturesMax} are read`)
+    return reject('TooManySignatures', `${list.length} signatures, but the limit is ${signaturesMax}`)
   }
   const signatures = new Map<string, string>()
   for (const each of list) {

@@ -48,7 +48,7 @@ function flawOf(state: TrustState, nowMs: number): string | undefined {
   if (snapshot === undefined || timestamp === undefined) return 'no timestamp and snapshot of it are here yet'
   const unsigned = delegatedRoles.find(role => state[role] === undefined)
   if (unsigned !== undefined) {
-    return `a rotation has ended the ${unsigned} document, and the new keys have to sign the next one first (instar network renew --role ${unsigned})`
+    return `a key rotation has invalidated the ${unsigned} document, and the new keys have to sign the next one first (instar network renew --role ${unsigned})`
   }
   const until = freshUntilMs(state)
   if (until === 0) {
@@ -63,7 +63,7 @@ function flawOf(state: TrustState, nowMs: number): string | undefined {
   // lists the winning descriptors.
   for (const [version, { hash }] of targets.model.upgrades) {
     if (state.named.run[version - 1]?.hash !== hash) {
-      return `the newest targets name another version ${version} than counts, and have to be signed again (instar network renew --role targets)`
+      return `the newest targets document lists a descriptor for version ${version} that is not the valid one, and has to be signed again (instar network renew --role targets)`
     }
     if (!state.descriptors.has(hash)) return `the descriptor of version ${version} is not here`
   }

@@ -105,7 +105,7 @@ function readDelegation(json: Json): Delegation {
   const paths = readTexts(name, field(json, 'paths'))
   const pathHashPrefixes = readTexts(name, field(json, 'path_hash_prefixes'))
   if ((paths === undefined) === (pathHashPrefixes === undefined)) {
-    throw new TypeError(`role ${name} has not exactly one of paths and path_hash_prefixes`)
+    throw new TypeError(`role ${name} does not have exactly one of paths and path_hash_prefixes`)
   }
   return { name, terminating, paths, pathHashPrefixes, ...readRoleKeys(name, json) }
 }

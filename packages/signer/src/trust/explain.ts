@@ -61,7 +61,7 @@ function admissionLines(state: TrustState): readonly string[] {
     ...[...excluded.values()].map(({ peer, upToEpoch }) =>
       upToEpoch === undefined
         ? `peer ${peer} is revoked`
-        : `peer ${peer} was declared gone: it counts again after its start ${upToEpoch}`
+        : `peer ${peer} was declared gone: it is ignored until it restarts (last start: ${upToEpoch})`
     ),
     ...[...groups.values()].map(
       ({ group, configuration, members, limit }) =>
@@ -104,7 +104,7 @@ function forkLines(state: TrustState): readonly string[] {
       ({ hash, revision, signedBy }) =>
         `${short(hash)} in revision ${revision} signed by ${signedBy.map(short).join(', ')}`
     )
-    return `version ${version} is FORKED: ${who.join('; ')}. It starts nowhere until the root decides.`
+    return `version ${version} is FORKED: ${who.join('; ')}. No peer upgrades to it until the root role decides.`
   })
 }
 

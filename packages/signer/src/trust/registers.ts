@@ -24,12 +24,12 @@ export function judgeRegister(state: TrustState, document: Document, nowMs: numb
   if (verified.verdict !== 'accept') return verified
   const limit = numberLimit(document.role, delegator.version)
   if (document.version >= limit) {
-    const detail = `${document.role} ${document.version} must have a number below ${limit} under the trust known here`
+    const detail = `${document.role} ${document.version} must have a number below ${limit} according to the trust documents of this peer`
     return ignore('NeedsNewerTrust', detail)
   }
   if (livesTooLong(document, nowMs)) {
     const until = new Date(document.expiresMs).toISOString()
-    const detail = `${document.role} ${document.version} counts until ${until}, longer than any that is signed now: the clock of its signer is ahead, or the clock here is behind`
+    const detail = `${document.role} ${document.version} is valid until ${until}, longer than a document signed now could be: the clock of its signer is ahead, or the clock here is behind`
     return ignore('LivesTooLong', detail)
   }
   const known = heldDocuments(state).find(each => each.role === document.role && each.bodyHash === document.bodyHash)
@@ -97,7 +97,7 @@ export function withDocument(
     case 'timestamp':
       return put('timestamps', among(readTimestamp, candidates.timestamps))
     case 'root':
-      return ignore('Known', 'roots are judged by their chain')
+      return ignore('Known', 'a root document is verified against the previous root')
   }
 }
 

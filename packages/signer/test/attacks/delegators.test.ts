@@ -55,8 +55,8 @@ describe('a role that is removed', () => {
   })
 })
 
-describe('a delegator that changed', () => {
-  it('verifies each delegated document again, and keeps only the signatures that still count', async () => {
+describe('a delegating role whose document has changed', () => {
+  it('verifies each delegated document again, and keeps only the signatures that are still valid', async () => {
     const [a, b, c] = [createKeyPair(), createKeyPair(), createKeyPair()]
     const before = feed(net.state, [
       await delegate(2, { halt: [a, b] }),

@@ -37,8 +37,8 @@ beforeAll(async () => {
 
 const genesis = () => net.created.descriptor
 
-describe('equivocating authors', () => {
-  it('keeps two targets with one number that name different descriptors, and reports the fork', async () => {
+describe('authors who sign conflicting documents', () => {
+  it('keeps two targets documents that have the same number but different descriptors, and reports the fork', async () => {
     const [one, two] = [nextDescriptor(net.state, 'one'), nextDescriptor(net.state, 'two')]
     const first = await signTargets(2, [genesis(), one], [net.key('targets')])
     const second = await signTargets(2, [genesis(), two], [net.key('targets')])
@@ -57,7 +57,7 @@ describe('equivocating authors', () => {
     }
   })
 
-  it('keeps naming the descriptor that it saw first, and reports the fork', async () => {
+  it('keeps using the descriptor that it saw first, and reports the fork', async () => {
     const [one, two] = [nextDescriptor(net.state, 'one'), nextDescriptor(net.state, 'two')]
     const first = await signTargets(2, [genesis(), one], [net.key('targets')])
     const second = await signTargets(3, [genesis(), two], [net.key('targets')])
@@ -71,7 +71,7 @@ describe('equivocating authors', () => {
     expect(restored.named).toEqual(state.named)
   })
 
-  it('keeps an entry that later targets leave out', async () => {
+  it('keeps an entry that later targets documents omit', async () => {
     const descriptor = nextDescriptor(net.state)
     const state = feed(net.state, [
       await signTargets(2, [genesis(), descriptor], [net.key('targets')]),
@@ -109,8 +109,8 @@ describe('equivocating authors', () => {
   })
 })
 
-describe('an equivocating holder of halt or admission', () => {
-  it('keeps both documents with one number as evidence, and peers exchange them by their heads', async () => {
+describe('a halt or admission key holder who signs conflicting documents', () => {
+  it('keeps both documents with the same number as evidence, and peers exchange them when they compare heads', async () => {
     const governed = await testNetwork({ halt: 1, admission: 1 })
     const { halt, admission } = keysOf(governed)
     const order = orderAt(governed.state, 1)
@@ -148,7 +148,7 @@ describe('an equivocating holder of halt or admission', () => {
   })
 })
 
-describe('other targets with the same number', () => {
+describe('different targets documents with the same number', () => {
   it('are evidence, even if both name the same versions', async () => {
     const one = await signTargets(2, [genesis()], [net.key('targets')], later(dayMs))
     const two = await signTargets(2, [genesis()], [net.key('targets')], later(2 * dayMs))
@@ -158,7 +158,7 @@ describe('other targets with the same number', () => {
     expect(feed(state, [one, await signTargets(3, [genesis()], [net.key('targets')])]).targetsEvidence).toEqual([])
   })
 
-  it('do not replace an entry, and neither do later targets: both are kept as evidence', async () => {
+  it('do not replace an entry, and neither do later ones: both documents are kept as evidence', async () => {
     const other = encodeDescriptor(
       descriptorAt({ network: net.network, version: 1, previous: net.network }, 'replaced')
     )

@@ -51,9 +51,9 @@ function expectRecovery(attacked: TrustState, recovered: TrustState): void {
   expect(headsOf(feed(attacked, documentsAhead(recovered, headsOf(attacked), nowMs)))).toEqual(headsOf(recovered))
 }
 
-describe('fast-forward', () => {
+describe('a fast-forward attack', () => {
   it.each(['targets', 'snapshot', 'timestamp', 'halt', 'admission'] as const)(
-    'of %s stops at a limit, and the next delegator allows higher numbers',
+    'on %s stops at a limit, and the next delegating document allows higher numbers',
     async role => {
       const sign = {
         targets: (number: number) => signTargets(number, [net.created.descriptor], keysOf(net).targets),
@@ -70,7 +70,7 @@ describe('fast-forward', () => {
     }
   )
 
-  it('of targets can be repaired by removing the stolen key', async () => {
+  it('on targets can be repaired by removing the stolen key', async () => {
     const stolen = net.key('targets')
     const evil = nextDescriptor(net.state, 'evil')
     const attacked = feed(net.state, [
@@ -97,7 +97,7 @@ describe('fast-forward', () => {
     expectRecovery(attacked, recovered)
   })
 
-  it('of a snapshot can be repaired by rotating its key', async () => {
+  it('on a snapshot can be repaired by rotating its key', async () => {
     const attacked = feed(net.state, [
       await signSnapshot(highest('snapshot'), { targets: 7 }, net.key('snapshot')),
       await signTimestamp(2, highest('snapshot'), net.key('timestamp'))
@@ -112,7 +112,7 @@ describe('fast-forward', () => {
     expectRecovery(attacked, recovered)
   })
 
-  it('of a timestamp can be repaired by rotating its key', async () => {
+  it('on a timestamp can be repaired by rotating its key', async () => {
     const attacked = feed(net.state, [
       await signTimestamp(highest('timestamp'), Number.MAX_SAFE_INTEGER, net.key('timestamp'))
     ])
@@ -130,7 +130,7 @@ describe('fast-forward', () => {
     expectRecovery(attacked, recovered)
   })
 
-  it('of halt can be repaired by targets that name another key, which then lifts the halts of the thief', async () => {
+  it("on the halt role can be repaired by delegating to a new key, which then lifts the thief's halts", async () => {
     const stolen = keysOf(net).halt
     const attacked = feed(net.state, [
       await signHalt(highest('halt'), [orderAt(net.state, 1)], stolen),
@@ -153,7 +153,7 @@ describe('fast-forward', () => {
     expectRecovery(attacked, recovered)
   })
 
-  it('of admission can be repaired by targets that name another key, and no peer is admitted before that', async () => {
+  it('on the admission role can be repaired by delegating to a new key, and no peer is admitted before that', async () => {
     const stolen = keysOf(net).admission
     const attacked = feed(net.state, [await signAdmission(highest('admission'), 'open', stolen)])
     const admission = freshKeys()

@@ -41,7 +41,7 @@ beforeAll(async () => {
 
 const genesis = () => net.created.descriptor
 
-describe('freeze', () => {
+describe('a freeze attack', () => {
   it('is visible, because trust expires at a known time and replayed documents do not extend it', () => {
     const { documents } = net.created
     const state = feed(net.state, Object.values(documents))
@@ -71,7 +71,7 @@ describe('a signer whose clock is 400 days ahead', () => {
   const online = () => ({ snapshot: net.key('snapshot'), timestamp: net.key('timestamp') })
   const refresh = async (state: TrustState, atMs: number) => (await refreshTimestamp(state, online(), atMs)).documents
 
-  it('prolongs no trust: what it signs is refused, and the next refresh by a right clock counts', async () => {
+  it('cannot extend trust: its documents are refused, and the next refresh with a correct clock is accepted', async () => {
     const documents = await refresh(net.state, nowMs + aheadMs)
     expect(documents.map(document => outcome(net.state, document))).toEqual([
       'ignore LivesTooLong',
@@ -84,13 +84,13 @@ describe('a signer whose clock is 400 days ahead', () => {
   it.each([
     ['snapshot', 365],
     ['timestamp', 7]
-  ] as const)('may sign a %s that lives one day longer than %i days, and no second more', async (role, days) => {
+  ] as const)('may sign a %s that is valid for %i days plus one day, but not a second longer', async (role, days) => {
     const sign = (ms: number) => (role === 'snapshot' ? signSnapshot : signTimestamp)(2, 1, net.key(role), ms)
     expect(outcome(net.state, await sign((days + 1) * dayMs))).toBe('accept')
     expect(outcome(net.state, await sign((days + 1) * dayMs + 1000))).toBe('ignore LivesTooLong')
   })
 
-  it('was believed by an earlier release: the next refresh takes its place at every peer, with a higher number', async () => {
+  it('has its documents replaced by the next refresh, with a higher number, if an earlier release accepted them', async () => {
     const believed = restoreTrust(net.network, [
       ...documentsOf(net.state).map(({ bytes }) => bytes),
       ...(await refresh(net.state, nowMs + aheadMs))
@@ -109,7 +109,7 @@ describe('a signer whose clock is 400 days ahead', () => {
     expect(headsOf(feed(believed, documentsAhead(recovered, headsOf(believed), nowMs)))).toEqual(headsOf(recovered))
   })
 
-  it('was believed by the peer beside it alone: that one comes back to what the others hold, with its clock corrected', async () => {
+  it("misleads only its local peer, which returns to the other peers' documents once its clock is corrected", async () => {
     const mistaken = restoreTrust(net.network, [
       ...documentsOf(net.state).map(({ bytes }) => bytes),
       ...(await refresh(net.state, nowMs + aheadMs))
@@ -125,7 +125,7 @@ describe('a signer whose clock is 400 days ahead', () => {
 describe('an expired role', () => {
   const roles = ['root', 'targets', 'halt', 'admission', 'snapshot', 'timestamp'] as const
 
-  it.each(roles)('%s makes trust stale, but everything that was trusted still counts', async role => {
+  it.each(roles)('%s makes trust stale, but everything that was trusted stays trusted', async role => {
     const governed = await testNetwork({ halt: 1, admission: 1 })
     const keys = keysOf(governed)
     const until = (each: (typeof roles)[number]) => later(each === role ? -dayMs : 100 * dayMs)

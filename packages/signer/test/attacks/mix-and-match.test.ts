@@ -26,15 +26,15 @@ beforeAll(async () => {
 
 const genesis = () => net.created.descriptor
 
-describe('mix-and-match', () => {
-  it('is not fresh if the timestamp names a snapshot that is missing', async () => {
+describe('a mix-and-match attack', () => {
+  it('leaves trust stale if the timestamp lists a snapshot that is missing', async () => {
     const ahead = await signTimestamp(2, 2, net.key('timestamp'), 7.5 * dayMs)
     const state = feed(net.state, [ahead])
     expect(freshUntilMs(state)).toBe(nowMs + 7 * dayMs)
     expect(freshUntilMs(feed(state, [await signSnapshot(2, 1, net.key('snapshot'))]))).toBe(nowMs + 7.5 * dayMs)
   })
 
-  it('is not fresh if the snapshot names targets that are missing', async () => {
+  it('leaves trust stale if the snapshot lists a targets document that is missing', async () => {
     const state = feed(net.state, [
       await signSnapshot(2, 2, net.key('snapshot')),
       await signTimestamp(2, 2, net.key('timestamp'))
@@ -42,7 +42,7 @@ describe('mix-and-match', () => {
     expect(freshUntilMs(state)).toBe(0)
   })
 
-  it('is not fresh if the snapshot names older targets than the held ones (dominated)', async () => {
+  it('leaves trust stale if the snapshot lists an older targets document than the peer has', async () => {
     const state = feed(net.state, [
       await signTargets(2, [genesis()], [net.key('targets')]),
       await signSnapshot(2, 1, net.key('snapshot')),
@@ -62,8 +62,8 @@ describe('mix-and-match', () => {
   })
 })
 
-describe('two timestamps with one number', () => {
-  it('give the latest expiry, in any order', async () => {
+describe('two timestamps with the same number', () => {
+  it('result in the later expiry, in any order', async () => {
     const long = await signTimestamp(2, 1, net.key('timestamp'), 6 * dayMs)
     const longer = await signTimestamp(2, 1, net.key('timestamp'), 7.5 * dayMs)
     for (const order of [
@@ -76,7 +76,7 @@ describe('two timestamps with one number', () => {
 })
 
 describe('several online signers', () => {
-  it('give the latest expiry, even if it has the lower number', async () => {
+  it('result in the latest expiry, even if its document has the lower number', async () => {
     const longer = await signTimestamp(2, 1, net.key('timestamp'), 7.5 * dayMs)
     const higher = await signTimestamp(3, 1, net.key('timestamp'), 5 * dayMs)
     for (const order of [
@@ -87,7 +87,7 @@ describe('several online signers', () => {
     }
   })
 
-  it('let a snapshot with a lower number count if it names the newest targets', async () => {
+  it('can use a snapshot with a lower number if it lists the newest targets', async () => {
     const targets = await signTargets(2, [genesis()], [net.key('targets')])
     const dominated = await signSnapshot(9, 1, net.key('snapshot'))
     const joined = [await signSnapshot(3, 2, net.key('snapshot')), await signTimestamp(3, 3, net.key('timestamp'))]
@@ -101,7 +101,7 @@ describe('several online signers', () => {
 })
 
 describe('a halt hidden behind a concurrent snapshot', () => {
-  it('takes effect at once, and the snapshot that lacks it is dominated', async () => {
+  it('takes effect at once, and the snapshot that omits it is outdated', async () => {
     const governed = await testNetwork({ halt: 1, snapshot: 2, timestamp: 2 })
     const [one, other] = [0, 1].map(i => ({ s: governed.key('snapshot', i), t: governed.key('timestamp', i) }))
     const descriptor = nextDescriptor(governed.state)

@@ -25,8 +25,8 @@ beforeAll(async () => {
   net = await testNetwork({ halt: 1, admission: 1 })
 })
 
-describe('a document of newer trust, at a peer with older trust', () => {
-  it('is ignored and not rejected, so that it can be judged again later', async () => {
+describe('a document that depends on trust documents that the peer lacks', () => {
+  it('is ignored and not rejected, so that it can be checked again later', async () => {
     const keys = {
       root: [createKeyPair()],
       targets: [createKeyPair()],

@@ -40,7 +40,7 @@ beforeAll(async () => {
 const genesis = () => net.created.descriptor
 
 describe('arbitrary software', () => {
-  it('ignores a document signed by an unknown key, because newer trust may know the key', async () => {
+  it('ignores a document signed by an unknown key, because newer trust documents may list the key', async () => {
     const document = await signTargets(2, [genesis(), nextDescriptor(net.state)], [createKeyPair()])
     expect(outcome(net.state, document)).toBe('ignore NeedsNewerTrust')
   })
@@ -74,7 +74,7 @@ describe('arbitrary software', () => {
     }
   })
 
-  it('ignores a descriptor that no targets name', () => {
+  it('ignores a descriptor that no targets document lists', () => {
     expect(outcome(net.state, nextDescriptor(net.state))).toBe('ignore NeedsNewerTrust')
   })
 
@@ -83,7 +83,7 @@ describe('arbitrary software', () => {
     expect(outcome(net.state, encodeDescriptor(descriptorAt(place)))).toBe('reject WrongNetwork')
   })
 
-  it('ignores a descriptor that follows another version than the one before it', async () => {
+  it('ignores a descriptor whose predecessor is not the previous version', async () => {
     const descriptor = encodeDescriptor(descriptorAt({ ...nextPlace(net.state), previous: 'cd'.repeat(32) }))
     const state = feed(net.state, [await signTargets(2, [genesis(), descriptor], [net.key('targets')])])
     expect(outcome(state, descriptor)).toBe('ignore WrongPredecessor')

@@ -40,9 +40,9 @@ export interface CheckReport extends CheckCounts {
 /** Formats a report for users. */
 export function describeReport(report: CheckReport): string {
   const { attempts } = report
-  const refused = attempts.length === 0 ? '' : `\n\nLook at the code: ${describeAttempts(attempts)}.`
+  const refused = attempts.length === 0 ? '' : `\n\nReview the code: ${describeAttempts(attempts)}.`
   const gaps = describeGaps(report.gaps).map(line => `\n- ${line}`)
-  const unreached = gaps.length === 0 ? '' : `\n\nThe check did not reach everything:${gaps.join('')}`
+  const unreached = gaps.length === 0 ? '' : `\n\nThe check did not cover everything:${gaps.join('')}`
   return `${describeResult(report)}${unreached}${refused}`
 }
 

@@ -28,7 +28,7 @@ export function attemptOf({ permission = '', resource = '' }: MissingPermission)
  * @param attempts the list that {@link lockDown} returns, with at least one item
  */
 export function describeAttempts(attempts: readonly string[]): string {
-  return `it tried to ${attempts.join(', to ')}, which Instar refuses to an author's code here`
+  return `it tried to ${attempts.join(', to ')}, which Instar does not allow here`
 }
 
 /** Explains why the author's code failed, and lists the forbidden actions that it attempted. */

@@ -4,7 +4,7 @@ import * as z from 'zod'
 import { get, json, put } from './route.js'
 import { fromHttpRequest, pathPattern, toHttpRequest } from './route-url.js'
 
-test('an argument is unchanged after it has become a request and been read again', () => {
+test('an argument is unchanged after conversion to an HTTP request and back', () => {
   const { http } = put('/notes/{id}.json', json(), json())
   const word = fc.string({
     unit: fc.constantFrom('a', '/', '?', '#', '%', '&', '=', '+', ' ', '.', '$', 'ü', '😀'),
@@ -19,7 +19,7 @@ test('an argument is unchanged after it has become a request and been read again
   )
 })
 
-test('a route validates each part of its argument, and refuses a parameter that leaves the path', () => {
+test('a route validates each part of its argument, and refuses a parameter that escapes the path', () => {
   const { input } = put('/notes/{id}', z.boolean(), json(), { query: z.object({ limit: z.coerce.number() }) })
   const check = (change: object) =>
     input['~standard'].validate([{ id: 7, query: { limit: '5' }, body: true, ...change }])

@@ -31,7 +31,7 @@ test('makes at least one call, even if the duration is 0', async () => {
   expect(await drive({ ...server, load: { bytes: 0, inFlight: 1 }, durationMs: 0 })).toMatchObject({ p50: 1 })
 })
 
-test('throws if an answer has another length than the request', async () => {
+test('throws if the answer and the request differ in length', async () => {
   const echo = (): Promise<Uint8Array> => Promise.resolve(new Uint8Array(3))
   const init = { echo, load: { bytes: 100, inFlight: 1 }, durationMs: 1, now: () => 0 }
   await expect(drive(init)).rejects.toThrow('sent 100 bytes, but the answer has 3')

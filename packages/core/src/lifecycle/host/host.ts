@@ -121,7 +121,7 @@ function reached(turn: Turn, goal: Goal): void {
     const { version, phase } = progress
     if (phase === 'introducing' && version <= goal.high && version > goal.object) {
       if (isBeingBuilt(state, version)) {
-        progress.reason = 'its state is being built while the old version serves'
+        progress.reason = 'its state is being built while the old version runs'
         continue
       }
       progress.watchedMonoMs = turn.now.monoMs

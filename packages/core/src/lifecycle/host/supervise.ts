@@ -55,7 +55,7 @@ export function goalNow(turn: Turn): Goal | undefined {
 export function crashLoopWords({ crashes, cause, staysDown }: CrashLoop): string {
   return staysDown
     ? `its host stays down after ${crashes} crashes in a row: ${cause}`
-    : `its host crashes again and again: ${cause}`
+    : `its host process keeps crashing: ${cause}`
 }
 
 function lastCrashIsOver(host: PeerState['host'], runsWellAfterMs: number, monoMs: number): boolean {

@@ -82,9 +82,8 @@ function introduce(turn: Turn, progress: VersionProgress): void {
     progress.reason =
       missing?.cause === undefined
         ? 'its bundle is being fetched'
-        : `its bundle could not be fetched: ${missing.cause}; other peers are asked`
-    if (missing === undefined)
-      setPhase(turn, version, 'rehearsing', { reason: 'its bundle is loaded in a scratch host' })
+        : `its bundle could not be fetched: ${missing.cause}; trying other peers`
+    if (missing === undefined) setPhase(turn, version, 'rehearsing', { reason: 'loading its bundle in a test process' })
   }
   if (progress.phase === 'rehearsing' && progress.effect === undefined) {
     // Wait if this peer refuses to run the program of this or an earlier version. The rehearsal needs those programs, and its failure would
@@ -95,7 +94,7 @@ function introduce(turn: Turn, progress: VersionProgress): void {
     else if (progress.isRehearsed) maybeBegin(turn, progress, upgrade)
     else if (progress.neededConfig !== undefined)
       progress.reason = `it waits for its configuration: ${progress.neededConfig}`
-    else if (isUndecided(state, version)) progress.reason = 'the switch to a version that it supersedes is still ending'
+    else if (isUndecided(state, version)) progress.reason = 'waiting for the switch to a superseded version to end'
     else if (now.monoMs >= progress.retryMonoMs) rehearse(turn, progress)
     else wakeAtMono(turn, progress.retryMonoMs)
   }
@@ -126,7 +125,7 @@ function maybeBegin(turn: Turn, progress: VersionProgress, upgrade: ClassUpgrade
   // Restart the wait for the peers ahead in the queue. The closed gate probably blocks them too, so they must not time out meanwhile.
   if (gate !== undefined) progress.ramp = undefined
   const wait = gate ?? (upgrade === undefined ? undefined : waitForTurn(turn, progress, upgrade))
-  if (wait !== undefined) progress.reason = `its rehearsal went well: ${wait}`
+  if (wait !== undefined) progress.reason = `its rehearsal passed: ${wait}`
   else if (isClear(turn, progress, 'introduce')) setPhase(turn, progress.version, 'introducing')
 }
 
@@ -188,7 +187,7 @@ export function rehearsed(turn: Turn, progress: VersionProgress, outcome: LoadOu
   } else if (outcome.transient) {
     progress.attempt++
     progress.cause = outcome.cause
-    progress.reason = `its rehearsal could not take place: ${outcome.cause}; it is retried`
+    progress.reason = `its rehearsal could not run: ${outcome.cause}; it is retried`
     progress.retryMonoMs = turn.now.monoMs + backoffMs(turn.state.config.timing, progress.attempt)
   } else {
     setPhase(turn, progress.version, 'introduceFailed', { cause: outcome.cause, reason: outcome.cause })
@@ -198,12 +197,12 @@ export function rehearsed(turn: Turn, progress: VersionProgress, outcome: LoadOu
 /** Returns a reason to wait if the host's last start failed and the retry delay has not passed yet. */
 function pauseOfHost({ state: { host }, now }: Turn): string | undefined {
   if (now.monoMs >= host.retryMonoMs || host.lastError === undefined) return undefined
-  return `its host is started again after a pause: ${host.lastError}`
+  return `its host process restarts after a delay: ${host.lastError}`
 }
 
 function watch(turn: Turn, progress: VersionProgress, probationMs: number): void {
   const endsAt = progress.watchedMonoMs + probationMs
-  progress.reason = `it is watched for ${durationWords(probationMs)} after its introduction`
+  progress.reason = `watching the new code for crashes for ${durationWords(probationMs)}`
   if (turn.now.monoMs < endsAt) wakeAtMono(turn, endsAt)
   else if (turn.state.host.status === 'up') {
     // Discard any unanswered probe. From now on, the probe calls the running version, to get a baseline for judging the new version.

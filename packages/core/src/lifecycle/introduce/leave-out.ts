@@ -62,7 +62,7 @@ export function isLeftOutForGood({ running, versions }: Readonly<PeerState>, ver
 export function leftOutWords({ cause, untilMonoMs }: LeftOut, now: { wallMs: number; monoMs: number }): string {
   const untilMs = now.wallMs + Math.max(0, (untilMonoMs ?? Infinity) - now.monoMs)
   // Round to seconds. Otherwise jitter between the wall clock and the monotonic clock would keep changing the announced text.
-  const until = untilMs === Infinity ? 'it is upgraded to' : new Date(Math.ceil(untilMs / 1000) * 1000).toISOString()
+  const until = untilMs === Infinity ? 'the peer upgrades' : new Date(Math.ceil(untilMs / 1000) * 1000).toISOString()
   return `callers made its simulation object fail, so it is not served here until ${until}: ${cause}`
 }
 

@@ -58,7 +58,7 @@ function judge(turn: Turn, progress: VersionProgress, step: PreflightStep): Pref
   }
   const lacking = [...lacksOf(facts, upgrade, step, state, progress), ...lostBundles(turn, version, step)]
   if (lacking.length === 0) return 'clear'
-  const lacks = `this machine cannot take it now: ${lacking.join('; ')}; it is checked again within ${durationWords(state.config.timing.lookEveryMs)}`
+  const lacks = `this machine cannot run it now: ${lacking.join('; ')}; it is checked again within ${durationWords(state.config.timing.lookEveryMs)}`
   if (progress.lack?.measuredMonoMs !== measuredMonoMs)
     progress.lack = { words: lacks, times: (progress.lack?.times ?? 0) + 1, step, measuredMonoMs }
   wakeAtMono(turn, measuredMonoMs + pauseMs(state, progress.lack))
@@ -117,10 +117,10 @@ function lacksOf(
   if (step === 'fetch') return lacks
   const diskBytes = diskNeed(facts, upgrade, step, state, progress)
   if (facts.freeDiskBytes !== undefined && facts.freeDiskBytes < diskBytes)
-    lacks.push(`its disk has ${sizeWords(facts.freeDiskBytes)} free, and this takes ${sizeWords(diskBytes)}`)
+    lacks.push(`its disk has ${sizeWords(facts.freeDiskBytes)} free, but it needs ${sizeWords(diskBytes)}`)
   const memoryBytes = memoryNeed(upgrade)
   if (facts.freeMemoryBytes !== undefined && facts.freeMemoryBytes < memoryBytes)
-    lacks.push(`it has ${sizeWords(facts.freeMemoryBytes)} of memory free, and this takes ${sizeWords(memoryBytes)}`)
+    lacks.push(`it has ${sizeWords(facts.freeMemoryBytes)} of memory free, but it needs ${sizeWords(memoryBytes)}`)
   return lacks
 }
 
@@ -179,7 +179,7 @@ function lostBundles(turn: Turn, version: number, step: PreflightStep): string[]
     return bundle.status === 'ready'
       ? []
       : [
-          `the bundle ${id.slice(0, 12)}… is not here and is fetched again${bundle.cause === undefined ? '' : ` (${bundle.cause})`}`
+          `the bundle ${id.slice(0, 12)}… is missing; fetching it again${bundle.cause === undefined ? '' : ` (${bundle.cause})`}`
         ]
   })
 }

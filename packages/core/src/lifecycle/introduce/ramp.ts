@@ -117,7 +117,7 @@ export function waitForTurn(turn: Turn, progress: VersionProgress, upgrade: Clas
     ramp.waits = { ahead: place.ahead, untilMonoMs: sinceMonoMs + place.periods * periodMs }
     wakeAtMono(turn, ramp.waits.untilMonoMs)
     const firstWords = first === 1 ? 'one peer introduces' : `${first} peers introduce`
-    return `${firstWords} it first, and this one waits until it has passed its probation there (§2b: ${namePeers(place.ahead)})`
+    return `${firstWords} it first; this peer waits until the new code has proved stable there (§2b: ${namePeers(place.ahead)})`
   }
   ramp.waits = undefined
   if (place.may === 'goSpread') {
@@ -125,7 +125,7 @@ export function waitForTurn(turn: Turn, progress: VersionProgress, upgrade: Clas
     ramp.turn ??= { monoMs: now.monoMs + waitMs, wallMs: now.wallMs + waitMs }
     if (now.monoMs < ramp.turn.monoMs) {
       wakeAtMono(turn, ramp.turn.monoMs)
-      return `the first peers have had their turn, and the others follow at different times: this one at ${new Date(ramp.turn.wallMs).toISOString()} (§2b)`
+      return `the first peers have had their turn; the others follow one by one, and this peer starts at ${new Date(ramp.turn.wallMs).toISOString()} (§2b)`
     }
   }
   ramp.isOpen = true

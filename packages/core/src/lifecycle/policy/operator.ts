@@ -30,7 +30,7 @@ export function applyOperatorOrder(turn: Turn, word: OperatorWord, version: numb
   progress.schedule = undefined
   applyOrder(progress, word)
   if (word === 'approve') approveTrial(turn, progress)
-  if (word === 'goBack') goBack(turn, version, 'an operator of this peer sent it back')
+  if (word === 'goBack') goBack(turn, version, 'an operator requested a rollback')
   if (word !== 'resume') return
   judgeAnew(turn, progress)
   progress.attempt = 0

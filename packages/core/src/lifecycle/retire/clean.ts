@@ -21,7 +21,7 @@ export function whatStays(state: Readonly<PeerState>, now: Now): Staying {
 export function whyNotCleaned({ host, lineage }: Readonly<PeerState>): string | undefined {
   if (lineage === undefined) return 'this peer has not joined its network yet'
   // Do not clean up during a host switch. The switch builds a new state that is not recorded yet, so the clean-up would delete it.
-  return host.switching === undefined ? undefined : 'its host is being switched'
+  return host.switching === undefined ? undefined : 'its host process is being replaced'
 }
 
 /** Removes bundles and old states that nothing needs. This happens regularly, and when the operator asks for it. */

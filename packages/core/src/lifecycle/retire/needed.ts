@@ -48,7 +48,7 @@ function whyUnsure(state: Readonly<PeerState>, now: Now): string | undefined {
   if (state.damage !== undefined) return state.damage
   if (!state.started || state.lineage === undefined) return 'this peer has not joined its network yet'
   if (!state.synced && now.monoMs - state.startedMonoMs < patienceMs(state, now)) return unanswered(state, now)
-  if (state.oldStates === undefined) return 'its host has not reported its old states yet'
+  if (state.oldStates === undefined) return 'the host process has not listed its old states yet'
   return undefined
 }
 
@@ -83,15 +83,15 @@ function ownFloors(state: Readonly<PeerState>): [Floor, ...Floor[]] {
     floor(running, `this peer runs version ${running}`),
     floor(lowest, `this peer serves calls of version ${lowest}`),
     ...(running > joinedAt ? [beforeIn(state, running)] : []).map(each =>
-      floor(each, `version ${each} is what this peer ran before`)
+      floor(each, `version ${each} is the previous version of this peer`)
     ),
     ...[host.goal, host.switching?.goal].flatMap(goal =>
       goal === undefined
         ? []
-        : [goal.object, goal.low].map(each => floor(each, `the host of this peer has to do with version ${each}`))
+        : [goal.object, goal.low].map(each => floor(each, `the host process of this peer uses version ${each}`))
     ),
     ...(host.stateVersion === undefined ? [] : [host.stateVersion]).map(each =>
-      floor(each, `its state is of version ${each}`)
+      floor(each, `the state of this peer has version ${each}`)
     )
   ]
 }
@@ -113,5 +113,7 @@ function admittedFloors(state: Readonly<PeerState>, now: Now): Floor[] {
   }
   if (lowest === undefined) return []
   const { peer, floor } = lowest.announcement
-  return [{ version: floor, because: `peer ${peer} may still run version ${floor}, by its last announcement` }]
+  return [
+    { version: floor, because: `peer ${peer} may still run version ${floor}, according to its last announcement` }
+  ]
 }

@@ -24,10 +24,10 @@ export function whyNotRestored(state: Readonly<PeerState>, { version, chainId }:
   const { lineage, versions, running } = state
   if (lineage === undefined) return 'this peer has not joined its network yet'
   if (state.damage !== undefined) return state.damage
-  if (chainIdPrefix(state.log, version) !== chainId) return `it is of version ${version} of another history`
+  if (chainIdPrefix(state.log, version) !== chainId) return `it belongs to version ${version} of another history`
   const phase = versions.get(running)?.phase
   if (phase === 'trial' || phase === 'goingBack')
-    return `version ${running} is ${phase === 'trial' ? 'on trial' : 'going back'}: start the peer and let that end`
+    return `version ${running} is ${phase === 'trial' ? 'on trial' : 'going back'}: start the peer and wait until that has finished`
   return undefined
 }
 

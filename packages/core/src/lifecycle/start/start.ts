@@ -65,7 +65,7 @@ export function startBoot(
   if (state.lineage === undefined) {
     if (boot.found !== undefined)
       state.damage =
-        'the state directory holds an object, but the journal does not know it: restore the journal, or move the state directory away to begin anew'
+        'the state directory holds an object, but the journal does not know it: restore the journal, or move the state directory away to start over'
     return
   }
   reconcile(turn, state.lineage, boot.found)
@@ -176,7 +176,7 @@ function reconcile(turn: Turn, lineage: Lineage, found: FoundState | undefined):
 
   if (found === undefined) {
     if (state.host.began)
-      state.damage = `the journal says that version ${state.running} runs here, but the state directory is empty: restore it, or move the journal away to begin anew`
+      state.damage = `the journal says that version ${state.running} runs here, but the state directory is empty: restore it, or move the journal away to start over`
     else if (underWay !== undefined)
       setPhase(turn, underWay.version, 'waiting', { reason: 'interrupted before it began' })
   } else if (found.chainId !== chainIdPrefix(state.log, found.version)) {

@@ -145,7 +145,7 @@ function crashCause({ crashes, crashedBefore }: TrialWatch): string | undefined 
   const times = standingCrashes(crashes)
   return crashedBefore || times < crashesMax
     ? undefined
-    : `it crashed its host, or failed an older version, ${times} times; the last time: ${crashes.cause ?? 'no cause is known'}`
+    : `it crashed its host or broke an older version ${times} times; the last time: ${crashes.cause ?? 'no cause is known'}`
 }
 
 function probeCause({ probes, missedBefore }: TrialWatch, { probe }: HealthPolicy): string | undefined {
@@ -184,7 +184,7 @@ function unvouched(watch: TrialWatch, policy: HealthPolicy): string | undefined 
   for (const caller of figures.failing) {
     const others = figures.calls - caller.calls
     if (caller.errors / caller.calls > allowed && others < policy.minCalls)
-      return `one caller (…${caller.caller.slice(-8)}) has many errors, and other callers made fewer than ${policy.minCalls} calls to compare with: more of those decide, or \`instar upgrade approve\``
+      return `one caller (…${caller.caller.slice(-8)}) has many errors, but other callers made fewer than ${policy.minCalls} calls to compare with: waiting for more, or for \`instar upgrade approve\``
   }
   return undefined
 }
@@ -204,9 +204,9 @@ function missingCalls(watch: TrialWatch, policy: HealthPolicy, elapsedMs: number
   const early = errorCause(watch, policy, 1)
   // The text omits live call counts, because each change would trigger a new announcement.
   if (early !== undefined)
-    return `fewer than ${policy.minCalls} calls to judge it by, and too many of them failed: more calls decide, or \`instar upgrade approve\``
+    return `fewer than ${policy.minCalls} calls so far, and too many of them failed: waiting for more calls or \`instar upgrade approve\``
   if (watch.answered >= policy.minCalls || elapsedMs >= policy.idleCommitMs) return undefined
-  return `fewer than ${policy.minCalls} calls have succeeded; without more it is committed ${durationWords(policy.idleCommitMs)} after the switch`
+  return `fewer than ${policy.minCalls} calls have succeeded; it can be committed anyway ${durationWords(policy.idleCommitMs)} after the switch`
 }
 
 /**

@@ -84,14 +84,12 @@ function wasUnhealthyBefore({ before }: TrialWatch, state: Readonly<PeerState>, 
 
 function remarksOf(trial: TrialWatch, unhealthyBefore: boolean): readonly string[] {
   const { before, approved, crashedBefore, missedBefore, unreadable } = trial
-  if (approved) return ['an operator has approved it, so it is not judged']
+  if (approved) return ['an operator has approved it, so its health is not checked']
   return [
     ...(unreadable === undefined ? [] : [`it does not go back by itself: ${unreadable}`]),
-    ...(before === undefined ? ['its errors are not judged: nothing was measured before the switch'] : []),
-    ...(unhealthyBefore ? ['its errors are not judged: as many calls failed before the switch'] : []),
-    ...(crashedBefore
-      ? ['its crashes are not judged: its host was brought down again and again before the switch']
-      : []),
-    ...(missedBefore ? ['its probes are not judged: the version before missed them'] : [])
+    ...(before === undefined ? ['its error rate is not checked: nothing was measured before the switch'] : []),
+    ...(unhealthyBefore ? ['its error rate is not checked: just as many calls failed before the switch'] : []),
+    ...(crashedBefore ? ['its crashes are ignored: the host process already kept crashing before the switch'] : []),
+    ...(missedBefore ? ['its probes are ignored: the previous version missed them too'] : [])
   ]
 }

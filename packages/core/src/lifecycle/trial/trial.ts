@@ -68,11 +68,11 @@ function missingWords(judgement: ReturnType<typeof judgeTrial>): string | undefi
 
 function missingHere(turn: Turn, progress: VersionProgress, stableMs: number): string | undefined {
   const { state, now } = turn
-  if (state.host.status !== 'up') return `its host does not run: ${state.host.lastError ?? 'it is starting'}`
+  if (state.host.status !== 'up') return `host process is down: ${state.host.lastError ?? 'it is starting'}`
   const stableAt = progress.watchedMonoMs + stableMs
   if (now.monoMs < stableAt) {
     wakeAtMono(turn, stableAt)
-    return `it is watched for ${durationWords(stableMs)} before it is committed`
+    return `its trial must last ${durationWords(stableMs)} before the commit`
   }
   const gate = healthGate(state, progress.version, now)
   return gate.open ? undefined : `not committed yet: ${gate.reason}`
@@ -110,7 +110,7 @@ function trialFailed(turn: Turn, progress: VersionProgress, watch: TrialWatch, c
 }
 
 function heldWords({ version }: VersionProgress, cause: string): string {
-  return `it is held on trial because it failed: ${cause}; \`instar upgrade back ${version}\` sends it back, \`approve ${version}\` keeps it, \`resume ${version}\` judges it anew`
+  return `it is held on trial because it failed: ${cause}; \`instar upgrade back ${version}\` rolls it back, \`approve ${version}\` keeps it, \`resume ${version}\` checks again`
 }
 
 /** Starts to roll back from a trial if the upgrade allows it (§8). Otherwise the peer keeps the version and reports the failure. */
@@ -123,7 +123,7 @@ export function goBack(turn: Turn, version: number, cause: string, mayBeByStrang
   // A version that did not change the class can always be rolled back, because only the version number changes.
   if (!canGoBack(state, version)) {
     progress.cause = cause
-    progress.reason = `the upgrade has no way back, so it stays until another version takes its place: ${cause}`
+    progress.reason = `the upgrade has no way back, so it runs until another version replaces it: ${cause}`
     return
   }
   setPhase(turn, version, 'goingBack', { cause, reason: cause, isLocal: mayBeByStrangers })

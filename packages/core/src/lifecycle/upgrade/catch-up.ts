@@ -63,10 +63,10 @@ export function catchUp(turn: Turn): boolean {
 function prepareWalk(turn: Turn, walk: Walk): string | undefined {
   const { state, now } = turn
   const steps = stepsTo(state, walk.to)
-  for (const { progress } of steps) progress.reason = `it is taken on the way to version ${walk.to}, in one switch`
+  for (const { progress } of steps) progress.reason = `it is part of one switch to version ${walk.to}`
   // This requests all bundles at the same time.
   const missing = steps.filter(each => ensureClass(turn, each.upgrade) !== undefined)
-  if (missing.length > 0) return `${missing.length} of the ${steps.length} bundles on the way to it are being fetched`
+  if (missing.length > 0) return `${missing.length} of the ${steps.length} bundles needed for it are being fetched`
   const checked = steps.map(each => preflight(turn, each.progress, 'upgrade'))
   const lacking = checked.find(each => typeof each === 'object')
   if (lacking !== undefined) return lacking.lacks
@@ -74,7 +74,7 @@ function prepareWalk(turn: Turn, walk: Walk): string | undefined {
   if (!walk.isRehearsed) {
     if (now.monoMs < walk.retryMonoMs) wakeAtMono(turn, walk.retryMonoMs)
     else if (walk.effect === undefined) rehearse(turn, walk)
-    return `the ${steps.length} upgrades on the way to it are tried in a scratch host`
+    return `the ${steps.length} upgrades leading to it are tried in a test process`
   }
   const gates = [
     ...steps.map(({ progress, upgrade }) => timeGate(state, progress, upgrade, now)),

@@ -41,7 +41,7 @@ export function rehearseBeforeUpgrade(turn: Turn, progress: VersionProgress): st
   // A rehearsal needs a running host to copy the state. If the host keeps crashing, the peer skips the rehearsal: it serves no calls that
   // the upgrade could disturb.
   if (state.host.status === 'down' && isLooping(turn)) return undefined
-  if (rehearsal.effect !== undefined) return 'its transform is tried on a copy of the state (R13)'
+  if (rehearsal.effect !== undefined) return 'testing its transform on a copy of the state (R13)'
   const tried =
     rehearsal.cause === undefined
       ? undefined
@@ -64,7 +64,7 @@ export function rehearseBeforeUpgrade(turn: Turn, progress: VersionProgress): st
     plan: plan.plan,
     ...defined({ back, roundTrip })
   })
-  return tried ?? 'its transform is tried on a copy of the state (R13)'
+  return tried ?? 'testing its transform on a copy of the state (R13)'
 }
 
 /** Whether the upgrade or its rollback runs the author's code over the whole state. */
@@ -112,8 +112,8 @@ export function rehearsalPlan(
   if (stop !== undefined) return refused(stop.reason)
   const trust = trustGate(state, version, now)
   if (!trust.open) return refused(trust.reason)
-  if (host.status !== 'up' || host.stateVersion === undefined) return refused('its host does not run')
-  if (host.switching !== undefined) return refused('its host is being switched')
+  if (host.status !== 'up' || host.stateVersion === undefined) return refused('its host is down')
+  if (host.switching !== undefined) return refused('its host process is being replaced')
   const plan = upgradePlanOf(state, version)
   const before = beforeIn(state, version)
   const back = upgrade.back === 'transform' ? planBack(state, version, before) : undefined
@@ -189,7 +189,7 @@ export function pauseReason(state: Readonly<PeerState>, progress: VersionProgres
   const passed = rehearsalOf(state, progress)
   if (passed === undefined) return {}
   return {
-    reason: `calls will be held for about ${durationWords(Math.max(1, passed.pauseMs))}, by its rehearsal on ${sizeWords(passed)}`
+    reason: `calls will wait about ${durationWords(Math.max(1, passed.pauseMs))}, based on a rehearsal with ${sizeWords(passed)}`
   }
 }
 

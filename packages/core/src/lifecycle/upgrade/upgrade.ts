@@ -38,14 +38,14 @@ export function decideUpgrade(turn: Turn): void {
   const runs = state.versions.get(state.running)?.phase
   if (runs === 'trial' && !isRepair) {
     setPhase(turn, version, 'waiting', {
-      reason: `it waits until version ${state.running}, which is on trial here, is committed or left`
+      reason: `it waits until the trial of version ${state.running} has ended here`
     })
     return
   }
   // During a rollback, the peer may upgrade to a version with a fix only after a rollback attempt has failed.
   if (runs === 'goingBack' && !(isRepair && isStuckGoingBack(state))) {
     setPhase(turn, version, 'waiting', {
-      reason: `it waits until version ${state.running}, which failed its trial here, has been left`
+      reason: `it waits until version ${state.running}, which failed its trial, is rolled back`
     })
     return
   }
@@ -69,7 +69,7 @@ export function decideUpgrade(turn: Turn): void {
   }
   const { host } = state
   if (host.switching === undefined && host.status === 'down' && !isLooping(turn)) {
-    const reason = `the host does not run: ${host.lastError ?? 'it is starting'}; the upgrade waits until it does`
+    const reason = `the host process is down: ${host.lastError ?? 'it is starting'}; the upgrade waits for it`
     setPhase(turn, version, 'waiting', { reason })
     return
   }
@@ -181,7 +181,7 @@ export function scheduleEvaluated(turn: Turn, progress: VersionProgress, outcome
     const pauseMs = backoffMs(turn.state.config.timing, failuresCount)
     progress.schedule = {
       decision: 'wait',
-      reason: `the schedule could not be evaluated: ${outcome.cause}; the next attempt follows after ${durationWords(pauseMs)}`,
+      reason: `the schedule could not be evaluated: ${outcome.cause}; retrying after ${durationWords(pauseMs)}`,
       lookAgainAtMs: wallMs + pauseMs,
       lookAgainMonoMs: monoMs + pauseMs,
       keptUntilMonoMs: monoMs + pauseMs,

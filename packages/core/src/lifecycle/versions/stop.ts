@@ -23,7 +23,7 @@ export function stopOf(state: Readonly<PeerState>, version: number): Stop | unde
 
 /** The message shown for a version whose code the operator's `keepOut` policy forbids this peer to load. */
 export const keptOutReason =
-  'the policy of this peer keeps the code of held versions out; `instar policy set keep-out off` lets it in'
+  'the policy of this peer does not load held versions; `instar policy set keep-out off` allows it'
 
 /** Whether the operator forbids this peer to load any code of the version, even for a rehearsal (policy `keepOut`). */
 export function isKeptOut(state: Readonly<PeerState>, version: number): boolean {
@@ -53,13 +53,13 @@ export function blockOf(state: Readonly<PeerState>, version: number): Stop | und
 /** Explains why the network does not accept this peer's descriptor of a version. */
 export function decisionWords({ trusted, decided }: Readonly<PeerState>, version: number): string {
   if (decided.get(version) === 'none') return `the root role has decided that there is no version ${version}`
-  if (decided.has(version)) return `the root role has decided for another descriptor of version ${version}`
+  if (decided.has(version)) return `the root role has chosen another descriptor for version ${version}`
   return trusted.length < version
-    ? `the network does not count its version ${version}`
-    : `the network counts another descriptor as version ${version}`
+    ? `the network has no valid version ${version}`
+    : `the network uses another descriptor for version ${version}`
 }
 
 /** Returns the error message of a diverged peer, which has committed a version that the network does not accept. */
 export function divergedWords(state: Readonly<PeerState>, at: number): string {
-  return `${decisionWords(state, at)}, and this peer has committed its own; it answers no call at version ${at} or above until \`instar peer reset\` lets it begin anew`
+  return `${decisionWords(state, at)}, and this peer has committed its own; it answers no call at version ${at} or above until you run \`instar peer reset\``
 }

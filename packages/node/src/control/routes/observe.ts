@@ -32,7 +32,8 @@ export const observeRoutes: readonly Route[] = [
     method: 'GET',
     path: '/v1/why',
     name: 'why',
-    summary: 'What a peer waits for: the closed gates, the rules that close them, and the peers that they wait for.',
+    summary:
+      'Why a peer does not upgrade: each failing check (closed gate), its rule, and the peers that it waits for.',
     query: z.object({ peer: z.string().min(1).optional().meta({ description: 'A peer id; absent: this peer.' }) }),
     answer: 'Why',
     handle: (control, { query }) => control.why(query.peer)

@@ -10,7 +10,7 @@ export const operateRoutes: readonly Route[] = [
     path: '/v1/approve',
     name: 'approve',
     summary:
-      'Approve a version at this peer, or open its schedule gate at once. The gates for trust, health and limit are not affected.',
+      'Approve a version at this peer, or skip the wait for its schedule. The trust, health and limit checks still apply.',
     body: 'Approval',
     answer: 'Done',
     handle: async (control, { body }) => {
@@ -54,7 +54,7 @@ export const operateRoutes: readonly Route[] = [
     method: 'POST',
     path: '/v1/policy',
     name: 'changePolicy',
-    summary: 'Set rules of the local policy, or unset them. The change outlasts a restart.',
+    summary: 'Set rules of the local policy, or unset them. The change survives a restart.',
     body: 'PolicyChange',
     answer: 'Policy',
     handle: async (control, { body }) => ({ rules: [...(await control.changePolicy(body))] })
@@ -140,7 +140,7 @@ export const operateRoutes: readonly Route[] = [
     method: 'POST',
     path: '/v1/certificates',
     name: 'submitCertificate',
-    summary: 'Submit an admission certificate for this peer, or for another one, to which this peer sends it.',
+    summary: 'Submit an admission certificate. If it is for another peer, this peer forwards it.',
     body: 'Certificate',
     answer: 'CertificateAnswer',
     handle: async (control, { body }) => {
@@ -161,7 +161,7 @@ export const operateRoutes: readonly Route[] = [
     method: 'POST',
     path: '/v1/stop',
     name: 'stop',
-    summary: 'Stop the peer. The answer begins at once, and ends when the process of the peer has ended.',
+    summary: 'Stop the peer. The response starts at once, and stays open until the peer process has exited.',
     answer: 'Done',
     untilEnded: true,
     handle: control => {

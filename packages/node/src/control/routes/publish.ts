@@ -45,7 +45,7 @@ export const publishRoutes: readonly Route[] = [
     path: '/v1/announcements',
     name: 'announcements',
     summary:
-      'The signed announcements of this peer and of others that count. They can be copied to a peer without a network connection.',
+      'The signed announcements of this peer and of other admitted peers. They can be copied to a peer without a network connection.',
     answer: 'Announcements',
     handle: async control => {
       const announcements = await control.announcements()

@@ -9,7 +9,7 @@ const bytes = z.base64().meta({ description: 'base64' })
 
 export const approvalSchema = z.object({
   version,
-  now: z.boolean().optional().meta({ description: 'Open the schedule gate at once, without waiting for the schedule.' })
+  now: z.boolean().optional().meta({ description: 'Do not wait for the schedule.' })
 })
 
 export const trialSchema = z.object({ version })
@@ -40,7 +40,10 @@ export const rehearsalSchema = z.object({
   runs: z
     .int()
     .min(1)
-    .meta({ description: 'How many runs were completed. Before each one except the first, a run was interrupted.' }),
+    .meta({
+      description:
+        'The number of completed runs. Each run after the first is a restart of a deliberately interrupted run.'
+    }),
   back: z
     .object({
       pauseMs: z.number().meta({ description: 'How long calls would wait during the rollback.' }),
@@ -64,7 +67,7 @@ const garbage = z.object({
   kind: z.enum(['bundle', 'state', 'file']),
   name: z.string().meta({
     description:
-      'The id of a bundle; the version of an old state and since when it is old; a path within the data directory; or a number of files.'
+      'Depending on the kind: a bundle id, the version and date of an old state, a path in the data directory, or a number of files.'
   }),
   bytes: z.int().min(0),
   because: z.string()
@@ -116,7 +119,7 @@ export const verdictsSchema = z.object({
     )
     .meta({
       description:
-        'One verdict for each document or announcement, in the order of the request. That of the descriptor comes last.'
+        'One verdict for each document or announcement, in the order of the request. The verdict for the descriptor comes last.'
     })
 })
 
@@ -201,7 +204,7 @@ export const doneSchema = z.object({ done: z.literal(true) })
 export const errorSchema = z.object({
   error: z.object({
     code: z.string(),
-    message: z.string().meta({ description: 'One sentence for people.' }),
+    message: z.string().meta({ description: 'One human-readable sentence.' }),
     detail: z.record(z.string(), jsonSchema)
   })
 })

@@ -10,5 +10,6 @@ export const roundTripSchema = z
       .meta({ description: 'Empty if the test passed. Otherwise the peer uses `back: copy`.' })
   })
   .meta({
-    description: 'The test of `back: exact` for state in files: old, new and old version ran on a copy of the state.'
+    description:
+      'The test of `back: exact` for state in files. It runs the old, the new and then the old version on a copy of the state.'
   })

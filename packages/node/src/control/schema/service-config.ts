@@ -18,7 +18,7 @@ export const configChangeSchema = z.strictObject({
 export const configReportSchema = z.object({
   names: z.array(z.string()).meta({ description: 'The names of the stored values. The API never returns a value.' }),
   unread: z.array(z.string()).optional().meta({
-    description: 'The names that this change sets and the running code does not read. Absent if none are known.'
+    description: 'The names in this change that the running code does not read. Absent if none are known.'
   }),
   pending: z
     .string()

@@ -21,7 +21,7 @@ const trustStatusSchema = z.object({
       signer: z.int().min(0),
       signers: z.int().min(1).meta({
         description:
-          'How many peers take turns at signing. This one signs the revisions whose number modulo `signers` is `signer`.'
+          'How many peers take turns at signing. This peer signs a document if its number modulo `signers` equals `signer`.'
       }),
       next: isoTime.optional().meta({ description: 'When this peer signs next, unless another signer does so before.' })
     })
@@ -82,7 +82,10 @@ const versionStatusSchema = z.object({
       bytesBefore: z.int().min(0),
       bytesAfter: z.int().min(0),
       roundTrip: roundTripSchema.optional(),
-      diskBytes: z.int().min(0).meta({ description: 'What the upgrade needs on disk beside the state that it finds.' })
+      diskBytes: z
+        .int()
+        .min(0)
+        .meta({ description: 'The disk space that the upgrade needs in addition to the current state.' })
     })
     .optional()
     .meta({
@@ -103,13 +106,13 @@ const versionStatusSchema = z.object({
 
 const neededVersionSchema = z.object({
   version,
-  reason: z.string().meta({ description: 'Why the version is still served, and what ends that.' }),
+  reason: z.string().meta({ description: 'Why the version is still served, and when it will be retired.' }),
   peersCount: z.int().min(0),
   peers: z
     .array(z.object({ peer: z.string(), class: z.string().optional(), floor: version, countsUntil: isoTime }))
     .meta({
       description:
-        'Some of the admitted peers that may still run the version. A silent peer counts until its certificate expires or until it is declared gone.'
+        'Some of the admitted peers that may still run the version. A silent peer is included until its certificate expires or until it is declared gone.'
     }),
   callersCount: z.int().min(0).meta({ description: 'The number of known callers, at most 64.' }),
   callers: z
@@ -130,7 +133,12 @@ const neededVersionSchema = z.object({
 
 const hostStatusSchema = z.object({
   pid: z.int().optional().meta({ description: 'Absent while no host process runs.' }),
-  plan: z.int().min(0).meta({ description: 'The number of the host plan in force (§10).' }),
+  plan: z
+    .int()
+    .min(0)
+    .meta({
+      description: 'The number of the current host plan, which lists the code that the host process runs (§10).'
+    }),
   uptimeMs: z.number(),
   restarts: z.int().min(0),
   heldCalls: z.int().min(0).meta({ description: 'Calls that wait for the host now.' }),
@@ -167,7 +175,7 @@ export const certificateStatusSchema = z.object({
 /** The number of other peers in each category. Counts keep the status small in a large network, where a full list would be huge. */
 const peerCountsSchema = z.object({
   known: z.int().min(0).meta({ description: 'All peers whose announcements this peer has, admitted or not.' }),
-  admitted: z.int().min(0).meta({ description: 'Peers whose announcements count in decisions (R21).' }),
+  admitted: z.int().min(0).meta({ description: 'Admitted peers, which take part in upgrade decisions (R21).' }),
   silent: z.int().min(0).meta({ description: 'Admitted peers that are unreachable.' }),
   failing: z.int().min(0).meta({ description: 'Admitted peers with a failed version or a crashing host.' }),
   connected: z.int().min(0).meta({ description: 'Known peers that are connected to this one now.' })
@@ -175,7 +183,7 @@ const peerCountsSchema = z.object({
 
 const labels = z
   .record(z.string(), z.string())
-  .meta({ description: 'What the operator says about the peer. Schedules can read it.' })
+  .meta({ description: 'Labels that the operator has set for the peer. Schedules can read them.' })
 
 export const neighbourStatusSchema = z.object({
   peer: z.string(),
@@ -193,8 +201,10 @@ export const neighbourStatusSchema = z.object({
     .meta({ description: "Milliseconds since the peer's last announcement, by the clock of this peer (§13)." }),
   reachable: z.boolean(),
   connected: z.boolean(),
-  admitted: z.boolean().meta({ description: 'Whether the announcements of the peer count in decisions (R21).' }),
-  notAdmitted: z.string().optional().meta({ description: 'Why they do not count.' }),
+  admitted: z
+    .boolean()
+    .meta({ description: 'Whether the peer is admitted, and so takes part in upgrade decisions (R21).' }),
+  notAdmitted: z.string().optional().meta({ description: 'Why the peer is not admitted.' }),
   certificate: certificateStatusSchema
     .optional()
     .meta({ description: 'The certificate that admits or admitted the peer (§5).' })
@@ -208,25 +218,26 @@ const callCountsSchema = z.object({
 
 const groupStatusSchema = z.object({
   group: z.string(),
-  configuration: z.int().min(1).meta({ description: 'Counts the signed configurations of the group (§3).' }),
+  configuration: z.int().min(1).meta({ description: 'Increases with each signed configuration of the group (§3).' }),
   membersCount: z.int().min(0),
-  members: z.array(z.string()).meta({ description: 'The first 20 of them.' }),
+  members: z.array(z.string()).meta({ description: 'The first 20 members.' }),
   limit: z.int().min(1).meta({ description: 'How many members may be down at once (R17).' })
 })
 
 const admissionStatusSchema = z.object({
   policy: z.enum(['open', 'certificate']).meta({
-    description: 'Which peers count in decisions. `open`: all. `certificate`: those with a valid certificate (R21).'
+    description:
+      'Which peers take part in upgrade decisions. `open`: all. `certificate`: those with a valid certificate (R21).'
   }),
   admitted: z
     .boolean()
-    .meta({ description: 'Whether this peer counts, according to its own clock and trust documents.' }),
-  reason: z.string().optional().meta({ description: 'Why this peer does not count.' }),
+    .meta({ description: 'Whether this peer is admitted, according to its own clock and trust documents.' }),
+  reason: z.string().optional().meta({ description: 'Why this peer is not admitted.' }),
   certificate: certificateStatusSchema.optional().meta({ description: 'The certificate of this peer.' }),
   revoked: z.int().min(0).meta({ description: 'Certificates and invitations that the admission role has revoked.' }),
   excluded: z.array(z.object({ peer: z.string(), upToEpoch: z.int().min(1).optional() })).meta({
     description:
-      'Peers that the admission role has excluded. With `upToEpoch`, the peer was declared gone, and counts again after its next start. Otherwise it was revoked.'
+      'Peers that the admission role has excluded. With `upToEpoch`, the peer was declared gone, and is ignored until it restarts. Otherwise it was revoked.'
   }),
   groups: z.array(groupStatusSchema)
 })
@@ -250,14 +261,14 @@ export const peerStatusSchema = z.object({
   served: z.tuple([version, version]).optional(),
   diverged: version.optional().meta({
     description:
-      'The peer has committed this version, but the root role has decided for another descriptor. So it answers no calls of this version and later ones (§6).'
+      'The peer has committed this version, but the root role has chosen another descriptor for it. So the peer refuses calls of this and later versions (§6).'
   }),
   clock: z
     .object({
       now: isoTime.meta({ description: 'The wall clock of this peer.' }),
       aheadMs: z.number().optional().meta({
         description:
-          'How far the clock is ahead of those of most neighbours; negative if it is behind. Absent if it agrees with them, and without neighbours.'
+          'How far the clock is ahead of those of most neighbours; negative if it is behind. Absent if the clocks agree, or if the peer has no neighbours.'
       })
     })
     .meta({ description: 'Signing commands compare their own clock with it.' }),

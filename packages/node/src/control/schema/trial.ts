@@ -24,7 +24,8 @@ export const trialReportSchema = z.object({
     .optional()
     .meta({ description: 'The same measurements from before the upgrade. Absent if there are none.' }),
   crashes: z.object({ byCallers: count, otherwise: count }).meta({
-    description: 'How often the object ended its host. `byCallers` counts callers of which one alone caused it.'
+    description:
+      'How often the object crashed its host process. `byCallers` is the number of callers whose own call caused a crash.'
   }),
   probes: z.object({ method: z.string(), answered: count, missedInARow: count }).optional(),
   stableLeftMs: z.number().meta({ description: 'How long the version must still run without problems.' }),
@@ -40,5 +41,8 @@ export const trialReportSchema = z.object({
   failure: z
     .string()
     .optional()
-    .meta({ description: 'Why the trial failed, if the version stays all the same: the operator decides.' })
+    .meta({
+      description:
+        'Why the trial failed. Present if the peer still runs the version, so that the operator must decide what to do.'
+    })
 })

@@ -18,7 +18,7 @@ const gateReasonSchema = z.object({
   kind: z
     .enum(waitKinds)
     .optional()
-    .meta({ description: 'Why the gate is closed, for programs. Absent if it is open.' }),
+    .meta({ description: 'Why the gate is closed, in machine-readable form. Absent if it is open.' }),
   until: z.iso.datetime().optional().meta({ description: 'When the wait ends, if it depends only on time.' }),
   chain: z
     .array(
@@ -33,10 +33,11 @@ const gateReasonSchema = z.object({
     .optional()
     .meta({
       description:
-        'What the first of these peers waits for, then what the peer waits for that it names, and so on, as the peers have announced it. At most 5.'
+        'The chain of waiting peers, as they have announced it. It starts with the first of these peers, and each entry waits for the next. At most 5 entries.'
     }),
   ends: z.string().optional().meta({
-    description: 'What ends the wait for these peers: a time, or a command that excludes them. A part of a sentence.'
+    description:
+      'What ends the wait for these peers: a time, or a command that excludes them. The text is a sentence fragment.'
   }),
   lookAgainAt: z.iso.datetime().optional()
 })
@@ -54,7 +55,7 @@ const versionReasonSchema = z.object({
   deadline: z
     .object({
       at: z.iso.datetime(),
-      then: z.string().meta({ description: 'What happens then. A part of a sentence.' })
+      then: z.string().meta({ description: 'What happens at the deadline. The text is a sentence fragment.' })
     })
     .optional()
     .meta({ description: 'Absent if the peer has already upgraded to the version (R16).' }),
@@ -92,18 +93,19 @@ const faultReasonSchema = z.object({
   class: z.string(),
   version: z.int().min(1).meta({ description: 'The version that introduced the contract.' }),
   role: z.enum(['object', 'past', 'future']).optional(),
-  method: z.string().meta({ description: 'The name of a shadow begins with `$`. Empty if the method is unknown.' }),
+  method: z
+    .string()
+    .meta({
+      description: 'The name of the method, or empty if it is unknown. The name of a shadow method begins with `$`.'
+    }),
   kind: z.string().meta({
     description:
       'The error code for the callers, `Withdrawn`, or how the host ended: `HostStalled`, `OutOfMemory`, `HostCrashed`.'
   }),
   count: z.int().min(1).meta({ description: 'How often this has happened since the start of the peer.' }),
   last: z.iso.datetime(),
-  cause: z.string().meta({ description: 'The cause of the last one.' }),
-  caller: z
-    .string()
-    .optional()
-    .meta({ description: 'The caller whose call ended the host the last time, if it is known.' })
+  cause: z.string().meta({ description: 'The cause of the last failure.' }),
+  caller: z.string().optional().meta({ description: 'The last caller whose call crashed the host process, if known.' })
 })
 
 /** Explains the state of a peer and its versions (R18). An explanation of another peer is based only on that peer's announcements. */

@@ -42,7 +42,7 @@ describe.runIf(hasProcessTable)('the launcher', () => {
     expect(await nextLine()).toMatchObject({ msg: '$HOME * [KEY]', version: 7, source: 'program', stream: 'stdout' })
   })
 
-  it('gives a command its own session, no variable of the peer, and the privileges that the status shows', async () => {
+  it("gives a command its own session, none of the peer's environment variables, and the privileges that the status shows", async () => {
     const { pid } = await script('echo "home=$HOME"; sleep 600')
     expect((await nextLine()).msg).toBe('home=')
     expect(findProcess(pid)?.session).toBe(pid)
@@ -87,7 +87,7 @@ describe.runIf(hasProcessTable)('the launcher', () => {
     expect(findProcess(other.pid)).toBeDefined()
   })
 
-  it('ends the commands of an earlier run, but not from a copy of the data directory', async () => {
+  it('kills the commands of an earlier run, but not when started from a copy of the data directory', async () => {
     await script(`exec ${stubborn}`)
     const pid = await nextPid()
     await cp(directory, join(folder, 'copy'), { recursive: true })
@@ -97,7 +97,7 @@ describe.runIf(hasProcessTable)('the launcher', () => {
     expect(findProcess(pid)).toBeUndefined()
   })
 
-  it('spares a process that has only inherited a recorded process id', async () => {
+  it('does not kill a process that merely reuses a recorded process id', async () => {
     const { pid } = await start(['sleep', '600'])
     const record = new CommandRecord(join(folder, 'old'))
     const id = 'a'.repeat(32)

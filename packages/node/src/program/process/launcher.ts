@@ -84,7 +84,7 @@ export class Launcher {
     const ending = this.#record.list().map(async root => {
       const tree = new ProcessTree(root, 'recorded')
       const processes = tree.signal('SIGTERM')
-      if (processes > 0) this.#log.warn({ processes }, 'a program of an earlier start still runs, and is ended')
+      if (processes > 0) this.#log.warn({ processes }, 'stopping a program that is left over from an earlier start')
       await tree.gone(() => performance.now() >= killAt)
     })
     await Promise.all(ending)

@@ -24,14 +24,14 @@ export function describeAdmission(trusted: TrustState, _change: AdmissionChange,
   const lines = [
     ...policyLine(before.policy, after.policy, isLapsed),
     ...revoked.map(each => `revokes: certificate ${each}`),
-    ...forgotten.map(each => `forgets: revoked certificate ${each}; if it has not expired, it counts again`),
+    ...forgotten.map(each => `forgets: revoked certificate ${each}; if it has not expired, it is valid again`),
     ...(isLapsed || revoked.length + forgotten.length > 0
       ? [`${plural(after.revoked.size, 'certificate')} will be revoked in total`]
       : []),
     ...[...after.excluded.values()].flatMap(each =>
       !isLapsed && isDeepStrictEqual(each, before.excluded.get(each.peer)) ? [] : [describeExclusion(each)]
     ),
-    ...[...before.excluded.keys()].filter(each => !after.excluded.has(each)).map(peer => `counts again: ${peer}`),
+    ...[...before.excluded.keys()].filter(each => !after.excluded.has(each)).map(peer => `no longer excludes: ${peer}`),
     ...[...after.groups.values()].flatMap(each => describeGroup(before.groups.get(each.group), each, isLapsed))
   ]
   return [
@@ -42,13 +42,13 @@ export function describeAdmission(trusted: TrustState, _change: AdmissionChange,
 
 function describeExclusion({ peer, upToEpoch }: Exclusion): string {
   return upToEpoch === undefined
-    ? `revokes: ${peer}; its announcements count nowhere`
-    : `gone: ${peer}; decisions do not wait for it, and it counts again after its next start (after start ${upToEpoch})`
+    ? `revokes: ${peer}; all peers ignore its announcements`
+    : `gone: ${peer}; other peers do not wait for it until it restarts (after start ${upToEpoch})`
 }
 
 const policyMeanings = {
-  open: 'every peer that proves its identity counts',
-  certificate: 'only peers with a certificate count'
+  open: 'every peer that proves its identity is admitted',
+  certificate: 'only peers with a certificate are admitted'
 }
 
 function policyLine(before: AdmissionPolicy, after: AdmissionPolicy, isLapsed: boolean): readonly string[] {

@@ -29,7 +29,7 @@ function describeDecision(trusted: TrustState, { version, keep }: Decision): rea
   const rejected = (fork?.hashes ?? []).filter(each => each !== keep)
   const head =
     keep === 'none'
-      ? `decides: version ${version} is none of them; the network ends at version ${version - 1} until a later root decides otherwise`
+      ? `decides: version ${version} has no valid descriptor; the network ends at version ${version - 1} until a later root decides otherwise`
       : `decides: version ${version} is descriptor ${keep}${titleOf(trusted, keep)}`
   return [head, ...rejected.map(each => `  rejects: descriptor ${each}${titleOf(trusted, each)}`)]
 }
@@ -44,7 +44,7 @@ function describeLapse(
   if (held === undefined || verifyThreshold(held, role, readRootKeys(body)).verdict === 'accept') return []
   const next =
     role === 'targets'
-      ? `Until the new keys sign the next ones (instar network renew --role targets), nothing names the ${plural(trusted.named.run.length, 'version')} of the network, and nothing new starts`
-      : 'Whoever holds the online keys signs the next one'
-  return [`ends: ${role} ${held.version}. ${next}`]
+      ? `Until the new keys sign the next ones (instar network renew --role targets), no valid document lists the ${plural(trusted.named.run.length, 'version')} of the network, and no upgrade starts`
+      : 'A holder of the online keys must sign the next one'
+  return [`invalidates: ${role} ${held.version}. ${next}`]
 }

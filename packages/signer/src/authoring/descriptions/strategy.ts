@@ -4,7 +4,7 @@ import type { Stage, Strategy } from '@instar/core'
 export function strategyWords(strategy: Strategy): string {
   switch (strategy.type) {
     case 'eager':
-      return 'as soon as the gates are open'
+      return 'as soon as the safety checks pass'
     case 'at':
       return `from ${strategy.time}`
     case 'manual':

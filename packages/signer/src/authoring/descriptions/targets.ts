@@ -46,7 +46,7 @@ export function describeVersions(trusted: TrustState, before: Upgrades, after: U
 
 const meanwhile: Readonly<Record<DelegatedRole, string>> = {
   halt: 'halted versions stay halted',
-  admission: 'only peers with a certificate of a remaining key count'
+  admission: 'only peers with a certificate from a remaining key are admitted'
 }
 
 /** Warns if the new targets document would invalidate a halt or admission document by removing its signing keys (§5). */
@@ -54,6 +54,6 @@ function describeLapse(trusted: TrustState, role: DelegatedRole, body: JsonObjec
   const held = trusted[role]
   if (held === undefined || verifyThreshold(held, role, readTargets(body).delegations).verdict === 'accept') return []
   return [
-    `ends: ${role} document ${held.version}. Until the new keys sign the next one (instar network renew --role ${role}), ${meanwhile[role]}, and nothing new starts`
+    `invalidates: ${role} document ${held.version}. Until the new keys sign the next one (instar network renew --role ${role}), ${meanwhile[role]}, and no upgrade starts`
   ]
 }

@@ -48,7 +48,7 @@ function describeClass(upgrade: ClassUpgrade, { manifests, descriptor }: Upgrade
     ...(oldClass === undefined ? [`  state: ${stateWords(upgrade)}`] : costs(upgrade, descriptor)),
     `  schedule: ${strategyWords(upgrade.schedule.strategy)}; at the latest ${upgrade.schedule.deadline}, spread over ${duration(upgrade.schedule.deadlineSpreadMs)}`,
     ...(oldClass === undefined ? [] : introduction(upgrade)),
-    `  the version before is retired after ${duration(upgrade.retirement.quietMs)} without calls${upgrade.retirement.notAfter === undefined ? '' : `, at the latest ${upgrade.retirement.notAfter}`}`
+    `  the previous version is retired after ${duration(upgrade.retirement.quietMs)} without calls${upgrade.retirement.notAfter === undefined ? '' : `, at the latest ${upgrade.retirement.notAfter}`}`
   ]
 }
 
@@ -89,7 +89,7 @@ function introduction({ introduceOverMs = introduceOverMsDefault, future, needs 
   const ramp =
     introduceOverMs === 0
       ? 'by all peers AT ONCE: no peer tries it first'
-      : `peer by peer over ${duration(introduceOverMs)}, the first ones alone`
+      : `peer by peer over ${duration(introduceOverMs)}, after a few peers have tried it first`
   const requirements = [
     ...(needs?.diskBytes === undefined ? [] : [`${Math.ceil(needs.diskBytes / 1024 ** 2)} MiB of free disk`]),
     ...(needs?.memoryMiB === undefined ? [] : [`${needs.memoryMiB} MiB of free memory`]),

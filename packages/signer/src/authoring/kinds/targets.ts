@@ -52,7 +52,7 @@ function targetsAgain(trusted: TrustState, signed: JsonObject, { upTo = Infinity
   if (fork !== undefined) {
     throw new InstarError(
       'ProposalConflict',
-      `Two descriptors of version ${fork.version} are known: let the root decide first (instar network resolve ${fork.version}), or name the last version that counts.`
+      `Two descriptors of version ${fork.version} are known: let the root decide first (instar network resolve ${fork.version}), or name the last version to keep.`
     )
   }
   const before = field(signed, 'targets')

@@ -62,7 +62,7 @@ function nextTargets(trusted: TrustState, change: UpgradeChange, { base, version
   if (trusted.targets === undefined) {
     throw new InstarError(
       'NotTrusted',
-      'A rotation of the authors’ keys has ended the targets, so no document names the versions of the network: sign the targets again first (instar network renew --role targets).'
+      'A rotation of the authors’ keys has invalidated the targets document, so no document lists the versions of the network: sign the targets again first (instar network renew --role targets).'
     )
   }
   const { descriptor, manifests } = change
@@ -100,7 +100,7 @@ function assertDescriptorFits(descriptor: Descriptor, trusted: TrustState): void
   if (fork !== undefined) {
     throw new InstarError(
       'ProposalConflict',
-      `Version ${fork.version} is forked: nothing can follow before the root decides (instar network resolve ${fork.version}).`
+      `Version ${fork.version} is forked: no version can follow it until the root role decides (instar network resolve ${fork.version}).`
     )
   }
   if (version < place.version) {

@@ -58,7 +58,7 @@ function oneOf(schemas: readonly JsonSchema[], root: JsonSchema, depth: number):
     if (depth >= depthMax && ('$ref' in each || each['type'] === 'object' || each['type'] === 'array')) return []
     return [arbitraryOf(each, root, depth + 1)]
   })
-  if (arbitraries.length === 0) throw new NotDerivable('its type never ends')
+  if (arbitraries.length === 0) throw new NotDerivable('its type is infinitely recursive')
   return fc.oneof(...arbitraries)
 }
 

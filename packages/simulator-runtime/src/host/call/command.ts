@@ -103,7 +103,7 @@ export class Command implements LaneJob {
   overrun(): 'no' | 'unknown' {
     if (this.#state === 'committing') return 'unknown'
     const { facade, method } = this.#init
-    const late = this.#state === 'running' ? 'did not answer in time' : 'did not get its turn in time'
+    const late = this.#state === 'running' ? 'did not answer in time' : 'waited too long in the queue'
     const executed = this.#executed
     this.#commit(deadlineExceeded(`${facade.className}.${method.name} ${late}`, executed))
     return executed

@@ -105,7 +105,7 @@ export function mayNotSend(kind: ScopeKind, facade: Facade): CallError {
     kind === 'shadow'
       ? 'a shadow cannot send calls (R14); the command that it follows has sent them already'
       : kind === 'flow'
-        ? 'a flow has no commit: use ctx.peer(…), or send the call in a command of this object'
+        ? 'a flow has no commit to wait for: use ctx.peer(…), or send the call in a command of this object'
         : 'a query cannot change anything: make the method a command'
   return new CallError('OutOfContract', { message: `${nameOf(facade)} used ctx.after: ${why}` })
 }

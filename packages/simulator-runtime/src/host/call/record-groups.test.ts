@@ -33,7 +33,7 @@ test('every record is readable after a restart until it is deleted, and no entry
   )
 })
 
-test('the records of one batch share an entry, which is refused if it is cut short', () => {
+test('the records of one batch share an entry, which is refused if it is truncated', () => {
   const batch = new Layer()
   const groups = new RecordGroups(session)
   for (const seq of [1, 2, 3]) groups.append(seq, Buffer.from('answer'), batch, batch)

@@ -148,7 +148,7 @@ export class Sessions {
       throw new CallError('InvalidInput', { message })
     }
     session.lastUse = ++this.#uses
-    if (seq < session.doneBelow) throw tooOld('the caller has confirmed this answer before')
+    if (seq < session.doneBelow) throw tooOld('the caller has already acknowledged this answer')
     const join = session.running.get(seq)
     if (join !== undefined) return { join }
     if (session.kept.has(seq)) {

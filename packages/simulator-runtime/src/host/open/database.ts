@@ -32,7 +32,7 @@ export async function openDatabase(
 export function damagedState(path: string, what: string): InstarError {
   return new InstarError(
     'StateDamaged',
-    `The state is damaged: ${path} is not what was written (${what}). Restore the state and the journal from the same moment, or start this peer anew.`,
+    `The state is damaged: ${path} has changed since it was written (${what}). Restore the state and the journal from the same moment, or start over with a new peer.`,
     { detail: { path } }
   )
 }
@@ -117,7 +117,7 @@ export function stateError(error: unknown, directory: string): InstarError {
   }
   return new InstarError(
     'StateDamaged',
-    `The state in ${directory} cannot be read or written (${text}): restore it from a copy, or start this peer anew.`,
+    `The state in ${directory} cannot be read or written (${text}): restore it from a copy, or start over with a new peer.`,
     { detail, cause: error }
   )
 }

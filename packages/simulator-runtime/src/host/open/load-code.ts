@@ -156,7 +156,9 @@ function toDefinition(exported: unknown): Definition {
     throw new TypeError('its default export is neither a class (defineClass) nor an upgrade (defineUpgrade)')
   }
   if (definition?.format !== 1)
-    throw new TypeError(`it uses format ${String(definition?.format)} of the authoring functions; this release knows 1`)
+    throw new TypeError(
+      `it uses format ${String(definition?.format)} of the authoring functions, but this release supports only format 1`
+    )
   return exported as Definition
 }
 
@@ -333,7 +335,7 @@ function assertServes(delegate: FacadeCode, contract: Contract): void {
     const served = delegate.methods.get(name)
     if (served === undefined) {
       throw new TypeError(
-        `it was written for a neighbour with the method ${name}, which ${delegate.className} version ${delegate.revision} does not have`
+        `it was written for an adjacent version with the method ${name}, which ${delegate.className} version ${delegate.revision} does not have`
       )
     }
     if (served.kind !== method.kind) {

@@ -85,7 +85,7 @@ function parseMeta(bytes: Buffer, directory: string): StoredMeta {
 function damaged(directory: string, what: string): InstarError {
   return new InstarError(
     'StateDamaged',
-    `The state in ${directory} is damaged: ${what}. Restore it from a copy, or start this peer anew with an empty directory.`,
+    `The state in ${directory} is damaged: ${what}. Restore it from a copy, or start a new peer with an empty directory.`,
     { detail: { directory } }
   )
 }

@@ -196,7 +196,10 @@ export function afterPrefix(prefix: ByteKey): ByteKey {
 function sublevelName(name: string): string {
   const trimmed = name.replace(/^!+|!+$/g, '')
   if (!/^[#-~]+$/.test(trimmed)) {
-    throw levelError('LEVEL_INVALID_PREFIX', `a sublevel's name uses bytes from # to ~, unlike ${JSON.stringify(name)}`)
+    throw levelError(
+      'LEVEL_INVALID_PREFIX',
+      `a sublevel's name may use only bytes from # to ~, but it is ${JSON.stringify(name)}`
+    )
   }
   return trimmed
 }
