@@ -16,7 +16,7 @@ import {
   freshUntilMs,
   haltsOf,
   judgeCertificate,
-  nextPlace,
+  nextVersionFields,
   orderFor,
   propose,
   refreshTimestamp,
@@ -443,7 +443,7 @@ function halting(trusted: TrustState, order: 'halt' | 'resume'): Proposal {
 }
 
 function upgradeOf(trusted: TrustState, title: string) {
-  const descriptor = descriptorAt(nextPlace(trusted), title)
+  const descriptor = descriptorAt(nextVersionFields(trusted), title)
   return propose('upgrade', { descriptor, manifests: [manifest] }, { trusted, nowMs: Date.now() })
 }
 

@@ -39,11 +39,10 @@ export const driven: Readonly<Record<string, string>> = {
   'simulator-runtime:readStateMeta': opens,
   'simulator-runtime:readForWayBack': 'entries that the class has just written; patch.test.ts has unreadable ones',
   'core:judgeTrial': noBytes,
-  'core:judgeAnew': noBytes,
   'simulator-runtime:parseBatch': ownLog,
   'simulator-runtime:readLogRecords': ownLog,
   'simulator-runtime:readManifest': 'CURRENT, then parseManifest',
-  'simulator-runtime:openWhole': opens,
+  'simulator-runtime:openVerified': opens,
   'simulator-runtime:readUnwritten': ownLog,
   'simulator-runtime:openSession': 'parseSessionName and decodeValue, after a call'
 }

@@ -7,7 +7,7 @@ import {
   encodeProposal,
   finishProposals,
   issueCertificate,
-  nextPlace,
+  nextVersionFields,
   orderFor,
   propose,
   metadataRoles,
@@ -144,7 +144,7 @@ async function admittedBy(signer: Signer, body: Uint8Array): Promise<Uint8Array 
 async function proposalsOn(trusted: TrustState, keystore: Keystore): Promise<readonly Proposal[]> {
   const init = { trusted, nowMs }
   const order = orderFor(trusted, { version: 1, order: 'halt', reason: 'it loses writes', nowMs })
-  const descriptor = descriptorAt(nextPlace(trusted))
+  const descriptor = descriptorAt(nextVersionFields(trusted))
   const revoke = [bytesOf('a serial number').toString('hex', 0, 16)]
   const proposals: readonly Proposal[] = [
     propose('root', { roles: {}, decisions: [{ version: 2, keep: descriptorHash(descriptor) }] }, init),

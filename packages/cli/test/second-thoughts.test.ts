@@ -4,7 +4,7 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { bundleId, type Descriptor, type Manifest } from '@instar/core'
-import { createKeystore, createNetwork, encodeProposal, nextPlace, propose, restoreTrust } from '@instar/signer'
+import { createKeystore, createNetwork, encodeProposal, nextVersionFields, propose, restoreTrust } from '@instar/signer'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { startFakePeer, type FakePeer } from './fake-peer.js'
 import { instarHere } from './in-process.js'
@@ -46,7 +46,7 @@ beforeEach(async () => {
   await peer.submit({ documents: Object.values(created.documents), descriptor: created.descriptor })
   const trusted = restoreTrust(created.network, (await peer.trustDocuments()).documents)
   for (const title of ['faulty', 'mended']) {
-    const descriptor = descriptorOf(nextPlace(trusted), title)
+    const descriptor = descriptorOf(nextVersionFields(trusted), title)
     const proposal = propose('upgrade', { descriptor, manifests: [manifest] }, { trusted, nowMs: Date.now() })
     await writeFile(join(folder, `${title}.json`), encodeProposal(proposal))
   }

@@ -11,7 +11,14 @@ export {
   type VersionRef
 } from './announcement/announcement.js'
 export { flawOfLabels, type Labels } from './announcement/labels.js'
-export { chooseRun, refusesCommands, meetRun, type OwnRun, type Run, type Standing } from './announcement/run.js'
+export {
+  chooseRun,
+  refusesCommands,
+  handleDuplicateRun,
+  type OwnRun,
+  type Run,
+  type Standing
+} from './announcement/duplicate-run.js'
 export {
   bundleBytes,
   bundleBytesMax,
@@ -123,7 +130,7 @@ export {
   type UpgradeStep,
   type WayBack
 } from './host-plan/host-plan.js'
-export { canStand } from './host-plan/can-stand.js'
+export { canExtendChain } from './host-plan/can-extend-chain.js'
 export {
   decodeJournal,
   encodeJournalRecord,
@@ -136,7 +143,7 @@ export {
   isIntroduced,
   isStopped,
   isSwitching,
-  isTrouble,
+  isFailurePhase,
   occupiesLimit,
   phases,
   type Phase
@@ -147,17 +154,17 @@ export { firstClosed, gatesOf } from './gates/all-gates.js'
 export { healthGate } from './gates/health-gate.js'
 export { gates, namePeers, type GateName, type GateState } from './gates/gate.js'
 export { weekdays, type MaintenanceWindow } from './gates/maintenance-window.js'
-export { timeIn, type LocalTime } from './gates/time-in.js'
+export { timeIn, type LocalTime } from './gates/local-time.js'
 export { deadlineOf, overdueVersions, type Deadline, type Overdue } from './gates/overdue.js'
 export { peerWaits, type PeerWait } from './gates/peer-waits.js'
-export { isJournalEntry, type JournalEntry, type OperatorWord } from './journal/entries.js'
+export { isJournalEntry, type JournalEntry, type OperatorCommand } from './journal/entries.js'
 export { floorOf } from './lifecycle/announce.js'
 export { isVouchedCaller } from './lifecycle/trial/evidence.js'
 export { leftOutWords } from './lifecycle/introduce/leave-out.js'
-export { guides, hasAskedGuide, isAlone } from './lifecycle/versions/join.js'
+export { guides, hasSyncedWithTrustedPeer, isAlone } from './lifecycle/versions/join.js'
 export { compactEntries } from './lifecycle/start/compact.js'
 export { conflictAt, divergedAt } from './lifecycle/versions/history.js'
-export { blockOf, divergedWords, type Stop } from './lifecycle/versions/stop.js'
+export { haltOrForkOf, divergedWords, type Stop } from './lifecycle/versions/stop.js'
 export { defaultTiming, type PeerConfig, type Timing } from './lifecycle/config.js'
 export {
   defaultPolicy,
@@ -181,7 +188,7 @@ export type {
 } from './lifecycle/input.js'
 export { introduceOverMsDefault } from './lifecycle/introduce/ramp.js'
 export type { MachineFacts } from './lifecycle/introduce/machine.js'
-export { needsBelow, type Need } from './lifecycle/retire/retire.js'
+export { servedOldVersions, type Need } from './lifecycle/retire/retire.js'
 export { routesOf, servedRange, type Route, type Routes } from './lifecycle/host/routes.js'
 export { createPeerState, type Halt, type PeerState, type VersionProgress } from './lifecycle/state.js'
 export { type Goal, type HostState, type SwitchPurpose } from './lifecycle/host/host-state.js'
@@ -198,7 +205,7 @@ export {
   byPeer,
   groupsOf,
   isAdmitted,
-  isBroughtDown,
+  announcesCrashLoop,
   isNewer,
   isReachable,
   phaseAt,
@@ -223,13 +230,13 @@ export {
   supersederOf,
   upgradeAt,
   versionBefore,
-  wayTo,
+  upgradePathTo,
   type ClassAt,
   type Lineage,
   type VersionEntry,
   type VersionLog
 } from './version-log/version-log.js'
-export { whatStays, whyNotCleaned, type Staying } from './lifecycle/retire/clean.js'
+export { previewCleanUp, whyNotCleaned, type Staying } from './lifecycle/retire/clean.js'
 export type { OldState } from './lifecycle/retire/old-state.js'
-export { stayingStates, whyNotRestored } from './lifecycle/retire/old-states.js'
+export { retainedStates, whyNotRestored } from './lifecycle/retire/old-states.js'
 export { refusedProgram } from './lifecycle/host/programs.js'

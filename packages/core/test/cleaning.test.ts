@@ -1,7 +1,14 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
-import { openAdmission, sha256Hex, whatStays, type Admission, type ClassUpgrade, type PeerState } from '../src/index.js'
+import {
+  openAdmission,
+  sha256Hex,
+  previewCleanUp,
+  type Admission,
+  type ClassUpgrade,
+  type PeerState
+} from '../src/index.js'
 import { classUpgrade, twinUpgrade, versions } from './descriptors.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
@@ -169,7 +176,7 @@ function unanswered(afterMs: number, others: ReadonlyArray<{ readonly floor: num
       admission,
       troubleMonoMs: new Map()
     })
-  const { bundles, because } = whatStays(state, { wallMs, monoMs }).bundles
+  const { bundles, because } = previewCleanUp(state, { wallMs, monoMs }).bundles
   return {
     from: bundles === 'all' ? 'all' : Math.min(...[1, 2, 3].filter(v => bundles.has(sha256Hex(`bundle ${v}`)))),
     because

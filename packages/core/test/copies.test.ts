@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
-import { chooseRun, refusesCommands, meetRun, type OwnRun, type Run } from '../src/index.js'
+import { chooseRun, refusesCommands, handleDuplicateRun, type OwnRun, type Run } from '../src/index.js'
 import { defined } from '../src/defined.js'
 
 type Place = 0 | 1
@@ -27,7 +27,7 @@ class Copies {
     const { id, chosen, other, ...from } = this.runs[i === 0 ? 1 : 0]
     const startedMs = this.#startedMs[i === 0 ? 1 : 0]
     const announced: Run = { id, startedMs, chosen, refusesCommands: refusesCommands(from), ...defined({ other }) }
-    this.runs[i] = meetRun(this.runs[i], announced, this.#startedMs[i])
+    this.runs[i] = handleDuplicateRun(this.runs[i], announced, this.#startedMs[i])
   }
 
   settle(): readonly string[] {
@@ -75,5 +75,5 @@ describe('two running copies of one peer', () => {
 
 it('a peer that was restored from a backup is not suspended by its own old announcement', () => {
   const past: Run = { id: idOf(9), startedMs: 1, chosen: 3, refusesCommands: false, other: idOf(8) }
-  expect(meetRun(run(1), past, 5000).standing).toBe('alone')
+  expect(handleDuplicateRun(run(1), past, 5000).standing).toBe('alone')
 })

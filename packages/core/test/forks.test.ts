@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
 import {
   appendVersion,
-  blockOf,
+  haltOrForkOf,
   chainIdPrefix,
   divergedAt,
   openAdmission,
@@ -243,7 +243,10 @@ describe('halts, forks and decisions in any order', () => {
               const { purpose, version } = effect
               // A peer must not begin to load or upgrade to a version that is halted or forked (P1).
               if ((purpose === 'upgrade' || purpose === 'introduce') && version !== undefined)
-                expect([purpose, blockOf(peer.state, version)?.phase]).toEqual([purpose, stays(peer, version, purpose)])
+                expect([purpose, haltOrForkOf(peer.state, version)?.phase]).toEqual([
+                  purpose,
+                  stays(peer, version, purpose)
+                ])
             }
             if (oneIn < 2 || deaths >= 10 || simulation.random(oneIn) !== 0) return false
             deaths++

@@ -1,7 +1,13 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { healthPolicyOf, type CallerFigures, type CallFigures, type Health } from '../src/index.js'
-import { countCrash, createTrialWatch, judgeTrial, usualShare, type Judgement } from '../src/lifecycle/trial/health.js'
+import {
+  countCrash,
+  createTrialWatch,
+  judgeTrial,
+  baselineErrorRate,
+  type Judgement
+} from '../src/lifecycle/trial/health.js'
 
 function figures(...callers: ReadonlyArray<readonly [calls: number, errors: number]>): CallFigures {
   const all = callers.map(([calls, errors], i): CallerFigures => ({ caller: `caller ${i}`, calls, errors }))
@@ -19,7 +25,7 @@ const quiet = figures([1000, 0], [1000, 0])
 
 function judge(now: CallFigures, before: CallFigures = quiet, health: Health = {}): Judgement {
   const watch = createTrialWatch({ wallMs: 0, monoMs: 0 })
-  watch.before = { calls: before.calls, callers: before.callers, share: usualShare(before) }
+  watch.before = { calls: before.calls, callers: before.callers, share: baselineErrorRate(before) }
   watch.figures = now
   watch.answered = now.calls - now.errors
   return judgeTrial(watch, healthPolicyOf({ health }), 0)

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { firstCount, placeInLine, type Standing } from '../src/lifecycle/introduce/ramp.js'
+import { firstGroupSize, placeInLine, type Standing } from '../src/lifecycle/introduce/ramp.js'
 import { comparePhases, sha256Hex } from '../src/index.js'
 import { classUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
@@ -145,7 +145,7 @@ describe('the order of introduction', () => {
           is: 'inLine',
           isStuck: simulation.random(100) < stuck
         }))
-        const first = firstCount(peers)
+        const first = firstGroupSize(peers)
         let periods = 0
         const act = (self: Walker): boolean => {
           if (self.is === 'trying' && !self.isStuck) self.is = simulation.random(100) < failing ? 'gone' : 'passed'

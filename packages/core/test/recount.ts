@@ -1,7 +1,7 @@
 // A naive reference implementation that scans the whole roster for each query about other peers. Tests compare the cached results against
 // it.
 
-import { placeOf } from '../src/gates/place.js'
+import { placeOf } from '../src/gates/roll-out-position.js'
 import { namedMax, placeSteps } from '../src/gates/schedule-inputs.js'
 import {
   admittedPeers,
@@ -11,10 +11,10 @@ import {
   entryOf,
   findLineage,
   groupsOf,
-  isBroughtDown,
+  announcesCrashLoop,
   isReachable,
   isStopped,
-  isTrouble,
+  isFailurePhase,
   isVouchedFor,
   phaseAt,
   serves,
@@ -28,7 +28,7 @@ import {
   type SelfFacts,
   type VersionProgress
 } from '../src/index.js'
-import { turnMs, waitedMs } from '../src/lifecycle/upgrade/waited.js'
+import { turnMs, waitedMs } from '../src/lifecycle/upgrade/wait-times.js'
 import { classNameAt, type Lineage } from '../src/version-log/version-log.js'
 
 const idOf = ({ announcement }: RosterEntry): string => announcement.peer
@@ -67,7 +67,7 @@ export function failures(state: PeerState, version: number, now: Now) {
   for (const { admitted, vouched, stoppingCount } of classes(state, version, now)) {
     const failed = admitted.filter(
       ({ announcement, troubleMonoMs }) =>
-        isTrouble(phaseAt(announcement, version) ?? 'known') && troubleMonoMs.get(version)! > resumedMonoMs
+        isFailurePhase(phaseAt(announcement, version) ?? 'known') && troubleMonoMs.get(version)! > resumedMonoMs
     )
     const tried = new Set([
       ...vouched.filter(each => !untried.includes(phaseAt(each.announcement, version))),
@@ -85,9 +85,9 @@ export function late(state: PeerState, { version, readyMs }: VersionProgress, no
   const isLate = (entry: RosterEntry): boolean => {
     const { announcement } = entry
     const phase = phaseAt(announcement, version) ?? 'known'
-    if (!isReachable(entry, now.monoMs, introduceGraceMs) || isTrouble(phase) || isStopped(phase)) return false
+    if (!isReachable(entry, now.monoMs, introduceGraceMs) || isFailurePhase(phase) || isStopped(phase)) return false
     if ((announcement.run?.startedMs ?? 0) > (readyMs ?? now.wallMs) + introduceGraceMs) return false
-    if (announcement.floor >= version || serves(announcement, version) || isBroughtDown(announcement)) return false
+    if (announcement.floor >= version || serves(announcement, version) || announcesCrashLoop(announcement)) return false
     return announcement.served === undefined || (phase !== 'introduced' && phase !== 'waiting')
   }
   return classes(state, version, now).flatMap(({ admitted, stoppingCount }) => {

@@ -1,6 +1,13 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { floorOf, needsBelow, openAdmission, type Admission, type Announcement, type PeerState } from '../src/index.js'
+import {
+  floorOf,
+  servedOldVersions,
+  openAdmission,
+  type Admission,
+  type Announcement,
+  type PeerState
+} from '../src/index.js'
 import { classUpgrade, network, versions } from './descriptors.js'
 import { onePeer } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -82,18 +89,18 @@ describe('the time since a version was last called (§14)', () => {
     restart(simulation, peer, 1000)
     pass(simulation, 20 * hour)
     expect(peer.state.lowest).toBe(1)
-    const [need] = needsBelow(peer.state, peer.now)
+    const [need] = servedOldVersions(peer.state, peer.now)
     expect(need).toMatchObject({ version: 1, reason: 'it is retired after 24 h without a call' })
     expect(need?.usedAtMs).toBeGreaterThan(0)
     // A call updates the time of last use, but not the reason text. Otherwise every call would push a new status to all clients.
     peer.input({ fact: 'used', version: 1 })
-    expect(needsBelow(peer.state, peer.now)[0]?.reason).toBe(need?.reason)
+    expect(servedOldVersions(peer.state, peer.now)[0]?.reason).toBe(need?.reason)
   })
 
   it('does not grow when the clock jumps forward', () => {
     const [, peer] = quietFor(day)
     const now = { wallMs: peer.now.wallMs + 400 * day, monoMs: peer.now.monoMs }
-    expect(needsBelow(peer.state, now)[0]?.quietLeftMs).toBeGreaterThan(23 * hour)
+    expect(servedOldVersions(peer.state, now)[0]?.quietLeftMs).toBeGreaterThan(23 * hour)
   })
 
   it('writes at most two journal records an hour, however often the version is called', () => {
@@ -125,7 +132,7 @@ describe('a version that is called regularly', () => {
       pass(simulation, hour)
     }
     expect(peer.served()).toEqual([1, 2])
-    expect(needsBelow(peer.state, peer.now)[0]?.notAfterMs).toBeUndefined()
+    expect(servedOldVersions(peer.state, peer.now)[0]?.notAfterMs).toBeUndefined()
     publish(simulation, log.slice(2))
     simulation.run(() => peer.isSettledAt(3))
   })
@@ -209,7 +216,7 @@ describe('a peer', () => {
     const untilMs = certificateMs ?? 12 * day
     pass(simulation, untilMs - 2 * hour)
     expect(peer.state.lowest).toBe(1)
-    const [need] = needsBelow(peer.state, peer.now)
+    const [need] = servedOldVersions(peer.state, peer.now)
     expect(need).toMatchObject({ version: 1, peers: [{ floor: 1, countsUntilMs: fromMs + untilMs }] })
     simulation.run(() => peer.isSettledAt(2), 4 * hour)
   })

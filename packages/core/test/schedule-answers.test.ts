@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { sha256Hex, whatStays, type ScheduleInputs, type Strategy } from '../src/index.js'
+import { sha256Hex, previewCleanUp, type ScheduleInputs, type Strategy } from '../src/index.js'
 import { certificate, claim, hear } from './claims.js'
 import { classUpgrade, versions } from './descriptors.js'
 import { Simulation, type SimulationOptions } from './simulation.js'
@@ -105,7 +105,7 @@ it('a peer fetches and keeps the bundle of a function, and fetches it again if i
   const { simulation, peer, asked } = publish(authored, () => wait)
   simulation.run(() => asked.length === 1)
   peer.input({ fact: 'oldStates', states: [] })
-  expect(whatStays(peer.state, peer.now).bundles.bundles).toContain(authored.bundle)
+  expect(previewCleanUp(peer.state, peer.now).bundles.bundles).toContain(authored.bundle)
   expect(peer.disk.bundles.delete(authored.bundle)).toBe(true)
   peer.input({ fact: 'bundleLost', bundle: authored.bundle })
   simulation.run(() => asked.length === 2)

@@ -7,7 +7,7 @@ import {
   defined,
   guides,
   healthGate,
-  needsBelow,
+  servedOldVersions,
   openAdmission,
   phases,
   type Admission,
@@ -16,7 +16,7 @@ import {
 import { lineOf } from '../src/lifecycle/introduce/ramp.js'
 import { isCommittedElsewhere } from '../src/lifecycle/upgrade/catch-up.js'
 import { schedulePeers } from '../src/lifecycle/upgrade/schedule-peers.js'
-import { noteWaits } from '../src/lifecycle/upgrade/waited.js'
+import { noteWaits } from '../src/lifecycle/upgrade/wait-times.js'
 import { committedByMost } from '../src/lifecycle/versions/join.js'
 import { claim } from './claims.js'
 import { classUpgrade, versions } from './descriptors.js'
@@ -149,7 +149,7 @@ it('the cached counts match a full recount for every rule, after every event', (
           late: serving.open ? [] : [...serving.waitsFor],
           line: { ...line, trying: [...line.trying], inFront: [...line.inFront].map(each => each.peer) },
           isCommitted: isCommittedElsewhere(state, 3, now),
-          behind: needsBelow(state, now)[0]?.peers.map(each => each.peer),
+          behind: servedOldVersions(state, now)[0]?.peers.map(each => each.peer),
           guides: guides(state, now),
           committedByMost: committedByMost(state, now),
           schedule: schedulePeers(state, progress, { self, isWholeClass }, now)

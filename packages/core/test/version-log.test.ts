@@ -8,7 +8,7 @@ import {
   flawInHistory,
   InvariantViolation,
   upgradeAt,
-  wayTo,
+  upgradePathTo,
   type VersionLog
 } from '../src/index.js'
 import { classUpgrade, descriptor, network, repair, versions } from './descriptors.js'
@@ -84,9 +84,9 @@ describe('the upgrade path to a version that supersedes others (§4)', () => {
   const lineage = findLineage(log, 'Counter1')!
 
   it('skips the superseded versions, unless the peer has run them', () => {
-    expect(wayTo(log, lineage, 5)).toEqual([1, 2, 5])
-    expect(wayTo(log, { ...lineage, ran: [3] }, 5)).toEqual([1, 2, 3, 5])
-    expect(wayTo(log, { ...lineage, ran: [3, 4] }, 5)).toEqual([1, 2, 3, 4, 5])
+    expect(upgradePathTo(log, lineage, 5)).toEqual([1, 2, 5])
+    expect(upgradePathTo(log, { ...lineage, ran: [3] }, 5)).toEqual([1, 2, 3, 5])
+    expect(upgradePathTo(log, { ...lineage, ran: [3, 4] }, 5)).toEqual([1, 2, 3, 4, 5])
     expect([2, 3, 4].map(from => upgradeAt(log, { ...lineage, ran: [from] }, 5)?.oldClass)).toEqual([
       'Counter2',
       'Counter3',
@@ -95,7 +95,7 @@ describe('the upgrade path to a version that supersedes others (§4)', () => {
   })
 
   it('to a superseded version is unchanged', () => {
-    expect(wayTo(log, lineage, 4)).toEqual([1, 2, 3, 4])
+    expect(upgradePathTo(log, lineage, 4)).toEqual([1, 2, 3, 4])
     expect(classAt(log, lineage, 4).className).toBe('Counter4')
   })
 

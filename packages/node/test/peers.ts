@@ -29,7 +29,7 @@ import { Refusals } from '../src/overlay/refusals.js'
 import { openDataDirectory, type DataDirectory } from '../src/store/data-directory.js'
 import { syncProtocol } from '../src/sync/messages.js'
 import { Sync } from '../src/sync/sync.js'
-import type { TrustFact } from '../src/trust/trust-news.js'
+import type { TrustFact } from '../src/trust/trust-change-reporter.js'
 import { TrustService } from '../src/trust/trust-service.js'
 
 export interface TestPeer {

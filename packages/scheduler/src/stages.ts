@@ -2,7 +2,7 @@ import type { PeerFacts, ScheduleDecision, Stage } from '@instar/core'
 import { wait } from './decision.js'
 import type { ScheduleFacts } from './facts.js'
 import { hasLabels, type PeerRow, type Peers } from './peers.js'
-import { nameSome } from './words.js'
+import { formatPeerList } from './words.js'
 
 // Some strategies let peers upgrade in stages. A stage begins when nearly all trusted peers of the earlier stages have committed the
 // version. Untrusted peers can delay a stage, but never start it early. A peer that joins during the roll-out is assigned a stage like any
@@ -42,7 +42,7 @@ export function waitForStage(
   // Also pause if so many peers in earlier stages have failed that those stages cannot finish, even if the overall failure rate is low.
   if (!isLoneFailure && (tried.share('failed') > failedShare || 1 - earlier.share('failed') < doneShare)) {
     const failed = tried.some('failed')
-    const words = nameSome({ peers: failed, count: tried.count('failed') })
+    const words = formatPeerList({ peers: failed, count: tried.count('failed') })
     return wait(`${name}: the roll-out is paused, because the version failed at ${words}`, {
       kind: 'failures',
       waitsFor: failed
@@ -64,7 +64,7 @@ export function waitUntilCommitted(words: string, peers: Peers, share: number): 
   if (peers.share('committed') >= share) return undefined
   const left = (['upgrading', 'ready', 'behind'] as const).flatMap(standing => peers.some(standing))
   const count = peers.vouched() - peers.count('committed')
-  return wait(`${words} ${nameSome({ peers: left, count })}`, { kind: 'peers', waitsFor: left })
+  return wait(`${words} ${formatPeerList({ peers: left, count })}`, { kind: 'peers', waitsFor: left })
 }
 
 /**

@@ -1,7 +1,13 @@
 import { namePeers } from '@instar/core/for-schedules'
 
 /** Formats a list of peers as a few names and the number of remaining peers. */
-export function nameSome({ peers, count }: { readonly peers: readonly string[]; readonly count: number }): string {
+export function formatPeerList({
+  peers,
+  count
+}: {
+  readonly peers: readonly string[]
+  readonly count: number
+}): string {
   if (peers.length === 0) return count === 1 ? '1 peer' : `${count} peers`
   const named = peers.slice(0, 3)
   const more = count - named.length

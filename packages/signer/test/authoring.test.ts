@@ -11,7 +11,7 @@ import {
   freshUntilMs,
   headsOf,
   isComplete,
-  nextPlace,
+  nextVersionFields,
   parseProposal,
   propose as proposeChange,
   rebaseProposal,
@@ -46,7 +46,7 @@ beforeAll(async () => {
 })
 
 const propose = (trusted: TrustState, title?: string): ProposalOf<'upgrade'> =>
-  proposeUpgrade(trusted, descriptorAt(nextPlace(trusted), title))
+  proposeUpgrade(trusted, descriptorAt(nextVersionFields(trusted), title))
 
 const proposeUpgrade = (trusted: TrustState, descriptor: Descriptor, manifests = [manifest]) =>
   proposeChange('upgrade', { descriptor, manifests }, { trusted, nowMs })
@@ -169,7 +169,7 @@ describe('from proposal to publication', () => {
   })
 
   it('cannot be created for a descriptor that does not follow the newest version', async () => {
-    const place = nextPlace(net.state)
+    const place = nextVersionFields(net.state)
     const make = (descriptor: Descriptor, manifests = [manifest]) =>
       codeOf(() => proposeUpgrade(net.state, descriptor, manifests))
     const good = descriptorAt(place)
@@ -207,7 +207,7 @@ describe('from proposal to publication', () => {
 
 it('shows signers what they approve, and text from authors cannot forge lines in that description', () => {
   const descriptor = {
-    ...descriptorAt(nextPlace(net.state)),
+    ...descriptorAt(nextVersionFields(net.state)),
     title: 'Colours\u001b[2K\nsigned by 3 of 3',
     notes: 'why\nnot'
   }

@@ -8,7 +8,7 @@ import {
   admissionOf,
   authorizedKeys,
   createKeyPair,
-  documentsAhead,
+  documentsMissingFrom,
   documentsOf,
   emptyTrust,
   finishProposals,
@@ -127,7 +127,7 @@ class Simulation {
       case 'join':
         return this.join()
       case 'meet':
-        this.away = feed(this.away, documentsAhead(this.here, headsOf(this.away), nowMs))
+        this.away = feed(this.away, documentsMissingFrom(this.here, headsOf(this.away), nowMs))
         return
       case 'offer':
         for (const { bytes } of documentsOf(this.here)) this.#published.add(bytes)
@@ -228,7 +228,7 @@ describe('rotations and renewals, written and published in any order', () => {
             published++
           const newcomer = feed(
             emptyTrust(begun.network),
-            documentsAhead(simulation.here, headsOf(emptyTrust(begun.network)), nowMs)
+            documentsMissingFrom(simulation.here, headsOf(emptyTrust(begun.network)), nowMs)
           )
           for (const state of [simulation.here, simulation.away, newcomer]) expectShut(state)
           // Every peer that received the halt must report it from then on.

@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { signDocument } from '../src/authoring/bodies.js'
 import {
-  documentsAhead,
+  documentsMissingFrom,
   documentsOf,
   emptyTrust,
   forksOf,
@@ -184,12 +184,12 @@ describe('heads (summaries of the trusted documents)', () => {
       fc.property(fc.nat(21), cut => {
         const behind = feed(emptyTrust(net.network), life.slice(0, cut))
         const heads = headsOf(behind)
-        const caughtUp = feed(behind, documentsAhead(final, heads, nowMs))
+        const caughtUp = feed(behind, documentsMissingFrom(final, heads, nowMs))
         expect(essence(caughtUp)).toEqual(essence(final))
-        expect(documentsAhead(final, headsOf(caughtUp), nowMs)).toEqual([])
+        expect(documentsMissingFrom(final, headsOf(caughtUp), nowMs)).toEqual([])
         expect(isBehind(caughtUp, headsOf(final), nowMs)).toBe(false)
         expect(isBehind(behind, headsOf(final), nowMs)).toBe(cut < 21)
-        expect(documentsAhead(behind, headsOf(final), nowMs)).toEqual([])
+        expect(documentsMissingFrom(behind, headsOf(final), nowMs)).toEqual([])
       })
     )
   })
@@ -198,10 +198,10 @@ describe('heads (summaries of the trusted documents)', () => {
     const whole = settled(emptyTrust(net.network), forked)
     const one = settled(emptyTrust(net.network), forked.slice(0, -1))
     expect(isBehind(one, headsOf(whole), nowMs)).toBe(true)
-    expect(forksOf(feed(one, documentsAhead(whole, headsOf(one), nowMs)))).toEqual(forksOf(whole))
+    expect(forksOf(feed(one, documentsMissingFrom(whole, headsOf(one), nowMs)))).toEqual(forksOf(whole))
     const two = feed(emptyTrust(net.network), [life[0]!, forked.at(-1)!])
     expect(isBehind(two, headsOf(whole), nowMs)).toBe(true)
-    expect(forksOf(feed(two, documentsAhead(whole, headsOf(two), nowMs)))).toEqual(forksOf(whole))
+    expect(forksOf(feed(two, documentsMissingFrom(whole, headsOf(two), nowMs)))).toEqual(forksOf(whole))
   })
 
   it('are small, can be sent as JSON, and are checked', () => {

@@ -6,7 +6,7 @@ import {
   explainTrust,
   forksOf,
   haltsOf,
-  nextPlace,
+  nextVersionFields,
   restoreTrust,
   trust,
   trustedUpgrades,
@@ -69,7 +69,7 @@ describe("the root role's decision on a fork", () => {
     expect(outcome(state, two)).toBe('accept')
     const after = feed(state, [two])
     expect(hashes(after)).toEqual([hashOf(net.created.descriptor), hashOf(two)])
-    expect(nextPlace(after).version).toBe(3)
+    expect(nextVersionFields(after).version).toBe(3)
     expect(factsOf(state, two)).toContainEqual(
       expect.objectContaining({ fact: 'versionTrusted', version: 2, descriptorHash: hashOf(two) })
     )
@@ -92,7 +92,7 @@ describe("the root role's decision on a fork", () => {
   it('ends the version history before the fork if it chose no descriptor, until a later root decides otherwise', async () => {
     const none = feed(forked, [await decide(2, { version: 2, keep: 'none' })])
     expect(trustedUpgrades(none)).toHaveLength(1)
-    expect(nextPlace(none).version).toBe(2)
+    expect(nextVersionFields(none).version).toBe(2)
     const third = nextDescriptor(none, 'three')
     const undecided = feed(none, [await targets(4, third), third])
     expect(trustedUpgrades(undecided)).toHaveLength(1)

@@ -5,7 +5,7 @@ import {
   createKeyPair,
   createNetwork,
   describeProposal,
-  documentsAhead,
+  documentsMissingFrom,
   documentsOf,
   emptyTrust,
   explainTrust,
@@ -13,7 +13,7 @@ import {
   haltsOf,
   headsOf,
   keyOf,
-  nextPlace,
+  nextVersionFields,
   propose,
   refreshTimestamp,
   renewalDue,
@@ -258,7 +258,7 @@ describe('the snapshot', () => {
     const state = feed(rotated, (await refreshTimestamp(rotated, online, nowMs)).documents)
     expect(state.snapshot?.model.halt.version).toBe(5)
     expect(freshUntilMs(state)).toBe(0)
-    const newcomer = feed(emptyTrust(net.network), documentsAhead(state, headsOf(emptyTrust(net.network)), nowMs))
+    const newcomer = feed(emptyTrust(net.network), documentsMissingFrom(state, headsOf(emptyTrust(net.network)), nowMs))
     expect([freshUntilMs(newcomer), orders(newcomer)]).toEqual([0, []])
     const wordsAt = (trusted: TrustState) =>
       describeProposal(propose('halt', { orders: [] }, { trusted, nowMs }), trusted).join('\n')
@@ -304,5 +304,5 @@ it('describes halts and the keys of each role', async () => {
   expect(text).toContain('version 1 is HALTED since 2030-01-01T00:00:00Z: it hurts')
   expect(text).toContain('  halt: 1 of 2 keys')
   expect(text).toContain('policy certificate: only peers with a certificate are admitted')
-  expect(nextPlace(state).version).toBe(2)
+  expect(nextVersionFields(state).version).toBe(2)
 })

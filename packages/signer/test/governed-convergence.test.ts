@@ -6,7 +6,7 @@ import {
   admissionOf,
   createKeyPair,
   decisionsOf,
-  documentsAhead,
+  documentsMissingFrom,
   documentsOf,
   emptyTrust,
   forksOf,
@@ -180,10 +180,10 @@ describe('halt, admission and decisions', () => {
       expect(isBehind(behind, headsOf(final), nowMs)).toBe(true)
       // Sync twice. The first sync delivers the root that picks one of the conflicting descriptors. Only then can the peer see that it
       // lacks the winner.
-      let state = feed(behind, documentsAhead(final, headsOf(behind), nowMs))
-      state = feed(state, documentsAhead(final, headsOf(state), nowMs))
+      let state = feed(behind, documentsMissingFrom(final, headsOf(behind), nowMs))
+      state = feed(state, documentsMissingFrom(final, headsOf(state), nowMs))
       expect(essence(state)).toEqual(essence(final))
-      expect(documentsAhead(final, headsOf(state), nowMs)).toEqual([])
+      expect(documentsMissingFrom(final, headsOf(state), nowMs)).toEqual([])
       expect(isBehind(state, headsOf(final), nowMs)).toBe(false)
       behind = trust(behind, document, nowMs).state
     }

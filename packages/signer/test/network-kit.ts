@@ -33,7 +33,7 @@ import {
   createKeyPair,
   createNetwork,
   emptyTrust,
-  nextPlace,
+  nextVersionFields,
   trust,
   type AdmissionPolicy,
   type CreatedNetwork,
@@ -254,7 +254,7 @@ export function signAdmission(
 }
 
 export function nextDescriptor(state: TrustState, title?: string): Uint8Array {
-  return encodeDescriptor(descriptorAt(nextPlace(state), title))
+  return encodeDescriptor(descriptorAt(nextVersionFields(state), title))
 }
 
 /** Changes a document but not its signatures. */

@@ -5,7 +5,7 @@ import {
   authorizedKeys,
   createKeyPair,
   describeProposal,
-  documentsAhead,
+  documentsMissingFrom,
   documentsOf,
   emptyTrust,
   finishProposals,
@@ -285,7 +285,10 @@ describe('one stolen key of an author, below the threshold', () => {
     const before = feed(net.state, (await publishVersion('colours')).documents)
     const rotation = await rotate(before, 'targets', net.key('targets', 0), createKeyPair())
     const { state: rotated } = await publish(before, [rotation], undefined)
-    const newcomer = feed(emptyTrust(net.network), documentsAhead(rotated, headsOf(emptyTrust(net.network)), nowMs))
+    const newcomer = feed(
+      emptyTrust(net.network),
+      documentsMissingFrom(rotated, headsOf(emptyTrust(net.network)), nowMs)
+    )
     expect(newcomer.roots).toHaveLength(2)
     expect(() => propose('targets', { roles: {} }, { trusted: newcomer, nowMs })).toThrow('holds no trusted targets')
     const renewal = propose('targets', { roles: {} }, { trusted: rotated, nowMs })

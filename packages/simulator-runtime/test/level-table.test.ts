@@ -8,7 +8,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { damagedState, openDatabase, writeTables } from '../src/host/open/database.js'
 import { decompressSnappy } from '../src/host/open/level-table/snappy.js'
 import { judgeTable } from '../src/host/open/level-table/check-table.js'
-import { WholeTables } from '../src/host/open/level-table/whole-tables.js'
+import { TableVerifier } from '../src/host/open/level-table/table-verifier.js'
 import { propertyRuns } from '../../../test/property-budget.js'
 
 let folder: string
@@ -17,12 +17,12 @@ let written: string
 let files: readonly string[]
 let answers: string
 
-const lookAt = (directory: string, tables = new WholeTables()) => tables.look({ directory, damaged: damagedState })
+const lookAt = (directory: string, tables = new TableVerifier()) => tables.look({ directory, damaged: damagedState })
 const tablesIn = async (directory: string): Promise<readonly string[]> =>
   (await readdir(directory)).filter(name => name.endsWith('.ldb')).map(name => join(directory, name))
 
 async function answersOf(directory: string): Promise<string> {
-  const db = await openDatabase(directory, { tables: new WholeTables() })
+  const db = await openDatabase(directory, { tables: new TableVerifier() })
   try {
     const entries = await db.iterator().all()
     return entries.map(([key, value]) => `${key.toString('hex')} ${value.toString('base64')}`).join('\n')
@@ -113,7 +113,7 @@ describe('a state', () => {
       await cp(written, copy, { recursive: true })
       const [path = ''] = await tablesIn(copy)
       await spoil(path)
-      await expect(openDatabase(copy, { tables: new WholeTables() })).rejects.toMatchObject({
+      await expect(openDatabase(copy, { tables: new TableVerifier() })).rejects.toMatchObject({
         code: 'StateDamaged',
         detail: { path }
       })
@@ -123,7 +123,7 @@ describe('a state', () => {
   it('is checked once, and later only its new tables', async () => {
     const copy = join(folder, 'once')
     await cp(written, copy, { recursive: true })
-    const tables = new WholeTables()
+    const tables = new TableVerifier()
     const first = await lookAt(copy, tables)
     expect(first.tables).toBe((await tablesIn(copy)).length)
     expect(await lookAt(copy, tables)).toEqual({ tables: 0, bytes: 0 })

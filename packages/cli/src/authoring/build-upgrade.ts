@@ -21,7 +21,14 @@ import { changeOf, healthOf, patchOf, type ClassChange } from './class-change.js
 import type { ReadTrust } from './read-trust.js'
 import type { RunningContract } from './running-contracts.js'
 import { flawOfSchedule } from './schedule-flaws.js'
-import { kindsOf, modulesOf, onFromEverywhere, supersededBy, type BuiltStart, type StartModule } from './superseding.js'
+import {
+  kindsOf,
+  modulesOf,
+  upgradesFromAllVersions,
+  supersededBy,
+  type BuiltStart,
+  type StartModule
+} from './superseding.js'
 import { wayBackHint, wayBackOf } from './way-back.js'
 
 interface UpgradeTerms {
@@ -74,11 +81,11 @@ export interface BuiltUpgrade {
  * no files.
  */
 export async function buildUpgrade(init: UpgradeInit): Promise<BuiltUpgrade> {
-  const { admissionOf, nextPlace, propose } = await import('@instar/signer')
+  const { admissionOf, nextVersionFields, propose } = await import('@instar/signer')
   const { trusted, upgrades } = init.trust
   const log = upgrades.map(each => each.descriptor).reduce<VersionLog>(appendVersion, [])
   const starts = modulesOf(init, log)
-  const { version } = nextPlace(trusted.state)
+  const { version } = nextVersionFields(trusted.state)
   const lowest = version - 1 - supersededBy(init, version).length
   const built: BuiltStart[] = []
   const programFiles: ProgramFiles[] = []
@@ -100,10 +107,10 @@ export async function buildUpgrade(init: UpgradeInit): Promise<BuiltUpgrade> {
     if (init.kind === 'patch' && start.from === undefined)
       built.push(...patchedBelow(made, { log, lowest, named: starts }))
   }
-  const classes = onFromEverywhere(built, log, lowest)
+  const classes = upgradesFromAllVersions(built, log, lowest)
   const descriptor: Descriptor = {
     format: 1,
-    ...nextPlace(trusted.state),
+    ...nextVersionFields(trusted.state),
     title: init.title,
     notes: init.notes,
     createdAt: new Date(init.nowMs).toISOString(),

@@ -66,9 +66,9 @@ export async function discardProposal(file: string, options: DiscardOptions, io:
 }
 
 async function assertUnpublished({ change: { descriptor } }: UpgradeProposal, trusted: TrustState): Promise<void> {
-  const { nextPlace } = await import('@instar/signer')
+  const { nextVersionFields } = await import('@instar/signer')
   const { version } = descriptor
-  if (version >= nextPlace(trusted).version) return
+  if (version >= nextVersionFields(trusted).version) return
   throw new InstarError(
     'BadInput',
     `Version ${version} is published, so it cannot be discarded. To stop it: instar halt ${version}. To replace it, build an upgrade with --supersedes ${version}.`

@@ -4,7 +4,7 @@ import {
   bundleBytes,
   bundleId,
   canRun,
-  canStand,
+  canExtendChain,
   findLineage,
   InstarError,
   startOf,
@@ -158,7 +158,7 @@ function servedBefore(log: VersionLog, lineage: Lineage, { version, running, low
     const upgrade = upgradeAt(log, lineage, each)
     const model = modelOf(upgrade, 'future')
     const changesContract = upgrade !== undefined && !upgrade.compatible
-    if (changesContract && (model === undefined || !canStand(model, inner, across))) return high
+    if (changesContract && (model === undefined || !canExtendChain(model, inner, across))) return high
     if (model !== undefined) inner.push(model)
     high = each
   }

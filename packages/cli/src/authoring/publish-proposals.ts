@@ -9,7 +9,7 @@ import { toWords } from '../options/duration.js'
 import type { KeystoreOptions } from '../options/keystore.js'
 import type { SpreadingOptions } from '../options/proposal.js'
 import { createOutput, type Output } from '../output/output.js'
-import { isHeard, watchHeard } from '../output/watch-heard.js'
+import { isNeighbourUpToDate, pollNeighbourHeads } from '../output/poll-neighbour-heads.js'
 import { watchJoin } from '../output/watch-join.js'
 import { watchSpread } from '../output/watch-spread.js'
 import { maybeOnlineKeysOf } from './online-keys.js'
@@ -181,7 +181,12 @@ async function follow(
 }
 
 async function tellWhoHeard(state: TrustState, options: PublishOptions, io: Io, output: Output): Promise<void> {
-  const { heard, connected } = await watchHeard(options, io, peer => isHeard(peer, state), options.wait)
+  const { heard, connected } = await pollNeighbourHeads(
+    options,
+    io,
+    peer => isNeighbourUpToDate(peer, state),
+    options.wait
+  )
   output.result({ heard, connected }, () =>
     connected === 0
       ? 'No other peer is connected. Other peers will receive it when they connect.'

@@ -8,7 +8,7 @@ import { createOutput } from '../output/output.js'
 import { openKeystore } from './open-keystore.js'
 import { writeProposal } from './proposal-file.js'
 import { catchUp, publishProposals } from './publish-proposals.js'
-import { addSignatures, askToSign, showProposal, signersAtHand } from './sign-proposal.js'
+import { addSignatures, askToSign, showProposal, availableSigners } from './sign-proposal.js'
 import { readTrustAfter } from './trust-after.js'
 
 export interface SignAndPublishOptions extends OfferOptions, SigningOptions, SpreadingOptions {}
@@ -67,7 +67,7 @@ async function sign(
   const { keys } = options
   if (keys === undefined) return proposal
   const keystore = await openKeystore({ ...options, keys }, io)
-  const signers = await signersAtHand(proposal, trusted, keystore)
+  const signers = await availableSigners(proposal, trusted, keystore)
   if (signers.length === 0)
     throw new InstarError(
       'KeyNotAuthorized',
@@ -92,7 +92,7 @@ async function signOnFreeNumber(
   let next = proposal
   for (let tried = 1; ; tried++) {
     try {
-      return await addSignatures(next, trusted, await signersAtHand(next, trusted, keystore), keystore, io)
+      return await addSignatures(next, trusted, await availableSigners(next, trusted, keystore), keystore, io)
     } catch (thrown) {
       if (!isTaken(thrown) || tried === numbersTried) throw thrown
       next = await make(trusted, numberOf(next) + 1)

@@ -46,7 +46,7 @@ export async function signProposalFile(file: string, options: SignProposalOption
     )
   const init = { trusted, nowMs: io.now(), ...defined({ number }) }
   const proposal = options.rebase === true ? rebaseProposal(read, init) : read
-  const signers = await signersAtHand(proposal, trusted, keystore)
+  const signers = await availableSigners(proposal, trusted, keystore)
   if (signers.length === 0)
     throw new InstarError(
       'KeyNotAuthorized',
@@ -94,7 +94,7 @@ async function assertBundles({ classes }: Descriptor, folder: string): Promise<v
 }
 
 /** Returns the signers of a keystore that may sign this proposal. */
-export async function signersAtHand(
+export async function availableSigners(
   proposal: Proposal,
   trusted: TrustState,
   keystore: Keystore

@@ -1,6 +1,6 @@
 import { defined, appendVersion, type ClassUpgrade, type VersionLog } from '@instar/core'
 import { describe, expect, it } from 'vitest'
-import { modulesOf, onFromEverywhere, supersededBy, type BuiltStart } from './superseding.js'
+import { modulesOf, upgradesFromAllVersions, supersededBy, type BuiltStart } from './superseding.js'
 
 const network = '0'.repeat(64)
 const at = '2030-01-01T00:00:00.000Z'
@@ -75,9 +75,9 @@ describe('a version that supersedes others', () => {
 
   it('needs an upgrade from every version, and reuses a module if the class did not change', () => {
     const starts = (all: readonly BuiltStart[]) => all.map(each => each.from)
-    expect(starts(onFromEverywhere(built('Queue', [undefined]), log, 2))).toEqual([undefined, 2])
-    expect(() => onFromEverywhere(built('Queue', [undefined]), log, 1)).toThrow('from version 1')
-    expect(() => onFromEverywhere(built('Set', [undefined]), log, 2)).toThrow('--from 2=<module>')
-    expect(starts(onFromEverywhere(built('Set', [undefined, 2]), log, 2))).toEqual([undefined, 2])
+    expect(starts(upgradesFromAllVersions(built('Queue', [undefined]), log, 2))).toEqual([undefined, 2])
+    expect(() => upgradesFromAllVersions(built('Queue', [undefined]), log, 1)).toThrow('from version 1')
+    expect(() => upgradesFromAllVersions(built('Set', [undefined]), log, 2)).toThrow('--from 2=<module>')
+    expect(starts(upgradesFromAllVersions(built('Set', [undefined, 2]), log, 2))).toEqual([undefined, 2])
   })
 })

@@ -66,7 +66,11 @@ function wrongStart({ version }: StartModule, supersedes: number | undefined, ne
  *
  * @throws InstarError BadInput if one of these versions has no upgrade module
  */
-export function onFromEverywhere(built: readonly BuiltStart[], log: VersionLog, lowest: number): readonly BuiltStart[] {
+export function upgradesFromAllVersions(
+  built: readonly BuiltStart[],
+  log: VersionLog,
+  lowest: number
+): readonly BuiltStart[] {
   const all = [...built]
   const newest = log.length
   for (let start = newest - 1; start >= lowest && lowest < newest; start--) {

@@ -1,5 +1,5 @@
 import { join, resolve } from 'node:path'
-import { InstarError, isTrouble } from '@instar/core'
+import { InstarError, isFailurePhase } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import type { AdmissionChange, AdmissionMetadata, TrustState } from '@instar/signer'
 import type { Command } from 'commander'
@@ -63,7 +63,8 @@ Examples:
 /** Returns the other admitted peers that report a failure of a version. @throws InstarError BadInput if there is none */
 function failedAt(version: number, { peers }: PeerStatus): readonly string[] {
   const failed = peers.filter(
-    ({ admitted, versions }) => admitted && versions.some(each => each.version === version && isTrouble(each.phase))
+    ({ admitted, versions }) =>
+      admitted && versions.some(each => each.version === version && isFailurePhase(each.phase))
   )
   if (failed.length > 0) return failed.map(({ peer }) => peer)
   throw new InstarError(

@@ -6,7 +6,7 @@ import { readTrust } from '../authoring/read-trust.js'
 import { writeUpgrade } from '../authoring/write-upgrade.js'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
-import { addRepairOptions, fromOf, type RepairOptions } from '../options/repair.js'
+import { addRepairOptions, startModulesOf, type RepairOptions } from '../options/repair.js'
 import { addUpgradeOptions, type UpgradeOptions } from '../options/upgrade.js'
 
 interface Options extends UpgradeOptions, RepairOptions {
@@ -40,7 +40,7 @@ Examples:
     .action(async (modules: readonly string[], options: Options) => {
       const trust = await withPeer(options, io, async client => readTrust(client, io.now()))
       const entries = modules.map(module => resolve(io.cwd, module))
-      const from = fromOf(options, io)
+      const from = startModulesOf(options, io)
       const schedule = await buildSchedule(options.schedule, io)
       const built = await buildUpgrade({ ...options, schedule, from, kind: 'upgrade', entries, trust, nowMs: io.now() })
       await writeUpgrade(built, options, io)

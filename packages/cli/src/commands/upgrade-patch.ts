@@ -8,7 +8,7 @@ import { writeUpgrade } from '../authoring/write-upgrade.js'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
 import { dataDirectoryOf } from '../options/data-directory.js'
-import { addRepairOptions, fromOf, type RepairOptions } from '../options/repair.js'
+import { addRepairOptions, startModulesOf, type RepairOptions } from '../options/repair.js'
 import { addUpgradeOptions, type UpgradeOptions } from '../options/upgrade.js'
 
 interface Options extends UpgradeOptions, RepairOptions {
@@ -38,7 +38,7 @@ Examples:
       const trust = await withPeer(options, io, async client => readTrust(client, io.now()))
       const entries = modules.map(module => resolve(io.cwd, module))
       const contractOf = runningContracts(trust, dataDirectoryOf(options, io))
-      const from = fromOf(options, io)
+      const from = startModulesOf(options, io)
       const schedule = await buildSchedule(options.schedule, io)
       const built = await buildUpgrade({
         ...options,

@@ -1,4 +1,4 @@
-import { InstarError, isTrouble, occupiesLimit, type Phase } from '@instar/core'
+import { InstarError, isFailurePhase, occupiesLimit, type Phase } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import type { Command } from 'commander'
 import { withPeer } from '../control/connect.js'
@@ -73,7 +73,7 @@ function phaseAt(peer: Pick<PeerStatus['peers'][number], 'peer' | 'class' | 'run
 }
 
 function urgency({ phase, running }: At, version: number): number {
-  if (phase !== undefined && isTrouble(phase)) return 0
+  if (phase !== undefined && isFailurePhase(phase)) return 0
   if (phase !== undefined && occupiesLimit(phase)) return 1
   return running < version ? 2 : 3
 }

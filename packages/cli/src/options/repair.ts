@@ -26,7 +26,7 @@ export function addRepairOptions(command: Command): Command {
     )
 }
 
-export function fromOf({ from }: RepairOptions, io: Io): readonly StartModule[] | undefined {
+export function startModulesOf({ from }: RepairOptions, io: Io): readonly StartModule[] | undefined {
   return from?.map(each => ({ ...each, entry: resolve(io.cwd, each.entry) }))
 }
 

@@ -1,4 +1,4 @@
-import { isSwitching, isTrouble, type Phase } from '@instar/core'
+import { isSwitching, isFailurePhase, type Phase } from '@instar/core'
 import type { NeighbourStatus, PeerCounts, PeerStatus } from '@instar/node/control'
 import { toWords } from '../options/duration.js'
 import type { Lines } from './lines.js'
@@ -206,7 +206,7 @@ function served(range: PeerStatus['served']): string {
 
 /** Returns a phase in its colour. Upgrades in progress are not red, because they must not look like failures (R18). */
 export function colourPhase(phase: Phase, output: Output): string {
-  if (isTrouble(phase) || phase === 'forked' || phase === 'halted' || phase === 'diverged')
+  if (isFailurePhase(phase) || phase === 'forked' || phase === 'halted' || phase === 'diverged')
     return output.style('red', phase)
   if (isSwitching(phase) || phase === 'trial') return output.style('cyan', phase)
   return phase === 'committed' ? output.style('green', phase) : phase

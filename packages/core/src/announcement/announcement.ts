@@ -5,7 +5,7 @@ import { waitKinds } from '../gates/schedule-inputs.js'
 import { phases } from '../lifecycle/phase.js'
 import { accept, reject, type Verdict } from '../verdict.js'
 import { labelsSchema } from './labels.js'
-import { runSchema } from './run.js'
+import { runSchema } from './duplicate-run.js'
 
 /** The size limit of an announcement. */
 export const announcementBytesMax = 16 * 1024

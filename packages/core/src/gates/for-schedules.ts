@@ -4,4 +4,4 @@
 export { defined } from '../defined.js'
 export { namePeers } from './gate.js'
 export { isOpenAt, openingAfter } from './maintenance-window.js'
-export { timeIn } from './time-in.js'
+export { timeIn } from './local-time.js'

@@ -1,10 +1,10 @@
-import { isTrouble, type Phase } from '../lifecycle/phase.js'
+import { isFailurePhase, type Phase } from '../lifecycle/phase.js'
 import type { Now } from '../lifecycle/input.js'
 import type { PeerState, VersionProgress } from '../lifecycle/state.js'
 import { effectiveBack } from '../lifecycle/upgrade/round-trip.js'
 import { phaseAt, type RosterEntry } from '../roster/entry.js'
 import { countPeers, stoppingClasses } from '../roster/count.js'
-import { byId, type Question } from '../roster/tally.js'
+import { byId, type RosterQuery } from '../roster/tally.js'
 import { trialPolicy } from '../lifecycle/trial/trial-policy.js'
 import { upgradeAt } from '../version-log/version-log.js'
 import { closed, namePeers, open, type GateState } from './gate.js'
@@ -38,7 +38,7 @@ const untried: ReadonlySet<Phase> = new Set<Phase>([
  */
 export function healthGate(state: PeerState, version: number, now: Now): GateState {
   const own = state.versions.get(version)
-  if (own !== undefined && isTrouble(own.phase)) {
+  if (own !== undefined && isFailurePhase(own.phase)) {
     const cause = own.cause ?? 'no cause is known'
     return closed(
       'health',
@@ -99,7 +99,7 @@ interface Counted {
   readonly withLocal: boolean
 }
 
-function whoFailed(counted: Counted): Question<string> {
+function whoFailed(counted: Counted): RosterQuery<string> {
   const { version, resumedMonoMs, withLocal } = counted
   return {
     name: withLocal ? 'failed, also locally' : 'failed',
@@ -114,7 +114,7 @@ function whoFailed(counted: Counted): Question<string> {
  * Selects the peers that tried the version. Failures are accepted from any admitted peer, but successes only from trusted peers, because
  * fake successes would lower the failure rate.
  */
-function whoTried(counted: Counted): Question<string> {
+function whoTried(counted: Counted): RosterQuery<string> {
   const { version, resumedMonoMs, withLocal } = counted
   return {
     name: withLocal ? 'tried, also locally' : 'tried',
@@ -137,5 +137,5 @@ function hasFailed(
 ): boolean {
   const { phase, isLocal } = announcement.versions.find(each => each.version === version) ?? {}
   if (isLocal === true && !(withLocal && phase === 'wentBack')) return false
-  return phase !== undefined && isTrouble(phase) && (troubleMonoMs.get(version) ?? Infinity) > resumedMonoMs
+  return phase !== undefined && isFailurePhase(phase) && (troubleMonoMs.get(version) ?? Infinity) > resumedMonoMs
 }

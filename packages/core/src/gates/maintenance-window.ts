@@ -1,4 +1,4 @@
-import { timeIn, type LocalTime } from './time-in.js'
+import { timeIn, type LocalTime } from './local-time.js'
 
 /** The names of weekdays in a policy. */
 export const weekdays = ['mon', 'tue', 'wed', 'thu', 'fri', 'sat', 'sun'] as const

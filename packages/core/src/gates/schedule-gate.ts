@@ -3,17 +3,17 @@ import { durationWords } from '../descriptor/duration-words.js'
 import { needsApproval, type Schedule } from '../descriptor/schedule.js'
 import { isServableBefore } from '../lifecycle/host/goal.js'
 import type { Now } from '../lifecycle/input.js'
-import { isStopped, isTrouble } from '../lifecycle/phase.js'
+import { isStopped, isFailurePhase } from '../lifecycle/phase.js'
 import { effectivePolicy } from '../lifecycle/policy/policy.js'
 import type { PeerState, VersionProgress } from '../lifecycle/state.js'
-import { isBroughtDown, phaseAt, serves, type RosterEntry } from '../roster/entry.js'
+import { announcesCrashLoop, phaseAt, serves, type RosterEntry } from '../roster/entry.js'
 import { stoppingClasses } from '../roster/count.js'
 import { joined } from '../roster/sorted-list.js'
 import { byId } from '../roster/tally.js'
 import { entryOf, upgradeAt } from '../version-log/version-log.js'
 import { closed, namePeers, open, type GateState } from './gate.js'
 import { isInWindow, nextOpeningMs } from './maintenance-window.js'
-import { placeOf } from './place.js'
+import { placeOf } from './roll-out-position.js'
 
 /**
  * Whether the schedule lets this peer upgrade now (§1). The operator's policy always applies. Normally, all other peers must also serve the
@@ -24,7 +24,7 @@ export function scheduleGate(state: PeerState, progress: VersionProgress, now: N
   const schedule = scheduleOf(state, progress.version)
   const policy = policyGate(state, progress, schedule, now)
   if (!policy.open) return policy
-  if (schedule === undefined || isPastStrategy(state, progress, schedule, now)) return open
+  if (schedule === undefined || mayBypassStrategy(state, progress, schedule, now)) return open
   // After the deadline, this peer no longer waits for other peers. It still waits for an approval if the schedule is `manual`.
   const others = isPastDeadline(state, schedule, progress.version, now) ? open : othersServe(state, progress, now)
   return others.open ? strategyGate(state, progress, now) : others
@@ -34,7 +34,7 @@ export function scheduleGate(state: PeerState, progress: VersionProgress, now: N
  * Whether the upgrade may bypass the schedule's strategy, because the operator forced it (`goNow`) or the deadline has passed (R16). The
  * `manual` strategy needs approval even after the deadline.
  */
-export function isPastStrategy(state: PeerState, progress: VersionProgress, schedule: Schedule, now: Now): boolean {
+export function mayBypassStrategy(state: PeerState, progress: VersionProgress, schedule: Schedule, now: Now): boolean {
   const goNow = progress.goNow || effectivePolicy(state).goNow
   return goNow || (!lacksApproval(state, progress, schedule) && isPastDeadline(state, schedule, progress.version, now))
 }
@@ -131,12 +131,12 @@ export function othersServe(state: PeerState, { version, readyMs }: VersionProgr
 
 /** Whether a peer does not serve the version yet, but will probably do so soon. */
 function isOnItsWay({ announcement }: RosterEntry, version: number): boolean {
-  if (announcement.floor >= version || serves(announcement, version) || isBroughtDown(announcement)) return false
+  if (announcement.floor >= version || serves(announcement, version) || announcesCrashLoop(announcement)) return false
   const phase = phaseAt(announcement, version)
   if (phase === undefined) return true
   // The other peer has unloaded this version's simulation object (§2c), so it cannot serve the version before it upgrades.
   const isLeftOut = announcement.served !== undefined && (phase === 'introduced' || phase === 'waiting')
-  return !isLeftOut && !isTrouble(phase) && !isStopped(phase)
+  return !isLeftOut && !isFailurePhase(phase) && !isStopped(phase)
 }
 
 /** Returns the schedule's latest decision. If the inputs have changed since then, the gate is closed until a new decision arrives. */

@@ -1,6 +1,6 @@
 import type { Now } from '../lifecycle/input.js'
 import type { PeerState } from '../lifecycle/state.js'
-import { blockOf } from '../lifecycle/versions/stop.js'
+import { haltOrForkOf } from '../lifecycle/versions/stop.js'
 import { closed, open, type GateState } from './gate.js'
 
 /**
@@ -8,7 +8,7 @@ import { closed, open, type GateState } from './gate.js'
  * starting, but does not stop code that is already running (P1).
  */
 export function trustGate(state: PeerState, version: number, now: Now): GateState {
-  const block = blockOf(state, version)
+  const block = haltOrForkOf(state, version)
   if (block !== undefined) return closed('trust', block.rule, block.reason)
   if (now.wallMs >= state.freshUntilMs) {
     const since =

@@ -70,7 +70,7 @@ export type JournalEntry =
    */
   | { readonly type: 'walk'; readonly from: number; readonly version: number; readonly chainId: string }
   /** An operator's command for one version, such as `approve` or `hold`. */
-  | { readonly type: 'operator'; readonly word: OperatorWord; readonly version: number; readonly chainId?: string }
+  | { readonly type: 'operator'; readonly word: OperatorCommand; readonly version: number; readonly chainId?: string }
   /** All policy settings that the operator has made at run time. The entry replaces the previous one of this type. */
   | { readonly type: 'policy'; readonly set: PolicyOverrides }
   /** The host process has crashed too often. It is not restarted until a `hostReleased` entry follows. */
@@ -115,7 +115,7 @@ export type JournalEntry =
  * - `resume`: ends a hold, clears a failure, and restarts a trial's health checks.
  * - `goBack`: ends a trial with a rollback.
  */
-export type OperatorWord = 'approve' | 'goNow' | 'hold' | 'resume' | 'goBack'
+export type OperatorCommand = 'approve' | 'goNow' | 'hold' | 'resume' | 'goBack'
 
 /** Whether a value from a journal file has a type that this release knows. */
 export function isJournalEntry(value: unknown): value is JournalEntry {

@@ -1,7 +1,7 @@
 import { loadMax, type Announcement, type AnnouncementContent } from '../announcement/announcement.js'
 import { isSameJson } from '../codec/json.js'
 import { chainIdPrefix, classAt, type Lineage } from '../version-log/version-log.js'
-import { beforeIn } from './versions/history.js'
+import { rollbackTargetOf } from './versions/history.js'
 import { defined } from '../defined.js'
 import type { Phase } from './phase.js'
 import { servedRange } from './host/routes.js'
@@ -15,7 +15,7 @@ const versionsMax = 16
 /** The lowest version that this peer can still run. During a trial, this is the version that the peer would roll back to (§13). */
 export function floorOf(state: PeerState): number {
   const phase = state.versions.get(state.running)?.phase
-  return phase === 'trial' || phase === 'goingBack' ? beforeIn(state, state.running) : state.running
+  return phase === 'trial' || phase === 'goingBack' ? rollbackTargetOf(state, state.running) : state.running
 }
 
 /**

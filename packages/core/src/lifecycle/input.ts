@@ -3,7 +3,7 @@ import type { CallErrorCode } from '../call/call-error.js'
 import type { Descriptor } from '../descriptor/descriptor.js'
 import type { ScheduleDecision } from '../gates/schedule-inputs.js'
 import type { SwitchStage } from '../host-plan/host-plan.js'
-import type { JournalEntry, OperatorWord } from '../journal/entries.js'
+import type { JournalEntry, OperatorCommand } from '../journal/entries.js'
 import type { MachineFacts } from './introduce/machine.js'
 import type { Admission } from '../roster/admission.js'
 import type { RehearsedState } from './upgrade/rehearsed-state.js'
@@ -89,7 +89,7 @@ export type Fact =
   | { readonly fact: 'admissions'; readonly admissions: ReadonlyMap<string, Admission> }
   /** This peer has completed a sync with this neighbour. */
   | { readonly fact: 'synced'; readonly peer: string }
-  | { readonly fact: 'operator'; readonly word: OperatorWord; readonly version?: number }
+  | { readonly fact: 'operator'; readonly word: OperatorCommand; readonly version?: number }
   /** The operator changes the local policy. `set` contains new settings, and `unset` names the settings to remove. */
   | { readonly fact: 'policy'; readonly set: PolicyOverrides; readonly unset: readonly PolicyField[] }
   /**

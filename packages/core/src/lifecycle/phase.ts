@@ -60,7 +60,7 @@ export function isStopped(phase: Phase): boolean {
 }
 
 /** Whether the version failed at this peer (§1, health gate). */
-export function isTrouble(phase: Phase): boolean {
+export function isFailurePhase(phase: Phase): boolean {
   return phase === 'introduceFailed' || phase === 'failed' || phase === 'wentBack'
 }
 

@@ -4,7 +4,7 @@ import { announce } from './announce.js'
 import { fetched, fillArchive } from './introduce/bundles.js'
 import { cleaned, cleanUp } from './retire/clean.js'
 import type { Effect } from './effect.js'
-import { hearAnnouncement, maybeForgetDeparted, noticeCertificates } from './hear.js'
+import { receiveAnnouncement, maybeForgetDeparted, watchCertificateValidity } from './receive-announcement.js'
 import { catchUp } from './upgrade/catch-up.js'
 import { decide, followTrusted, learnVersions, trustVersion } from './versions/history.js'
 import { simulationBuilt } from './introduce/building.js'
@@ -15,19 +15,19 @@ import { introduceVersions, rehearsed } from './introduce/introduce.js'
 import type { Fact, Input, Outcome } from './input.js'
 import { applyOperatorOrder } from './policy/operator.js'
 import { measured } from './introduce/preflight.js'
-import { countDowntime, noteUse } from './retire/quiet.js'
+import { countDowntime, noteUse } from './retire/unused-time.js'
 import { endRehearsals, stateRehearsed } from './upgrade/rehearse-state.js'
 import { changePolicy } from './policy/policy.js'
 import { simulationFailed } from './host/simulation-failed.js'
-import { updateRanVersions } from './versions/own-way.js'
-import { maybeJoin, noteAsked } from './versions/join.js'
+import { updateRanVersions } from './versions/skipped-versions.js'
+import { maybeJoin, recordSyncedPeer } from './versions/join.js'
 import { startBoot } from './start/start.js'
 import type { PeerState } from './state.js'
 import { applyStops, applyResumeOrders } from './versions/stops.js'
 import { driveProbes, probeAnswered } from './trial/probe.js'
-import { endTrials, keepUnreadable, recordCallFigures } from './trial/trial.js'
-import { releaseHost, watchCrashLoop } from './host/supervise.js'
-import { walkRehearsed } from './upgrade/walk.js'
+import { endTrials, recordUnreadableData, recordCallFigures } from './trial/trial.js'
+import { resetCrashCounts, watchCrashLoop } from './host/supervise.js'
+import { walkRehearsed } from './upgrade/multi-version-upgrade.js'
 import { beginTurn, wakeAtMono, type Turn } from './turn.js'
 import { retireVersions } from './retire/retire.js'
 import { countStandstill } from './upgrade/standstill.js'
@@ -55,7 +55,7 @@ export function step(state: PeerState, input: Input): Step {
   maybeForgetDeparted(turn)
   applyFact(turn, input)
   const tallies = talliesOf(state, input.now)
-  noticeCertificates(turn)
+  watchCertificateValidity(turn)
   const isAboutPeers = input.fact === 'announcement' || input.fact === 'admissions'
   const isNews = !isAboutPeers || tallies.hasChanged || outdatesSchedule(state, rosterRevision)
   if (!isNews && input.now.monoMs < state.idleUntilMonoMs) wakeAtMono(turn, state.idleUntilMonoMs)
@@ -151,13 +151,13 @@ function applyFact(turn: Turn, fact: Fact): void {
       state.resumed.set(fact.version, fact.order)
       return
     case 'announcement':
-      return hearAnnouncement(turn, fact)
+      return receiveAnnouncement(turn, fact)
     case 'admissions':
       if (state.roster.rejudge(fact.admissions)) state.rosterRevision++
       return
     case 'synced':
       state.synced = true
-      noteAsked(state, fact.peer)
+      recordSyncedPeer(state, fact.peer)
       return
     case 'operator':
       return applyOperatorOrder(turn, fact.word, fact.version)
@@ -166,7 +166,7 @@ function applyFact(turn: Turn, fact: Fact): void {
     case 'configChanged':
       return configChanged(turn)
     case 'restartHost':
-      return releaseHost(turn)
+      return resetCrashCounts(turn)
     case 'timers':
       state.host.timerRevisions = fact.revisions
       return
@@ -183,7 +183,7 @@ function applyFact(turn: Turn, fact: Fact): void {
     case 'simulationFailed':
       return simulationFailed(turn, fact)
     case 'unreadable':
-      return keepUnreadable(turn, fact.plan, fact.cause)
+      return recordUnreadableData(turn, fact.plan, fact.cause)
     case 'simulationBuilt':
       return simulationBuilt(turn, fact.plan, fact.revision)
     case 'health':

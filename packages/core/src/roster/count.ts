@@ -6,7 +6,7 @@ import { classKey, type CountedPeer } from './counted-peer.js'
 import { firstDifference } from './same-history.js'
 import { SortedList } from './sorted-list.js'
 import type { Tallies } from './tallies.js'
-import { byId, type Question } from './tally.js'
+import { byId, type RosterQuery } from './tally.js'
 import { stoppingShare } from './vouched.js'
 
 /**
@@ -19,7 +19,7 @@ import { stoppingShare } from './vouched.js'
 export function countPeers<Item>(
   state: Readonly<PeerState>,
   now: Now,
-  question: Question<Item>
+  question: RosterQuery<Item>
 ): ReadonlyMap<string, SortedList<Item>> {
   return talliesOf(state, now).answer(question, state.roster.values(), now)
 }
@@ -52,7 +52,7 @@ export function talliesOf(state: Readonly<PeerState>, now: Now): Tallies {
 export function stoppingClasses(
   state: Readonly<PeerState>,
   now: Now,
-  objections: Question<string>
+  objections: RosterQuery<string>
 ): Array<[key: string, peers: SortedList<string>]> {
   const objecting = countPeers(state, now, objections)
   if (objecting.size === 0) return []

@@ -1,5 +1,5 @@
 import type { Announcement } from '../announcement/announcement.js'
-import { toPlaced, type Placed } from '../gates/place.js'
+import { toPlaced, type Placed } from '../gates/roll-out-position.js'
 import type { PeerConfig } from '../lifecycle/config.js'
 import type { Now } from '../lifecycle/input.js'
 import { findLineage, type Lineage, type VersionLog } from '../version-log/version-log.js'
@@ -65,7 +65,7 @@ export function silenceLimitsMs({ config: { timing } }: Viewpoint): readonly num
 }
 
 /** Returns a peer's position in the roll-out order; see `placeOf`. */
-export function placedIn(versionHash: string, { entry }: CountedPeer): Placed {
+export function rollOutPositionOf(versionHash: string, { entry }: CountedPeer): Placed {
   entry.placed = toPlaced(entry.announcement.peer, versionHash, entry.placed)
   return entry.placed
 }

@@ -1,5 +1,5 @@
 import type { Announcement } from '../announcement/announcement.js'
-import type { Placed } from '../gates/place.js'
+import type { Placed } from '../gates/roll-out-position.js'
 import type { Now } from '../lifecycle/input.js'
 import type { Phase } from '../lifecycle/phase.js'
 import type { VersionLog } from '../version-log/version-log.js'
@@ -96,7 +96,7 @@ export function phaseAt(announcement: Announcement, version: number): Phase | un
  * Whether a peer's host process keeps crashing. A peer signals this by announcing its running version with the phase `committed`, which it
  * never does otherwise.
  */
-export function isBroughtDown({ running, versions }: Announcement): boolean {
+export function announcesCrashLoop({ running, versions }: Announcement): boolean {
   return versions.some(({ version, phase }) => version === running.version && phase === 'committed')
 }
 

@@ -1,6 +1,6 @@
 import { isSameJson } from '../codec/json.js'
 import type { Now } from '../lifecycle/input.js'
-import { isTrouble } from '../lifecycle/phase.js'
+import { isFailurePhase } from '../lifecycle/phase.js'
 import type { Admission } from './admission.js'
 import { isSameViewpoint, silenceLimitsMs, type Viewpoint } from './counted-peer.js'
 import { isNewer, isReachable, type RosterEntry } from './entry.js'
@@ -70,7 +70,7 @@ export class Roster {
     const known = this.get(announcement.peer)
     const isFull = admission.by !== 'nothing' && this.size - this.#strangers.length >= admittedMax
     if (known === undefined ? isFull && !isNamed : !isNewer(announcement, known.announcement)) return undefined
-    const trouble = announcement.versions.filter(({ phase }) => isTrouble(phase))
+    const trouble = announcement.versions.filter(({ phase }) => isFailurePhase(phase))
     const since = trouble.map(({ version }) => [version, known?.troubleMonoMs.get(version) ?? heardMonoMs] as const)
     const entry = {
       announcement: this.#shared.copyOf(announcement, known?.announcement),

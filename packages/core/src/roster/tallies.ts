@@ -2,7 +2,7 @@ import type { Now } from '../lifecycle/input.js'
 import { toCountedPeer, type Viewpoint } from './counted-peer.js'
 import type { RosterEntry } from './entry.js'
 import type { SortedList } from './sorted-list.js'
-import { Tally, type Question } from './tally.js'
+import { Tally, type RosterQuery } from './tally.js'
 
 /**
  * A cached query result is dropped if it is not read for this long. Rebuilding it scans all peers, and with a shorter period other peers
@@ -11,7 +11,7 @@ import { Tally, type Question } from './tally.js'
 const unreadMsMax = 15 * 60_000
 
 interface Kept {
-  readonly tally: Pick<Tally<unknown>, 'update'> & { readonly question: Pick<Question<unknown>, 'parameter'> }
+  readonly tally: Pick<Tally<unknown>, 'update'> & { readonly question: Pick<RosterQuery<unknown>, 'parameter'> }
   readMonoMs: number
   /** Whether the query result was read since the last call of `watchReads`. */
   isWatched: boolean
@@ -43,7 +43,7 @@ export class Tallies {
 
   /** Returns the result of a query. Scans `entries` only if the result is not cached. */
   answer<Item>(
-    question: Question<Item>,
+    question: RosterQuery<Item>,
     entries: Iterable<RosterEntry>,
     now: Now
   ): ReadonlyMap<string, SortedList<Item>> {

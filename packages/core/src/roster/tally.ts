@@ -7,7 +7,7 @@ import { SortedList } from './sorted-list.js'
  * The roster caches the result, and reruns the query's functions only for peers that change. To keep the cache correct, those functions may
  * read only their arguments, the `Viewpoint`, `version` and `parameter`.
  */
-export interface Question<Item> {
+export interface RosterQuery<Item> {
   /** The query's cache key, together with `version`. */
   readonly name: string
   /** The result includes only peers that share this peer's history up to this version (§6). Use 0 to include all admitted peers. */
@@ -38,9 +38,9 @@ export const byId: Listing<string> = { itemOf: ({ announcement }) => announcemen
 export class Tally<Item> {
   /** The peers by key. No list is empty. */
   readonly lists = new Map<string, SortedList<Item>>()
-  readonly question: Question<Item>
+  readonly question: RosterQuery<Item>
 
-  constructor(question: Question<Item>) {
+  constructor(question: RosterQuery<Item>) {
     this.question = question
   }
 

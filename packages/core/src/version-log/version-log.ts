@@ -88,7 +88,7 @@ export function versionBefore(log: VersionLog, { ran }: Pick<Lineage, 'ran'>, ve
 }
 
 /** Returns all versions on the path of an object to the given one, in ascending order. The first and the last version are included. */
-export function wayTo(log: VersionLog, lineage: Lineage, version: number): readonly number[] {
+export function upgradePathTo(log: VersionLog, lineage: Lineage, version: number): readonly number[] {
   const way: number[] = []
   for (let v = version; v >= lineage.since; v = versionBefore(log, lineage, v)) way.push(v)
   return way.reverse()
@@ -184,7 +184,7 @@ function findClass(log: VersionLog, lineage: Lineage, version: number): ClassAt 
 }
 
 function searchClass(log: VersionLog, lineage: Lineage, version: number): ClassAt | undefined {
-  const way = wayTo(log, lineage, version)
+  const way = upgradePathTo(log, lineage, version)
   return classAlong(log, lineage, way) ?? classAlong(log, lineage, [lineage.since, ...way])
 }
 
@@ -223,7 +223,7 @@ function broughtBy({ version, classes }: Descriptor, { since, className }: Linea
 export function classesAt(log: VersionLog, version: number): ReadonlyMap<string, ClassUpgrade> {
   const classes = new Map<string, ClassUpgrade>()
   let before = 0
-  for (const v of wayTo(log, { since: 1, className: '' }, version)) {
+  for (const v of upgradePathTo(log, { since: 1, className: '' }, version)) {
     const upgrades = entryOf(log, v).descriptor.classes.filter(each => startOf(each, v) === before)
     for (const { oldClass } of upgrades) if (oldClass !== undefined) classes.delete(oldClass)
     for (const each of upgrades) classes.set(each.newClass, each)

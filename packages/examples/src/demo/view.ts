@@ -1,4 +1,4 @@
-import { isSwitching, isTrouble, phases, type Phase } from '@instar/core'
+import { isSwitching, isFailurePhase, phases, type Phase } from '@instar/core'
 import type { WatchedPeer } from './watch.js'
 
 export interface Frame {
@@ -69,7 +69,7 @@ function peerRow(peer: WatchedPeer, all: readonly WatchedPeer[], columns: number
 /** Colours a phase, so that an upgrading peer looks different from a failed peer (R18). */
 function paintPhase(phase: string, paint: Paint): string {
   if (!isPhase(phase)) return phase
-  if (isTrouble(phase)) return paint('red', phase)
+  if (isFailurePhase(phase)) return paint('red', phase)
   if (isSwitching(phase) || phase === 'trial') return paint('cyan', phase)
   return phase === 'committed' ? paint('green', phase) : phase
 }

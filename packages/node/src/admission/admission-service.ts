@@ -15,7 +15,7 @@ import type { Store } from '../store/store.js'
 import type { TrustService } from '../trust/trust-service.js'
 import { Mailbox } from './mailbox.js'
 import { OwnCertificates, type OwnCertificate } from './own-certificates.js'
-import { PeerJudge, type Announcer } from './peer-judge.js'
+import { AdmissionChecker, type Announcer } from './admission-checker.js'
 
 export interface AdmissionServiceInit {
   readonly peer: string
@@ -58,7 +58,7 @@ const checkEveryMs = 60_000
  */
 export class AdmissionService {
   readonly #init: AdmissionServiceInit
-  readonly #peers: PeerJudge
+  readonly #peers: AdmissionChecker
   readonly #certificates: OwnCertificates
   readonly #mailbox: Mailbox
   #callbacks: AdmissionCallbacks | undefined
@@ -73,7 +73,7 @@ export class AdmissionService {
     this.#init = init
     const trusted = (): TrustState => init.trust.state()
     this.#trusted = trusted()
-    this.#peers = new PeerJudge(trusted)
+    this.#peers = new AdmissionChecker(trusted)
     this.#certificates = new OwnCertificates({ ...init, trusted })
     this.#mailbox = new Mailbox({ ...init, trusted })
   }

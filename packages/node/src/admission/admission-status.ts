@@ -10,7 +10,7 @@ import {
 } from '@instar/core'
 import { admissionOf, type Exclusion, type TrustState } from '@instar/signer'
 import type { AdmissionStatus, CertificateStatus } from '../control/schema/status.js'
-import { toAdmission } from './peer-judge.js'
+import { toAdmission } from './admission-checker.js'
 import type { AdmissionService } from './admission-service.js'
 
 const dayMs = 86_400_000

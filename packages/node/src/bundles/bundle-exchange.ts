@@ -6,7 +6,7 @@ import type { Refusals } from '../overlay/refusals.js'
 import { sha256 } from './bundle-folder.js'
 import { BundleServer, bundleProtocol } from './bundle-server.js'
 import type { BundleStore } from './bundle-store.js'
-import { ChunkBoard } from './chunk-board.js'
+import { ChunkScheduler } from './chunk-scheduler.js'
 import type { PartialBundle } from './partial-bundle.js'
 import { Provider } from './provider.js'
 import { ProviderRecord } from './provider-record.js'
@@ -231,7 +231,7 @@ async function fetchChunks(
   report: (providers: number) => void
 ): Promise<void> {
   const { bundle, limits } = fetch
-  const board = new ChunkBoard(partial.missing(), limits.slowMs)
+  const board = new ChunkScheduler(partial.missing(), limits.slowMs)
   let working = providers.length
 
   async function work(provider: Provider): Promise<void> {

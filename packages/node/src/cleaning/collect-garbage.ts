@@ -4,7 +4,7 @@ import {
   durationWords,
   effectivePolicy,
   InstarError,
-  whatStays,
+  previewCleanUp,
   whyNotCleaned,
   type Fact,
   type PeerState,
@@ -43,7 +43,7 @@ export class GarbageCollection {
     const obstacle = whyNotCleaned(state())
     if (obstacle !== undefined)
       throw new InstarError('BadInput', `Cleanup is not possible now: ${obstacle}. Try again when that has ended.`)
-    const stays = whatStays(state(), { wallMs: wallMs(), monoMs: monoMs() })
+    const stays = previewCleanUp(state(), { wallMs: wallMs(), monoMs: monoMs() })
     const { bundles } = stays.bundles
     const keep = { bundles: bundles === 'all' ? bundles : [...bundles], states: stays.states, isAsked: true }
     if (dryRun) return report(this.#init, stays, true, await cleaner.preview(keep))

@@ -21,7 +21,7 @@ export function announcementsToCarry(
 }
 
 /** Submits announcements one after the other. Returns whether each one was accepted. */
-export async function hearAll(
+export async function submitAnnouncements(
   submit: (envelope: Uint8Array, ageMs: number) => Promise<Verdict<Announcement>>,
   announcements: readonly CarriedAnnouncement[]
 ): Promise<readonly DocumentVerdict[]> {

@@ -2,7 +2,7 @@ import { timingSafeEqual } from 'node:crypto'
 import type { FastifyInstance } from 'fastify'
 import { boundConnections } from './bound-connections.js'
 import { answer } from './error-answer.js'
-import { whyForeign } from './foreign-request.js'
+import { crossSiteReason } from './cross-site-request.js'
 
 const unauthorizedMax = 64
 
@@ -21,7 +21,7 @@ export function guardRequests(app: FastifyInstance, authorization: string): void
   }
 
   app.addHook('onRequest', async ({ raw }, reply) => {
-    const foreign = whyForeign(raw.headers)
+    const foreign = crossSiteReason(raw.headers)
     if (foreign === undefined && isOperator(raw.headers.authorization)) {
       unauthorized.delete(raw.socket)
       return undefined

@@ -1,4 +1,4 @@
-import { defined, InstarError, upgradeAt, type OperatorWord } from '@instar/core'
+import { defined, InstarError, upgradeAt, type OperatorCommand } from '@instar/core'
 import type { Engine } from '../engine/engine.js'
 
 /** @throws InstarError BadInput if the version is not on trial or cannot be rolled back */
@@ -18,7 +18,7 @@ export function assertCanGoBack({ state }: Engine, version: number): void {
 }
 
 /** Passes an operator's command to the core, and waits until it is stored. @throws InstarError UnknownVersion */
-export async function operate(engine: Engine, word: OperatorWord, version: number | undefined): Promise<void> {
+export async function operate(engine: Engine, word: OperatorCommand, version: number | undefined): Promise<void> {
   if (version !== undefined && version > engine.state.log.length) {
     throw new InstarError(
       'UnknownVersion',

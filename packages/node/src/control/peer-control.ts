@@ -1,7 +1,7 @@
 import { encodeTicket } from '@instar/core'
 import type { AdmissionService } from '../admission/admission-service.js'
 import { certificateStatus } from '../admission/admission-status.js'
-import { toAdmission } from '../admission/peer-judge.js'
+import { toAdmission } from '../admission/admission-checker.js'
 import type { BundleStore } from '../bundles/bundle-store.js'
 import type { GarbageCollection } from '../cleaning/collect-garbage.js'
 import { monoMs, wallMs } from '../clock.js'
@@ -24,7 +24,7 @@ import type { Sync } from '../sync/sync.js'
 import { toShownTimer } from '../timers/timer-status.js'
 import type { TrustService } from '../trust/trust-service.js'
 import { BundleUpload } from './bundle-upload.js'
-import { announcementsToCarry, hearAll } from './carried-announcements.js'
+import { announcementsToCarry, submitAnnouncements } from './carried-announcements.js'
 import { catchUp } from './catch-up.js'
 import type {
   BundleState,
@@ -250,7 +250,10 @@ export class PeerController {
    * exception.
    */
   hear(announcements: readonly CarriedAnnouncement[]): Promise<readonly DocumentVerdict[]> {
-    return hearAll((envelope, ageMs) => this.#init.announcements.submit(envelope, 'operator', ageMs), announcements)
+    return submitAnnouncements(
+      (envelope, ageMs) => this.#init.announcements.submit(envelope, 'operator', ageMs),
+      announcements
+    )
   }
 
   bundle(id: string): Promise<BundleState> {

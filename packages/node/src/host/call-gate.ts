@@ -40,7 +40,7 @@ interface UnsettledCalls {
   /** Calls that timed out since the host last responded. The host may still be running them. */
   readonly overrun: HostCallHeader[]
   /** Why the host ended. Undefined until that is known. */
-  ending: { readonly isGuilty: (call: HostCallHeader) => boolean; readonly cause: string } | undefined
+  ending: { readonly didCrashHost: (call: HostCallHeader) => boolean; readonly cause: string } | undefined
 }
 
 const overrunMax = 64
@@ -116,9 +116,9 @@ export class CallGate {
    * Decides the outcome of the calls that were running when `host` exited. Calls that caused the exit fail. Other calls are resent if
    * resending is safe.
    */
-  ended(host: HostChannel, isGuilty: (call: HostCallHeader) => boolean, cause: string): void {
+  ended(host: HostChannel, didCrashHost: (call: HostCallHeader) => boolean, cause: string): void {
     const unsettled = this.#unsettledOf(host)
-    unsettled.ending = { isGuilty, cause }
+    unsettled.ending = { didCrashHost, cause }
     for (const { call, error } of unsettled.interrupted.splice(0)) this.#settle(call, host, error, unsettled.ending)
   }
 
@@ -254,7 +254,7 @@ export class CallGate {
   }
 
   #settle(call: Waiting, from: HostChannel, error: CallError, ending: NonNullable<UnsettledCalls['ending']>): void {
-    if (!ending.isGuilty(call.header)) {
+    if (!ending.didCrashHost(call.header)) {
       this.#resendOrFail(call, from, error)
       return
     }

@@ -1,7 +1,7 @@
 import type { HostPlan, SimulationPlan } from '@instar/core'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import { describe, expect, it } from 'vitest'
-import { isGuilty, judge } from './host-ending.js'
+import { didCrashHost, judge } from './host-ending.js'
 import type { ProcessExit } from './process-exit.js'
 import type { ServedCall } from './served-call.js'
 import type { StackSnapshot } from './watch-report.js'
@@ -54,7 +54,7 @@ describe('a process that exited and reported which call it was running', () => {
       by: { caller: 'me', revision: 1 },
       refused: { caller: 'me', revision: 1, method: 'add' }
     })
-    expect([...running(1), ...others].map(call => isGuilty(ending, call))).toEqual([true, false, false])
+    expect([...running(1), ...others].map(call => didCrashHost(ending, call))).toEqual([true, false, false])
   })
 
   it('marks a call that came through other objects', () => {
@@ -65,7 +65,7 @@ describe('a process that exited and reported which call it was running', () => {
     const plan = planOf(1, { future: [{ ...simulation(2), model: 'shadowed' }] })
     const ending = judge(endedFor(served(1)), plan, both, [...running(1), ...others])
     expect(ending).toMatchObject({ blame: { revision: 2, role: 'future' }, by: { revision: 1 }, refused: undefined })
-    expect(isGuilty(ending, running(1)[0]!)).toBe(false)
+    expect(didCrashHost(ending, running(1)[0]!)).toBe(false)
   })
 
   it('names no caller if the code ran outside any call or for a health probe', () => {
@@ -105,7 +105,7 @@ describe('a process that exited without a report', () => {
   it('has an unknown cause if several callers had running calls', () => {
     const ending = judge(exited, planOf(1), before, [...running(1), ...running(1, 'other')])
     expect(ending).toMatchObject({ by: 'unknown', refused: undefined })
-    expect(isGuilty(ending, running(1)[0]!)).toBe(false)
+    expect(didCrashHost(ending, running(1)[0]!)).toBe(false)
   })
 
   it('has an unknown cause if a call was running during a health probe', () => {

@@ -102,7 +102,7 @@ function wasIdle(
 }
 
 /** Whether this call crashed the host, and so must fail instead of being resent. */
-export function isGuilty({ kind, blame, by, refused }: HostEnding, call: Omit<ServedCall, 'hops'>): boolean {
+export function didCrashHost({ kind, blame, by, refused }: HostEnding, call: Omit<ServedCall, 'hops'>): boolean {
   if (refused !== undefined) return isSame(call, refused)
   // Any of the running calls to this method may have brought down the host, so all of them fail.
   return by === 'unknown' && kind !== 'crashed' && blame !== undefined && isOf(blame, call)

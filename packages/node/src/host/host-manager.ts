@@ -19,7 +19,7 @@ import { CallGate } from './call-gate.js'
 import { defaultHoldLimits } from './call-queue.js'
 import { confinement } from './confinement.js'
 import { FaultReporter } from './fault-reporter.js'
-import { isGuilty, judge, type HostEnding } from './host-ending.js'
+import { didCrashHost, judge, type HostEnding } from './host-ending.js'
 import { HostProcess, type CopyOptions } from './host-process.js'
 import { moduleKey, type HostMemory } from './host-protocol.js'
 import type { ProcessExit } from './process-exit.js'
@@ -291,7 +291,7 @@ export class HostManager implements HostPort {
       this.#faults.hostEnded(ending)
       this.#banCause(ending, host)
     }
-    this.#gate.ended(host.channel, call => isGuilty(ending, call), ending.cause)
+    this.#gate.ended(host.channel, call => didCrashHost(ending, call), ending.cause)
     this.#endings.set(host, ending)
     return ending
   }

@@ -27,7 +27,7 @@ import { forkHost } from './fork-host.js'
 import { followLines, HostOutput } from './host-output.js'
 import { dataDescriptor, hostChannelLimits, moduleKey, type HostMeasures } from './host-protocol.js'
 import { PeerEnd, toError, type FromHost } from './host-requests.js'
-import { howItEnded, type ProcessExit } from './process-exit.js'
+import { describeProcessExit, type ProcessExit } from './process-exit.js'
 import { parseReport, reportDescriptor, type WatchReport } from './watch-report.js'
 import type { HostProcessInit } from './host-process-init.js'
 import type { StageDetail } from './switch-result.js'
@@ -363,7 +363,7 @@ export class HostProcess {
         ...defined({ watch: this.#watchReport, program: this.#programEnding, reported: this.#crashMessage ?? because })
       }
       resolve(exit)
-      this.#control.ended(howItEnded(exit))
+      this.#control.ended(describeProcessExit(exit))
     }
     // Node emits `close` when all output was read. If a child process of the host keeps the output open, `close` may never come. So the
     // `exit` event is used too.

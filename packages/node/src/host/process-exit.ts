@@ -13,7 +13,7 @@ export interface ProcessExit {
 }
 
 /** Describes how the process exited, such as `exit code 1` or `SIGKILL`, followed by any error message. */
-export function howItEnded(exit: ProcessExit): string {
+export function describeProcessExit(exit: ProcessExit): string {
   if (exit.program !== undefined) return exit.program
   const how = exit.signal ?? (exit.code === null ? 'it could not be started' : `exit code ${exit.code}`)
   const message = exit.reported ?? lastLine(exit.lastStderr)

@@ -3,7 +3,7 @@ import { restFactor } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
 import type { CallGate } from './call-gate.js'
 import type { HostProcess, OpenOptions } from './host-process.js'
-import { howItEnded } from './process-exit.js'
+import { describeProcessExit } from './process-exit.js'
 import type { StageDetail, SwitchResult, SwitchTimings } from './switch-result.js'
 
 /**
@@ -112,7 +112,7 @@ export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
       await host?.prepare(plan, signal)
     } catch (thrown) {
       if (host === undefined || host.alive || !init.endedByCall(host)) throw thrown
-      const cause = `The host that built the new state ended for another reason: ${howItEnded(await host.exited)}.`
+      const cause = `The host that built the new state ended for another reason: ${describeProcessExit(await host.exited)}.`
       throw new InstarError('Stopped', cause, { cause: thrown })
     }
   }
@@ -239,7 +239,7 @@ async function quiet(host: HostProcess, log: Logger, reached: (stage: SwitchStag
   } catch (thrown) {
     log.warn(`the old host is killed: ${messageOf(thrown)}`)
     await host.kill()
-    log.info(`the old host ended: ${howItEnded(await host.exited)}`)
+    log.info(`the old host ended: ${describeProcessExit(await host.exited)}`)
   }
   reached('closed')
 }

@@ -1,5 +1,5 @@
 import { InstarError } from '@instar/core'
-import { damagedState, rest, WholeTables } from '@instar/simulator-runtime/host'
+import { damagedState, rest, TableVerifier } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
 
 interface StateTablesInit {
@@ -15,7 +15,7 @@ interface StateTablesInit {
  */
 export class StateTables {
   /** The tables that were found undamaged since the peer started. */
-  readonly whole = new WholeTables()
+  readonly whole = new TableVerifier()
   readonly #init: StateTablesInit
 
   constructor(init: StateTablesInit) {

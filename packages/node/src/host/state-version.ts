@@ -1,6 +1,6 @@
 import { setTimeout as wait } from 'node:timers/promises'
 import { defined, InstarError, type FoundState } from '@instar/core'
-import { readStateMeta, type WholeTables } from '@instar/simulator-runtime/host'
+import { readStateMeta, type TableVerifier } from '@instar/simulator-runtime/host'
 
 const tries = 100
 const pauseMs = 100
@@ -11,7 +11,7 @@ const pauseMs = 100
  *
  * @throws InstarError StateDamaged, DataDirectoryInUse, DiskFull
  */
-export async function readStateVersion(directory: string, tables: WholeTables): Promise<FoundState | undefined> {
+export async function readStateVersion(directory: string, tables: TableVerifier): Promise<FoundState | undefined> {
   for (let attempt = 1; ; attempt++) {
     try {
       const meta = await readStateMeta(directory, tables)

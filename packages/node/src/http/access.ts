@@ -1,5 +1,5 @@
 import type { IncomingHttpHeaders } from 'node:http'
-import { whyForeign } from '../control/foreign-request.js'
+import { crossSiteReason } from '../control/cross-site-request.js'
 import { isLoopback } from '../control/listen-address.js'
 import type { ShownToken } from '../control/schema/tokens.js'
 import { Refusal } from './problem.js'
@@ -26,8 +26,8 @@ export function authenticate(
     throw unauthorized('This request needs the header "Authorization: Bearer <token>"')
   const foreign =
     allowedOrigin(headers, settings) === undefined
-      ? (whyForeign(headers) ?? whyEmbedded(headers))
-      : whyForeign({ host: headers.host })
+      ? (crossSiteReason(headers) ?? whyEmbedded(headers))
+      : crossSiteReason({ host: headers.host })
   if (foreign === undefined) return undefined
   throw new Refusal(
     'Forbidden',

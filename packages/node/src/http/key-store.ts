@@ -1,5 +1,5 @@
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
-import { openWhole, WholeTables } from '@instar/simulator-runtime/host'
+import { openVerified, TableVerifier } from '@instar/simulator-runtime/host'
 import { InstarError } from '@instar/core'
 import { Level } from 'level'
 import type { Answer } from './problem.js'
@@ -57,7 +57,7 @@ export class KeyStore {
    * @throws InstarError DataDirectoryDamaged
    */
   static async open(path: string, keysMax: number, running: () => number): Promise<KeyStore> {
-    return new KeyStore(path, await openDatabase(path, new WholeTables()), keysMax, running)
+    return new KeyStore(path, await openDatabase(path, new TableVerifier()), keysMax, running)
   }
 
   async get(caller: string, key: string): Promise<KeyRecord | undefined> {
@@ -158,8 +158,8 @@ export class KeyStore {
   }
 }
 
-function openDatabase(directory: string, tables: WholeTables | undefined): Promise<Database> {
-  return openWhole({
+function openDatabase(directory: string, tables: TableVerifier | undefined): Promise<Database> {
+  return openVerified({
     directory,
     tables,
     make: () => new Level<string, Uint8Array>(directory, { valueEncoding: 'view' }),

@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net'
 import { defined, messageOf } from '@instar/core'
 import type { Logger } from 'pino'
 import { boundConnections } from '../control/bound-connections.js'
-import { whyForeign } from '../control/foreign-request.js'
+import { crossSiteReason } from '../control/cross-site-request.js'
 import { isLoopback, listenAt, type ListenAddress } from '../control/listen-address.js'
 
 /** The text format of Prometheus. */
@@ -75,7 +75,7 @@ export class MetricsServer {
 type Refusal = readonly [status: number, sentence: string]
 
 function refusalOf({ method = '', url = '', headers }: IncomingMessage, onLoopback: boolean): Refusal | undefined {
-  const foreign = onLoopback ? whyForeign(headers) : undefined
+  const foreign = onLoopback ? crossSiteReason(headers) : undefined
   if (foreign !== undefined) return [403, `The metrics are refused: ${foreign}.\n`]
   const only = 'This address serves GET /metrics and nothing else.\n'
   if (url.split('?')[0] !== '/metrics') return [404, only]

@@ -1,7 +1,7 @@
 import { defined } from '@instar/core'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { pino } from 'pino'
-import { PeerJudge } from '../admission/peer-judge.js'
+import { AdmissionChecker } from '../admission/admission-checker.js'
 import { BundleStore } from '../bundles/bundle-store.js'
 import { BundleUpload } from '../control/bundle-upload.js'
 import type {
@@ -11,7 +11,7 @@ import type {
   Submission,
   TrustDocuments
 } from '../control/control-types.js'
-import { hearAll } from '../control/carried-announcements.js'
+import { submitAnnouncements } from '../control/carried-announcements.js'
 import { wallMs } from '../clock.js'
 import { settleConfig } from '../peer/options.js'
 import { submitAll, trustDocumentsOf } from '../control/trust-documents.js'
@@ -60,7 +60,7 @@ export async function openStoppedPeer(
     const bundles = new BundleStore({ directory: directory.paths.bundles })
     await bundles.start()
     const upload = new BundleUpload(bundles)
-    const judge = new PeerJudge(() => trust.state())
+    const judge = new AdmissionChecker(() => trust.state())
     const announced = new StoredAnnouncements({
       self: peerIdFromPrivateKey(directory.identity).toString(),
       network,
@@ -73,7 +73,7 @@ export async function openStoppedPeer(
       trustDocuments: async () => trustDocumentsOf(trust.state()),
       submit: submission => submitAll(trust, submission),
       announcements: () => announced.carried(),
-      hear: announcements => hearAll((envelope, ageMs) => announced.submit(envelope, ageMs), announcements),
+      hear: announcements => submitAnnouncements((envelope, ageMs) => announced.submit(envelope, ageMs), announcements),
       bundle: id => upload.bundle(id),
       putManifest: (id, manifest) => upload.putManifest(id, manifest),
       putFile: (id, path, bytes) => upload.putFile(id, path, bytes),

@@ -1,5 +1,5 @@
 import { ignore, isNewer, type Admission, type Announcement, type Verdict } from '@instar/core'
-import { countsAt, type Announcer } from '../admission/peer-judge.js'
+import { countsAt, type Announcer } from '../admission/admission-checker.js'
 import type { CarriedAnnouncement } from '../control/control-types.js'
 import { openAnnouncement, readStoredAnnouncement } from '../overlay/announcement-envelope.js'
 import { announcementsToCarry } from '../control/carried-announcements.js'

@@ -12,7 +12,7 @@ import {
 } from '@instar/core'
 import type { PrivateKey } from '@libp2p/interface'
 import type { Logger } from 'pino'
-import { countsAt, type Announcer } from '../admission/peer-judge.js'
+import { countsAt, type Announcer } from '../admission/admission-checker.js'
 import type { Engine } from '../engine/engine.js'
 import type { StoredAnnouncement } from '../store/store.js'
 import { envelopeBytesMax, openAnnouncement, readStoredAnnouncement } from './announcement-envelope.js'

@@ -1,7 +1,7 @@
 import { ignore, invariant, messageOf, reject, type Verdict } from '@instar/core'
 import { TopicValidatorResult, type GossipSub } from '@chainsafe/libp2p-gossipsub'
 import type { Logger } from 'pino'
-import { Judging } from './judging.js'
+import { ValidationQueue } from './validation-queue.js'
 import { gossipLimits } from './limits.js'
 import type { Refusals } from './refusals.js'
 import { TokenBuckets } from './token-bucket.js'
@@ -34,7 +34,7 @@ export interface GossipInit {
  */
 export class Gossip {
   readonly #init: GossipInit
-  readonly #judging = new Judging()
+  readonly #validation = new ValidationQueue()
   readonly #rejects: TokenBuckets
   readonly #topics: string[] = []
 
@@ -73,7 +73,7 @@ export class Gossip {
     // Check the size before anything reads the message (R19).
     if (data.length > init.bytesMax)
       return reject('TooLarge', `${data.length} bytes, but the limit is ${init.bytesMax}`)
-    const judged = this.#judging.judge(from, data.length, () => init.validate(data, from))
+    const judged = this.#validation.judge(from, data.length, () => init.validate(data, from))
     if (judged === undefined) return ignore('Busy', 'too many messages of this neighbour wait for validation')
     try {
       return await judged

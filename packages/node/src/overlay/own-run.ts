@@ -3,7 +3,7 @@ import {
   CallError,
   chooseRun,
   refusesCommands,
-  meetRun,
+  handleDuplicateRun,
   messageOf,
   type OwnRun,
   type Run,
@@ -72,7 +72,7 @@ export class RunRecord {
   /** Handles an announcement from a duplicate of this peer. @returns whether this process must reply with its own announcement */
   meet(run: Run): boolean {
     const before = this.#own
-    this.#own = meetRun(before, run, this.#startedMs())
+    this.#own = handleDuplicateRun(before, run, this.#startedMs())
     const { standing } = this.#own
     if (standing !== before.standing) {
       this.#init.log.warn({ standing, before: before.standing, copy: run.id }, 'a copy of this peer runs')

@@ -1,7 +1,7 @@
 import { defined, type Fact, type PeerConfig } from '@instar/core'
 import { peerOf } from '../overlay/address-book.js'
 import { filePolicy } from '../policy/policy-schema.js'
-import type { TrustFact } from '../trust/trust-news.js'
+import type { TrustFact } from '../trust/trust-change-reporter.js'
 import { instarVersion } from '../version.js'
 import { thisPlatform } from './machine.js'
 import type { PeerConfiguration } from './options.js'

@@ -11,7 +11,7 @@ import { FaultRecord } from '../host/fault-record.js'
 import { HostRecord } from '../host/host-record.js'
 import { rehearse } from '../host/rehearsal.js'
 import { rehearseState } from '../host/rehearse-state.js'
-import { SpentHost } from '../host/spent-host.js'
+import { FullDiskRecovery } from '../host/full-disk-recovery.js'
 import { StateTables } from '../host/state-tables.js'
 import { CallTally } from '../metrics/call-tally.js'
 import { PeerMetrics } from '../metrics/peer-metrics.js'
@@ -116,7 +116,7 @@ function createHostParts(foundation: Foundation, { run }: NetworkParts) {
     // because the running version uses the same database.
     if (host.broken() !== undefined) input({ fact: 'hostSpent', plan })
   })
-  const spentHost = new SpentHost({
+  const spentHost = new FullDiskRecovery({
     directory: paths.root,
     broken: () => host.broken(),
     onRoom: () => {

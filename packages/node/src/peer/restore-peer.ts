@@ -10,7 +10,7 @@ import {
   type OldState,
   type PeerState
 } from '@instar/core'
-import { readStateMeta, restoreState, WholeTables } from '@instar/simulator-runtime/host'
+import { readStateMeta, restoreState, TableVerifier } from '@instar/simulator-runtime/host'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { toEntries, toRecord } from '../engine/engine.js'
 import { readStateVersion } from '../host/state-version.js'
@@ -58,7 +58,7 @@ export async function restorePeer(
   const seed = await readGenesisSeed(dataDirectory)
   const config = await settleConfig({ dataDirectory }, seed?.network)
   const directory = await openDataDirectory(dataDirectory, { now })
-  const tables = new WholeTables()
+  const tables = new TableVerifier()
   try {
     const journal = await Journal.open(directory.paths.journal)
     try {
@@ -100,7 +100,7 @@ interface SettledInit {
   readonly seed: Awaited<ReturnType<typeof readGenesisSeed>>
   readonly directory: DataDirectory
   readonly journal: Journal
-  readonly tables: WholeTables
+  readonly tables: TableVerifier
   readonly nowMs: number
 }
 
@@ -136,7 +136,7 @@ async function settled({ peer, config, seed, directory, journal, tables, nowMs }
   return { state, entries }
 }
 
-async function statesOf({ paths }: DataDirectory, tables: WholeTables): Promise<readonly OldState[]> {
+async function statesOf({ paths }: DataDirectory, tables: TableVerifier): Promise<readonly OldState[]> {
   const meta = await readStateMeta(paths.state, tables)
   return (meta?.kept ?? [])
     .map(({ generation, current, chainId, sinceMs }) => ({ generation, version: current, chainId, sinceMs, bytes: 0 }))

@@ -1,5 +1,5 @@
 import {
-  blockOf,
+  haltOrForkOf,
   defined,
   InstarError,
   nextVersion,
@@ -132,7 +132,7 @@ export async function rehearseForOperator(
 
 /** Whether this peer is not allowed to run the code of a version, for example because the version is halted (§4, R20). */
 export function isStopped(state: Readonly<PeerState>, version: number): boolean {
-  return blockOf(state, version) !== undefined || state.versions.get(version)?.phase === 'superseded'
+  return haltOrForkOf(state, version) !== undefined || state.versions.get(version)?.phase === 'superseded'
 }
 
 /** Converts the result of a rehearsal to the form that the core expects. */

@@ -9,7 +9,7 @@ import {
   stateError,
   syncDirectory
 } from '@instar/simulator-runtime/host'
-import { howItEnded } from '../host/process-exit.js'
+import { describeProcessExit } from '../host/process-exit.js'
 import { createRedaction } from '../service-config/redaction.js'
 import { toCommandLine } from './command-line.js'
 import type { Launcher } from './process/launcher.js'
@@ -66,7 +66,7 @@ export async function runProgram(job: ProgramJob, space: string): Promise<ReadyP
   const what =
     over.signal.reason === 'late'
       ? `was not ready within ${readyMs} ms: GET ${ready} on port ${port} gave ${answer}`
-      : `ended before it was ready: ${howItEnded(exit)}`
+      : `ended before it was ready: ${describeProcessExit(exit)}`
   const code = mentionsFullDisk(exit.lastStderr) ? 'DiskFull' : 'HostFailed'
   throw new InstarError(code, `The program of version ${job.version} ${what}.`)
 }
@@ -104,7 +104,7 @@ async function untilSuccess({ signal, version }: ProgramJob, command: RunningCom
   if (exit.code === 0) return
   throw new InstarError(
     mentionsFullDisk(exit.lastStderr) ? 'DiskFull' : 'TransformFailed',
-    `The migration of version ${version} failed: ${howItEnded(exit)}. The current files are unchanged.`
+    `The migration of version ${version} failed: ${describeProcessExit(exit)}. The current files are unchanged.`
   )
 }
 

@@ -7,7 +7,7 @@
 import { InstarError, programsOfPlan, type HostPlan, type ProgramPlan } from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type { ProgramRequest } from '@instar/simulator-runtime/host'
-import { howItEnded } from '../host/process-exit.js'
+import { describeProcessExit } from '../host/process-exit.js'
 import { configOf } from './command-line.js'
 import {
   readyMsDefault,
@@ -137,7 +137,7 @@ export class ProgramRunner {
     void ready.command.exited.then(exit => {
       if (this.#current !== current) return
       this.gate.hold()
-      current.ending = `the program of version ${version} ended: ${howItEnded(exit)}`
+      current.ending = `the program of version ${version} ended: ${describeProcessExit(exit)}`
       current.host?.endWithProgram(current.ending)
     })
     return ready.port

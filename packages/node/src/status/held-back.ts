@@ -3,7 +3,7 @@ import {
   firstClosed,
   healthGate,
   isStopped,
-  isTrouble,
+  isFailurePhase,
   overdueVersions,
   type Now,
   type PeerState,
@@ -32,7 +32,7 @@ export function heldBackProblems(state: Readonly<PeerState>, now: Now): string[]
 
 /** Reports a version that this peer does not upgrade to, because it failed at too many other peers (§1). */
 function stoppedByPeers(state: Readonly<PeerState>, { version, phase }: VersionProgress, now: Now): string[] {
-  const isPending = version > state.running ? !isTrouble(phase) && !isStopped(phase) : phase === 'trial'
+  const isPending = version > state.running ? !isFailurePhase(phase) && !isStopped(phase) : phase === 'trial'
   const gate = isPending ? healthGate(state, version, now) : undefined
   if (gate === undefined || gate.open) return []
   const problem = `Version ${version} is blocked at this peer: ${gate.reason}.`

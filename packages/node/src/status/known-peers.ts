@@ -1,8 +1,8 @@
 import {
   defined,
   byPeer,
-  isBroughtDown,
-  isTrouble,
+  announcesCrashLoop,
+  isFailurePhase,
   isVouchedFor,
   occupiesLimit,
   serves,
@@ -58,7 +58,7 @@ export function surveyPeers(
     const { announcement } = entry
     const phases = announcement.versions.map(({ phase }) => phase)
     if (exclusionReason(state, entry, now) !== undefined) return 'stranger'
-    if (phases.some(isTrouble) || isBroughtDown(announcement)) return 'failing'
+    if (phases.some(isFailurePhase) || announcesCrashLoop(announcement)) return 'failing'
     if (isWaitedFor(entry)) return 'waitedFor'
     if (phases.some(occupiesLimit)) return 'upgrading'
     if (isSilent(entry)) return 'silent'
@@ -106,7 +106,7 @@ function addTo(spread: ReadonlyMap<number, Spread>, { running, versions }: Annou
     const phase = versions.find(each => each.version === version)?.phase
     if (running.version >= version) counts.running++
     if (running.version >= version || phase !== undefined) counts.known++
-    if (phase !== undefined && isTrouble(phase)) counts.failing++
+    if (phase !== undefined && isFailurePhase(phase)) counts.failing++
   }
 }
 

@@ -1,6 +1,6 @@
 import {
   defined,
-  blockOf,
+  haltOrForkOf,
   chainIdPrefix,
   crashLoopOf,
   crashLoopWords,
@@ -10,11 +10,11 @@ import {
   findLineage,
   floorOf,
   guides,
-  hasAskedGuide,
+  hasSyncedWithTrustedPeer,
   isAlone,
   isSwitching,
   leftOutWords,
-  needsBelow,
+  servedOldVersions,
   peerWaits,
   servedRange,
   trialReport,
@@ -79,7 +79,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources): PeerS
   const served = servedRange(state)
   const diverged = divergedAt(state)
   const now = { wallMs: wallMs(), monoMs: monoMs() }
-  const held = { waits: peerWaits(state, now), needs: needsBelow(state, now) }
+  const held = { waits: peerWaits(state, now), needs: servedOldVersions(state, now) }
   const needed = neededVersions(state, now, from.callers, held.needs)
   const awaited = new Set([...held.waits, ...needed.flatMap(({ peers }) => peers)].map(({ peer }) => peer))
   const { spread, ...others } = surveyPeers(state, now, from.contacts, awaited)
@@ -266,9 +266,9 @@ function whyNotJoined(state: Readonly<PeerState>, { policy }: AdmissionStatus): 
     return policy === 'open'
       ? 'It has not joined yet: none of the peers that its ticket names has announced which version it runs. Stop this peer and start it with `instar join` and a ticket of a peer that runs.'
       : 'It has not joined yet: no admitted peer has announced which version it runs. Check that the peers of the network have valid certificates (`instar status` at one of them).'
-  if (!isAlone(state) && !hasAskedGuide(state, now))
+  if (!isAlone(state) && !hasSyncedWithTrustedPeer(state, now))
     return 'It has not joined yet: it waits for the first complete exchange with an admitted peer.'
-  const block = state.log.map(({ version }) => blockOf(state, version)).find(each => each !== undefined)
+  const block = state.log.map(({ version }) => haltOrForkOf(state, version)).find(each => each !== undefined)
   if (block !== undefined) return `It has not joined yet: there is no version to begin with, as ${block.reason}.`
   const known = [...new Set(state.log.flatMap(({ descriptor }) => descriptor.classes.map(each => each.newClass)))]
   const asked = state.config.className

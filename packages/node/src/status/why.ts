@@ -9,7 +9,7 @@ import {
   firstOf,
   gatesOf,
   InstarError,
-  isTrouble,
+  isFailurePhase,
   peerWaits,
   exclusionReason,
   refusedProgram,
@@ -128,7 +128,7 @@ function reasonHere(state: Readonly<PeerState>, progress: VersionProgress, now: 
       phase === 'introducing' ||
       phase === 'halted' ||
       phase === 'forked' ||
-      isTrouble(phase))
+      isFailurePhase(phase))
   const back = wayBack(state, progress)
   const trial = trialReport(state, version, now.monoMs)
   const deadline = deadlineOf(state, progress, now)
@@ -213,7 +213,7 @@ function whyThere(state: Readonly<PeerState>, now: Now, peer: string): Why {
       version,
       title,
       phase,
-      summary: reason ?? (isTrouble(phase) ? `It failed there (${phase}).` : `It is ${phase} there.`),
+      summary: reason ?? (isFailurePhase(phase) ? `It failed there (${phase}).` : `It is ${phase} there.`),
       gates: []
     }
   })

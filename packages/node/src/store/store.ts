@@ -1,5 +1,5 @@
 import { InstarError, sha256Hex } from '@instar/core'
-import { openWhole, WholeTables } from '@instar/simulator-runtime/host'
+import { openVerified, TableVerifier } from '@instar/simulator-runtime/host'
 import { Level } from 'level'
 import type { AuditHead } from '../audit/audit-line.js'
 import { onDisk } from './disk-errors.js'
@@ -90,7 +90,10 @@ export class Store {
    */
   static async open(path: string): Promise<Store> {
     const make = () => new Level<string, Uint8Array>(path, { valueEncoding: 'view' })
-    return new Store(path, await openWhole({ directory: path, make, damaged: damagedFile, tables: new WholeTables() }))
+    return new Store(
+      path,
+      await openVerified({ directory: path, make, damaged: damagedFile, tables: new TableVerifier() })
+    )
   }
 
   /** @throws InstarError DataDirectoryDamaged if a trust document is missing or damaged */

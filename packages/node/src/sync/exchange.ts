@@ -83,7 +83,7 @@ export async function serve(init: ExchangeInit, frames: Frames, peer: string): P
     if (message === undefined) return
     if (message.type === 'documents') throw new PeerLied('it sent documents that were not requested')
     if (message.type === 'pull') {
-      await frames.send({ type: 'documents', documents: firstPage(init.trust.documentsAhead(message.heads)) })
+      await frames.send({ type: 'documents', documents: firstPage(init.trust.documentsMissingFrom(message.heads)) })
       continue
     }
     const answer = helloOf(init, peer, { known: [], passedOn: unknownTo(init, message.known, peer) })

@@ -1,7 +1,7 @@
 import { expect, test, vi } from 'vitest'
 import { Refusals } from '../overlay/refusals.js'
 import { pino } from 'pino'
-import { Doubts } from './doubts.js'
+import { FalseClaimBackoff } from './false-claim-backoff.js'
 import { Serving } from './serving.js'
 
 function serving(limits = {}) {
@@ -58,7 +58,7 @@ test('limits the rate of syncs and of bytes for each peer', () => {
 
 test('the backoff for a peer that makes false claims doubles each time, until it is cleared', () => {
   let nowMs = 0
-  const doubts = new Doubts(() => nowMs)
+  const doubts = new FalseClaimBackoff(() => nowMs)
   const asked: number[] = []
   for (; nowMs < 600_000; nowMs += 100) {
     if (doubts.has('liar')) continue

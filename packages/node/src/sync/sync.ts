@@ -7,7 +7,7 @@ import { syncLimits } from '../overlay/limits.js'
 import type { Overlay } from '../overlay/overlay.js'
 import type { Refusals } from '../overlay/refusals.js'
 import type { TrustService } from '../trust/trust-service.js'
-import { Doubts } from './doubts.js'
+import { FalseClaimBackoff } from './false-claim-backoff.js'
 import { pull, serve, type ExchangeInit, type Pulled } from './exchange.js'
 import { Frames, PeerLied, PeerStalled } from './frames.js'
 import { syncProtocol } from './messages.js'
@@ -58,7 +58,7 @@ export class Sync {
   readonly #random: () => number
   readonly #messageTimeoutMs: number
   readonly #limits: typeof syncLimits
-  readonly #doubts: Doubts
+  readonly #doubts: FalseClaimBackoff
   readonly #serving: Serving
   #synced = false
   #hurriesUntilMs = 0
@@ -72,7 +72,7 @@ export class Sync {
     this.#messageTimeoutMs = init.messageTimeoutMs ?? this.#limits.messageMs
     this.#exchange = { ...init, pulledBytesMax: this.#limits.pulledBytesMax, onAhead: peer => this.#pullSoon(peer) }
     const now = init.now ?? Date.now
-    this.#doubts = new Doubts(now)
+    this.#doubts = new FalseClaimBackoff(now)
     this.#serving = new Serving({ limits: this.#limits, refusals: init.refusals, now })
   }
 

@@ -80,7 +80,8 @@ function connect(...peers: readonly Signing[]): void {
     trust.onChange(() => {
       for (const other of peers) {
         if (other.trust === trust) continue
-        for (const document of trust.documentsAhead(other.trust.heads())) void other.trust.submit(document, 'gossip')
+        for (const document of trust.documentsMissingFrom(other.trust.heads()))
+          void other.trust.submit(document, 'gossip')
       }
     })
   }
@@ -200,7 +201,7 @@ test.each([
   connect(...both)
   for (const { trust } of both) {
     const other = both.find(each => each.trust !== trust)!
-    for (const document of trust.documentsAhead(other.trust.heads())) await other.trust.submit(document, 'gossip')
+    for (const document of trust.documentsMissingFrom(other.trust.heads())) await other.trust.submit(document, 'gossip')
   }
   await clock.pass(day)
   expect(both[0]!.trust.heads()).toEqual(both[1]!.trust.heads())

@@ -1,6 +1,6 @@
 import { InstarError, parseDescriptor, type Descriptor, type ErrorDetail, type Verdict } from '@instar/core'
 import {
-  documentsAhead,
+  documentsMissingFrom,
   documentsOf,
   emptyTrust,
   freshUntilMs,
@@ -18,7 +18,7 @@ import type { Logger } from 'pino'
 import type { AuditLog } from '../audit/audit-log.js'
 import { auditOf, newestOf } from '../audit/trust-entries.js'
 import type { StoredTrust } from '../store/store.js'
-import { TrustNews, type TrustFact } from './trust-news.js'
+import { TrustChangeReporter, type TrustFact } from './trust-change-reporter.js'
 
 export interface TrustServiceInit {
   readonly network: string
@@ -38,7 +38,7 @@ export interface TrustServiceInit {
 export class TrustService {
   readonly #init: TrustServiceInit
   #trusted: TrustState
-  readonly #news: TrustNews
+  readonly #news: TrustChangeReporter
   #last: Promise<unknown> = Promise.resolve()
   readonly #listeners = new Set<(info: DocumentInfo, from: string) => void>()
   readonly #now: () => number
@@ -46,7 +46,7 @@ export class TrustService {
   constructor(init: TrustServiceInit) {
     this.#init = init
     this.#trusted = emptyTrust(init.network)
-    this.#news = new TrustNews({ network: init.network, log: init.log, onFact: fact => init.onFact(fact) })
+    this.#news = new TrustChangeReporter({ network: init.network, log: init.log, onFact: fact => init.onFact(fact) })
     this.#now = init.now ?? Date.now
   }
 
@@ -117,8 +117,8 @@ export class TrustService {
   }
 
   /** Returns the documents that another peer does not have yet, in the order in which it can verify them. */
-  documentsAhead(theirs: Heads): readonly Uint8Array[] {
-    return documentsAhead(this.#trusted, theirs, this.#now())
+  documentsMissingFrom(theirs: Heads): readonly Uint8Array[] {
+    return documentsMissingFrom(this.#trusted, theirs, this.#now())
   }
 
   /** Calls the listener for each change, after `onFact` has been called. Returns a function that removes the listener. */

@@ -1,6 +1,6 @@
 import { go, wait } from '../decision.js'
 import type { ScheduleFunction } from '../facts.js'
-import { nameSome } from '../words.js'
+import { formatPeerList } from '../words.js'
 
 /** The share of peers that need not be ready for the simultaneous upgrade to begin. Some peers are always joining or being repaired. */
 const behindShare = 0.05
@@ -12,7 +12,7 @@ export function bigFlip({ time }: { readonly time: string }): ScheduleFunction {
     if (now < fromMs) return wait(`bigFlip: all peers upgrade at ${time}`, { kind: 'time', untilMs: fromMs })
     if (peers.share('behind') <= behindShare) return go('bigFlip: all peers are ready')
     const behind = peers.some('behind')
-    return wait(`bigFlip: not ready yet: ${nameSome({ peers: behind, count: peers.count('behind') })}`, {
+    return wait(`bigFlip: not ready yet: ${formatPeerList({ peers: behind, count: peers.count('behind') })}`, {
       kind: 'peers',
       waitsFor: behind
     })

@@ -3,7 +3,7 @@ import { encodeDocument } from '../metadata/document.js'
 import type { Expiry } from '../metadata/expiry.js'
 import { trust } from '../trust/trust.js'
 import type { TrustState } from '../trust/state.js'
-import { adopt, assertAuthorized, joinOf, refreshTimestamp, type OnlineKeys } from './online.js'
+import { adopt, assertAuthorized, snapshotNumbersOf, refreshTimestamp, type OnlineKeys } from './online.js'
 import type { Proposal } from './proposal.js'
 import { bodyOf, roleOf } from './propose.js'
 import { registerOf } from './register.js'
@@ -46,7 +46,7 @@ export async function finishProposals(
   }
   // A snapshot must list a targets, a halt and an admission document. If any of the three is missing after a key rotation, skip the
   // snapshot until the missing document is signed.
-  if (onlineKeys !== undefined && joinOf(state) !== undefined) {
+  if (onlineKeys !== undefined && snapshotNumbersOf(state) !== undefined) {
     assertAuthorized(state, onlineKeys)
     const joined = await refreshTimestamp(state, onlineKeys, nowMs, expiry)
     for (const document of joined.documents) {

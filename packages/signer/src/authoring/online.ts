@@ -41,7 +41,7 @@ export async function refreshTimestamp(
 ): Promise<{ readonly documents: readonly Uint8Array[] }> {
   const { snapshotMs, timestampMs } = { ...defaultExpiry, ...expiry }
   assertAuthorized(trusted, onlineKeys)
-  const numbers = joinOf(trusted)
+  const numbers = snapshotNumbersOf(trusted)
   if (numbers === undefined) {
     throw new InstarError(
       'NotTrusted',
@@ -76,7 +76,7 @@ export async function refreshTimestamp(
  * Halt and admission documents are included even if a key rotation has invalidated them. TUF clients would reject a snapshot that drops a
  * document or lowers its number.
  */
-export function joinOf(trusted: TrustState): SnapshotNumbers | undefined {
+export function snapshotNumbersOf(trusted: TrustState): SnapshotNumbers | undefined {
   const { targets } = trusted
   const [halt, admission] = [lastNumberOf(trusted, 'halt'), lastNumberOf(trusted, 'admission')]
   return targets === undefined || halt === 0 || admission === 0

@@ -1,7 +1,7 @@
 import { defaultExpiry, livesTooLong, type Expiry } from '../metadata/expiry.js'
-import { isDominated, namesAbsent, namesAll } from '../trust/online-registers.js'
+import { isDominated, rolesBehindSnapshot, matchesSnapshot } from '../trust/online-registers.js'
 import type { TrustState } from '../trust/state.js'
-import { joinOf } from './online.js'
+import { snapshotNumbersOf } from './online.js'
 
 /** When a peer with online keys has to sign the next snapshot or timestamp, and why. */
 export interface RenewalDue {
@@ -22,14 +22,14 @@ export interface RenewalDue {
 export function renewalDue(state: TrustState, nowMs: number, expiry: Partial<Expiry> = {}): RenewalDue | undefined {
   const { timestampMs, snapshotMs } = { ...defaultExpiry, ...expiry }
   const { snapshot, timestamp } = state
-  if (joinOf(state) === undefined) return undefined
-  const absent = snapshot === undefined ? [] : namesAbsent(snapshot, state)
+  if (snapshotNumbersOf(state) === undefined) return undefined
+  const absent = snapshot === undefined ? [] : rolesBehindSnapshot(snapshot, state)
   if (absent.includes('targets')) return undefined
   if (snapshot === undefined || timestamp === undefined) return { why: 'join', atMs: 0 }
   // Renew a timestamp or snapshot whose lifetime exceeds the maximum. The peer may have accepted such a document with a wrong clock or an
   // older Instar release.
   if (livesTooLong(timestamp, nowMs) || livesTooLong(snapshot, nowMs)) return { why: 'join', atMs: 0 }
-  if (isDominated(snapshot, state) || (absent.length === 0 && !namesAll(snapshot, state)))
+  if (isDominated(snapshot, state) || (absent.length === 0 && !matchesSnapshot(snapshot, state)))
     return { why: 'join', atMs: 0 }
   return {
     why: 'halfLife',

@@ -90,7 +90,7 @@ export function parseHeads(value: unknown): Verdict<Heads> {
  * them: root chain, targets, halt, admission, evidence, snapshot, timestamp, descriptors. The list can be long, so the caller sends it in
  * several answers.
  */
-export function documentsAhead(state: TrustState, heads: Heads, nowMs: number): readonly Uint8Array[] {
+export function documentsMissingFrom(state: TrustState, heads: Heads, nowMs: number): readonly Uint8Array[] {
   if (heads.network !== state.network) return []
   const ahead: Held<unknown>[] = state.roots.slice(heads.root?.version ?? 0)
   // A new root or targets document may rotate keys, and so invalidate the receiver's other documents. Send this peer's documents along to

@@ -67,12 +67,12 @@ export function isDominated({ model }: Snapshot, registers: NamedRegisters): boo
 }
 
 /** Returns the roles for which the snapshot lists a newer document than this peer has. */
-export function namesAbsent({ model }: Snapshot, registers: NamedRegisters): readonly RegisterRole[] {
+export function rolesBehindSnapshot({ model }: Snapshot, registers: NamedRegisters): readonly RegisterRole[] {
   return registerRoles.filter(role => model[role].version > (activeOf(registers, role)?.version ?? 0))
 }
 
 /** Whether the snapshot lists exactly the documents that this peer has. */
-export function namesAll({ model }: Snapshot, registers: NamedRegisters): boolean {
+export function matchesSnapshot({ model }: Snapshot, registers: NamedRegisters): boolean {
   return registerRoles.every(role => {
     const held = activeOf(registers, role)
     return held !== undefined && names(model[role], held)

@@ -1,5 +1,5 @@
 import { metadataRoles, type MetadataRole } from '../metadata/document.js'
-import { namesAll } from './online-registers.js'
+import { matchesSnapshot } from './online-registers.js'
 import type { HeldDescriptor, NamedUpgrade, TrustState } from './state.js'
 
 /** A version listed in a trusted targets document, together with the version's descriptor. */
@@ -69,7 +69,7 @@ export function freshUntilMs(state: TrustState): number {
   const root = roots.at(-1)
   if (root === undefined || targets === undefined || snapshot === undefined || timestamp === undefined) return 0
   // The snapshot does not match this peer's documents: a listed document is missing, or the snapshot is outdated.
-  if (!namesAll(snapshot, state)) return 0
+  if (!matchesSnapshot(snapshot, state)) return 0
   const all = [root, targets, snapshot, timestamp, halt, admission]
   return Math.min(...all.map(each => each?.expiresMs ?? Infinity))
 }

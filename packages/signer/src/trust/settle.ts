@@ -8,7 +8,7 @@ import { verifyThreshold } from '../metadata/threshold.js'
 import type { TimestampMetadata } from '../metadata/timestamp.js'
 import { settleAdmission } from './admission-register.js'
 import { settleHalts } from './halt-register.js'
-import { nameUpgrades } from './named.js'
+import { listUpgrades } from './list-upgrades.js'
 import { settleOnline } from './online-registers.js'
 import type { Lapsed, TrustState } from './state.js'
 import { settleTargets } from './targets-register.js'
@@ -58,7 +58,7 @@ export function settle(state: TrustState, candidates: Candidates): TrustState {
     ...settleOnline(registers, candidates.snapshots, candidates.timestamps),
     lapsed: { targets: lapsedTargets, halts: lapsedHalts, admissions: lapsedAdmissions },
     named: changed
-      ? nameUpgrades(state.network, present([register.targets, ...register.targetsEvidence]), state.named, decisions)
+      ? listUpgrades(state.network, present([register.targets, ...register.targetsEvidence]), state.named, decisions)
       : state.named
   })
 }

@@ -43,7 +43,7 @@ export interface TrustState {
    * the authors' keys, because the next targets document will list them again.
    */
   readonly descriptors: ReadonlyMap<string, HeldDescriptor>
-  /** All upgrades that are listed in `targets` or `targetsEvidence`; see `named.ts`. */
+  /** All upgrades that are listed in `targets` or `targetsEvidence`; see `list-upgrades.ts`. */
   readonly named: NamedUpgrades
 }
 

@@ -1,7 +1,7 @@
 import { encodeDescriptor } from '@instar/core'
 import { beforeAll, describe, expect, it } from 'vitest'
 import {
-  documentsAhead,
+  documentsMissingFrom,
   documentsOf,
   forksOf,
   headsOf,
@@ -126,7 +126,7 @@ describe('a halt or admission key holder who signs conflicting documents', () =>
       expect(headsOf(feed(governed.state, [other!, one!]))).toEqual(headsOf(both))
       const half = feed(governed.state, [one!])
       expect(isBehind(half, headsOf(both), nowMs)).toBe(true)
-      expect(headsOf(feed(half, documentsAhead(both, headsOf(half), nowMs)))).toEqual(headsOf(both))
+      expect(headsOf(feed(half, documentsMissingFrom(both, headsOf(half), nowMs)))).toEqual(headsOf(both))
     }
   })
 

@@ -4,7 +4,7 @@ import { numberLimit } from '../../src/metadata/numbers.js'
 import {
   admissionOf,
   createKeyPair,
-  documentsAhead,
+  documentsMissingFrom,
   freshUntilMs,
   haltsOf,
   headsOf,
@@ -48,7 +48,7 @@ const highest = (role: MetadataRole) => numberLimit(role, 1) - 1
 /** Checks that a peer that holds the attacker's documents recovers after a single sync response. */
 function expectRecovery(attacked: TrustState, recovered: TrustState): void {
   expect(freshUntilMs(recovered)).toBe(nowMs + 7 * dayMs)
-  expect(headsOf(feed(attacked, documentsAhead(recovered, headsOf(attacked), nowMs)))).toEqual(headsOf(recovered))
+  expect(headsOf(feed(attacked, documentsMissingFrom(recovered, headsOf(attacked), nowMs)))).toEqual(headsOf(recovered))
 }
 
 describe('a fast-forward attack', () => {

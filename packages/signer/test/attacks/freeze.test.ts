@@ -2,7 +2,7 @@ import { beforeAll, describe, expect, it } from 'vitest'
 import { signDocument } from '../../src/authoring/bodies.js'
 import {
   admissionOf,
-  documentsAhead,
+  documentsMissingFrom,
   documentsOf,
   freshUntilMs,
   haltsOf,
@@ -106,7 +106,9 @@ describe('a signer whose clock is 400 days ahead', () => {
     // A peer that was offline still holds the bad timestamp. It must detect that it is behind, and recover by syncing.
     expect(isBehind(believed, headsOf(recovered), nowMs)).toBe(true)
     expect(isBehind(recovered, headsOf(believed), nowMs)).toBe(false)
-    expect(headsOf(feed(believed, documentsAhead(recovered, headsOf(believed), nowMs)))).toEqual(headsOf(recovered))
+    expect(headsOf(feed(believed, documentsMissingFrom(recovered, headsOf(believed), nowMs)))).toEqual(
+      headsOf(recovered)
+    )
   })
 
   it("misleads only its local peer, which returns to the other peers' documents once its clock is corrected", async () => {
@@ -117,7 +119,7 @@ describe('a signer whose clock is 400 days ahead', () => {
     const others = feed(net.state, await refresh(net.state, nowMs + dayMs / 2))
     expect([mistaken.snapshot?.version, others.snapshot?.version]).toEqual([2, 1])
     expect(isBehind(mistaken, headsOf(others), nowMs)).toBe(true)
-    const back = feed(mistaken, documentsAhead(others, headsOf(mistaken), nowMs))
+    const back = feed(mistaken, documentsMissingFrom(others, headsOf(mistaken), nowMs))
     expect(headsOf(back)).toEqual(headsOf(others))
   })
 })

@@ -8,7 +8,7 @@ import {
   documentsOf,
   emptyTrust,
   freshUntilMs,
-  nextPlace,
+  nextVersionFields,
   restoreTrust,
   trust,
   trustedUpgrades
@@ -84,13 +84,13 @@ describe('arbitrary software', () => {
   })
 
   it('ignores a descriptor whose predecessor is not the previous version', async () => {
-    const descriptor = encodeDescriptor(descriptorAt({ ...nextPlace(net.state), previous: 'cd'.repeat(32) }))
+    const descriptor = encodeDescriptor(descriptorAt({ ...nextVersionFields(net.state), previous: 'cd'.repeat(32) }))
     const state = feed(net.state, [await signTargets(2, [genesis(), descriptor], [net.key('targets')])])
     expect(outcome(state, descriptor)).toBe('ignore WrongPredecessor')
   })
 
   it('does not trust a version that skips one', async () => {
-    const place = { ...nextPlace(net.state), version: 3 }
+    const place = { ...nextVersionFields(net.state), version: 3 }
     const descriptor = encodeDescriptor(descriptorAt(place))
     const state = feed(net.state, [await signTargets(2, [genesis(), undefined, descriptor], [net.key('targets')])])
     expect(outcome(state, descriptor)).toBe('ignore NeedsNewerTrust')

@@ -27,7 +27,7 @@ import type {
   SimulationFailed,
   TakenOver
 } from './host-types.js'
-import { bringToPlan } from './open/bring-to-plan.js'
+import { applyPlanToState } from './open/apply-plan.js'
 import { openDatabase, stateError, unbuildable, unwritable, writeTables } from './open/database.js'
 import { loadCode, loadStep, type LoadedCode } from './open/load-code.js'
 import { LeftOvers } from './open/left-overs.js'
@@ -127,7 +127,15 @@ export class HostRuntime {
     const db = await (openState?.(directory) ?? openDatabase(directory, { patience }))
     try {
       onProgress({ stage: 'opened' })
-      const meta = await bringToPlan({ ...this.#init, db, directory, plan: this.#plan, code, signal, nowMs: now() })
+      const meta = await applyPlanToState({
+        ...this.#init,
+        db,
+        directory,
+        plan: this.#plan,
+        code,
+        signal,
+        nowMs: now()
+      })
       await this.#program.connect(this.#plan.object, meta)
       await this.#startServing(db, code, meta)
       return meta

@@ -1,7 +1,7 @@
 import { isSameJson } from '../../codec/json.js'
 import { invariant } from '../../errors.js'
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
-import { canStand } from '../../host-plan/can-stand.js'
+import { canExtendChain } from '../../host-plan/can-extend-chain.js'
 import {
   codeOfPlan,
   programsOfPlan,
@@ -18,11 +18,11 @@ import {
   classAt,
   upgradeAt,
   versionBefore,
-  wayTo,
+  upgradePathTo,
   type ClassAt,
   type Lineage
 } from '../../version-log/version-log.js'
-import { beforeIn } from '../versions/history.js'
+import { rollbackTargetOf } from '../versions/history.js'
 import { isLeftOut } from '../introduce/leave-out.js'
 import { isSwitching, occupiesLimit, type Phase } from '../phase.js'
 import type { Goal } from './host-state.js'
@@ -68,7 +68,7 @@ function objectVersion(state: PeerState): number {
   const left = switching.find(({ phase }) => phase === 'goingBack')
   // If a failed rollback left the host process down, first restart it with the current version, and only then retry the rollback (P2).
   if (left === undefined || (left.attempt > 0 && state.host.status === 'down')) return state.running
-  return beforeIn(state, left.version)
+  return rollbackTargetOf(state, left.version)
 }
 
 function isLeftOutAt({ versions }: PeerState, version: number): boolean {
@@ -118,10 +118,10 @@ export function isServableBefore(
  */
 function lowestServable(state: PeerState, lineage: Lineage, object: number): number {
   const models: SimulationModel[] = []
-  for (const v of wayTo(state.log, lineage, object).toReversed()) {
+  for (const v of upgradePathTo(state.log, lineage, object).toReversed()) {
     const upgrade = upgradeAt(state.log, lineage, v)
     if (v === lineage.since || upgrade === undefined || upgrade.compatible) continue
-    if (upgrade.past === undefined || !canStand(upgrade.past, models, [])) return v
+    if (upgrade.past === undefined || !canExtendChain(upgrade.past, models, [])) return v
     models.push(upgrade.past)
   }
   return lineage.since
@@ -216,7 +216,7 @@ function wayBackOf(state: PeerState, lineage: Lineage, object: ClassAt): WayBack
 function wayBackTo(state: PeerState, lineage: Lineage, { codeVersion, upgrade }: ClassAt): WayBack | undefined {
   if (upgrade.back === 'none') return undefined
   if (upgrade.back === 'transform') return { by: 'transform' }
-  const before = classAt(state.log, lineage, beforeIn(state, codeVersion))
+  const before = classAt(state.log, lineage, rollbackTargetOf(state, codeVersion))
   if (effectiveBack(state, codeVersion, upgrade) === 'copy') return { by: 'copy', to: before.codeVersion }
   return { by: 'exact', object: objectPlan(state, before) }
 }
@@ -247,7 +247,7 @@ interface Simulated<Side extends 'past' | 'future'> {
 /** Returns the class upgrades whose past simulation objects serve the versions down to `low`. The newest comes first. */
 function pastUpgrades(state: PeerState, lineage: Lineage, object: number, low: number): Array<Simulated<'past'>> {
   const found: Array<Simulated<'past'>> = []
-  for (const version of wayTo(state.log, lineage, object).toReversed()) {
+  for (const version of upgradePathTo(state.log, lineage, object).toReversed()) {
     if (version <= low || version === lineage.since) break
     const upgrade = upgradeAt(state.log, lineage, version)
     if (upgrade === undefined || upgrade.compatible) continue
@@ -274,7 +274,8 @@ function futureUpgrades(
     const upgrade = upgradeAt(state.log, lineage, version)
     if (upgrade === undefined || upgrade.compatible) continue
     const inner = found.map(each => each.upgrade.future)
-    if (upgrade.future === undefined || !canStand(upgrade.future, inner, across)) return { found, endsBefore: version }
+    if (upgrade.future === undefined || !canExtendChain(upgrade.future, inner, across))
+      return { found, endsBefore: version }
     found.push({ version, upgrade: { ...upgrade, future: upgrade.future } })
   }
   return { found, endsBefore: undefined }
@@ -284,7 +285,7 @@ function futureUpgrades(
 function upgradeSteps(state: PeerState, lineage: Lineage, object: number): UpgradeStep[] {
   const steps: UpgradeStep[] = []
   let before = classAt(state.log, lineage, state.joinedAt)
-  for (const v of wayTo(state.log, lineage, object)) {
+  for (const v of upgradePathTo(state.log, lineage, object)) {
     if (v <= state.joinedAt) continue
     const upgrade = upgradeAt(state.log, lineage, v)
     if (upgrade === undefined) continue

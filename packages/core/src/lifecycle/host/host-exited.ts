@@ -3,7 +3,7 @@ import { failIntroduction, isBuilding } from '../introduce/building.js'
 import { isEvidence } from '../trial/evidence.js'
 import type { CausedBy, Fact } from '../input.js'
 import { leaveOut } from '../introduce/leave-out.js'
-import { broughtDown } from './simulation-failed.js'
+import { handleVersionCrash } from './simulation-failed.js'
 import { countCrash, goalNow } from './supervise.js'
 import { failedOnTrial } from '../trial/trial.js'
 import { progressOf, type Turn } from '../turn.js'
@@ -35,15 +35,15 @@ export function hostExited(turn: Turn, fact: Extract<Fact, { fact: 'hostExited' 
   host.retryMonoMs = now.monoMs + (pauses === 0 ? 0 : backoffMs(state.config.timing, pauses))
   // Blame the object if its own code caused the exit, or if the process crashed for an unknown reason. Do not blame it for an external
   // kill.
-  const isObjects = suspect === undefined ? crash === true : suspect === host.plan.object.revision
-  if (isObjects) host.broughtDown = [...host.broughtDown.slice(-7), { monoMs: now.monoMs, caller }]
+  const isObjectCrash = suspect === undefined ? crash === true : suspect === host.plan.object.revision
+  if (isObjectCrash) host.objectCrashes = [...host.objectCrashes.slice(-7), { monoMs: now.monoMs, caller }]
   const onTrial = state.versions.get(state.running)
   if (onTrial?.phase === 'trial') {
-    if (isObjects) failedOnTrial(turn, onTrial, cause, by)
+    if (isObjectCrash) failedOnTrial(turn, onTrial, cause, by)
     else if (caller === undefined) onTrial.watchedMonoMs = now.monoMs
   }
   if (suspect === undefined) suspectNewest(turn, cause, by)
-  else broughtDown(turn, suspect, cause, by)
+  else handleVersionCrash(turn, suspect, cause, by)
 }
 
 /**

@@ -10,17 +10,17 @@ import { bundlesOf, isSameHost, planOf } from './goal.js'
 import { withdrawSuspect } from './host-exited.js'
 import type { SwitchOutcome } from '../input.js'
 import { isStopped, isSwitching, type Phase } from '../phase.js'
-import { arriveAt, leave } from '../upgrade/arrive.js'
+import { recordUpgradeTo, leave } from '../upgrade/record-upgrade.js'
 import { needsRehearsal } from '../upgrade/rehearse-state.js'
 import { stopOf } from '../versions/stop.js'
 import { needsRefusedProgram } from './programs.js'
 import { rehearsePendingAgain } from './service-config.js'
 import { countCrash, goalNow } from './supervise.js'
-import { failedOnTrial, keepUnreadable, wayBackFailed } from '../trial/trial.js'
+import { failedOnTrial, recordUnreadableData, wayBackFailed } from '../trial/trial.js'
 import type { Goal, SwitchPurpose } from './host-state.js'
 import type { PeerState } from '../state.js'
 import { nextEffectId, progressOf, setPhase, wakeAtMono, type Turn } from '../turn.js'
-import { isWalkStopped, walkFailed, walkTo } from '../upgrade/walk.js'
+import { isWalkStopped, walkFailed, walkTo } from '../upgrade/multi-version-upgrade.js'
 
 /**
  * Starts or replaces the host process, so that it serves the versions that their phases require. Only one `switchHost` effect runs at a
@@ -128,7 +128,7 @@ function reached(turn: Turn, goal: Goal): void {
       progress.attempt = 0
       setPhase(turn, version, 'probation')
     } else if (isSwitching(phase) && phase !== 'goingBack' && version === goal.object) {
-      arriveAt(turn, version)
+      recordUpgradeTo(turn, version)
     } else if (phase === 'goingBack' && goal.goBack) {
       leave(turn, version)
     }
@@ -172,7 +172,7 @@ export function switched(turn: Turn, outcome: SwitchOutcome): void {
     if (!host.began) turn.entries.push({ type: 'began' })
     host.began = true
     reached(turn, switching.goal)
-    if (switching.unreadable !== undefined) keepUnreadable(turn, switching.plan.plan, switching.unreadable)
+    if (switching.unreadable !== undefined) recordUnreadableData(turn, switching.plan.plan, switching.unreadable)
     return
   }
   host.lastError = outcome.cause
@@ -194,7 +194,7 @@ function switchFailed(
   const { timing } = state.config
   const { host } = state
   const { purpose, version } = switching
-  const isMachines = outcome.transient === true && !switching.isCancelled
+  const isResourceShortage = outcome.transient === true && !switching.isCancelled
   // An external program starts once the host has opened its state. If it fails then, the cause may be data that a caller stored, and not
   // the version (decision 103).
   const isProgramStart = switching.plan.object.program !== undefined && switching.stage === 'opened'
@@ -204,16 +204,16 @@ function switchFailed(
       switching.plan.object.version !== codeOf(state, state.running)
     // If the stored state is already at the new version, the upgrade has happened and can no longer be cancelled (R13).
     const walk = walkTo(state, version)
-    if (moved) arriveAt(turn, version)
+    if (moved) recordUpgradeTo(turn, version)
     else if (walk !== undefined && switching.isCancelled) setPhase(turn, version, 'known')
     else if (walk !== undefined) walkFailed(turn, walk, outcome.step)
     else if (switching.isCancelled) setPhase(turn, version, 'introduced')
-    else upgradeFailed(turn, version, outcome.cause, isMachines)
+    else upgradeFailed(turn, version, outcome.cause, isResourceShortage)
   } else if (switching.isCancelled) {
     // The phase needs no update here: the halt or failure that cancelled the switch has already set it.
   } else if (purpose === 'introduce' && version !== undefined && isComplete(turn, switching.plan)) {
     // If the machine lacked resources, that must not count as a failure of the version (§1).
-    if (!isMachines)
+    if (!isResourceShortage)
       setPhase(turn, version, 'introduceFailed', {
         cause: outcome.cause,
         reason: outcome.cause,
@@ -222,11 +222,11 @@ function switchFailed(
   }
   // If the stored state is already at the old version, the rollback has succeeded. Only the host still needs to start.
   if (purpose === 'goBack' && outcome.stateVersion !== switching.plan.object.version)
-    wayBackFailed(turn, outcome.cause, isMachines)
-  if (host.status === 'down' || isMachines || (purpose !== 'upgrade' && purpose !== 'introduce')) {
+    wayBackFailed(turn, outcome.cause, isResourceShortage)
+  if (host.status === 'down' || isResourceShortage || (purpose !== 'upgrade' && purpose !== 'introduce')) {
     host.failures++
     host.retryMonoMs = now.monoMs + backoffMs(timing, host.failures)
-    if (purpose === 'start' && !isMachines) {
+    if (purpose === 'start' && !isResourceShortage) {
       countCrash(turn, outcome.cause)
       withdrawSuspect(turn, outcome.cause, isProgramStart)
       const progress = state.versions.get(state.running)
@@ -247,13 +247,13 @@ function codeOf(state: PeerState, version: number): number {
 /**
  * Retries the upgrade after a pause, or marks the version as `failed` after too many attempts.
  *
- * @param isMachines true if the machine lacked resources. Such failures increase the backoff, but never mark the version as `failed` (§1)
+ * @param isResourceShortage true if the machine lacked resources. Such failures increase the backoff, but never mark the version as `failed` (§1)
  */
-function upgradeFailed(turn: Turn, version: number, cause: string, isMachines: boolean): void {
+function upgradeFailed(turn: Turn, version: number, cause: string, isResourceShortage: boolean): void {
   const { timing } = turn.state.config
   const progress = progressOf(turn.state, version)
   progress.attempt++
-  if (progress.attempt >= timing.upgradeAttemptsMax && !isMachines) {
+  if (progress.attempt >= timing.upgradeAttemptsMax && !isResourceShortage) {
     const { log, lineage } = turn.state
     const isProgram = lineage !== undefined && classAt(log, lineage, version).upgrade.program !== undefined
     return setPhase(turn, version, 'failed', {

@@ -49,7 +49,7 @@ export function needsRefusedProgram({ config, log, lineage }: Readonly<PeerState
 export function refusedProgram(
   state: Readonly<PeerState>
 ): { readonly version: number; readonly words: string } | undefined {
-  for (const { version, upgrade } of currentAndComing(state)) {
+  for (const { version, upgrade } of currentAndPendingUpgrades(state)) {
     const refusal = programRefusal(state.config, upgrade)
     if (refusal !== undefined) return { version, words: `Version ${version} cannot run here, because ${refusal}.` }
   }
@@ -57,7 +57,7 @@ export function refusedProgram(
 }
 
 /** Yields the class upgrade that this peer runs, and those of later versions that are not halted, forked or superseded. */
-export function* currentAndComing({
+export function* currentAndPendingUpgrades({
   log,
   lineage,
   running,

@@ -1,9 +1,9 @@
 import { chainIdPrefix, classAt, supersederOf } from '../../version-log/version-log.js'
 import { divergedAt } from '../versions/history.js'
 import { isLeftOut } from '../introduce/leave-out.js'
-import { isSkipped } from '../versions/own-way.js'
+import { isSkipped } from '../versions/skipped-versions.js'
 import { isKeptOut, keptOutReason } from '../versions/stop.js'
-import { comparePhases, isTrouble } from '../phase.js'
+import { comparePhases, isFailurePhase } from '../phase.js'
 import type { PeerState } from '../state.js'
 import { defined } from '../../defined.js'
 
@@ -45,7 +45,13 @@ export function servedRange(state: PeerState): readonly [number, number] | undef
     // Until the version is introduced, its calls are answered with `NotYet` (§2d).
     if (progress === undefined || phase === undefined || comparePhases(phase, 'introduced') < 0) break
     // Stop accepting calls to a failed or stopped version at once, even if the host process still has its code loaded.
-    if (isTrouble(phase) || phase === 'withdrawn' || phase === 'halted' || phase === 'forked' || isLeftOut(progress))
+    if (
+      isFailurePhase(phase) ||
+      phase === 'withdrawn' ||
+      phase === 'halted' ||
+      phase === 'forked' ||
+      isLeftOut(progress)
+    )
       break
     high = version
   }

@@ -1,12 +1,12 @@
 import type { Phase } from '../phase.js'
 import { setPhase, type Turn } from '../turn.js'
-import { releaseHost } from './supervise.js'
+import { resetCrashCounts } from './supervise.js'
 
 /** Requests a new host with the operator's new configuration, and cancels any retry delays that the old configuration may have caused. */
 export function configChanged(turn: Turn): void {
   const { host, versions } = turn.state
   host.configChanges = (host.configChanges ?? 0) + 1
-  releaseHost(turn)
+  resetCrashCounts(turn)
   for (const progress of versions.values()) {
     progress.neededConfig = undefined
     progress.retryMonoMs = 0

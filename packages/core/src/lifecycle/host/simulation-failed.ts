@@ -1,10 +1,10 @@
 import { classAt, upgradeAt, type Lineage } from '../../version-log/version-log.js'
 import { backoffMs } from '../config.js'
-import { enteredThrough, isEvidence } from '../trial/evidence.js'
+import { wasAddressedToFailedVersion, isEvidence } from '../trial/evidence.js'
 import type { CausedBy, Fact } from '../input.js'
 import { failIntroduction } from '../introduce/building.js'
 import { leaveOut } from '../introduce/leave-out.js'
-import { isSkipped } from '../versions/own-way.js'
+import { isSkipped } from '../versions/skipped-versions.js'
 import { isIntroduced, isSwitching } from '../phase.js'
 import type { PeerState } from '../state.js'
 import { failedOnTrial, goBack } from '../trial/trial.js'
@@ -41,7 +41,7 @@ const blamedAfter = 2
  *   after the second crash.
  * - If an object on trial crashed, the health policy decides (§15).
  */
-export function broughtDown(turn: Turn, revision: number, cause: string, by: CausedBy | undefined): void {
+export function handleVersionCrash(turn: Turn, revision: number, cause: string, by: CausedBy | undefined): void {
   const { state } = turn
   const { lineage, host } = state
   const object = host.plan?.object.revision
@@ -49,7 +49,7 @@ export function broughtDown(turn: Turn, revision: number, cause: string, by: Cau
   const times = host.suspect?.revision === revision && host.failures > 1 ? host.suspect.times + 1 : 1
   host.suspect = { revision, times }
   if (revision === object) return
-  const isRefused = enteredThrough(by, revision, object)
+  const isRefused = wasAddressedToFailedVersion(by, revision, object)
   if (revision > object) futureFailed(turn, revision, cause, by, isRefused)
   else if (canGoBack(state, lineage) ? !isForTrial(turn, cause, by) : times >= blamedAfter && !isRefused)
     pastFailed(turn, lineage, revision, cause, by)

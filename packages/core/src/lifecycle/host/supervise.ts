@@ -108,7 +108,7 @@ function hasFuture({ goal }: PeerState['host']): boolean {
 }
 
 /** Resets the crash counts, so that the host restarts immediately. Called at an operator's request or when the running version changes. */
-export function releaseHost(turn: Turn): void {
+export function resetCrashCounts(turn: Turn): void {
   const { host } = turn.state
   if (host.keptDown !== undefined) turn.entries.push({ type: 'hostReleased' })
   host.keptDown = undefined

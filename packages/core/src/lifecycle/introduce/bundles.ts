@@ -1,7 +1,7 @@
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import { functionsOf, type Schedule } from '../../descriptor/schedule.js'
 import { backoffMs } from '../config.js'
-import { bundlesToRun, currentAndComing } from '../host/programs.js'
+import { bundlesToRun, currentAndPendingUpgrades } from '../host/programs.js'
 import type { LoadOutcome } from '../input.js'
 import type { BundleState } from '../state.js'
 import { nextEffectId, wakeAtMono, type Turn } from '../turn.js'
@@ -43,7 +43,7 @@ export function ensureFunctions(turn: Turn, { strategy }: Schedule): readonly Bu
 /** On an archive peer, fetches each program's files for all platforms, so that they stay available when the author's peer is gone. */
 export function fillArchive(turn: Turn): void {
   if (!turn.state.config.archive) return
-  for (const { upgrade } of currentAndComing(turn.state))
+  for (const { upgrade } of currentAndPendingUpgrades(turn.state))
     for (const bundle of Object.values(upgrade.program?.files ?? {})) ensureBundle(turn, bundle)
 }
 

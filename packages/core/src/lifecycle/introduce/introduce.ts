@@ -8,8 +8,8 @@ import { ensureClass, ensureFunctions } from './bundles.js'
 import { backoffMs } from '../config.js'
 import { isServableBefore, planBack, planOf } from '../host/goal.js'
 import { refusedProgram } from '../host/programs.js'
-import { beforeIn } from '../versions/history.js'
-import { isLeftOut, isLeftOutForGood, leftOutWords, maybeServeAgain } from './leave-out.js'
+import { rollbackTargetOf } from '../versions/history.js'
+import { isLeftOut, isLeftOutPermanently, leftOutWords, maybeServeAgain } from './leave-out.js'
 import type { LoadOutcome } from '../input.js'
 import type { PreflightStep } from './machine.js'
 import { isSwitching } from '../phase.js'
@@ -109,7 +109,7 @@ function introduce(turn: Turn, progress: VersionProgress): void {
       isServableBefore(state, state.lineage, version) &&
       !isLooping(turn) &&
       !isStuckGoingBack(state) &&
-      !isLeftOutForGood(state, version)
+      !isLeftOutPermanently(state, version)
     if (upgrade !== undefined && !isServable) setPhase(turn, version, 'introduced')
   }
   if (progress.phase === 'probation') watch(turn, progress, upgrade?.probationMs ?? 0)
@@ -153,7 +153,7 @@ function isUndecided({ versions, running, log }: PeerState, version: number): bo
 function rehearse(turn: Turn, progress: VersionProgress): void {
   const { state } = turn
   const { version } = progress
-  const before = beforeIn(state, version)
+  const before = rollbackTargetOf(state, version)
   const old = planOf(state, { object: before, high: version, low: before, goBack: false }, 0)
   progress.effect = nextEffectId(turn)
   turn.effects.push({

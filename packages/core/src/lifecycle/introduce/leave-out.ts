@@ -53,7 +53,7 @@ export function isLeftOut({ leftOut }: Pick<VersionProgress, 'leftOut'>): boolea
 }
 
 /** Whether the version cannot be served before the upgrade, because a simulation object that it needs has failed too often. */
-export function isLeftOutForGood({ running, versions }: Readonly<PeerState>, version: number): boolean {
+export function isLeftOutPermanently({ running, versions }: Readonly<PeerState>, version: number): boolean {
   const below = [...versions.values()].filter(each => each.version > running && each.version <= version)
   return below.some(({ leftOut }) => leftOut?.untilMonoMs === Infinity)
 }

@@ -8,7 +8,7 @@ import { ensureBundle } from './bundles.js'
 import { backoffMs } from '../config.js'
 import { bundlesOf, planOf } from '../host/goal.js'
 import { programRefusal } from '../host/programs.js'
-import { beforeIn } from '../versions/history.js'
+import { rollbackTargetOf } from '../versions/history.js'
 import type { Lack, MachineFacts, PreflightStep } from './machine.js'
 import { rehearsalOf } from '../upgrade/rehearse-state.js'
 import type { PeerState, VersionProgress } from '../state.js'
@@ -79,7 +79,7 @@ function pauseMs({ config: { timing } }: PeerState, lack: Lack | undefined): num
 }
 
 /** Measures the machine if the last measurement is older than `ageMsMax`. Returns whether there is any measurement yet. */
-export function keepMeasured(turn: Turn, version: number, ageMsMax: number): boolean {
+export function maybeMeasureMachine(turn: Turn, version: number, ageMsMax: number): boolean {
   const { facts, measuredMonoMs } = turn.state.machine
   if (facts === undefined || turn.now.monoMs - measuredMonoMs > ageMsMax) measure(turn, version, 'fetch')
   return facts !== undefined
@@ -185,7 +185,7 @@ function lostBundles(turn: Turn, version: number, step: PreflightStep): string[]
 }
 
 function planToCome(state: PeerState, version: number): HostPlan {
-  const low = beforeIn(state, version)
+  const low = rollbackTargetOf(state, version)
   return planOf(state, { object: version, high: version, low, goBack: false }, 0)
 }
 

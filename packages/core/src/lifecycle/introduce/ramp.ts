@@ -1,14 +1,14 @@
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import { namePeers } from '../../gates/gate.js'
-import { isPlacedBefore, placeOf } from '../../gates/place.js'
+import { isPlacedBefore, placeOf } from '../../gates/roll-out-position.js'
 import { countPeers, vouchedOfOwnClass } from '../../roster/count.js'
-import { placedIn, type CountedPeer } from '../../roster/counted-peer.js'
+import { rollOutPositionOf, type CountedPeer } from '../../roster/counted-peer.js'
 import { phaseAt } from '../../roster/entry.js'
 import type { Sequence } from '../../roster/sorted-list.js'
 import { byId } from '../../roster/tally.js'
 import { entryOf } from '../../version-log/version-log.js'
 import type { Now } from '../input.js'
-import { comparePhases, isStopped, isTrouble, type Phase } from '../phase.js'
+import { comparePhases, isStopped, isFailurePhase, type Phase } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { wakeAtMono, type Turn } from '../turn.js'
 
@@ -56,7 +56,7 @@ export type Place =
 /**
  * Determines whether a peer is allowed to introduce a version now (§2b).
  *
- * @param first the size of the first group, see `firstCount`
+ * @param first the size of the first group, see `firstGroupSize`
  * @param periods how many periods this peer has waited. A period is `introduceOverMs` plus the probation
  */
 export function placeInLine(line: Line, first: number, periods: number): Place {
@@ -87,7 +87,7 @@ function* firstInLine({ trying, inFront }: Line, count: number): Generator<strin
 }
 
 /** Returns how many peers introduce a version first, given the number of trusted peers. */
-export function firstCount(vouched: number): number {
+export function firstGroupSize(vouched: number): number {
   return Math.max(1, Math.floor(firstShare * vouched))
 }
 
@@ -100,7 +100,7 @@ export function waitForTurn(turn: Turn, progress: VersionProgress, upgrade: Clas
   const ramp = (progress.ramp ??= { sinceMonoMs: now.monoMs, turn: undefined, waits: undefined, isOpen: false })
   if (ramp.isOpen) return undefined
   const periodMs = overMs + upgrade.probationMs
-  const first = firstCount(vouchedOfOwnClass(state, progress.version, now) + 1)
+  const first = firstGroupSize(vouchedOfOwnClass(state, progress.version, now) + 1)
   const placeSince = (line: Line, monoMs: number) =>
     placeInLine(line, first, Math.floor((now.monoMs - monoMs) / periodMs))
   const [all, vouched] = [lineOf(state, progress.version, now), lineOf(state, progress.version, now, true)]
@@ -157,7 +157,7 @@ export function lineOf(state: Readonly<PeerState>, version: number, now: Now, on
     keyOf: peer => (standingOf(peer) === 'inLine' ? 'inFront' : undefined),
     listing: {
       itemOf(peer) {
-        const other = placedIn(descriptorHash, peer)
+        const other = rollOutPositionOf(descriptorHash, peer)
         return isPlacedBefore(other, own) ? other : undefined
       },
       isBefore: isPlacedBefore
@@ -179,7 +179,7 @@ function standing({ announcement, isOwnClass, isReachable }: CountedPeer, versio
   if (announcement.floor >= version) return 'committed'
   const phase = phaseAt(announcement, version)
   if (phase === undefined) return 'inLine'
-  if (isTrouble(phase) || isStopped(phase) || isGivenUp(phase)) return 'gone'
+  if (isFailurePhase(phase) || isStopped(phase) || isGivenUp(phase)) return 'gone'
   if (comparePhases(phase, 'introduced') >= 0) return 'passed'
   return comparePhases(phase, 'introducing') >= 0 ? 'trying' : 'inLine'
 }

@@ -1,9 +1,9 @@
-import type { OperatorWord } from '../../journal/entries.js'
+import type { OperatorCommand } from '../../journal/entries.js'
 import { chainIdPrefix } from '../../version-log/version-log.js'
 import { holdAll } from './policy.js'
 import { stopOf } from '../versions/stop.js'
 import { recordResume } from '../versions/stops.js'
-import { approveTrial, goBack, judgeAnew } from '../trial/trial.js'
+import { approveTrial, goBack, restartTrialChecks } from '../trial/trial.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { newProgress, type Turn } from '../turn.js'
 
@@ -11,7 +11,7 @@ import { newProgress, type Turn } from '../turn.js'
  * Applies a command from this peer's operator. Commands override the schedule, but not a halt or the availability limit. They persist
  * across restarts.
  */
-export function applyOperatorOrder(turn: Turn, word: OperatorWord, version: number | undefined): void {
+export function applyOperatorOrder(turn: Turn, word: OperatorCommand, version: number | undefined): void {
   const { state } = turn
   if (version === undefined) {
     if (word === 'hold' || word === 'resume') holdAll(turn, word === 'hold')
@@ -32,7 +32,7 @@ export function applyOperatorOrder(turn: Turn, word: OperatorWord, version: numb
   if (word === 'approve') approveTrial(turn, progress)
   if (word === 'goBack') goBack(turn, version, 'an operator requested a rollback')
   if (word !== 'resume') return
-  judgeAnew(turn, progress)
+  restartTrialChecks(turn, progress)
   progress.attempt = 0
   progress.retryMonoMs = 0
   // A failed version is retried only after a `resume` (§4), and only if it is not halted.
@@ -42,13 +42,13 @@ export function applyOperatorOrder(turn: Turn, word: OperatorWord, version: numb
 /**
  * Stores an operator's command for a version that may not be tracked yet. Used before the peer joins the network and during journal replay.
  */
-export function foldOrder({ versions }: PeerState, version: number, word: OperatorWord, wallMs: number): void {
+export function foldOrder({ versions }: PeerState, version: number, word: OperatorCommand, wallMs: number): void {
   const progress = versions.get(version) ?? newProgress(version, 'known', wallMs)
   versions.set(version, progress)
   applyOrder(progress, word)
 }
 
-function applyOrder(progress: VersionProgress, word: OperatorWord): void {
+function applyOrder(progress: VersionProgress, word: OperatorCommand): void {
   if (word === 'approve') progress.approved = true
   if (word === 'goNow') progress.goNow = true
   if (word === 'hold') progress.held = true

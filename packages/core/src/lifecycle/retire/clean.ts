@@ -1,6 +1,6 @@
 import { neededBundles, type NeededBundles } from './needed.js'
 import type { Now } from '../input.js'
-import { stayingStates } from './old-states.js'
+import { retainedStates } from './old-states.js'
 import type { PeerState } from '../state.js'
 import { nextEffectId, type Turn } from '../turn.js'
 
@@ -12,8 +12,8 @@ export interface Staying {
 }
 
 /** Returns what a clean-up would keep now, so that a command can show a preview. */
-export function whatStays(state: Readonly<PeerState>, now: Now): Staying {
-  const states = state.oldStates === undefined ? 'all' : stayingStates(state, now.wallMs).map(each => each.generation)
+export function previewCleanUp(state: Readonly<PeerState>, now: Now): Staying {
+  const states = state.oldStates === undefined ? 'all' : retainedStates(state, now.wallMs).map(each => each.generation)
   return { bundles: neededBundles(state, now), states }
 }
 
@@ -31,7 +31,7 @@ export function cleanUp(turn: Turn): void {
   if (clean.effect !== undefined || whyNotCleaned(state) !== undefined) return
   if (!clean.isAsked && now.monoMs < clean.dueMonoMs) return
   const { isAsked } = clean
-  const stays = whatStays(state, now)
+  const stays = previewCleanUp(state, now)
   const { bundles } = stays.bundles
   clean.effect = nextEffectId(turn)
   clean.isAsked = false

@@ -3,10 +3,10 @@ import { durationWords } from '../../descriptor/duration-words.js'
 import { admittedPeers, byPeer, isAdmitted, type RosterEntry } from '../../roster/entry.js'
 import { classAt } from '../../version-log/version-log.js'
 import { bundlesOf } from '../host/goal.js'
-import { beforeIn } from '../versions/history.js'
+import { rollbackTargetOf } from '../versions/history.js'
 import { isAlone } from '../versions/join.js'
 import type { Now } from '../input.js'
-import { stayingStates } from './old-states.js'
+import { retainedStates } from './old-states.js'
 import type { PeerState } from '../state.js'
 
 /** The bundles that the peer must keep. `because` gives the operator the reason, as a part of a sentence. */
@@ -82,7 +82,7 @@ function ownFloors(state: Readonly<PeerState>): [Floor, ...Floor[]] {
   return [
     floor(running, `this peer runs version ${running}`),
     floor(lowest, `this peer serves calls of version ${lowest}`),
-    ...(running > joinedAt ? [beforeIn(state, running)] : []).map(each =>
+    ...(running > joinedAt ? [rollbackTargetOf(state, running)] : []).map(each =>
       floor(each, `version ${each} is the previous version of this peer`)
     ),
     ...[host.goal, host.switching?.goal].flatMap(goal =>
@@ -97,7 +97,7 @@ function ownFloors(state: Readonly<PeerState>): [Floor, ...Floor[]] {
 }
 
 function stateFloors(state: Readonly<PeerState>, now: Now): Floor[] {
-  return stayingStates(state, now.wallMs).map(({ version }) => ({
+  return retainedStates(state, now.wallMs).map(({ version }) => ({
     version,
     because: `the kept state of version ${version} can be restored`
   }))

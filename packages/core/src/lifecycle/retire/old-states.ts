@@ -1,12 +1,12 @@
 import { chainIdPrefix, classAt, type Lineage } from '../../version-log/version-log.js'
 import type { OldState } from './old-state.js'
-import { updateRanVersions } from '../versions/own-way.js'
+import { updateRanVersions } from '../versions/skipped-versions.js'
 import { effectivePolicy, holdAll } from '../policy/policy.js'
 import type { PeerState } from '../state.js'
 import { newProgress, setPhase, type Turn } from '../turn.js'
 
 /** Returns the state backups that the operator's policy keeps: the newest ones that fit into the size limit and are not too old. */
-export function stayingStates(state: Readonly<PeerState>, wallMs: number): readonly OldState[] {
+export function retainedStates(state: Readonly<PeerState>, wallMs: number): readonly OldState[] {
   const { keepMs, bytesMax } = effectivePolicy(state).oldStates
   const newestFirst = [...(state.oldStates ?? [])].sort((a, b) => b.generation - a.generation)
   const staying: OldState[] = []

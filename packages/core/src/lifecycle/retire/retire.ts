@@ -4,11 +4,11 @@ import { namePeers } from '../../gates/gate.js'
 import type { RosterEntry } from '../../roster/entry.js'
 import { peersWhere } from '../../roster/count.js'
 import type { Sequence } from '../../roster/sorted-list.js'
-import { classAt, upgradeAt, wayTo } from '../../version-log/version-log.js'
+import { classAt, upgradeAt, upgradePathTo } from '../../version-log/version-log.js'
 import { floorOf } from '../announce.js'
 import type { Now } from '../input.js'
-import { isSkipped } from '../versions/own-way.js'
-import { quietOf, rememberQuiet, servingMs } from './quiet.js'
+import { isSkipped } from '../versions/skipped-versions.js'
+import { lastUseOf, recordUnusedTime, servingMs } from './unused-time.js'
 import type { PeerState } from '../state.js'
 import { newProgress, setPhase, wakeAtMono, wakeAtWall, type Turn } from '../turn.js'
 import { defined } from '../../defined.js'
@@ -26,7 +26,7 @@ import { defined } from '../../defined.js'
 export function retireVersions(turn: Turn): void {
   const { state } = turn
   if (state.lineage === undefined) return
-  for (let version = state.lowest; version < floorOf(state); version++) rememberQuiet(turn, version)
+  for (let version = state.lowest; version < floorOf(state); version++) recordUnusedTime(turn, version)
   while (state.lowest < floorOf(state)) {
     const version = state.lowest
     if (isSkipped(state, version)) {
@@ -74,7 +74,7 @@ interface PeerBehind {
 }
 
 /** Returns the old versions that this peer still serves, in the order in which it will retire them. */
-export function needsBelow(state: PeerState, now: Now): readonly Need[] {
+export function servedOldVersions(state: PeerState, now: Now): readonly Need[] {
   if (state.lineage === undefined) return []
   const needs: Need[] = []
   for (let version = state.lowest; version < floorOf(state); version++) {
@@ -97,7 +97,7 @@ function needOf(
     return { version, reason: 'no later version changes this class, so its calls go to the object itself', peers: [] }
   const rule = next.retirement
   const behind = peersWhere(state, now, 'behind', version, ({ announcement }) => announcement.floor <= version)
-  const { usedAtMs, fromMs } = quietOf(state, version)
+  const { usedAtMs, fromMs } = lastUseOf(state, version)
   const quietLeftMs = Math.max(0, fromMs + rule.quietMs - servingMs(state, now))
   const notAfterMs = dateOf(state, version)
   const known = {
@@ -166,7 +166,7 @@ function dateOf(state: PeerState, version: number): number | undefined {
 /** Returns the class upgrade that replaced the version, or undefined if no upgrade has replaced it. */
 function successor(state: PeerState, version: number): ClassUpgrade | undefined {
   if (state.lineage === undefined) return undefined
-  for (const v of wayTo(state.log, state.lineage, state.running)) {
+  for (const v of upgradePathTo(state.log, state.lineage, state.running)) {
     const upgrade = v <= version ? undefined : upgradeAt(state.log, state.lineage, v)
     if (upgrade !== undefined) return upgrade
   }

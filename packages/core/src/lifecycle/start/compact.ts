@@ -1,7 +1,7 @@
 import type { JournalEntry } from '../../journal/entries.js'
 import { chainIdPrefix } from '../../version-log/version-log.js'
 import type { Now } from '../input.js'
-import { quietEntry } from '../retire/quiet.js'
+import { unusedTimeEntry } from '../retire/unused-time.js'
 import type { PeerState } from '../state.js'
 import { compactTrial } from '../trial/trial-journal.js'
 import { defined } from '../../defined.js'
@@ -64,7 +64,7 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
   }
   for (const [version, quiet] of state.quiet) {
     // Copy only the idle time of a version that the old journal already records. The next regular write adds the time since then.
-    if (quiet.writtenMs > quiet.writtenFromMs) entries.push(quietEntry(state, version, quiet))
+    if (quiet.writtenMs > quiet.writtenFromMs) entries.push(unusedTimeEntry(state, version, quiet))
   }
   return [...entries, ...policy, { type: 'served', low: state.lowest }]
 }

@@ -1,19 +1,19 @@
 import type { Descriptor } from '../../descriptor/descriptor.js'
 import type { JournalEntry } from '../../journal/entries.js'
 import { chainIdPrefix, classAt, type Lineage, type VersionLog } from '../../version-log/version-log.js'
-import { arriveAt, leave } from '../upgrade/arrive.js'
-import { beforeIn, recallLog } from '../versions/history.js'
+import { recordUpgradeTo, leave } from '../upgrade/record-upgrade.js'
+import { rollbackTargetOf, historyOfJournal } from '../versions/history.js'
 import { createTrialWatch } from '../trial/health.js'
 import type { FoundState, Now } from '../input.js'
-import { forgetBelow } from '../versions/join.js'
+import { discardOrdersBeforeJoin } from '../versions/join.js'
 import { notRestored, restored } from '../retire/old-states.js'
 import { foldOrder } from '../policy/operator.js'
-import { updateRanVersions } from '../versions/own-way.js'
+import { updateRanVersions } from '../versions/skipped-versions.js'
 import { isSwitching } from '../phase.js'
-import { foldQuiet } from '../retire/quiet.js'
+import { replayUnusedTime } from '../retire/unused-time.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { foldResumed, foldTrial } from '../trial/trial-journal.js'
-import { isWalkStopped, walkTo } from '../upgrade/walk.js'
+import { isWalkStopped, walkTo } from '../upgrade/multi-version-upgrade.js'
 import { endWalk, newProgress, newRehearsal, setPhase, type Turn } from '../turn.js'
 
 /**
@@ -55,7 +55,7 @@ export function startBoot(
   state.clean.dueMonoMs = turn.now.monoMs + state.config.timing.cleanEveryMs
   for (const bundle of boot.bundles)
     state.bundles.set(bundle, { status: 'ready', effect: undefined, attempt: 0, retryMonoMs: 0, cause: undefined })
-  state.log = recallLog(state.trusted, boot.others ?? [], boot.entries)
+  state.log = historyOfJournal(state.trusted, boot.others ?? [], boot.entries)
   for (const entry of boot.entries) {
     if (isOfLog(state.log, entry)) fold(state, entry, turn.now)
     else if (entry.type === 'phase') state.foreign.add(entry.version)
@@ -92,7 +92,7 @@ function fold(state: PeerState, entry: JournalEntry, { wallMs, monoMs }: Now): v
       state.joinedAt = entry.version
       state.running = entry.version
       state.lowest = entry.version
-      forgetBelow(state)
+      discardOrdersBeforeJoin(state)
       break
     case 'running': {
       state.running = entry.version
@@ -159,7 +159,7 @@ function fold(state: PeerState, entry: JournalEntry, { wallMs, monoMs }: Now): v
       state.policy = entry.set
       break
     case 'quiet':
-      foldQuiet(state, entry, monoMs)
+      replayUnusedTime(state, entry, monoMs)
       break
     case 'operator':
       foldOrder(state, entry.version, entry.word, wallMs)
@@ -185,8 +185,8 @@ function reconcile(turn: Turn, lineage: Lineage, found: FoundState | undefined):
   } else if (state.restoring?.version === found.version) {
     restored(turn, lineage, found.version)
   } else if (underWay !== undefined && found.version === code(underWay.version)) {
-    arriveAt(turn, underWay.version)
-  } else if (goingBack !== undefined && found.version === code(beforeIn(state, goingBack.version))) {
+    recordUpgradeTo(turn, underWay.version)
+  } else if (goingBack !== undefined && found.version === code(rollbackTargetOf(state, goingBack.version))) {
     leave(turn, goingBack.version)
   } else if (found.version !== code(state.running)) {
     state.damage = `the journal says that version ${state.running} runs here, but the state directory holds version ${found.version}: they do not belong together; restore both from the same backup`

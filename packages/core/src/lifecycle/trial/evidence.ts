@@ -48,7 +48,7 @@ export function hasTrialEvidence({ state, now }: Turn, { crashes, probes, figure
  * @param failed the contract revision whose code failed
  * @param object the contract revision of the object
  */
-export function enteredThrough(by: CausedBy | undefined, failed: number, object: number): boolean {
+export function wasAddressedToFailedVersion(by: CausedBy | undefined, failed: number, object: number): boolean {
   if (by === undefined || by === 'unknown') return false
   return failed > object ? by.revision >= failed : by.revision <= failed
 }

@@ -37,7 +37,7 @@ export interface CallerFigures {
 export interface Before {
   readonly calls: number
   readonly callers: number
-  /** The baseline error rate, from 0 to 1; see {@link usualShare}. */
+  /** The baseline error rate, from 0 to 1; see {@link baselineErrorRate}. */
   readonly share: number
 }
 
@@ -123,7 +123,7 @@ export function crashesOf(
 }
 
 /** Returns the crash count with one caller excluded, so that no single caller can make a version fail. */
-export function standingCrashes({ own, callers }: Pick<TrialWatch['crashes'], 'own' | 'callers'>): number {
+export function crashesExceptOneCaller({ own, callers }: Pick<TrialWatch['crashes'], 'own' | 'callers'>): number {
   return own + Math.max(0, callers.size - 1)
 }
 
@@ -142,7 +142,7 @@ export function judgeTrial(watch: TrialWatch, policy: HealthPolicy, elapsedMs: n
 }
 
 function crashCause({ crashes, crashedBefore }: TrialWatch): string | undefined {
-  const times = standingCrashes(crashes)
+  const times = crashesExceptOneCaller(crashes)
   return crashedBefore || times < crashesMax
     ? undefined
     : `it crashed its host or broke an older version ${times} times; the last time: ${crashes.cause ?? 'no cause is known'}`
@@ -232,7 +232,7 @@ function standingShare(
  * Returns the baseline error rate before the upgrade. With several callers, the caller with the highest rate is excluded, because an
  * inflated baseline could hide a bad new version.
  */
-export function usualShare(figures: CallFigures): number {
+export function baselineErrorRate(figures: CallFigures): number {
   const [first, ...others] = figures.failing
   if (first === undefined || figures.calls === 0) return 0
   const worst = others.reduce((a, b) => (b.errors / b.calls > a.errors / a.calls ? b : a), first)

@@ -1,7 +1,7 @@
 import { healthPolicyOf } from '../../descriptor/health.js'
 import type { JournalEntry } from '../../journal/entries.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
-import { crashesMax, crashesOf, createTrialWatch, standingCrashes, type TrialWatch } from './health.js'
+import { crashesMax, crashesOf, createTrialWatch, crashesExceptOneCaller, type TrialWatch } from './health.js'
 import type { Now } from '../input.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { trialPolicy } from './trial-policy.js'
@@ -32,10 +32,10 @@ export function beginTrial(turn: Turn, progress: VersionProgress): void {
   const { state, now } = turn
   const { version, probe } = progress
   if (state.lineage === undefined || progress.phase !== 'trial') return
-  const lately = state.host.broughtDown.filter(each => each.monoMs >= now.monoMs - habitMs)
+  const lately = state.host.objectCrashes.filter(each => each.monoMs >= now.monoMs - habitMs)
   // A trial ignores crashes if the old version was already crashing. One caller's crashes are not enough for that, because an attacker
   // could then crash the old version to hide a bad new one.
-  const was = { crashed: standingCrashes(crashesOf(lately)) >= crashesMax, missed: probe.before === 'missed' }
+  const was = { crashed: crashesExceptOneCaller(crashesOf(lately)) >= crashesMax, missed: probe.before === 'missed' }
   progress.trial = createTrialWatch(now, was)
   const upgrade = upgradeAt(state.log, state.lineage, version)
   // Discard any unanswered probe, because it was sent to the old version.

@@ -5,7 +5,7 @@ import { healthGate } from '../../gates/health-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { upgradeAt } from '../../version-log/version-log.js'
 import { hasTrialEvidence } from './evidence.js'
-import { countCrash, judgeTrial, usualShare, type TrialWatch } from './health.js'
+import { countCrash, judgeTrial, baselineErrorRate, type TrialWatch } from './health.js'
 import type { CausedBy, Fact } from '../input.js'
 import { isSwitching } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state.js'
@@ -133,11 +133,11 @@ export function goBack(turn: Turn, version: number, cause: string, mayBeByStrang
  * Handles and reports a failed attempt to roll back (R18). The new version keeps serving until a retry succeeds. A failure caused by the
  * machine rather than the code does not increase the attempt count.
  */
-export function wayBackFailed(turn: Turn, cause: string, isMachines: boolean): void {
+export function wayBackFailed(turn: Turn, cause: string, isResourceShortage: boolean): void {
   const { state } = turn
   const progress = state.versions.get(state.running)
   if (progress?.phase !== 'goingBack') return
-  if (!isMachines) progress.attempt++
+  if (!isResourceShortage) progress.attempt++
   progress.reason = `${progress.cause ?? 'it goes back'}; the rollback failed: ${cause}; it is retried`
 }
 
@@ -156,7 +156,7 @@ function canGoBack({ lineage, log }: PeerState, version: number): boolean {
 }
 
 /** Records that the version on trial has written data that the previous version cannot read (§8). */
-export function keepUnreadable(turn: Turn, plan: number, cause: string): void {
+export function recordUnreadableData(turn: Turn, plan: number, cause: string): void {
   const { versions, running, host } = turn.state
   const progress = versions.get(running)
   // The report can arrive before the host switch finishes and the trial begins. Keep it until then.
@@ -175,7 +175,7 @@ export function recordCallFigures(turn: Turn, fact: Extract<Fact, { fact: 'healt
   if (progress?.phase !== 'trial' || fact.version !== state.running || watch === undefined) return
   if (watch.before === undefined && fact.before !== undefined) {
     const { calls, callers } = fact.before
-    watch.before = { calls, callers, share: usualShare(fact.before) }
+    watch.before = { calls, callers, share: baselineErrorRate(fact.before) }
     note(turn, fact.version, { before: watch.before })
   }
   if (fact.round !== watch.round) return
@@ -196,7 +196,7 @@ export function failedOnTrial({ now }: Turn, progress: VersionProgress, cause: s
 }
 
 /** Restarts the trial's health checks at the operator's request. */
-export function judgeAnew(turn: Turn, progress: VersionProgress): void {
+export function restartTrialChecks(turn: Turn, progress: VersionProgress): void {
   const { trial, version } = progress
   if (progress.phase !== 'trial' || trial === undefined) return
   trial.round++

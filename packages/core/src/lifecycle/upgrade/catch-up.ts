@@ -3,7 +3,7 @@ import { durationWords } from '../../descriptor/duration-words.js'
 import { open, type GateState } from '../../gates/gate.js'
 import { healthGate } from '../../gates/health-gate.js'
 import { limitGate } from '../../gates/limit-gate.js'
-import { isPastStrategy, policyGate, strategyGate } from '../../gates/schedule-gate.js'
+import { mayBypassStrategy, policyGate, strategyGate } from '../../gates/schedule-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { peersWhere, vouchedOfOwnClass } from '../../roster/count.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
@@ -12,12 +12,12 @@ import { ensureClass } from '../introduce/bundles.js'
 import { goalAt, planOf } from '../host/goal.js'
 import type { Now } from '../input.js'
 import { preflight } from '../introduce/preflight.js'
-import { comparePhases, isStopped, isSwitching, isTrouble } from '../phase.js'
+import { comparePhases, isStopped, isSwitching, isFailurePhase } from '../phase.js'
 import { isAlone } from '../versions/join.js'
 import { isLooping } from '../host/supervise.js'
 import type { PeerState, VersionProgress, Walk } from '../state.js'
 import { nextEffectId, progressOf, setPhase, wakeAtMono, type Turn } from '../turn.js'
-import { keepEvaluated } from './upgrade.js'
+import { maybeEvaluateSchedule } from './upgrade.js'
 import { needsRoundTrip } from './round-trip.js'
 
 // A peer that has fallen behind upgrades through several versions in one host switch, which the code calls a *walk* (§14). A walk has one
@@ -160,7 +160,7 @@ function canBeWalked(turn: Turn, progress: VersionProgress): boolean {
   const { version, phase } = progress
   const { oneByOne } = state
   if (oneByOne !== undefined && version >= oneByOne.first && version <= oneByOne.last) return false
-  if (isTrouble(phase) || isStopped(phase) || phase === 'withdrawn') return false
+  if (isFailurePhase(phase) || isStopped(phase) || phase === 'withdrawn') return false
   // If the machine lacked resources for this version, repeat the check until it passes.
   if (typeof preflight(turn, progress, progress.lack === undefined ? 'fetch' : 'upgrade') === 'object') return false
   const upgrade = state.lineage === undefined ? undefined : upgradeAt(state.log, state.lineage, version)
@@ -173,7 +173,7 @@ function canBeWalked(turn: Turn, progress: VersionProgress): boolean {
   if (upgrade === undefined) return true
   const bundles = bundlesToRun(state.config, upgrade).flatMap(id => state.bundles.get(id) ?? [])
   if (bundles.some(each => each.status !== 'ready' && each.attempt > 0)) return false
-  keepEvaluated(turn, progress)
+  maybeEvaluateSchedule(turn, progress)
   // Include the version if only a `rolling` schedule delays it, because that delay ends by itself. Exclude it if it still waits for an
   // approval or a date.
   const isRow = upgrade.schedule.strategy.type === 'rolling'
@@ -197,7 +197,7 @@ export function isCommittedElsewhere(state: PeerState, version: number, now: Now
 
 /** Like `scheduleGate`, but does not check that all other peers serve the version. The first peer to upgrade already checked that (§1). */
 function timeGate(state: PeerState, progress: VersionProgress, { schedule }: ClassUpgrade, now: Now): GateState {
-  return isPastStrategy(state, progress, schedule, now) ? open : strategyGate(state, progress, now)
+  return mayBypassStrategy(state, progress, schedule, now) ? open : strategyGate(state, progress, now)
 }
 
 function beginWalk(turn: Turn, to: number): Walk {

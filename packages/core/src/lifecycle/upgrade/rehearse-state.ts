@@ -7,7 +7,7 @@ import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
 import { backoffMs } from '../config.js'
 import { bundlesOf, goalAt, planBack, planOf, upgradePlanOf } from '../host/goal.js'
 import { programRefusal } from '../host/programs.js'
-import { beforeIn } from '../versions/history.js'
+import { rollbackTargetOf } from '../versions/history.js'
 import type { Now, RehearsalOutcome } from '../input.js'
 import type { RehearsedState, RoundTripPlans } from './rehearsed-state.js'
 import type { PeerState, VersionProgress } from '../state.js'
@@ -115,7 +115,7 @@ export function rehearsalPlan(
   if (host.status !== 'up' || host.stateVersion === undefined) return refused('its host is down')
   if (host.switching !== undefined) return refused('its host process is being replaced')
   const plan = upgradePlanOf(state, version)
-  const before = beforeIn(state, version)
+  const before = rollbackTargetOf(state, version)
   const back = upgrade.back === 'transform' ? planBack(state, version, before) : undefined
   const needed = [...bundlesOf(plan), ...(back === undefined ? [] : bundlesOf(back))]
   const missing = needed.find(bundle => state.bundles.get(bundle)?.status !== 'ready')

@@ -8,7 +8,7 @@
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import { classAt } from '../../version-log/version-log.js'
 import type { PeerState } from '../state.js'
-import { beforeIn } from '../versions/history.js'
+import { rollbackTargetOf } from '../versions/history.js'
 
 /** Whether a rehearsal must show that the old version can still read its files after the new version has opened them. */
 export function needsRoundTrip({ back, state, program }: Pick<ClassUpgrade, 'back' | 'state' | 'program'>): boolean {
@@ -28,6 +28,6 @@ export function effectiveBack(
 ): ClassUpgrade['back'] {
   if (!needsRoundTrip(upgrade) || state.lineage === undefined) return upgrade.back
   const passed = state.versions.get(version)?.rehearsal.passed
-  const before = classAt(state.log, state.lineage, beforeIn(state, version))
+  const before = classAt(state.log, state.lineage, rollbackTargetOf(state, version))
   return passed?.stateVersion === before.codeVersion && passed.roundTrip?.failures.length === 0 ? 'exact' : 'copy'
 }

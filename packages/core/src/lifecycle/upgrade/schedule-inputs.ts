@@ -1,5 +1,5 @@
 import { defined } from '../../defined.js'
-import { placeOf } from '../../gates/place.js'
+import { placeOf } from '../../gates/roll-out-position.js'
 import type { ScheduleInputs, SelfFacts } from '../../gates/schedule-inputs.js'
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import { readsWholeClass } from '../../descriptor/schedule.js'

@@ -1,4 +1,4 @@
-import { isPlacedBefore } from '../../gates/place.js'
+import { isPlacedBefore } from '../../gates/roll-out-position.js'
 import {
   namedMax,
   placeSteps,
@@ -8,15 +8,15 @@ import {
   type SelfFacts
 } from '../../gates/schedule-inputs.js'
 import { countPeers } from '../../roster/count.js'
-import { placedIn, type CountedPeer } from '../../roster/counted-peer.js'
+import { rollOutPositionOf, type CountedPeer } from '../../roster/counted-peer.js'
 import { groupsOf, phaseAt } from '../../roster/entry.js'
 import { prefixLength, type SortedList } from '../../roster/sorted-list.js'
-import { byId, type Question } from '../../roster/tally.js'
+import { byId, type RosterQuery } from '../../roster/tally.js'
 import { classNameAt, entryOf } from '../../version-log/version-log.js'
 import type { Now } from '../input.js'
 import { occupiesLimit, type Phase } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state.js'
-import { turnMs, waitedMs } from './waited.js'
+import { turnMs, waitedMs } from './wait-times.js'
 
 // Builds a schedule's `members` and `counts` inputs from the cached lists of known peers. Two facts are not in any announcement and are
 // added for each evaluation: which peer of each class is first in the roll-out order, and which peers are taking too long.
@@ -88,10 +88,10 @@ type Overstays = (phase: Phase | undefined, waitedMs: number) => boolean
 
 interface Questions {
   /** The reachable peers of each class, in the order of the roll-out. */
-  readonly order: (isVouched: boolean) => Question<Placed>
-  readonly members: Question<PeerFacts>
+  readonly order: (isVouched: boolean) => RosterQuery<Placed>
+  readonly members: RosterQuery<PeerFacts>
   /** All peers that the schedule's `members` input omits, grouped by their attributes. The key is those attributes as JSON. */
-  readonly rows: Question<string>
+  readonly rows: RosterQuery<string>
 }
 
 function questionsOf(
@@ -110,7 +110,7 @@ function questionsOf(
       version,
       keyOf: peer => (peer.isReachable && peer.isVouched === isVouched ? classOf(peer) : undefined),
       listing: {
-        itemOf: peer => placedIn(chainId, peer),
+        itemOf: peer => rollOutPositionOf(chainId, peer),
         isBefore: isPlacedBefore
       }
     }),
@@ -121,7 +121,7 @@ function questionsOf(
       keyOf: peer => (isMember(peer) ? 'members' : undefined),
       listing: {
         itemOf(peer) {
-          const row = rowOf(peer, self.class, version, placedIn(chainId, peer).place)
+          const row = rowOf(peer, self.class, version, rollOutPositionOf(chainId, peer).place)
           const endedMs = waited.endedMs.get(peer.announcement.peer) ?? 0
           return toMember(row, peer, overstays(phaseAt(peer.announcement, version), endedMs))
         },
@@ -136,7 +136,7 @@ function questionsOf(
       keyOf(peer) {
         const className = isMember(peer) ? undefined : classOf(peer)
         if (className === undefined) return undefined
-        return JSON.stringify(rowOf(peer, className, version, stepOf(placedIn(chainId, peer).place)))
+        return JSON.stringify(rowOf(peer, className, version, stepOf(rollOutPositionOf(chainId, peer).place)))
       },
       listing: byId
     }

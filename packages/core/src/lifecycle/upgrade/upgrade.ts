@@ -2,7 +2,7 @@ import { waitsForMax, type AnnouncedWait } from '../../announcement/announcement
 import { defined } from '../../defined.js'
 import { durationWords } from '../../descriptor/duration-words.js'
 import { functionsOf, readsWholeClass, type Schedule } from '../../descriptor/schedule.js'
-import { isPastStrategy, nextWindowMs, overdueFromMs, scheduleOf } from '../../gates/schedule-gate.js'
+import { mayBypassStrategy, nextWindowMs, overdueFromMs, scheduleOf } from '../../gates/schedule-gate.js'
 import { firstClosed } from '../../gates/all-gates.js'
 import type { GateState } from '../../gates/gate.js'
 import type { ScheduleDecision } from '../../gates/schedule-inputs.js'
@@ -14,14 +14,14 @@ import { nextVersion } from '../host/goal.js'
 import type { Now, ScheduleOutcome } from '../input.js'
 import { pauseReason, rehearseBeforeUpgrade, withPause } from './rehearse-state.js'
 import { ensureFunctions } from '../introduce/bundles.js'
-import { keepMeasured, preflight } from '../introduce/preflight.js'
-import { arriveAt } from './arrive.js'
+import { maybeMeasureMachine, preflight } from '../introduce/preflight.js'
+import { recordUpgradeTo } from './record-upgrade.js'
 import { isLooping } from '../host/supervise.js'
 import { isStuckGoingBack } from '../trial/trial.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { nextEffectId, progressOf, setPhase, wakeAtMono, wakeAtWall, type Turn } from '../turn.js'
 import { scheduleInputs } from './schedule-inputs.js'
-import { noteWaits } from './waited.js'
+import { noteWaits } from './wait-times.js'
 
 /**
  * Begins the upgrade to the next version if all four checks (trust, health, limit and schedule) allow it. Otherwise records the reason for
@@ -56,7 +56,7 @@ export function decideUpgrade(turn: Turn): void {
     })
     return
   }
-  keepEvaluated(turn, progress)
+  maybeEvaluateSchedule(turn, progress)
   // Keep reporting the resource shortage while the schedule is being evaluated, so that the status text does not flicker.
   if (progress.lack !== undefined && progress.effect !== undefined) return
   const rehearsal = rehearseBeforeUpgrade(turn, progress)
@@ -82,7 +82,7 @@ export function decideUpgrade(turn: Turn): void {
     return
   }
   if (upgradeAt(state.log, state.lineage, version) === undefined) {
-    arriveAt(turn, version)
+    recordUpgradeTo(turn, version)
     return
   }
   setPhase(turn, version, 'preparing', pauseReason(state, progress))
@@ -91,7 +91,7 @@ export function decideUpgrade(turn: Turn): void {
 }
 
 /** Evaluates the schedule again when an input changes, or at the time that the schedule's last decision requested (R15). */
-export function keepEvaluated(turn: Turn, progress: VersionProgress): void {
+export function maybeEvaluateSchedule(turn: Turn, progress: VersionProgress): void {
   const { state, now } = turn
   const upgrade = state.lineage === undefined ? undefined : upgradeAt(state.log, state.lineage, progress.version)
   if (upgrade === undefined || progress.effect !== undefined) return
@@ -138,10 +138,10 @@ const stateSizeAgeMsMax = 60_000
 
 /** Fetches the code of custom scheduling functions and measures the state's size for them. Returns whether the functions should run now. */
 function prepareFunctions(turn: Turn, progress: VersionProgress, schedule: Schedule): boolean {
-  if (isPastStrategy(turn.state, progress, schedule, turn.now)) return false
+  if (mayBypassStrategy(turn.state, progress, schedule, turn.now)) return false
   // Evaluate the schedule even after a failed download, so that the resulting error shows the operator which bundle is missing.
   const isFetched = ensureFunctions(turn, schedule).every(({ status, attempt }) => status === 'ready' || attempt > 0)
-  return keepMeasured(turn, progress.version, stateSizeAgeMsMax) && isFetched
+  return maybeMeasureMachine(turn, progress.version, stateSizeAgeMsMax) && isFetched
 }
 
 function isEarly(last: NonNullable<VersionProgress['schedule']>, now: Now): boolean {

@@ -87,11 +87,11 @@ function canLeave(state: Readonly<PeerState>, at: number): boolean {
   const { running, lineage, log, versions } = state
   const phase: Phase | undefined = versions.get(running)?.phase
   if (lineage === undefined || (phase !== 'trial' && phase !== 'goingBack')) return false
-  return beforeIn(state, running) < at && upgradeAt(log, lineage, running)?.back !== 'none'
+  return rollbackTargetOf(state, running) < at && upgradeAt(log, lineage, running)?.back !== 'none'
 }
 
 /** Returns the version that the peer would run after a rollback from this one. */
-export function beforeIn({ versions, joinedAt, walk }: Readonly<PeerState>, version: number): number {
+export function rollbackTargetOf({ versions, joinedAt, walk }: Readonly<PeerState>, version: number): number {
   if (walk?.isBegun === true && walk.to === version) return walk.from
   for (let v = version - 1; v > joinedAt; v--) if (versions.get(v)?.phase !== 'superseded') return v
   return joinedAt
@@ -139,7 +139,7 @@ function isClearOf({ running, host }: PeerState, at: number): boolean {
  *
  * @param others descriptors that the peer has stored, but that the network does not accept
  */
-export function recallLog(
+export function historyOfJournal(
   trusted: VersionLog,
   others: readonly Descriptor[],
   entries: readonly JournalEntry[]

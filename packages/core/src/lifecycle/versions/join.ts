@@ -8,7 +8,7 @@ import { learnVersions } from './history.js'
 import type { Now } from '../input.js'
 import { effectivePolicy } from '../policy/policy.js'
 import type { PeerState } from '../state.js'
-import { blockOf } from './stop.js'
+import { haltOrForkOf } from './stop.js'
 import type { Turn } from '../turn.js'
 
 /**
@@ -21,7 +21,7 @@ export function maybeJoin(turn: Turn): void {
   const className = state.config.className ?? onlyClass(state.log)
   const lineage = className === undefined ? undefined : findLineage(state.log, className)
   if (lineage === undefined) return
-  if (!isAlone(state) && !hasAskedGuide(state, turn.now)) return
+  if (!isAlone(state) && !hasSyncedWithTrustedPeer(state, turn.now)) return
   const version = newestAllowed(state, lineage.since, committedByMost(state, turn.now))
   if (version === undefined) return
   const lowestServed = guides(state, turn.now).reduce(
@@ -32,7 +32,7 @@ export function maybeJoin(turn: Turn): void {
   state.joinedAt = version
   state.running = version
   state.lowest = Math.max(lineage.since, lowestServed)
-  forgetBelow(state)
+  discardOrdersBeforeJoin(state)
   turn.entries.push(
     { type: 'joined', lineage, version, chainId: chainIdPrefix(state.log, version) ?? '' },
     { type: 'served', low: state.lowest }
@@ -61,7 +61,7 @@ function isGuide({ isVouched, isReachable }: CountedPeer): boolean {
  * knows. An untrusted neighbour could send only those of the most advanced peers. This peer would then start at a version that few peers
  * have committed.
  */
-export function hasAskedGuide(state: Readonly<PeerState>, now: Now): boolean {
+export function hasSyncedWithTrustedPeer(state: Readonly<PeerState>, now: Now): boolean {
   const ids = guideIds(state, now)
   return [...state.asked].some(peer => ids.has(peer))
 }
@@ -69,7 +69,7 @@ export function hasAskedGuide(state: Readonly<PeerState>, now: Now): boolean {
 const askedMax = 1000
 
 /** Records a neighbour with which this peer has completed a sync. This is needed only until the peer joins the network. */
-export function noteAsked({ lineage, asked }: PeerState, peer: string): void {
+export function recordSyncedPeer({ lineage, asked }: PeerState, peer: string): void {
   if (lineage !== undefined) return
   const [oldest] = asked
   if (asked.size >= askedMax && oldest !== undefined) asked.delete(oldest)
@@ -77,7 +77,7 @@ export function noteAsked({ lineage, asked }: PeerState, peer: string): void {
 }
 
 /** Discards operator commands that were given before this peer joined, if they target its initial version or an earlier version. */
-export function forgetBelow({ versions, running }: PeerState): void {
+export function discardOrdersBeforeJoin({ versions, running }: PeerState): void {
   for (const version of [...versions.keys()]) if (version <= running) versions.delete(version)
 }
 
@@ -115,7 +115,7 @@ function newestAllowed(state: Readonly<PeerState>, since: number, committed: num
   const held = [...state.versions.values()].filter(each => each.held).map(each => each.version - 1)
   const highest = hold ? since : Math.min(committed, highestVersion, state.log.length, ...held)
   for (let version = Math.max(since, highest); version >= since; version--)
-    if (supersederOf(state.log, version) === undefined && blockOf(state, version) === undefined) return version
+    if (supersederOf(state.log, version) === undefined && haltOrForkOf(state, version) === undefined) return version
   return undefined
 }
 

@@ -18,7 +18,7 @@ export function stopOf(state: Readonly<PeerState>, version: number): Stop | unde
   const by = supersederOf(state.log, version)
   if (by !== undefined) return { phase: 'superseded', rule: '§4', reason: `version ${by} supersedes it` }
   if (isKeptOut(state, version)) return { phase: 'halted', rule: '§1', reason: keptOutReason }
-  return blockOf(state, version)
+  return haltOrForkOf(state, version)
 }
 
 /** The message shown for a version whose code the operator's `keepOut` policy forbids this peer to load. */
@@ -33,7 +33,7 @@ export function isKeptOut(state: Readonly<PeerState>, version: number): boolean 
 }
 
 /** Returns the fork or halt that stops this version, or undefined (R20, §6, §4). */
-export function blockOf(state: Readonly<PeerState>, version: number): Stop | undefined {
+export function haltOrForkOf(state: Readonly<PeerState>, version: number): Stop | undefined {
   const forked = Math.min(...[...state.forked].filter(each => each <= version))
   if (Number.isFinite(forked)) {
     const reason = `two valid descriptors of version ${forked} are known: no peer upgrades to it until the root role decides`

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pino } from 'pino'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { howItEnded } from '../../host/process-exit.js'
+import { describeProcessExit } from '../../host/process-exit.js'
 import { CommandRecord } from './command-record.js'
 import { Launcher, type Command } from './launcher.js'
 import { findProcess, hasProcessTable, readProc } from './process-table.js'
@@ -50,7 +50,7 @@ describe.runIf(hasProcessTable)('the launcher', () => {
   })
 
   it('names a missing executable', async () => {
-    const ended = await start(['./missing']).then(async command => howItEnded(await command.exited), String)
+    const ended = await start(['./missing']).then(async command => describeProcessExit(await command.exited), String)
     expect(ended).toContain('./missing')
     await expect(start(['true'], { cwd: join(folder, 'gone') })).rejects.toMatchObject({ code: 'ProcessNotStarted' })
     expect(await readdir(directory)).toEqual([])

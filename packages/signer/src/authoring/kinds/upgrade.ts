@@ -32,7 +32,7 @@ export interface UpgradeChange {
 }
 
 /** The fields of a descriptor that say which version it defines, and which version it follows. */
-export interface NextPlace {
+export interface NextVersionFields {
   readonly network: string
   readonly version: number
   readonly previous: string
@@ -47,7 +47,7 @@ export const upgradeKind: BodyRules<UpgradeChange> = {
 }
 
 /** Returns the next version number and the chain id of the latest version. A new descriptor must contain both. */
-export function nextPlace({ network, named }: TrustState): NextPlace {
+export function nextVersionFields({ network, named }: TrustState): NextVersionFields {
   return { network, version: named.run.length + 1, previous: named.run.at(-1)?.chainId ?? network }
 }
 
@@ -93,7 +93,7 @@ export function knownTargets({ named, targets }: TrustState, signed: JsonObject)
 
 function assertDescriptorFits(descriptor: Descriptor, trusted: TrustState): void {
   const { version } = descriptor
-  const place = nextPlace(trusted)
+  const place = nextVersionFields(trusted)
   if (descriptor.network !== trusted.network)
     throw new InstarError('WrongNetwork', 'The descriptor belongs to another network.')
   const [fork] = trusted.named.forks

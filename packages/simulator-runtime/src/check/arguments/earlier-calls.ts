@@ -1,6 +1,6 @@
 import type { Call } from '../history/steps.js'
 import { pick, type Random } from '../random.js'
-import { isError, type Answer } from '../reference/lone-object.js'
+import { isError, type Answer } from '../reference/reference-object.js'
 import { isList, isPlainObject, partsOf, replaceParts, type Accepts, type Arguments, type Part } from './parts.js'
 
 interface Answered {

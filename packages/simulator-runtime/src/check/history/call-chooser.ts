@@ -2,12 +2,12 @@ import { seededRandom } from '../../host/call/seeded-random.js'
 import { EarlierCalls } from '../arguments/earlier-calls.js'
 import { methodsOf, type MethodPool, type Pool } from '../arguments/pools.js'
 import { pick, type Random } from '../random.js'
-import { isError, type Answer, type LoneObject, type RequestMoment } from '../reference/lone-object.js'
+import { isError, type Answer, type ReferenceObject, type RequestMoment } from '../reference/reference-object.js'
 import type { Call, CallStep, History } from './steps.js'
 import { keyOf, sameAnswer } from './words.js'
 
 /** Returns an instance of a version's class that holds the expected state, or `undefined` if that state is unknown. */
-type ObjectOf = (version: number) => LoneObject | undefined
+type ObjectOf = (version: number) => ReferenceObject | undefined
 
 const attemptsPerCall = 12
 const attemptsPerProbe = 4

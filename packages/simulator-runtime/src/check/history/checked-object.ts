@@ -1,14 +1,14 @@
 import type { SimulationFailed } from '../../host/host-types.js'
 import { createTestObject, type TestObject } from '../../testing/test-object.js'
 import { flawed } from '../flaw.js'
-import { answerOf, isError, type Answer, type RequestMoment } from '../reference/lone-object.js'
+import { answerOf, isError, type Answer, type RequestMoment } from '../reference/reference-object.js'
 import type { MemoryState } from '../reference/memory-state.js'
 import { gapOf, type Lineage, type Versions } from '../versions.js'
 import { observe } from './observe.js'
 import { Recorder } from './recorder.js'
 import type { Call, Life } from './steps.js'
 import { StoredState } from './stored-state.js'
-import { explained } from './take-event.js'
+import { explained } from './apply-life-event.js'
 
 /** Identifies a command in the session of its caller. A call with the same id is a repeat (§12). */
 export interface CommandId {

@@ -1,7 +1,7 @@
 import { flawed } from '../flaw.js'
 import { areEqual, show } from '../plain-values.js'
 import { runAll } from '../reference/equivalents.js'
-import { LoneObject, type RequestMoment } from '../reference/lone-object.js'
+import { ReferenceObject, type RequestMoment } from '../reference/reference-object.js'
 import { revisionOf, type Lineage } from '../versions.js'
 import type { ShadowRun } from './recorder.js'
 import type { Call } from './steps.js'
@@ -22,7 +22,7 @@ export async function compareShadowRun(
 ): Promise<void> {
   const definition = lineage.classes.get(run.revision)
   if (definition === undefined) return
-  const object = new LoneObject(definition, run.revision, run.before)
+  const object = new ReferenceObject(definition, run.revision, run.before)
   const words = run.calls.map(({ method, args }) => `${method}(${args.map(show).join(', ')})`).join('; ') || 'no call'
   const what = `$${run.method} of version ${run.revision} returns ${words}`
   const executed = await runAll(object, run.calls, moment)
@@ -35,8 +35,8 @@ export async function compareShadowRun(
       actual: show(result)
     })
   }
-  const called = new LoneObject(definition, run.revision, executed.at(-1)?.after ?? run.before)
-  const shadowed = new LoneObject(definition, run.revision, run.after)
+  const called = new ReferenceObject(definition, run.revision, executed.at(-1)?.after ?? run.before)
+  const shadowed = new ReferenceObject(definition, run.revision, run.after)
   for (const probe of probes) {
     if (revisionOf(lineage, probe.version) !== run.revision) continue
     const expected = await called.call(probe.method, probe.args, moment)

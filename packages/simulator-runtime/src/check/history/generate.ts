@@ -5,7 +5,7 @@ import { limitsOf, type Limits } from '../arguments/limits.js'
 import { methodsOf, poolsOf, type MethodPool, type Pool } from '../arguments/pools.js'
 import { show } from '../plain-values.js'
 import { between, pick, pickWeighted, type Random } from '../random.js'
-import { LoneObject } from '../reference/lone-object.js'
+import { ReferenceObject } from '../reference/reference-object.js'
 import { classOf, type Lineage } from '../versions.js'
 import { createOrdinaryClock, createUnusualClock, inTimeZone, type Clock } from './clock.js'
 import { commandsOfLargeState, type LargeState } from './large-state.js'
@@ -53,7 +53,7 @@ export class HistorySource {
     const large: LargeState = { commands, shape: turn % 2 === 0 ? 'wide' : 'deep' }
     const history = this.#historyOf(number, 'large')
     const setup = await inTimeZone(history.zone, async () => {
-      const object = await LoneObject.create(classOf(this.#lineage, 1), 1)
+      const object = await ReferenceObject.create(classOf(this.#lineage, 1), 1)
       return commandsOfLargeState(large, object, this.pools[0] as Pool, history, seededRandom(mix(~this.#seed, number)))
     })
     return { ...history, setup }

@@ -1,7 +1,7 @@
 import type { SimulationFailed } from '../../host/host-types.js'
 import { flawed } from '../flaw.js'
 import type { Equivalent } from '../reference/equivalents.js'
-import { isError, type Answer } from '../reference/lone-object.js'
+import { isError, type Answer } from '../reference/reference-object.js'
 import type { Reference } from '../reference/reference.js'
 import { revisionOf, type Lineage } from '../versions.js'
 import type { Recorder } from './recorder.js'

@@ -1,7 +1,7 @@
 import { replaceParts } from '../arguments/parts.js'
 import type { MethodPool, Pool } from '../arguments/pools.js'
 import { pick, pickWeighted, type Random } from '../random.js'
-import type { LoneObject } from '../reference/lone-object.js'
+import type { ReferenceObject } from '../reference/reference-object.js'
 import { CallChooser } from './call-chooser.js'
 import type { Call, CallStep, History } from './steps.js'
 
@@ -27,7 +27,7 @@ const stateBytesMax = 512 * 1024
  */
 export async function commandsOfLargeState(
   { commands, shape }: LargeState,
-  object: LoneObject,
+  object: ReferenceObject,
   pool: Pool,
   history: History,
   random: Random

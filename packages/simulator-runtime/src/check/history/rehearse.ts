@@ -1,11 +1,11 @@
 import { noCoverage } from '../coverage/gaps.js'
 import { Flawed, flawed } from '../flaw.js'
-import { isError, type LoneObject, type RequestMoment } from '../reference/lone-object.js'
+import { isError, type ReferenceObject, type RequestMoment } from '../reference/reference-object.js'
 import { Reference, type Rewritten } from '../reference/reference.js'
 import { revisionOf } from '../versions.js'
 import { CallChooser } from './call-chooser.js'
 import { describeExpected } from './describe-states.js'
-import { OwnFaults } from './own-faults.js'
+import { PreexistingFaults } from './preexisting-faults.js'
 import type { HistoryResult, TranscriptLine } from './result.js'
 import type { HistoryRun } from './run-history.js'
 import { isEvent, Life, type Call, type Step } from './steps.js'
@@ -35,7 +35,7 @@ export async function rehearse({ lineage, history, pools, samples, showsStates }
   }
   try {
     reference = await Reference.create(lineage, samples, history.start)
-    const ownFaults = new OwnFaults(lineage, reference.objectOf(1) as LoneObject, () => undefined)
+    const ownFaults = new PreexistingFaults(lineage, reference.objectOf(1) as ReferenceObject, () => undefined)
     for (const step of history.steps) {
       if (isEvent(step)) {
         if (step.event !== 'introduce' || !life.allows(step)) continue

@@ -5,7 +5,7 @@ import type { Pool } from '../arguments/pools.js'
 import { CoverageRecorder } from '../coverage/coverage-recorder.js'
 import { Flawed, flawed } from '../flaw.js'
 import type { EquivalentSource } from '../reference/equivalents.js'
-import { isError, type Answer, type LoneObject } from '../reference/lone-object.js'
+import { isError, type Answer, type ReferenceObject } from '../reference/reference-object.js'
 import { Reference } from '../reference/reference.js'
 import { contractOf, hasCompleteState, reverseOf, revisionOf, type Lineage } from '../versions.js'
 import { CallChooser } from './call-chooser.js'
@@ -13,10 +13,10 @@ import { CheckedObject, type CommandId } from './checked-object.js'
 import { compareShadowRun } from './compare-shadow-run.js'
 import { describeExpected, describeReal } from './describe-states.js'
 import { Judge } from './judge.js'
-import { OwnFaults } from './own-faults.js'
+import { PreexistingFaults } from './preexisting-faults.js'
 import type { HistoryResult, TranscriptLine } from './result.js'
 import { isEvent, Life, type Call, type CallStep, type History, type LifeEvent, type Step } from './steps.js'
-import { takeEvent, type References } from './take-event.js'
+import { applyLifeEvent, type References } from './apply-life-event.js'
 import { TrialWrites } from './trial-writes.js'
 import { callWords, eventWords, nameOf, sameAnswer, showAnswers } from './words.js'
 
@@ -58,7 +58,7 @@ class Runner {
   readonly #references: References = { now: undefined, before: undefined }
   readonly #lines: TranscriptLine[] = []
   readonly #taken: Step[] = []
-  #ownFaults: OwnFaults | undefined
+  #ownFaults: PreexistingFaults | undefined
   #last: { readonly call: Call; readonly id: CommandId; readonly answer: Answer } | undefined
   /** True if the correct answers to later calls are unknown. */
   #isOver = false
@@ -80,7 +80,7 @@ class Runner {
       await this.#start()
       for (const step of this.#run.history.steps) {
         if (this.#isOver) break
-        await (isEvent(step) ? this.#takeEvent(step) : this.#takeCall(step))
+        await (isEvent(step) ? this.#applyLifeEvent(step) : this.#takeCall(step))
       }
       return this.#result()
     } catch (error) {
@@ -103,9 +103,9 @@ class Runner {
     const { reference, samples, history, directory } = this.#run
     const { start, setup, steps } = history
     this.#references.now = await Reference.create(reference, samples, start)
-    const first = this.#reference.objectOf(1) as LoneObject
+    const first = this.#reference.objectOf(1) as ReferenceObject
     for (const { call, moment } of setup) this.#chooser.remember(call, await first.call(call.method, call.args, moment))
-    this.#ownFaults = new OwnFaults(reference, first, (call, message) => this.#coverage.skipped(call, message))
+    this.#ownFaults = new PreexistingFaults(reference, first, (call, message) => this.#coverage.skipped(call, message))
     const callers = new Set(steps.flatMap(step => (isEvent(step) ? [] : [step.moment.caller])))
     const last = setup.at(-1)
     await this.#real.start(directory, this.#life, callers, last === undefined ? undefined : first.state)
@@ -114,7 +114,7 @@ class Runner {
     await this.#probe()
   }
 
-  async #takeEvent(step: LifeEvent): Promise<void> {
+  async #applyLifeEvent(step: LifeEvent): Promise<void> {
     if (!this.#life.allows(step)) return
     const { lineage, reload } = this.#run
     this.#taken.push(step)
@@ -122,7 +122,7 @@ class Runner {
     if (step.event === 'upgrade') await this.#trialWrites.begin()
     const unreadable = step.event === 'goBack' ? await this.#unreadableAfter() : undefined
     const reverse = step.event === 'goBack' ? reverseOf(lineage.versions[this.#life.current - 1]) : undefined
-    await takeEvent(step, {
+    await applyLifeEvent(step, {
       lineage,
       life: this.#life,
       object: this.#real.object,

@@ -1,4 +1,4 @@
-import type { RequestMoment } from '../reference/lone-object.js'
+import type { RequestMoment } from '../reference/reference-object.js'
 import { isLossless, reverseOf, type Lineage, type Versions } from '../versions.js'
 
 export interface Call {

@@ -1,5 +1,5 @@
 import { areEqual, show, showDifference, showWhole } from '../plain-values.js'
-import { isError, type Answer } from '../reference/lone-object.js'
+import { isError, type Answer } from '../reference/reference-object.js'
 import type { Call, Life, LifeEvent } from './steps.js'
 
 export function nameOf({ version, method, args }: Call): string {

@@ -1,7 +1,7 @@
 import { flawed } from '../flaw.js'
 import { areEqual, show, showDifference } from '../plain-values.js'
 import type { Executed } from './link.js'
-import { isError, type LoneObject, type RequestMoment } from './lone-object.js'
+import { isError, type ReferenceObject, type RequestMoment } from './reference-object.js'
 import type { MemoryState } from './memory-state.js'
 
 /** A call at one version that reproduces the effect of a call at a different version. */
@@ -37,7 +37,7 @@ export async function equivalentOf(
 
 /** Returns the validated arguments, as the method gets them. */
 export async function validated(
-  object: LoneObject,
+  object: ReferenceObject,
   method: string,
   args: readonly unknown[]
 ): Promise<readonly unknown[]> {
@@ -47,7 +47,7 @@ export async function validated(
 
 /** Runs calls on a copy of an object, one after the other. Returns `undefined` if one of them fails. */
 export async function runAll(
-  from: LoneObject,
+  from: ReferenceObject,
   calls: readonly Equivalent[],
   moment: RequestMoment
 ): Promise<readonly Executed[] | undefined> {
@@ -70,7 +70,7 @@ export async function runAll(
 }
 
 export interface EquivalentTarget {
-  readonly object: LoneObject
+  readonly object: ReferenceObject
   readonly value: unknown
   readonly reads: (state: MemoryState) => Promise<unknown>
   readonly moment: RequestMoment

@@ -3,7 +3,7 @@ import type { Contract } from '../../contract/contract.js'
 import { flawed } from '../flaw.js'
 import { areEqual, show, showDifference } from '../plain-values.js'
 import type { Lens, SpecificationInit, Specification } from '../specification.js'
-import type { LoneObject, RequestMoment } from './lone-object.js'
+import type { ReferenceObject, RequestMoment } from './reference-object.js'
 import { MemoryState } from './memory-state.js'
 
 export type Side = 'old' | 'new'
@@ -100,7 +100,7 @@ export class Link {
   }
 
   /** Checks that the initial states of both versions satisfy the invariant, because a peer can start at either version. */
-  async assertBeginning(old: LoneObject, next: LoneObject): Promise<void> {
+  async assertBeginning(old: ReferenceObject, next: ReferenceObject): Promise<void> {
     await this.assertInvariant(
       await this.read('old', old.state),
       await this.read('new', next.state),

@@ -11,7 +11,7 @@ import {
   type EquivalentSource
 } from './equivalents.js'
 import { Link, type Executed, type Side } from './link.js'
-import { isError, LoneObject, type Answer, type RequestMoment } from './lone-object.js'
+import { isError, ReferenceObject, type Answer, type RequestMoment } from './reference-object.js'
 import type { MemoryState } from './memory-state.js'
 
 /** Returns the calls that the checked code ran at one version during a request. Returns `undefined` if nothing was observed. */
@@ -24,7 +24,7 @@ export type Observed = (revision: number) => readonly Equivalent[] | 'opaque' | 
 export interface Rewritten {
   readonly revision: number
   readonly side: Side
-  readonly object: LoneObject
+  readonly object: ReferenceObject
 }
 
 /**
@@ -36,7 +36,7 @@ export class Reference {
   readonly #lineage: Lineage
   readonly #links: ReadonlyMap<number, Link>
   readonly #samples: EquivalentSource
-  #members = new Map<number, LoneObject>()
+  #members = new Map<number, ReferenceObject>()
 
   private constructor(lineage: Lineage, samples: EquivalentSource) {
     this.#lineage = lineage
@@ -49,12 +49,12 @@ export class Reference {
     const reference = new Reference(lineage, samples)
     for (const [to, link] of reference.#links) {
       if (!lineage.classes.has(to)) continue
-      const next = await LoneObject.create(reference.#classOf(to), to)
+      const next = await ReferenceObject.create(reference.#classOf(to), to)
       const from = reference.#neighbour(to, -1) ?? to
-      await link.assertBeginning(await LoneObject.create(reference.#classOf(from), from), next)
+      await link.assertBeginning(await ReferenceObject.create(reference.#classOf(from), from), next)
     }
     for (const revision of new Set(lineage.revisions.slice(0, start))) {
-      reference.#members.set(revision, await LoneObject.create(reference.#classOf(revision), revision))
+      reference.#members.set(revision, await ReferenceObject.create(reference.#classOf(revision), revision))
     }
     return reference
   }
@@ -68,7 +68,7 @@ export class Reference {
   }
 
   /** Returns the instance that holds the expected state for a contract version, or `undefined` if that state cannot be predicted. */
-  objectOf(revision: number): LoneObject | undefined {
+  objectOf(revision: number): ReferenceObject | undefined {
     return this.#members.get(revision)
   }
 
@@ -96,7 +96,7 @@ export class Reference {
         const member = this.#members.get(revision)
         if (member === undefined) continue
         const state = await link.write(side, await link.read(side, member.state))
-        found.push({ revision, side, object: new LoneObject(this.#classOf(revision), revision, state) })
+        found.push({ revision, side, object: new ReferenceObject(this.#classOf(revision), revision, state) })
       }
     }
     return found
@@ -111,7 +111,7 @@ export class Reference {
     if (link === undefined || old === undefined) return
     const next = await link.map(await link.read('old', old.state))
     const state = await link.write('new', next)
-    this.#members.set(revision, new LoneObject(this.#classOf(revision), revision, state))
+    this.#members.set(revision, new ReferenceObject(this.#classOf(revision), revision, state))
   }
 
   /** Removes a version that is no longer served. Data that only this version had is lost (R22). */

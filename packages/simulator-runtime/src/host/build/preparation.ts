@@ -6,9 +6,9 @@ import type { BuildProgress, HostLog, HostRuntimeInit } from '../host-types.js'
 import type { StepCode } from '../open/load-code.js'
 import { putMeta } from '../open/meta.js'
 import { spaceNamer } from '../open/spaces.js'
-import { stepMapping } from '../open/take-step.js'
+import { stepMapping } from '../open/upgrade-step.js'
 import type { Store } from '../state/store.js'
-import { BuildBeside, type BuildLimits } from './build-beside.js'
+import { BackgroundBuild, type BuildLimits } from './background-build.js'
 
 export interface PreparationInit {
   readonly store: Store
@@ -43,7 +43,7 @@ export class Preparation {
   /** The names of the states that the host used when the build began. If they have changed by the end, the built state is unusable. */
   readonly #spaces: StateMeta['spaces']
   readonly #stopping = new AbortController()
-  readonly #build: Promise<BuildBeside>
+  readonly #build: Promise<BackgroundBuild>
   readonly #caughtUp: Promise<void>
   /**
    * The background task that keeps the new state up to date. Resolves after {@link finish} or {@link abandon}. Rejects if the state is
@@ -116,11 +116,11 @@ export class Preparation {
     }
   }
 
-  async #begin(): Promise<BuildBeside> {
+  async #begin(): Promise<BackgroundBuild> {
     const { store, code, step, onProgress } = this.#init
     const { entries } = code
     if (entries === undefined) throw new TypeError('the transform is not by entries')
-    return new BuildBeside({
+    return new BackgroundBuild({
       ...this.#init,
       stateMapping: await stepMapping(store.db, { ...code, entries }, step, this.#spaces, this.#made),
       signal: this.#stopping.signal,

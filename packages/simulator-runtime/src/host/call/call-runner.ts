@@ -7,7 +7,7 @@ import type { Facade, FacadeMethod } from './facade.js'
 import { isFault, upgrading } from './failures.js'
 import { Flows } from './flows.js'
 import type { Lane } from './lane.js'
-import { createSession } from './once.js'
+import { createSession } from './deduplicate-request.js'
 import { Queries } from './queries.js'
 import type { Requests, Serving } from './requests.js'
 

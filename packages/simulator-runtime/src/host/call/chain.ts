@@ -79,7 +79,7 @@ function reasons(role: 'past' | 'future', code: LoadedCode, meta: StateMeta): Ar
 }
 
 /** Returns a simulation object and all other simulation objects whose calls pass through it. */
-export function withOuter(code: LoadedCode, role: 'past' | 'future', revision: number): readonly FacadeCode[] {
+export function withDependents(code: LoadedCode, role: 'past' | 'future', revision: number): readonly FacadeCode[] {
   const side = code[role]
   return side.slice(side.findIndex(each => each.revision === revision))
 }

@@ -7,7 +7,7 @@ import { argumentsOf, type Arguments } from './dispatch.js'
 import { nameOf, type Facade, type FacadeMethod } from './facade.js'
 import { busy, deadlineExceeded, disallowed, upgrading } from './failures.js'
 import type { Lane } from './lane.js'
-import { beginOnce } from './once.js'
+import { deduplicateRequest } from './deduplicate-request.js'
 import type { Requests, Serving } from './requests.js'
 import type { Turn } from './sessions.js'
 
@@ -29,7 +29,7 @@ export class Commands {
   async run(serving: Serving, facade: Facade, method: FacadeMethod, request: CallRequest): Promise<Uint8Array> {
     const remainingMs = this.#requests.remainingMs(request)
     // Look for a stored answer before checking the queue limit, so that a retry gets its answer even when the queue is full.
-    const once = beginOnce(serving.sessions, this.#requests.deadlines, method, request, remainingMs)
+    const once = deduplicateRequest(serving.sessions, this.#requests.deadlines, method, request, remainingMs)
     if (once instanceof Promise) {
       this.repeats++
       return once

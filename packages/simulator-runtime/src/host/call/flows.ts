@@ -6,7 +6,7 @@ import { argumentsOf, currentFacade, withdrawn } from './dispatch.js'
 import { nameOf, type Facade, type FacadeMethod } from './facade.js'
 import { busy, deadlineExceeded, disallowed, upgrading } from './failures.js'
 import { Flow } from './flow.js'
-import { beginOnce } from './once.js'
+import { deduplicateRequest } from './deduplicate-request.js'
 import type { Queries } from './queries.js'
 import type { Requests, Serving } from './requests.js'
 import type { FlowSteps } from './external-calls.js'
@@ -35,7 +35,7 @@ export class Flows {
     const remainingMs = this.#requests.remainingMs(request)
     if (method.disallowed !== undefined) throw disallowed(facade, method.name, method.disallowed)
     const args = argumentsOf(facade, method, request)
-    const once = beginOnce(serving.sessions, deadlines, method, request, remainingMs)
+    const once = deduplicateRequest(serving.sessions, deadlines, method, request, remainingMs)
     if (once instanceof Promise) {
       this.repeats++
       return once

@@ -3,7 +3,7 @@ import type { SimulationFailed } from '../host-types.js'
 import type { LoadedCode } from '../open/load-code.js'
 import { putMeta } from '../open/meta.js'
 import type { Layer } from '../state/layer.js'
-import { chainOf, withOuter, type Chain } from './chain.js'
+import { chainOf, withDependents, type Chain } from './chain.js'
 import { revisionOf, type SimulationFailure } from './simulation-failure.js'
 
 export interface SimulationsInit {
@@ -94,7 +94,7 @@ export class Simulations {
     const spaces = { past: { ...this.#meta.spaces.past }, future: { ...this.#meta.spaces.future } }
     for (const { facade, cause } of failures) {
       if (facade.role === 'object') continue
-      for (const each of withOuter(this.#served.code, facade.role, revisionOf(facade))) {
+      for (const each of withDependents(this.#served.code, facade.role, revisionOf(facade))) {
         if (!(each.revision in withdrawn[facade.role])) withdrawn[facade.role][each.revision] = cause
         // eslint-disable-next-line @typescript-eslint/no-dynamic-delete -- a copy of a record by revision
         delete spaces[facade.role][each.revision]

@@ -2,8 +2,8 @@ import { InstarError, messageOf } from '@instar/core'
 import { Level } from 'level'
 import { toBytes, type ByteKey } from '../state/layer.js'
 import type { Database } from '../state/merged-entries.js'
-import { openWhole, type Patience } from './open-whole.js'
-import type { WholeTables } from './level-table/whole-tables.js'
+import { openVerified, type Patience } from './open-verified.js'
+import type { TableVerifier } from './level-table/table-verifier.js'
 
 /**
  * Opens the state database of a peer and verifies that no stored batch is missing.
@@ -14,10 +14,10 @@ import type { WholeTables } from './level-table/whole-tables.js'
  */
 export async function openDatabase(
   directory: string,
-  how: { readonly tables?: WholeTables; readonly patience?: Patience } = {}
+  how: { readonly tables?: TableVerifier; readonly patience?: Patience } = {}
 ): Promise<Database> {
   try {
-    return await openWhole({
+    return await openVerified({
       directory,
       damaged: damagedState,
       ...how,

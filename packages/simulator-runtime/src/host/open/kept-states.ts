@@ -31,7 +31,11 @@ export function keepObject(meta: StateMeta, left: ReplacedState, sinceMs: number
  *
  * @param served the states that are still in use for old versions, by contract version
  */
-export function keepOutgrown(meta: StateMeta, served: Readonly<Record<string, string>>, sinceMs: number): StateMeta {
+export function retainTwinStates(
+  meta: StateMeta,
+  served: Readonly<Record<string, string>>,
+  sinceMs: number
+): StateMeta {
   let kept = meta
   const still: Record<string, { readonly current: number; readonly chainId: string }> = {}
   for (const [revision, was] of Object.entries(meta.outgrown ?? {})) {

@@ -1,5 +1,5 @@
 import {
-  canStand,
+  canExtendChain,
   InstarError,
   messageOf,
   type CodeRef,
@@ -261,7 +261,7 @@ function assertStands(side: readonly FacadeCode[], across: readonly FacadeCode[]
   const models = side.map(each => each.model)
   const other = across.map(each => each.model)
   for (const [i, { model, revision, role }] of side.entries()) {
-    if (canStand(model, models.slice(0, i), other)) continue
+    if (canExtendChain(model, models.slice(0, i), other)) continue
     throw new InstarError(
       'BundleLoadFailed',
       `The ${role} simulation object of version ${revision} of ${plan.className} (${model}) cannot have this place in the plan, because its shadows would not run.`

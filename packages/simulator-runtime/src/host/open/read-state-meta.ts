@@ -2,7 +2,7 @@ import type { StateMeta } from '@instar/core'
 import { access } from 'node:fs/promises'
 import { join } from 'node:path'
 import { openDatabase } from './database.js'
-import { WholeTables } from './level-table/whole-tables.js'
+import { TableVerifier } from './level-table/table-verifier.js'
 import { readMeta } from './meta.js'
 
 /**
@@ -11,7 +11,7 @@ import { readMeta } from './meta.js'
  *
  * @throws InstarError StateDamaged, DiskFull, or DataDirectoryInUse if a host has the state open
  */
-export async function readStateMeta(directory: string, tables = new WholeTables()): Promise<StateMeta | undefined> {
+export async function readStateMeta(directory: string, tables = new TableVerifier()): Promise<StateMeta | undefined> {
   // Test for the file CURRENT first, because opening a missing database would create it. Without that file, there has never been a
   // database.
   if (!(await exists(join(directory, 'CURRENT')))) return undefined

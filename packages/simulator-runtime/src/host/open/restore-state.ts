@@ -3,7 +3,7 @@ import { undoneAnswers } from '../call/session-records.js'
 import { toOperations } from '../state/store.js'
 import { openDatabase } from './database.js'
 import { keep } from './kept-states.js'
-import { WholeTables } from './level-table/whole-tables.js'
+import { TableVerifier } from './level-table/table-verifier.js'
 import { putMeta, readMeta } from './meta.js'
 
 /** The input of {@link restoreState}. */
@@ -16,7 +16,7 @@ export interface RestoreInit {
   readonly className: string
   readonly nowMs: number
   /** Checks the database files first, because an old state may not have been read for a long time. */
-  readonly tables?: WholeTables
+  readonly tables?: TableVerifier
 }
 
 /**
@@ -30,7 +30,7 @@ export async function restoreState({
   generation,
   className,
   nowMs,
-  tables = new WholeTables()
+  tables = new TableVerifier()
 }: RestoreInit): Promise<StateMeta> {
   const db = await openDatabase(directory, { tables })
   try {

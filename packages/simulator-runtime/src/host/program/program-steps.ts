@@ -1,12 +1,12 @@
 import type { StateMeta } from '@instar/core'
 import { directoryOf, makeDirectory, removeDirectory } from '../directory/directories.js'
-import type { BringInit } from '../open/bring-init.js'
+import type { ApplyPlanInit } from '../open/apply-plan-init.js'
 import type { TransformWork } from '../open/transform.js'
 import type { ProgramRequest } from './program-request.js'
 
 /** Asks the peer to copy and migrate a directory. A host that runs no programs has no files to migrate, and creates an empty directory. */
 export function migration(
-  { programs, directory }: BringInit,
+  { programs, directory }: ApplyPlanInit,
   request: Extract<ProgramRequest, { readonly to: string }>
 ): TransformWork {
   return async () => {
@@ -20,7 +20,7 @@ export function migration(
  *
  * @param previous the state from which `next` was built. If it is given, a failure deletes the new directory at once.
  */
-export async function startProgram(init: BringInit, next: StateMeta, previous?: StateMeta): Promise<void> {
+export async function startProgram(init: ApplyPlanInit, next: StateMeta, previous?: StateMeta): Promise<void> {
   const { programs, plan } = init
   const { current: version } = next
   const isLast = version === plan.object.version

@@ -1,6 +1,6 @@
 import { InstarError, messageOf, type HostPlan, type StateMeta } from '@instar/core'
 import type { HostRuntimeInit } from '../host-types.js'
-import { bringToPlan } from '../open/bring-to-plan.js'
+import { applyPlanToState } from '../open/apply-plan.js'
 import type { LoadedCode } from '../open/load-code.js'
 import { spacesOf } from '../open/spaces.js'
 import { differencesOf, type Differences } from './differences.js'
@@ -40,7 +40,7 @@ export async function runBack(init: RunBackInit): Promise<BackRun> {
   const named = new Set([...init.stay, ...spacesOf(before)])
   const begun = performance.now()
   try {
-    const meta = await bringToPlan({
+    const meta = await applyPlanToState({
       ...{ network: init.network, random: init.random, signal, plan, code, db: place.db, directory: place.directory },
       programs: init.programs,
       nowMs: 0,

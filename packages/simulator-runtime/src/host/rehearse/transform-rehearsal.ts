@@ -1,7 +1,7 @@
 import { defined, invariant, type HostPlan, type StateMeta, type StateSpaces } from '@instar/core'
 import { defaultLimits } from '../default-limits.js'
 import type { HostRuntimeInit } from '../host-types.js'
-import { bringToPlan } from '../open/bring-to-plan.js'
+import { applyPlanToState } from '../open/apply-plan.js'
 import { openDatabase, stateError } from '../open/database.js'
 import { loadCode, type LoadedCode } from '../open/load-code.js'
 import { putMeta, readMeta, type StoredMeta } from '../open/meta.js'
@@ -73,7 +73,7 @@ export class TransformRehearsal {
     const begun = performance.now()
     return this.#onCopy(async (db, before) => {
       const watch = new Watch()
-      const meta = await this.#bringToPlan(db, watch, first)
+      const meta = await this.#applyPlanToState(db, watch, first)
       const tookMs = performance.now() - begun - watch.besideMs
       const place = { db, directory: this.#init.stateDirectory }
       const examined = await this.#examine(place, meta)
@@ -103,7 +103,7 @@ export class TransformRehearsal {
       const watch = new Watch(count => {
         if (count === operations) die()
       })
-      await this.#bringToPlan(db, watch, first)
+      await this.#applyPlanToState(db, watch, first)
     })
   }
 
@@ -122,11 +122,11 @@ export class TransformRehearsal {
     }
   }
 
-  #bringToPlan(db: Database, watch: Watch, first: StateSpaces | undefined): Promise<StateMeta> {
+  #applyPlanToState(db: Database, watch: Watch, first: StateSpaces | undefined): Promise<StateMeta> {
     invariant(this.#code !== undefined, 'a rehearsal loads its code before it runs it')
     const { steps } = this.#code
     const kept = first === undefined ? [] : spacesIn(first)
-    return bringToPlan({
+    return applyPlanToState({
       ...this.#init,
       db,
       directory: this.#init.stateDirectory,

@@ -1,5 +1,5 @@
 import { messageOf } from '@instar/core'
-import { BuildBeside, type BuildLimits } from '../build/build-beside.js'
+import { BackgroundBuild, type BuildLimits } from '../build/background-build.js'
 import { twinMapping } from '../build/state-mapping.js'
 import { nameOf, type FacadeCode } from '../call/facade.js'
 import type { Deadlines } from '../call/deadlines.js'
@@ -115,7 +115,7 @@ export class TwinBuilds {
     const space = spaceNamer(simulations.meta.generation + 1, random)('future', revision)
     const prefixes = { old, new: prefixOf(space), notes: notesPrefixOf(space) }
     this.#spaces = [space, `${space}.notes`]
-    const build = new BuildBeside({
+    const build = new BackgroundBuild({
       ...this.#init,
       stateMapping: twinMapping(mapping, prefixes, await initialState(store.db, twin.initialize, prefixes.new)),
       signal: this.#stopping.signal,

@@ -26,7 +26,7 @@ export type Announcer = Pick<Announcement, 'peer' | 'epoch' | 'certificate'>
 const verifiedMax = 2 * (admittedMax + strangersMax)
 
 /** Checks a peer against the network's admission documents (R21). Only announcements from admitted peers influence decisions. */
-export class PeerJudge {
+export class AdmissionChecker {
   readonly #trusted: () => TrustState
   #verified = new Map<string, Verdict<Certificate>>()
   #verifiedUnder = ''

@@ -15,7 +15,7 @@ interface OfPeer {
  * Limits how many gossip messages are validated concurrently, per neighbour and in total. Neighbours take turns, so a flood delays only the
  * sender's own messages. Each neighbour's queue is limited in length and in bytes.
  */
-export class Judging {
+export class ValidationQueue {
   readonly #limits: Pick<
     typeof gossipLimits,
     'judgingPerPeerMax' | 'judgingMax' | 'waitingPerPeerMax' | 'waitingBytesPerPeerMax'

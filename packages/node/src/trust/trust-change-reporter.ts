@@ -51,7 +51,7 @@ interface TrustNewsInit {
 }
 
 /** Reports trusted versions, halts and forks to the engine: the full set at startup, then the changes that each new document causes. */
-export class TrustNews {
+export class TrustChangeReporter {
   readonly #init: TrustNewsInit
   #reported: { readonly version: number; readonly chainId: string }[] = []
   #freshUntil = 0

@@ -4,8 +4,8 @@ import type { ProgramControl } from '../program/program-request.js'
 import type { Database } from '../state/merged-entries.js'
 import type { LoadedCode } from './load-code.js'
 
-/** The inputs of `bringToPlan`, which all of its steps share. */
-export interface BringInit {
+/** The inputs of `applyPlanToState`, which all of its steps share. */
+export interface ApplyPlanInit {
   readonly db: Database
   readonly directory: string
   readonly network: string

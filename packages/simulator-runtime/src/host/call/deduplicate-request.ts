@@ -27,7 +27,7 @@ export function createSession({ store, sessions }: Serving, { caller }: CallRequ
  *
  * @throws CallError if the request is not allowed to run, or the error with which its first run ended
  */
-export function beginOnce(
+export function deduplicateRequest(
   sessions: Sessions,
   deadlines: Deadlines,
   method: FacadeMethod,

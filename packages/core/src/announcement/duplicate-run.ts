@@ -53,7 +53,7 @@ export function refusesCommands({ standing }: Pick<OwnRun, 'standing'>): boolean
 }
 
 /** Handles an announcement from another process with this peer's key, and decides whether this process still accepts commands. */
-export function meetRun(own: OwnRun, their: Run, startedMs: number): OwnRun {
+export function handleDuplicateRun(own: OwnRun, their: Run, startedMs: number): OwnRun {
   const met = { ...own, other: their.id, chosenHeard: Math.max(own.chosenHeard, their.chosen) }
   return their.other === own.id ? { ...met, standing: standingBeside(own, their, startedMs) } : met
 }

@@ -8,13 +8,13 @@ import { Layer } from '../state/layer.js'
 import { undoneTimers } from '../timers/timer-table.js'
 import { wentBack } from '../twin/relabel.js'
 import { initialState } from './initial-state.js'
-import { keep, keepObject, keepOutgrown } from './kept-states.js'
+import { keep, keepObject, retainTwinStates } from './kept-states.js'
 import { markDirectory, readMeta, type StoredMeta } from './meta.js'
 import { deleteOtherSpaces, prefixOf, spaceNamer, spacesOf } from './spaces.js'
-import { takeBack } from './take-back.js'
-import { takeStep, write } from './take-step.js'
-import type { BringInit } from './bring-init.js'
-import { underWay, walkedSoFar, withoutWalked } from './walk.js'
+import { runReverseStep } from './reverse-step.js'
+import { runUpgradeStep, write } from './upgrade-step.js'
+import type { ApplyPlanInit } from './apply-plan-init.js'
+import { underWay, savedStepProgress, withoutWalked } from './step-progress.js'
 
 /**
  * Changes the stored state until it fits the plan, which lists the versions that the host will serve. Returns the record that describes the
@@ -23,7 +23,7 @@ import { underWay, walkedSoFar, withoutWalked } from './walk.js'
  * The change has several steps, for example one for each upgrade. Each step ends with one synced batch, which also updates the record
  * (§10). If the process is killed before that batch, the next start repeats the step (R13). Otherwise it continues with the following step.
  */
-export async function bringToPlan(init: BringInit): Promise<StateMeta> {
+export async function applyPlanToState(init: ApplyPlanInit): Promise<StateMeta> {
   const { plan } = init
   const stored = await readMeta(init.db, init.directory)
   if (stored !== undefined && stored.meta.network !== init.network) {
@@ -51,7 +51,7 @@ export async function bringToPlan(init: BringInit): Promise<StateMeta> {
   return (await conformFacades(init, now)).meta
 }
 
-async function beginState(init: BringInit): Promise<StoredMeta> {
+async function beginState(init: ApplyPlanInit): Promise<StoredMeta> {
   const { plan, code } = init
   const name = spaceNamer(1, init.random)
   const future = code.future.filter(each => each.model !== 'twin')
@@ -84,7 +84,7 @@ async function beginState(init: BringInit): Promise<StoredMeta> {
   return written
 }
 
-async function goBack(init: BringInit, stored: StoredMeta): Promise<StoredMeta> {
+async function goBack(init: ApplyPlanInit, stored: StoredMeta): Promise<StoredMeta> {
   const { plan } = init
   const { before, ...meta } = stored.meta
   // Nothing to do if an earlier process completed the rollback before it was killed.
@@ -122,10 +122,11 @@ async function goBack(init: BringInit, stored: StoredMeta): Promise<StoredMeta> 
  * Rolls back one version at a time. Each version's reverse transform builds the previous version's state, and each step is stored
  * separately (R13).
  */
-async function goBackByTransform(init: BringInit, stored: StoredMeta): Promise<StoredMeta> {
+async function goBackByTransform(init: ApplyPlanInit, stored: StoredMeta): Promise<StoredMeta> {
   let now = stored
   await dropLeftOvers(init, stored.meta)
-  for (const step of init.plan.reverse ?? []) if (step.from === now.meta.current) now = await takeBack(init, step, now)
+  for (const step of init.plan.reverse ?? [])
+    if (step.from === now.meta.current) now = await runReverseStep(init, step, now)
   if (now.meta.current === init.plan.object.version) return now
   throw missingUpgrade(now.meta.current, init.plan)
 }
@@ -134,15 +135,15 @@ async function goBackByTransform(init: BringInit, stored: StoredMeta): Promise<S
  * Upgrades the state version by version, with one batch per step. Only the last batch changes the running version, so the peer never runs
  * an intermediate version. An interrupted upgrade resumes at the step that it had reached (§14).
  */
-async function upgrade(init: BringInit, stored: StoredMeta): Promise<StoredMeta> {
+async function upgrade(init: ApplyPlanInit, stored: StoredMeta): Promise<StoredMeta> {
   const start = { ...stored, meta: withoutWalked(stored.meta) }
-  let now = walkedSoFar(init, stored) ?? start
+  let now = savedStepProgress(init, stored) ?? start
   const steps = stepsFrom(init.plan, now.meta.current)
   const builds = steps.some(step => step.transform !== 'none' || step.program !== undefined)
   for (const step of steps) {
     // Delete the states of earlier steps. Otherwise the disk could fill up with one state for each step.
     if (builds) await dropLeftOvers(init, now === start ? start.meta : underWay(start, now).meta)
-    now = await takeStep(init, step, now, taken =>
+    now = await runUpgradeStep(init, step, now, taken =>
       step === steps.at(-1) ? keepOldState(init, start, taken) : underWay(start, taken)
     )
   }
@@ -152,13 +153,13 @@ async function upgrade(init: BringInit, stored: StoredMeta): Promise<StoredMeta>
 /**
  * Retains the state from before the upgrade, so that the operator can restore it. Skipped if the peer already keeps a copy for rollback.
  */
-function keepOldState({ plan, rehearsal, nowMs }: BringInit, start: StoredMeta, taken: StoredMeta): StoredMeta {
+function keepOldState({ plan, rehearsal, nowMs }: ApplyPlanInit, start: StoredMeta, taken: StoredMeta): StoredMeta {
   if (rehearsal !== undefined || plan.wayBack?.by === 'copy') return taken
   return { ...taken, meta: keepObject(taken.meta, start.meta, nowMs) }
 }
 
 /** Deletes states left behind by interrupted attempts. Otherwise each new attempt would use more disk space. */
-async function dropLeftOvers({ db, directory, signal, rehearsal }: BringInit, meta: StateMeta): Promise<void> {
+async function dropLeftOvers({ db, directory, signal, rehearsal }: ApplyPlanInit, meta: StateMeta): Promise<void> {
   const named = spacesOf(meta)
   const stays = (space: string): boolean => named.has(space) || rehearsal?.keeps(space) === true
   await deleteOtherSpaces(db, stays, { signal, pause: () => Promise.resolve() })
@@ -194,7 +195,7 @@ function missingUpgrade(current: number, { object }: HostPlan): InstarError {
  *
  * A failed simulation object stays out of service for as long as the plan lists it (§7).
  */
-async function conformFacades(init: BringInit, stored: StoredMeta): Promise<StoredMeta> {
+async function conformFacades(init: ApplyPlanInit, stored: StoredMeta): Promise<StoredMeta> {
   const { code, plan } = init
   const { before, withdrawn, ...meta } = stored.meta
   const stillWithdrawn = {
@@ -231,7 +232,7 @@ async function conformFacades(init: BringInit, stored: StoredMeta): Promise<Stor
   const layer = new Layer()
   await initialize(init, newPast, spaces.past, layer)
   await initialize(init, newFuture, spaces.future, layer)
-  const left = keepOutgrown({ ...meta, generation }, spaces.past, init.nowMs)
+  const left = retainTwinStates({ ...meta, generation }, spaces.past, init.nowMs)
   const conformed: StateMeta = {
     ...(dropBefore ? keep(left, before, init.nowMs) : left),
     spaces,
@@ -254,7 +255,7 @@ function count(withdrawn: StateMeta['withdrawn']): number {
 }
 
 async function initialize(
-  init: BringInit,
+  init: ApplyPlanInit,
   codes: readonly FacadeCode[],
   spaces: Readonly<Record<string, string>>,
   layer: Layer
@@ -270,7 +271,7 @@ function spacesFor(
   return Object.fromEntries(codes.map(code => [code.revision, name(code.role, code.revision)]))
 }
 
-function assertAgrees({ plan, directory }: BringInit, { className, meta }: StoredMeta): void {
+function assertAgrees({ plan, directory }: ApplyPlanInit, { className, meta }: StoredMeta): void {
   if (className !== plan.className) {
     throw new InstarError(
       'StateDamaged',

@@ -1,6 +1,6 @@
 import { InstarError } from '@instar/core'
 import { expect, test, vi } from 'vitest'
-import { SpentHost } from './spent-host.js'
+import { FullDiskRecovery } from './full-disk-recovery.js'
 
 const full = new InstarError('DiskFull', 'The disk is full.')
 const damaged = new InstarError('StateDamaged', 'The state cannot be written.')
@@ -8,7 +8,7 @@ const damaged = new InstarError('StateDamaged', 'The state cannot be written.')
 function watched() {
   vi.useFakeTimers({ now: 0, toFake: ['setTimeout', 'clearTimeout', 'performance'] })
   const world = { error: full as InstarError | undefined, room: false, calls: [] as number[] }
-  const spent = new SpentHost({
+  const spent = new FullDiskRecovery({
     directory: '/nowhere',
     broken: () => world.error,
     onRoom: () => world.calls.push(performance.now()),

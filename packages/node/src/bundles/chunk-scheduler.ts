@@ -6,7 +6,7 @@ interface Entry {
 }
 
 /** Distributes chunk requests among the peers of one download round. A chunk that is slow to arrive is also requested from an idle peer. */
-export class ChunkBoard {
+export class ChunkScheduler {
   readonly #slowMs: number
   readonly #now: () => number
   readonly #open: Map<string, Entry>

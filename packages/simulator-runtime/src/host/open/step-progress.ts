@@ -1,6 +1,6 @@
 import type { StateMeta, UpgradeStep } from '@instar/core'
 import type { StoredMeta } from './meta.js'
-import type { BringInit } from './bring-init.js'
+import type { ApplyPlanInit } from './apply-plan-init.js'
 
 /**
  * Returns the record to store between the steps of a multi-version upgrade (§14). The record notes the last finished step but keeps the old
@@ -14,7 +14,10 @@ export function underWay(start: StoredMeta, taken: StoredMeta): StoredMeta {
  * Returns the progress that an earlier process made on a multi-version upgrade. Returns `undefined` if the plan now has different steps, or
  * keeps a different state for rollback.
  */
-export function walkedSoFar({ plan }: BringInit, { meta: { current, walked } }: StoredMeta): StoredMeta | undefined {
+export function savedStepProgress(
+  { plan }: ApplyPlanInit,
+  { meta: { current, walked } }: StoredMeta
+): StoredMeta | undefined {
   if (walked === undefined || !leadsThrough(plan.steps, current, walked.meta)) return undefined
   const kept = walked.meta.before?.current
   const isSameWayBack = plan.wayBack?.by === 'copy' ? kept === plan.wayBack.to : kept === undefined

@@ -9,7 +9,7 @@ interface Doubt {
  * Tracks peers that claimed to have new documents but sent none. Such a peer's claims are ignored for a backoff period that doubles each
  * time, so false claims cannot trigger constant syncs. Delivering a new document resets the backoff.
  */
-export class Doubts {
+export class FalseClaimBackoff {
   readonly #now: () => number
   readonly #doubts = new Map<string, Doubt>()
 

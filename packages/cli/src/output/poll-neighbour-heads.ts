@@ -13,7 +13,7 @@ export interface Heard {
 const lookEveryMs = 250
 
 /** Polls the connected peers for their newest trust documents, until all peers satisfy the condition or `waitMs` has passed. */
-export async function watchHeard(
+export async function pollNeighbourHeads(
   options: PeerOptions,
   io: Io,
   isThere: (peer: NeighbourHeads) => boolean,
@@ -37,7 +37,7 @@ export async function watchHeard(
 }
 
 /** Whether a neighbour has the newest `root`, `targets`, `halt` and `admission` documents. */
-export function isHeard({ heads }: NeighbourHeads, state: TrustState): boolean {
+export function isNeighbourUpToDate({ heads }: NeighbourHeads, state: TrustState): boolean {
   const newest = { root: state.roots.at(-1), targets: state.targets, halt: state.halt, admission: state.admission }
   return Object.entries(newest).every(
     ([role, document]) => document === undefined || (heads?.[role]?.version ?? 0) >= document.version

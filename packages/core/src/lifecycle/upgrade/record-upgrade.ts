@@ -1,8 +1,8 @@
 import { defined } from '../../defined.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
-import { beforeIn } from '../versions/history.js'
-import { updateRanVersions } from '../versions/own-way.js'
-import { releaseHost } from '../host/supervise.js'
+import { rollbackTargetOf } from '../versions/history.js'
+import { updateRanVersions } from '../versions/skipped-versions.js'
+import { resetCrashCounts } from '../host/supervise.js'
 import { beginTrial } from '../trial/trial-journal.js'
 import { progressOf, setPhase, type Turn } from '../turn.js'
 
@@ -10,7 +10,7 @@ import { progressOf, setPhase, type Turn } from '../turn.js'
 // finds a finished switch, or when a version needs no switch because the class is unchanged.
 
 /** Records that the object now runs this version, and begins its trial. */
-export function arriveAt(turn: Turn, version: number): void {
+export function recordUpgradeTo(turn: Turn, version: number): void {
   const { state } = turn
   // A fix can replace a version that is still on trial or cannot roll back (§4). Mark that version as committed, because a rollback from
   // the fix returns to it.
@@ -20,7 +20,7 @@ export function arriveAt(turn: Turn, version: number): void {
   updateRanVersions(state)
   turn.entries.push({ type: 'running', version, chainId: chainIdPrefix(state.log, version) ?? '' })
   // Crashes of the old code do not count against the new one.
-  if (state.lineage !== undefined && upgradeAt(state.log, state.lineage, version) !== undefined) releaseHost(turn)
+  if (state.lineage !== undefined && upgradeAt(state.log, state.lineage, version) !== undefined) resetCrashCounts(turn)
   setPhase(turn, version, 'trial')
   const progress = state.versions.get(version)
   if (progress !== undefined) {
@@ -39,7 +39,7 @@ export function leave(turn: Turn, version: number): void {
   const progress = progressOf(state, version)
   const { cause, isLocal } = progress
   progress.attempt = 0
-  state.running = beforeIn(state, version)
+  state.running = rollbackTargetOf(state, version)
   updateRanVersions(state)
   turn.entries.push({ type: 'running', version: state.running, chainId: chainIdPrefix(state.log, state.running) ?? '' })
   setPhase(turn, version, 'wentBack', defined({ cause, reason: cause, isLocal }))

@@ -17,7 +17,11 @@ interface SetApartInit {
  * Copies every state that the new version would otherwise modify in place, so that a rollback finds the data unchanged (§8). This includes
  * the states of simulation objects, and states that the upgrade does not convert.
  */
-export async function setApart(init: SetApartInit, meta: StateMeta, before: StateSpaces): Promise<StateMeta> {
+export async function copyStatesForRollback(
+  init: SetApartInit,
+  meta: StateMeta,
+  before: StateSpaces
+): Promise<StateMeta> {
   const kept = new Set([before.object, ...Object.values(before.past), ...Object.values(before.future)])
   const name = spaceNamer(meta.generation, init.random)
   const copied = async (space: string, role: 'object' | 'past' | 'future', revision: number): Promise<string> => {

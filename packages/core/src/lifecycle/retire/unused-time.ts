@@ -30,7 +30,7 @@ export function countDowntime({ state, now }: Turn): void {
 }
 
 /** Returns when a version was last called. If no call is known, the version counts as unused since the process started. */
-export function quietOf({ quiet, startedMonoMs }: Readonly<PeerState>, version: number): Readonly<Quiet> {
+export function lastUseOf({ quiet, startedMonoMs }: Readonly<PeerState>, version: number): Readonly<Quiet> {
   return (
     quiet.get(version) ?? {
       fromMs: startedMonoMs,
@@ -44,7 +44,7 @@ export function quietOf({ quiet, startedMonoMs }: Readonly<PeerState>, version: 
 /** Records a call at this version. */
 export function noteUse(turn: Turn, version: number): void {
   const { state, now } = turn
-  const quiet = { ...quietOf(state, version), fromMs: servingMs(state, now), usedAtMs: now.wallMs }
+  const quiet = { ...lastUseOf(state, version), fromMs: servingMs(state, now), usedAtMs: now.wallMs }
   state.quiet.set(version, quiet)
   // The running version cannot be retired, so the journal needs no record of its calls.
   if (version >= state.running) return
@@ -53,9 +53,9 @@ export function noteUse(turn: Turn, version: number): void {
 }
 
 /** Once an hour, records in the journal how long a version has been unused. */
-export function rememberQuiet(turn: Turn, version: number): void {
+export function recordUnusedTime(turn: Turn, version: number): void {
   const { state, now } = turn
-  const quiet = { ...quietOf(state, version) }
+  const quiet = { ...lastUseOf(state, version) }
   state.quiet.set(version, quiet)
   const dueInMs = Math.max(quiet.writtenMs, quiet.fromMs) + quietWriteEveryMs - servingMs(state, now)
   if (dueInMs <= 0) write(turn, version, quiet)
@@ -65,10 +65,10 @@ export function rememberQuiet(turn: Turn, version: number): void {
 function write({ state, now, entries }: Turn, version: number, quiet: Quiet): void {
   quiet.writtenMs = servingMs(state, now)
   quiet.writtenFromMs = quiet.fromMs
-  entries.push(quietEntry(state, version, quiet))
+  entries.push(unusedTimeEntry(state, version, quiet))
 }
 
-export function quietEntry(state: Readonly<PeerState>, version: number, quiet: Quiet): JournalEntry {
+export function unusedTimeEntry(state: Readonly<PeerState>, version: number, quiet: Quiet): JournalEntry {
   return {
     type: 'quiet',
     version,
@@ -79,7 +79,11 @@ export function quietEntry(state: Readonly<PeerState>, version: number, quiet: Q
 }
 
 /** Restores a version's quiet time (its time without calls) from the journal. The peer's downtime is not included. */
-export function foldQuiet(state: PeerState, entry: Extract<JournalEntry, { type: 'quiet' }>, monoMs: number): void {
+export function replayUnusedTime(
+  state: PeerState,
+  entry: Extract<JournalEntry, { type: 'quiet' }>,
+  monoMs: number
+): void {
   const fromMs = monoMs - entry.quietMs
   state.quiet.set(entry.version, { fromMs, usedAtMs: entry.usedAtMs, writtenMs: monoMs, writtenFromMs: fromMs })
 }

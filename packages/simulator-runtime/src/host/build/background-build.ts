@@ -12,7 +12,7 @@ import type { StateMapping } from './state-mapping.js'
 import { MappingConflict, MappingRun, shown } from './mapping-run.js'
 import { rest, restFactor } from './rest.js'
 
-export interface BuildBesideInit {
+export interface BackgroundBuildInit {
   readonly store: Store
   readonly lane: Lane
   readonly deadlines: Deadlines
@@ -45,8 +45,8 @@ const entriesAtOnce = 64
  *
  * The creator must call {@link end}.
  */
-export class BuildBeside {
-  readonly #init: BuildBesideInit
+export class BackgroundBuild {
+  readonly #init: BackgroundBuildInit
   readonly #run: MappingRun
   readonly #built: BuildAccess
   readonly #dirty = new Set<ByteKey>()
@@ -59,7 +59,7 @@ export class BuildBeside {
   #unread: { readonly error: unknown } | undefined
   readonly #unsubscribe: () => void
 
-  constructor(init: BuildBesideInit) {
+  constructor(init: BackgroundBuildInit) {
     const { store, stateMapping } = init
     this.#init = init
     this.#cursor = new Cursor(stateMapping.sources)

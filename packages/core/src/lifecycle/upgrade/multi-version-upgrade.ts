@@ -1,7 +1,7 @@
 import { backoffMs } from '../config.js'
 import type { LoadOutcome } from '../input.js'
 import type { PeerState, Walk } from '../state.js'
-import { blockOf } from '../versions/stop.js'
+import { haltOrForkOf } from '../versions/stop.js'
 import { setPhase, type Turn } from '../turn.js'
 
 /** Returns the upgrade through several versions that ends at this version, if its host switch or trial is in progress (§14). */
@@ -12,7 +12,7 @@ export function walkTo({ walk }: Readonly<PeerState>, version: number): Walk | u
 /** Whether a multi-version upgrade must stop because one of its versions is halted or forked (P1). */
 export function isWalkStopped(state: Readonly<PeerState>, { from, to }: Walk): boolean {
   const walked = [...state.versions.values()].filter(each => each.version > from && each.version <= to)
-  return walked.some(({ version, phase }) => phase !== 'superseded' && blockOf(state, version) !== undefined)
+  return walked.some(({ version, phase }) => phase !== 'superseded' && haltOrForkOf(state, version) !== undefined)
 }
 
 export function walkRehearsed(turn: Turn, walk: Walk, outcome: LoadOutcome): void {

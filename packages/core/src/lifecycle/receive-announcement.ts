@@ -4,7 +4,7 @@ import type { Fact } from './input.js'
 import { wakeAtWall, type Turn } from './turn.js'
 
 /** Stores the announcement of another peer, if it is newer than the known one. */
-export function hearAnnouncement({ state, now }: Turn, fact: Extract<Fact, { fact: 'announcement' }>): void {
+export function receiveAnnouncement({ state, now }: Turn, fact: Extract<Fact, { fact: 'announcement' }>): void {
   const { announcement, admission } = fact
   if (announcement.peer === state.config.peer) return
   const before = state.roster.get(announcement.peer)
@@ -23,7 +23,7 @@ function readBySchedules(entry: RosterEntry | undefined): readonly unknown[] {
 }
 
 /** Re-evaluates the schedules when a certificate becomes valid or expires, because no message signals those events. */
-export function noticeCertificates(turn: Turn): void {
+export function watchCertificateValidity(turn: Turn): void {
   const { state, now } = turn
   if (now.wallMs >= state.admissionChangesAtMs) state.rosterRevision++
   state.admissionChangesAtMs = state.roster.certificatesChangeAtMs

@@ -25,7 +25,7 @@ interface LookInit {
 }
 
 /** Checks the tables of databases, and remembers which of them are undamaged. */
-export class WholeTables {
+export class TableVerifier {
   /** Maps the path of each checked file to its inode, size and modification time, which reveal whether the file was replaced. */
   readonly #whole = new Map<string, string>()
 

@@ -4,16 +4,16 @@ import type { Level } from 'level'
 import type { Database } from '../state/merged-entries.js'
 import type { Damaged } from './level-log/current.js'
 import { assureWritten, readUnwritten } from './level-log/unwritten.js'
-import type { WholeTables } from './level-table/whole-tables.js'
+import type { TableVerifier } from './level-table/table-verifier.js'
 
-export interface OpenWholeInit<K, V> {
+export interface OpenVerifiedInit<K, V> {
   readonly directory: string
   /** Creates the database object. It does not have to be open yet. */
   readonly make: () => Level<K, V>
   /** Returns the error for a damaged file. */
   readonly damaged: Damaged
   /** Checks the database files for damage. Omit it if the caller has already checked them. */
-  readonly tables?: WholeTables | undefined
+  readonly tables?: TableVerifier | undefined
   /** How long to wait for a process that is about to close the database. Default: not at all. */
   readonly patience?: Patience | undefined
 }
@@ -31,7 +31,7 @@ const lockedMs = { first: 1, most: 20 }
  *
  * @throws the error that `damaged` creates, InstarError DataDirectoryInUse, and errors of `level`
  */
-export async function openWhole<K, V>(init: OpenWholeInit<K, V>): Promise<Level<K, V>> {
+export async function openVerified<K, V>(init: OpenVerifiedInit<K, V>): Promise<Level<K, V>> {
   const { directory, damaged, tables, patience } = init
   // Check the tables before LevelDB opens them. LevelDB can start to rewrite them immediately, and would then hide the damage.
   await tables?.look({ directory, damaged })
@@ -47,7 +47,7 @@ export async function openWhole<K, V>(init: OpenWholeInit<K, V>): Promise<Level<
 }
 
 /** Reads LevelDB's log and then opens the database. Each attempt reads the log again, because another process may have written to it. */
-async function openNow<K, V>({ directory, make, damaged }: OpenWholeInit<K, V>): Promise<Level<K, V>> {
+async function openNow<K, V>({ directory, make, damaged }: OpenVerifiedInit<K, V>): Promise<Level<K, V>> {
   const unwritten = await readUnwritten(directory, damaged)
   const db = make()
   try {

@@ -37,7 +37,7 @@ export async function answerOf(call: Promise<unknown>): Promise<Answer> {
  * Runs a class on its own, without any upgrade, to produce the expected answers. The checked object must give the same answers at this
  * class's version.
  */
-export class LoneObject {
+export class ReferenceObject {
   readonly #definition: ClassDefinition
   readonly #facade: FacadeCode
   #state: MemoryState
@@ -48,10 +48,10 @@ export class LoneObject {
     this.#state = state
   }
 
-  static async create(definition: ClassDefinition, version: number): Promise<LoneObject> {
+  static async create(definition: ClassDefinition, version: number): Promise<ReferenceObject> {
     const state = new MemoryState()
     if (definition.initialize !== undefined) await state.change(definition.initialize)
-    return new LoneObject(definition, version, state)
+    return new ReferenceObject(definition, version, state)
   }
 
   get contract(): Contract {
@@ -62,8 +62,8 @@ export class LoneObject {
     return this.#state
   }
 
-  copy(): LoneObject {
-    return new LoneObject(this.#definition, this.#facade.revision, this.#state.copy())
+  copy(): ReferenceObject {
+    return new ReferenceObject(this.#definition, this.#facade.revision, this.#state.copy())
   }
 
   become(state: MemoryState): void {

@@ -11,7 +11,7 @@ import type { SimulationModel } from './host-plan.js'
  * @param inner the models between the new simulation object and the object, nearest to the object first
  * @param across the models on the other side of the object, nearest first
  */
-export function canStand(
+export function canExtendChain(
   model: SimulationModel,
   inner: readonly SimulationModel[],
   across: readonly SimulationModel[]

@@ -1,5 +1,5 @@
 import { defined } from '../../defined.js'
-import { supersederOf, wayTo } from '../../version-log/version-log.js'
+import { supersederOf, upgradePathTo } from '../../version-log/version-log.js'
 import type { PeerState } from '../state.js'
 
 /**
@@ -21,5 +21,5 @@ export function updateRanVersions(state: PeerState): void {
 
 /** Whether this object skipped the version, and so never served it, because a later version superseded it (§4). */
 export function isSkipped({ log, lineage, running }: Readonly<PeerState>, version: number): boolean {
-  return lineage !== undefined && version < running && !wayTo(log, lineage, running).includes(version)
+  return lineage !== undefined && version < running && !upgradePathTo(log, lineage, running).includes(version)
 }

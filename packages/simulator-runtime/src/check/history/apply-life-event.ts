@@ -21,7 +21,7 @@ interface TakeEventInit {
 }
 
 /** Applies an event to the tested object, and to the predictions of its answers. @throws Flawed if the object fails */
-export async function takeEvent(step: LifeEvent, init: TakeEventInit): Promise<void> {
+export async function applyLifeEvent(step: LifeEvent, init: TakeEventInit): Promise<void> {
   const { lineage, life, object, references } = init
   const { high, low, current } = life
   if (step.event === 'upgrade') references.before = references.now?.copy()

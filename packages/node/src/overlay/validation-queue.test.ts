@@ -1,15 +1,15 @@
 import { expect, test } from 'vitest'
-import { Judging } from './judging.js'
+import { ValidationQueue } from './validation-queue.js'
 
 const limits = { judgingPerPeerMax: 2, judgingMax: 3, waitingPerPeerMax: 4, waitingBytesPerPeerMax: 100 }
 
 /** Starts checks of messages that end only when the test calls `endFirst`. */
 function controlled() {
-  const judging = new Judging(limits)
+  const queue = new ValidationQueue(limits)
   const begun: string[] = []
   const ends: (() => void)[] = []
   const submit = (peer: string, what: string, bytes = 1) =>
-    judging.judge(peer, bytes, () => {
+    queue.judge(peer, bytes, () => {
       begun.push(what)
       return new Promise<string>(resolve => ends.push(() => resolve(what)))
     })
@@ -43,7 +43,7 @@ test('limits the number and the bytes of waiting messages of one neighbour', () 
 })
 
 test('passes on results and errors, and continues after an error', async () => {
-  const judging = new Judging(limits)
-  await expect(judging.judge('a', 1, () => Promise.reject(new Error('disk full')))).rejects.toThrow('disk full')
-  for (let i = 0; i < 10; i++) expect(await judging.judge('a', 1, () => Promise.resolve(i))).toBe(i)
+  const queue = new ValidationQueue(limits)
+  await expect(queue.judge('a', 1, () => Promise.reject(new Error('disk full')))).rejects.toThrow('disk full')
+  for (let i = 0; i < 10; i++) expect(await queue.judge('a', 1, () => Promise.resolve(i))).toBe(i)
 })

@@ -1,4 +1,4 @@
-import { isError, LoneObject, type RequestMoment } from '../reference/lone-object.js'
+import { isError, ReferenceObject, type RequestMoment } from '../reference/reference-object.js'
 import { classOf, revisionOf, type Lineage } from '../versions.js'
 import type { Call } from './steps.js'
 
@@ -7,13 +7,13 @@ import type { Call } from './steps.js'
  * call must not fail the check, because the author cannot change a published class. To detect these calls, a separate instance of each
  * earlier class receives only the calls to its own version.
  */
-export class OwnFaults {
+export class PreexistingFaults {
   readonly #lineage: Lineage
   readonly #onFault: (call: Call, message: string) => void
-  readonly #objects = new Map<number, LoneObject>()
+  readonly #objects = new Map<number, ReferenceObject>()
 
   /** @param first an instance of the version 1 class, holding the test's initial state */
-  constructor(lineage: Lineage, first: LoneObject, onFault: (call: Call, message: string) => void) {
+  constructor(lineage: Lineage, first: ReferenceObject, onFault: (call: Call, message: string) => void) {
     this.#lineage = lineage
     this.#onFault = onFault
     this.#objects.set(1, first.copy())
@@ -23,7 +23,8 @@ export class OwnFaults {
   async isFaulty(call: Call, moment: RequestMoment): Promise<boolean> {
     const revision = revisionOf(this.#lineage, call.version)
     if (revision === this.#lineage.versions.length) return false
-    const object = this.#objects.get(revision) ?? (await LoneObject.create(classOf(this.#lineage, revision), revision))
+    const object =
+      this.#objects.get(revision) ?? (await ReferenceObject.create(classOf(this.#lineage, revision), revision))
     this.#objects.set(revision, object)
     const answer = await object.call(call.method, call.args, moment)
     if (!isError(answer) || answer.code !== 'OutOfContract') return false

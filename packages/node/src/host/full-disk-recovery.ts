@@ -1,7 +1,7 @@
 import type { ErrorCode, InstarError } from '@instar/core'
 import { freeBytes, spareBytes } from '../store/free-space.js'
 
-export interface SpentHostInit {
+export interface FullDiskRecoveryInit {
   /** A directory on the same disk as the state. */
   readonly directory: string
   /** Returns an error if the running host can no longer write its state. */
@@ -23,15 +23,15 @@ const pauseMsMax = 60_000
  * Waits for free disk space and then calls `onRoom` to start a new host, so the operator need not restart the peer. If writes still fail,
  * for example because of a quota, retries with backoff.
  */
-export class SpentHost {
-  readonly #init: SpentHostInit
+export class FullDiskRecovery {
+  readonly #init: FullDiskRecoveryInit
   readonly #hasRoom: (directory: string) => Promise<boolean>
   readonly #firstPauseMs: number
   #pauseMs: number
   #triedAt = -Infinity
   #looking: NodeJS.Timeout | undefined
 
-  constructor(init: SpentHostInit) {
+  constructor(init: FullDiskRecoveryInit) {
     this.#init = init
     this.#hasRoom = init.hasRoom ?? hasRoomDefault
     this.#firstPauseMs = init.firstPauseMs ?? 2000

@@ -7,12 +7,12 @@ import { Layer } from '../state/layer.js'
 import type { Database } from '../state/merged-entries.js'
 import { toOperations } from '../state/store.js'
 import { upgraded } from '../twin/relabel.js'
-import type { BringInit } from './bring-init.js'
+import type { ApplyPlanInit } from './apply-plan-init.js'
 import { initialState } from './initial-state.js'
 import type { StepCode } from './load-code.js'
 import { putMeta, type StoredMeta } from './meta.js'
 import { withFailedStep } from './failed-step.js'
-import { setApart } from './set-apart.js'
+import { copyStatesForRollback } from './copy-for-rollback.js'
 import { notesPrefixOf, prefixOf, spaceNamer } from './spaces.js'
 import { entryByEntry, runTransform, whole, type TransformWork } from './transform.js'
 
@@ -21,8 +21,8 @@ import { entryByEntry, runTransform, whole, type TransformWork } from './transfo
  *
  * @param record returns the record to store, which makes the new state current only after the last step
  */
-export async function takeStep(
-  init: BringInit,
+export async function runUpgradeStep(
+  init: ApplyPlanInit,
   step: UpgradeStep,
   stored: StoredMeta,
   record: (taken: StoredMeta) => StoredMeta
@@ -35,7 +35,7 @@ export async function takeStep(
 }
 
 async function runStep(
-  init: BringInit,
+  init: ApplyPlanInit,
   step: UpgradeStep,
   stored: StoredMeta,
   record: (taken: StoredMeta) => StoredMeta
@@ -53,7 +53,10 @@ async function runStep(
   const before = plan.wayBack?.by === 'copy' && found.before?.current === plan.wayBack.to ? found.before : here
   const taken: StoredMeta = {
     className: code?.className ?? stored.className,
-    meta: plan.wayBack?.by === 'copy' ? { ...(await setApart(init, meta, before.spaces)), before } : withoutBefore(meta)
+    meta:
+      plan.wayBack?.by === 'copy'
+        ? { ...(await copyStatesForRollback(init, meta, before.spaces)), before }
+        : withoutBefore(meta)
   }
   await startProgram(init, taken.meta, found)
   await write(init, record(taken))
@@ -67,7 +70,7 @@ async function runStep(
  * record that describes the result.
  */
 async function built(
-  init: BringInit,
+  init: ApplyPlanInit,
   step: UpgradeStep,
   code: StepCode | undefined,
   meta: StateMeta,
@@ -105,7 +108,7 @@ async function built(
 }
 
 async function workOf(
-  init: BringInit,
+  init: ApplyPlanInit,
   step: UpgradeStep,
   code: StepCode | undefined,
   { spaces }: StateMeta,
@@ -140,7 +143,7 @@ async function workOf(
  * old directory.
  */
 function isMigration(
-  { plan, programs }: BringInit,
+  { plan, programs }: ApplyPlanInit,
   { program, transform }: UpgradeStep,
   old: string | undefined
 ): boolean {
@@ -169,7 +172,7 @@ export async function stepMapping(
 }
 
 export async function transform(
-  init: BringInit,
+  init: ApplyPlanInit,
   { to, name }: { readonly to: number; readonly name: string },
   work: TransformWork
 ): Promise<void> {
@@ -195,7 +198,7 @@ function withoutBefore({ before: _dropped, ...meta }: StateMeta): StateMeta {
 }
 
 /** Stores changes and the record that describes them in one synced batch. */
-export async function write(init: BringInit, stored: StoredMeta, layer = new Layer()): Promise<StoredMeta> {
+export async function write(init: ApplyPlanInit, stored: StoredMeta, layer = new Layer()): Promise<StoredMeta> {
   init.signal.throwIfAborted()
   putMeta(layer, stored)
   await init.db.batch(toOperations(layer), { sync: true })

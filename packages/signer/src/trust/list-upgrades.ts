@@ -14,7 +14,7 @@ type Revision = Held<TargetsMetadata>
  * If a version has two conflicting descriptors, the list keeps the one that this peer saw first, because the peer may already run it. Once
  * the root key holders choose a descriptor, the list contains their choice. If they reject both, the list ends before that version.
  */
-export function nameUpgrades(
+export function listUpgrades(
   network: string,
   revisions: readonly Revision[],
   before: NamedUpgrades,
@@ -44,7 +44,7 @@ export function nameUpgrades(
  */
 export function lapsedUpgrades({ network, lapsed, roots }: TrustState): NamedUpgrades {
   const decisions = roots.at(-1)?.model.decisions ?? new Map<number, Decision>()
-  return nameUpgrades(network, lapsed.targets, { run: [], forks: [], decisions }, decisions)
+  return listUpgrades(network, lapsed.targets, { run: [], forks: [], decisions }, decisions)
 }
 
 function choose(revisions: readonly Revision[], version: number, hash: string | undefined): TargetEntry | undefined {

@@ -9,7 +9,7 @@ const ownHost = /^(?:localhost|[\d.]+|\[[\da-f:.]+\])(?::\d+)?$/i
  * Checking `Origin` is not enough. In a DNS rebinding attack, the attacker's host name resolves to this machine, so the request looks
  * same-origin. The `Host` header is checked too, because it still contains the attacker's host name.
  */
-export function whyForeign({ host = '', origin }: IncomingHttpHeaders): string | undefined {
+export function crossSiteReason({ host = '', origin }: IncomingHttpHeaders): string | undefined {
   if (!ownHost.test(host)) return `the Host "${host.slice(0, 100)}" is neither localhost nor an IP address`
   if (origin !== undefined && origin.toLowerCase() !== `http://${host.toLowerCase()}`)
     return `the web page ${origin.slice(0, 100)} is not allowed to use it`

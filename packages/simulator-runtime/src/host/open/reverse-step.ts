@@ -8,15 +8,15 @@ import { initialState } from './initial-state.js'
 import type { ReverseCode } from './load-code.js'
 import type { StoredMeta } from './meta.js'
 import { notesPrefixOf, prefixOf, spaceNamer } from './spaces.js'
-import { transform, write } from './take-step.js'
-import type { BringInit } from './bring-init.js'
+import { transform, write } from './upgrade-step.js'
+import type { ApplyPlanInit } from './apply-plan-init.js'
 import { assertKind, entryByEntry, type TransformWork } from './transform.js'
 
 /**
  * Rolls back one version (§8). The upgrade's reverse transform reads the new state and builds the old state separately. One synced batch
  * then makes the old state current. If the process is killed before this batch, the next start runs the transform again (R13).
  */
-export async function takeBack(init: BringInit, step: ReverseStep, stored: StoredMeta): Promise<StoredMeta> {
+export async function runReverseStep(init: ApplyPlanInit, step: ReverseStep, stored: StoredMeta): Promise<StoredMeta> {
   const code = init.code.reverse.get(step.from)
   if (code === undefined)
     throw new InstarError(
@@ -45,7 +45,7 @@ export async function takeBack(init: BringInit, step: ReverseStep, stored: Store
 }
 
 async function workOf(
-  { db, directory, code: { object } }: BringInit,
+  { db, directory, code: { object } }: ApplyPlanInit,
   step: ReverseStep,
   code: ReverseCode,
   { spaces }: StateMeta,
