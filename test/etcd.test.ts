@@ -45,7 +45,7 @@ describe.runIf(runsEverything)(
       expect(await Promise.all(peers.map(directoriesOf))).toEqual(directories)
     })
 
-    it('can go back while one member is old, and afterwards only by a snapshot', async () => {
+    it('can roll back while one member is old, and afterwards only by a snapshot', async () => {
       const { network, peers, raftPorts } = await startCluster()
       const [first, , last] = peers
       const directories = await directoriesOf(first)

@@ -90,7 +90,7 @@ describe.runIf(runsEverything)('two conflicting descriptors for version 2', () =
     expect(await anew.object(colorSet, first.id, { version: 2, deadlineMs: 30_000 }).contains(1)).toBe(false)
   }, 240_000)
 
-  test('make a peer go back if it has the rejected one on trial, and then upgrade to the chosen one', async () => {
+  test('make a peer roll back if it has the rejected one on trial, and then upgrade to the chosen one', async () => {
     futures = await makeTwoFutures({ first: '0s', second: '1h' })
     const { network, first, second, third, descriptors } = futures
     await startTogether([second, third, first])

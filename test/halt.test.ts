@@ -48,7 +48,7 @@ async function keepCalling(peer: LocalPeer, signal: AbortSignal): Promise<number
 }
 
 describe('a halt', () => {
-  test('makes trials go back without an error for any caller, and a resume starts them again', async () => {
+  test('makes trials roll back without an error for any caller, and a resume starts them again', async () => {
     network = await createLocalNetwork({ classes: [intSetModule(1)] })
     const [one, two] = (await network.startPeers(['one', 'two'])) as [LocalPeer, LocalPeer]
     await network.upgrade(one, { modules: [twinModule], stable: '1h' })
@@ -58,7 +58,7 @@ describe('a halt', () => {
 
     await order('halt', one)
     for (const peer of [one, two]) {
-      const { problems, trust } = await peer.until('has gone back', phaseAt(2, 'wentBack'))
+      const { problems, trust } = await peer.until('has rolled back', phaseAt(2, 'rolledBack'))
       expect(trust.halts).toMatchObject([{ version: 2, reason: 'it loses colours' }])
       expect(problems.join()).toContain('Version 2 is halted')
       expect((await peer.control.why()).versions.find(each => each.version === 2)?.summary).toContain(

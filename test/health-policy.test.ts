@@ -49,7 +49,7 @@ const askAll = (caller: Awaited<ReturnType<typeof callerOf>>) =>
   Promise.allSettled(elements.map(element => caller.so.getColor(element)))
 
 describe('a version that fails three of ten calls', () => {
-  it('goes back by itself, reports why, and no acknowledged call of either version is lost', async () => {
+  it('rolls back by itself, reports why, and no acknowledged call of either version is lost', async () => {
     const [peer] = await start('peer')
     const callers = await Promise.all([1, 2, 3].map(() => callerOf(peer!)))
     const [{ o, so }] = callers as [Awaited<ReturnType<typeof callerOf>>]
@@ -57,7 +57,7 @@ describe('a version that fails three of ten calls', () => {
     await publish(peer!, 'min-calls:20')
     await takeUp(peer!)
     await Promise.all([o.insert(101), so.insertColor(102, 'red'), o.delete(19), so.delete(18)])
-    const went = untilPhase(peer!, 'wentBack')
+    const went = untilPhase(peer!, 'rolledBack')
     await Promise.all(callers.map(askAll))
     const { running, versions, problems } = await went
     expect(running.version).toBe(1)
@@ -76,10 +76,10 @@ describe('a version that fails three of ten calls', () => {
     for (const peer of [first, second]) {
       await takeUp(peer)
       await Promise.all((await Promise.all([1, 2, 3].map(() => callerOf(peer)))).map(askAll))
-      await untilPhase(peer, 'wentBack')
+      await untilPhase(peer, 'rolledBack')
     }
     await third.until('has heard of both', ({ peers: others }) =>
-      others.every(each => each.versions.some(({ version, phase }) => version === 2 && phase === 'wentBack'))
+      others.every(each => each.versions.some(({ version, phase }) => version === 2 && phase === 'rolledBack'))
     )
     // Approve with `now` to bypass the schedule, which would wait for the two peers that rolled back.
     await third.control.approve(2, { now: true })
@@ -89,14 +89,14 @@ describe('a version that fails three of ten calls', () => {
     expect(isPhase('waiting')(await third.status())).toBe(true)
     await first.kill()
     await first.start()
-    expect(isPhase('wentBack')(await first.status())).toBe(true)
+    expect(isPhase('rolledBack')(await first.status())).toBe(true)
     expect(await health(first)).toMatchObject({ open: false, reason: expect.stringMatching(/failed here/) as string })
     // `resume` lets this peer upgrade even though the version has failed at other peers (§1).
     await third.control.resume(2)
     await untilPhase(third, 'trial')
     expect((await third.status()).running.version).toBe(2)
-    await third.control.goBack(2)
-    await untilPhase(third, 'wentBack')
+    await third.control.rollBack(2)
+    await untilPhase(third, 'rolledBack')
   })
 
   it.runIf(runsEverything)(
@@ -123,7 +123,7 @@ describe('a version that fails three of ten calls', () => {
 })
 
 describe('a single caller', () => {
-  it.runIf(runsEverything)('makes no peer go back, by invalid calls, by errors, or by both', async () => {
+  it.runIf(runsEverything)('makes no peer roll back, by invalid calls, by errors, or by both', async () => {
     const [peer] = await start('peer')
     await publish(peer!, 'min-calls:20', '3s')
     const hostile = await callerOf(peer!)

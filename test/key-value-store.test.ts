@@ -110,7 +110,7 @@ describe('the key-value store', { timeout: 300_000 }, () => {
   )
 
   test.runIf(runsEverything)(
-    'goes back from version 3 with every acknowledged call of all versions, and with the expiry times of values (R22)',
+    'rolls back from version 3 with every acknowledged call of all versions, and with the expiry times of values (R22)',
     async () => {
       const [peer] = (await start(['alone'])) as [LocalPeer]
       await publish(peer, 2)
@@ -134,7 +134,7 @@ describe('the key-value store', { timeout: 300_000 }, () => {
       const refused = Promise.all(
         others.map(each => each.put('poison', 'x', { context: [] }).catch((error: unknown) => error))
       )
-      const status = await until(peer, 3, 'wentBack')
+      const status = await until(peer, 3, 'rolledBack')
       expect(status.running.version).toBe(2)
       expect(status.versions.find(each => each.version === 3)?.reason).toMatch(/not this key/)
       for (const each of await refused) expect(each).toMatchObject({ code: expect.any(String) as string })

@@ -86,7 +86,7 @@ test('the status names peers whose failures stop a version, and the command that
     await peer.until('may go', ({ versions }) => versions.some(({ phase }) => phase === 'waiting'))
     await peer.control.approve(2, { now: true })
     await peer.until('is on trial', ({ versions }) => versions.some(({ phase }) => phase === 'trial'))
-    await peer.control.goBack(2)
+    await peer.control.rollBack(2)
   }
   const stopped = await untilProblem(third, /^Version 2 is blocked at this peer: version 2 failed at 2 of 2 peers/)
   const { out } = await runInstar(['why', '--data', third.dataDirectory])

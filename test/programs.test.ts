@@ -74,7 +74,7 @@ test('a program is adopted, upgraded and rolled back while both versions are cal
 })
 
 test.runIf(runsEverything)(
-  'a joining peer with confined hosts adopts data, restarts its program, and goes back to a copy if the new one keeps dying',
+  'a joining peer with confined hosts adopts data, restarts its program, and rolls back to a copy if the new one keeps dying',
   async () => {
     const original = await adoptNotes()
     const [first] = await network.startPeers(['one'], { words: ['--allow-programs'] })
@@ -104,7 +104,7 @@ test.runIf(runsEverything)(
       killNow(await processesOf(peer, '.object.2/'))
       return (await peer.status()).problems.join()
     }
-    await expect.poll(afterKill, { timeout: 60_000 }).toMatch(/wentBack.*program of version 2 ended/)
+    await expect.poll(afterKill, { timeout: 60_000 }).toMatch(/rolledBack.*program of version 2 ended/)
     await isServing()
   }
 )

@@ -28,11 +28,11 @@ async function publish(module: string) {
   return versions.at(-1)?.rehearsed?.roundTrip
 }
 
-async function upgradeAndGoBack(duringTrial: () => Promise<unknown>): Promise<void> {
+async function upgradeAndRollBack(duringTrial: () => Promise<unknown>): Promise<void> {
   await peer.control.approve(2)
   await peer.until('runs version 2', status => status.running.version === 2)
   await duringTrial()
-  await peer.control.goBack(2)
+  await peer.control.rollBack(2)
   await peer.until('runs version 1', status => status.running.version === 1)
 }
 
@@ -46,13 +46,13 @@ describe('a directory class', () => {
     return object
   }
 
-  test('goes back to a copy if the old version would misread the files of the new one', async () => {
+  test('rolls back to a copy if the old version would misread the files of the new one', async () => {
     const object = await startShelf()
     const difference = 'read("a") was "first", and is "#2 first" after the rollback'
     expect(await publish('v2-converting')).toEqual({ calls: 2, unchecked: ['has'], failures: [difference] })
     expect((await peer.control.status()).problems.join()).toContain(difference)
     expect((await peer.control.why()).versions.at(-1)?.back).toContain('LOST')
-    await upgradeAndGoBack(async () => object.put('b', await object.read('a')))
+    await upgradeAndRollBack(async () => object.put('b', await object.read('a')))
     expect((await object.list()).names).toEqual(['a'])
     expect(await object.read('a')).toBe('first')
   })
@@ -60,8 +60,8 @@ describe('a directory class', () => {
   test.runIf(runsEverything)('keeps the calls of the trial if the round trip has passed', async () => {
     const object = await startShelf()
     expect(await publish('v2-harmless')).toMatchObject({ failures: [] })
-    expect(await instar('upgrade', 'rehearse')).toMatch(/going back +exact.*\n +not compared +has/)
-    await upgradeAndGoBack(() => object.put('b', 'second'))
+    expect(await instar('upgrade', 'rehearse')).toMatch(/rolling back +exact.*\n +not compared +has/)
+    await upgradeAndRollBack(() => object.put('b', 'second'))
     expect(await object.read('b')).toBe('second')
   })
 
@@ -81,20 +81,23 @@ describe.runIf(runsEverything)('a program', () => {
     ['converting', /^read\({"name":"a"}\) was "first", and is "#2 first"/, ['a']],
     ['marking', /^version 1 does not start again after version 2: .*newer format/, ['a']],
     ['unrehearsed', /^a rehearsal may not start the program of version 2/, ['a']]
-  ])('goes back from the %s release to files that it can read, also after kill -9', async (release, failure, names) => {
-    await start('program', ['--allow-programs'])
-    const before = await connect()
-    await before.put({ name: 'a', body: 'first' })
-    expect((await publish(`program-${release}`))?.failures.join()).toMatch(failure)
-    await upgradeAndGoBack(async () => {
-      await before.put({ name: 'b', body: 'second' })
-      await peer.kill()
-      await peer.start()
-    })
-    const after = await connect()
-    expect((await after.list({})).texts.map(each => each.name)).toEqual(names)
-    expect(await after.read({ name: 'a' })).toBe('first')
-  })
+  ])(
+    'rolls back from the %s release to files that it can read, also after kill -9',
+    async (release, failure, names) => {
+      await start('program', ['--allow-programs'])
+      const before = await connect()
+      await before.put({ name: 'a', body: 'first' })
+      expect((await publish(`program-${release}`))?.failures.join()).toMatch(failure)
+      await upgradeAndRollBack(async () => {
+        await before.put({ name: 'b', body: 'second' })
+        await peer.kill()
+        await peer.start()
+      })
+      const after = await connect()
+      expect((await after.list({})).texts.map(each => each.name)).toEqual(names)
+      expect(await after.read({ name: 'a' })).toBe('first')
+    }
+  )
 
   test('shows its output in the log and its stored limits in the status', async () => {
     await start('program', ['--allow-programs', '--program-memory', '1.5G', '--program-cpus', '2'])

@@ -31,7 +31,7 @@ test('a canary follows the labels of the peers, and pauses when its second stage
 
   await phaseOf(second!, 'trial')
   expect((await early!.status()).floor).toBe(2)
-  await second!.control.goBack(2)
+  await second!.control.rollBack(2)
   await last!.until('is paused', ({ versions }) => versions.some(({ reason }) => reason?.includes('paused') === true))
   const [paused] = (await last!.control.why()).versions
   expect(paused?.gates.find(({ gate }) => gate === 'schedule')).toMatchObject({

@@ -72,8 +72,10 @@ describe('a twin', () => {
     expect((await peer.until('has a host', ({ host }) => host.pid !== undefined)).host.pid).toBe(pid)
   })
 
-  test.each(runsEverything ? [undefined, 'kill-all:before:goingBack@2', 'kill-all:after:goingBack@2'] : [undefined])(
-    'goes back by itself if its old class fails for three callers on trial, and keeps every acknowledged call (P2, R22): %s',
+  test.each(
+    runsEverything ? [undefined, 'kill-all:before:rollingBack@2', 'kill-all:after:rollingBack@2'] : [undefined]
+  )(
+    'rolls back by itself if its old class fails for three callers on trial, and keeps every acknowledged call (P2, R22): %s',
     async faults => {
       const peer = await start(faults)
       await publish(peer, fixtureModule('faulty/twin-throws-on-trial'), '10m')
@@ -95,7 +97,7 @@ describe('a twin', () => {
         // Repeat the calls, because the peer may have been killed before it recorded the failures.
         await Promise.all([insertThirteen(), insertThirteen(), insertThirteen()])
       }
-      const status = await peer.until('went back', phaseOf(2, 'wentBack'))
+      const status = await peer.until('rolled back', phaseOf(2, 'rolledBack'))
       expect(status.running.version).toBe(1)
       expect(status.versions.find(each => each.version === 2)?.reason).toMatch(/no thirteen today/)
       // The peer no longer serves version 2, so these calls get an error. They have left no data.

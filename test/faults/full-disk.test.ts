@@ -11,21 +11,21 @@ import { canMount, mountSmallDisk } from '../fixtures/small-disk.js'
 import { recover, hasUpgraded, isServing, phaseOf, type Goal } from './recover.js'
 import { inPhases, reaches } from './moments.js'
 import { propose } from './proposed.js'
-import { goBackFrom } from './windows.js'
+import { rollBackFrom } from './windows.js'
 
 const diskMebibytes = 64
 
 const ways = [
   ...['ledger/v2', 'ledger/v2-entries', 'ledger/v2-twin'].map(module => ({ module, moments: inPhases, back: false })),
-  { module: 'ledger/v2-twin', moments: ['trial', 'goingBack', 'wentBack'], back: true }
+  { module: 'ledger/v2-twin', moments: ['trial', 'rollingBack', 'rolledBack'], back: true }
 ]
 
 const saysSo: Goal = ({ problems, versions }) =>
   [...problems, ...versions.map(each => each.reason ?? '')].some(each =>
     /is full|nearly full|ENOSPC|No space/i.test(each)
   )
-const hasWentBack: Goal = status => phaseOf(status) === 'wentBack' && isServing(status)
-const afterSwitch = new Set(['trial', 'goingBack', 'wentBack'])
+const hasRolledBack: Goal = status => phaseOf(status) === 'rolledBack' && isServing(status)
+const afterSwitch = new Set(['trial', 'rollingBack', 'rolledBack'])
 
 describe.runIf(runsEverything && canMount).each(ways)(
   'the disk is full on the way to $module, and back: $back',
@@ -66,7 +66,7 @@ describe.runIf(runsEverything && canMount).each(ways)(
         // Repeat the operator's commands, because they may have failed while the disk was full.
         if (back) {
           await publishAndApprove()
-          await recover(peer, hasWentBack, where)
+          await recover(peer, hasRolledBack, where)
           await peer.control.resume(2)
         } else if ((await peer.status()).running.version < 2) await publishAndApprove()
         const took = await recover(peer, hasUpgraded, where)
@@ -89,7 +89,7 @@ describe.runIf(runsEverything && canMount).each(ways)(
       if (!afterSwitch.has(phaseOf(known) ?? '')) await peer.control.approve(2)
       if (!back) return
       const status = await peer.until('is on trial', each => afterSwitch.has(phaseOf(each) ?? '') && isServing(each))
-      if (phaseOf(status) === 'trial') await goBackFrom(peer).catch(() => undefined)
+      if (phaseOf(status) === 'trial') await rollBackFrom(peer).catch(() => undefined)
     }
   }
 )

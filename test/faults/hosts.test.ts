@@ -92,10 +92,10 @@ function useStage(from: Setting['from'], name: string, over: Partial<Setting> = 
       await peer.start()
       startCalling(peer, callers)
       if (from === 'trial') {
-        await peer.until('went back', each => phaseOf(each) === 'wentBack' && isServing(each), patienceMs)
+        await peer.until('rolled back', each => phaseOf(each) === 'rolledBack' && isServing(each), patienceMs)
         expect((await peer.status()).running.version).toBe(1)
       }
-      if (phaseOf(await peer.status()) === 'wentBack') await peer.control.resume(2)
+      if (phaseOf(await peer.status()) === 'rolledBack') await peer.control.resume(2)
       await peer.control.approve(2)
       await recover(peer, hasUpgraded, planted)
       await load?.check(`${planted}, gone`)
@@ -195,12 +195,12 @@ describe.runIf(runsEverything)('version 2, while it waits,', () => {
 })
 
 describe.runIf(runsEverything)('version 2, on trial,', () => {
-  const suite = useStage('trial', 'trial and way back')
+  const suite = useStage('trial', 'trial and rollback')
 
   it.each([
-    cell('exits later in object', /^wentBack$/, /code 9/),
-    cell('throws later in object', /^wentBack$/, /out of the event loop/)
-  ])('goes back by itself if it $planted for three callers', async each => {
+    cell('exits later in object', /^rolledBack$/, /code 9/),
+    cell('throws later in object', /^rolledBack$/, /out of the event loop/)
+  ])('rolls back by itself if it $planted for three callers', async each => {
     const callers = await suite.begin(each)
     const { peer, stage } = suite
     for (let times = 1; times <= 3; times++) {
@@ -221,24 +221,24 @@ describe.runIf(runsEverything)('version 2, on trial,', () => {
     cell('fills the heap in object', /^trial$/),
     cell('hangs in object', /^trial$/),
     cell('computes in object', /^trial$/)
-  ])('stays if it $planted for one caller, and goes back when the operator orders it', async each => {
+  ])('stays if it $planted for one caller, and rolls back when the operator orders it', async each => {
     const callers = await suite.begin(each)
     for (let times = 0; times < 2; times++) await poison(suite.peer, callers, 6000)
     await suite.expectEnd(each)
     startCalling(suite.peer, callers)
-    await suite.peer.control.goBack(2)
-    await suite.expectEnd({ ...each, ends: /^wentBack$/, reason: /an operator/ })
+    await suite.peer.control.rollBack(2)
+    await suite.expectEnd({ ...each, ends: /^rolledBack$/, reason: /an operator/ })
     await suite.expectRecovery(callers, each)
   })
 
-  it.each([cell('hangs in object', /^wentBack$/), cell('loops in object', /^wentBack$/)])(
-    'goes back while it $planted',
+  it.each([cell('hangs in object', /^rolledBack$/), cell('loops in object', /^rolledBack$/)])(
+    'rolls back while it $planted',
     async each => {
       const callers = await suite.begin(each)
       const call = poison(suite.peer, callers, 20_000)
       // Sleep to let the call begin, because there is no event to wait for.
       await new Promise(resolve => setTimeout(resolve, 500))
-      await suite.peer.control.goBack(2)
+      await suite.peer.control.rollBack(2)
       await suite.expectEnd(each)
       await call
       await suite.expectRecovery(callers, each)
@@ -246,13 +246,13 @@ describe.runIf(runsEverything)('version 2, on trial,', () => {
   )
 
   it.each([
-    cell('throws in reverse for real', /^goingBack$/, /rollback failed: .*it stumbles/),
-    cell('hangs in reverse for real', /^goingBack$/, /rollback failed: .*3000 ms/),
-    cell('exits in reverse for real', /^goingBack$/, /rollback failed: .*code 9/),
-    cell('loops in reverse for real', /^goingBack$/, /rollback failed: .*3000 ms/)
-  ])('keeps serving if the way back $planted, reports it, and goes back when it can', async each => {
+    cell('throws in reverse for real', /^rollingBack$/, /rollback failed: .*it stumbles/),
+    cell('hangs in reverse for real', /^rollingBack$/, /rollback failed: .*3000 ms/),
+    cell('exits in reverse for real', /^rollingBack$/, /rollback failed: .*code 9/),
+    cell('loops in reverse for real', /^rollingBack$/, /rollback failed: .*3000 ms/)
+  ])('keeps serving if the rollback $planted, reports it, and rolls back when it can', async each => {
     const callers = await suite.begin(each)
-    await suite.peer.control.goBack(2)
+    await suite.peer.control.rollBack(2)
     const { running, problems } = await suite.expectEnd(each)
     expect(running.version).toBe(2)
     expect(problems.join('\n')).toMatch(each.reason!)
@@ -263,8 +263,8 @@ describe.runIf(runsEverything)('version 2, on trial,', () => {
 describe.runIf(runsEverything)('version 2 with a probe, on trial,', () => {
   const suite = useStage('waiting', 'probes', { health: 'probe:entries/500ms/1500ms/2' })
 
-  it('goes back by itself if it answers its probes too slowly', async () => {
-    const each = cell('takes its time in query for real', /^wentBack$/, /missed 2 probes/)
+  it('rolls back by itself if it answers its probes too slowly', async () => {
+    const each = cell('takes its time in query for real', /^rolledBack$/, /missed 2 probes/)
     const callers = await suite.begin(each)
     await suite.peer.control.approve(2)
     await suite.expectEnd(each)
@@ -272,7 +272,7 @@ describe.runIf(runsEverything)('version 2 with a probe, on trial,', () => {
   })
 })
 
-describe.runIf(runsEverything)('a way back that always fails', () => {
+describe.runIf(runsEverything)('a rollback that always fails', () => {
   let stage: Stage
   afterEach(() => stage.stop())
 
@@ -281,8 +281,8 @@ describe.runIf(runsEverything)('a way back that always fails', () => {
     const { peer, network } = stage
     const callers = await stage.reset({ env: { NODE_ENV: 'planted: throws in reverse for real' } })
     load = keepAdding(peer, callers)
-    await peer.control.goBack(2)
-    await peer.until('fails to go back', status => reasonOf(status).includes('rollback failed'), patienceMs)
+    await peer.control.rollBack(2)
+    await peer.until('fails to roll back', status => reasonOf(status).includes('rollback failed'), patienceMs)
     const repair = await network.buildUpgrade(peer, {
       modules: [fixtureModule('ledger/v3')],
       supersedes: 2,

@@ -10,7 +10,7 @@ import { recover, hasUpgraded } from './recover.js'
 import { randomOf, seed } from './seed.js'
 import { createStage, linesBefore, type Stage } from './stage.js'
 import { planFault } from './planned-fault.js'
-import { openAndRecover, waysBack, windows } from './windows.js'
+import { openAndRecover, rollbackModes, windows } from './windows.js'
 
 const victims = { kill: 'the peer', 'kill-hosts': 'its hosts', 'kill-all': 'both' } as const
 type Victim = keyof typeof victims
@@ -22,7 +22,7 @@ const strikeMs = 60_000
 /** If this value is n, only every n-th test case runs. The subset still covers every kill point and every kind of kill. */
 const every = Number(process.env['INSTAR_KILLS_EVERY'] ?? '1')
 
-const everyWindow = { ...windows, ...waysBack }
+const everyWindow = { ...windows, ...rollbackModes }
 
 describe.runIf(runsEverything).each(Object.entries(everyWindow))('%s:', (name, window) => {
   let stage: Stage
@@ -51,7 +51,7 @@ describe.runIf(runsEverything).each(Object.entries(everyWindow))('%s:', (name, w
     }
     if (window.back === 'copy') {
       // Rolling back to a copy of the old state loses all lines that were acknowledged during the trial.
-      const gone = await callers.checkGoneBack(peer, linesBefore, where)
+      const gone = await callers.checkRolledBack(peer, linesBefore, where)
       expect(gone, `${where}: what only the trial knew`).toBeGreaterThanOrEqual(linesBefore)
     }
     await callers.check(peer, where)

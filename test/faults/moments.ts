@@ -20,6 +20,6 @@ export const inPhases = [
 export async function reaches(peer: LocalPeer, moment: string): Promise<void> {
   for await (const event of peer.control.events()) {
     if (event.type !== 'phase' || event.version !== 2) continue
-    if (event.phase === moment || event.phase === 'committed' || event.phase === 'wentBack') return
+    if (event.phase === moment || event.phase === 'committed' || event.phase === 'rolledBack') return
   }
 }

@@ -15,7 +15,7 @@ import { mountLoopDisk, whatLoopDisksLack } from './loop-disk.js'
 import { inPhases, reaches } from './moments.js'
 import { propose } from './proposed.js'
 import { randomOf, seed } from './seed.js'
-import { goBackFrom } from './windows.js'
+import { rollBackFrom } from './windows.js'
 
 const scratch = await mkdtemp(join(tmpdir(), 'instar-power-'))
 const lacks = runsEverything ? await whatLoopDisksLack(scratch) : 'they run in the long job'
@@ -42,13 +42,17 @@ const ways: readonly Way[] = [
     moments: [...inPhases, ...randomMoments],
     back: false
   })),
-  { module: 'ledger/v2-twin', moments: ['trial', 'goingBack', 'wentBack', ...randomMoments.slice(0, 3)], back: true }
+  {
+    module: 'ledger/v2-twin',
+    moments: ['trial', 'rollingBack', 'rolledBack', ...randomMoments.slice(0, 3)],
+    back: true
+  }
 ]
 const cells = ways.flatMap(way =>
   (['disk', 'os'] as const).map(durability => ({
     ...way,
     durability,
-    name: `${way.back ? 'going back from' : 'the way to'} ${way.module}, durability ${durability}`
+    name: `${way.back ? 'rolling back from' : 'the way to'} ${way.module}, durability ${durability}`
   }))
 )
 
@@ -110,7 +114,7 @@ describe.runIf(lacks === undefined).each(cells)(
         // Repeat the commands, because the peer may have lost them in the power cut.
         await publishAndApprove().catch(() => undefined)
         if (back) {
-          await recover(peer, hasWentBack, where)
+          await recover(peer, hasRolledBack, where)
           await callers.check(peer, where)
           await peer.control.resume(2)
         }
@@ -130,13 +134,13 @@ describe.runIf(lacks === undefined).each(cells)(
       if (!afterSwitch.has(phaseOf(known) ?? '')) await peer.control.approve(2)
       if (!back) return
       const status = await peer.until('is on trial', each => afterSwitch.has(phaseOf(each) ?? '') && isServing(each))
-      if (phaseOf(status) === 'trial') await goBackFrom(peer).catch(() => undefined)
+      if (phaseOf(status) === 'trial') await rollBackFrom(peer).catch(() => undefined)
     }
   }
 )
 
-const afterSwitch = new Set(['trial', 'goingBack', 'wentBack'])
-const hasWentBack: Goal = status => phaseOf(status) === 'wentBack' && isServing(status)
+const afterSwitch = new Set(['trial', 'rollingBack', 'rolledBack'])
+const hasRolledBack: Goal = status => phaseOf(status) === 'rolledBack' && isServing(status)
 
 async function momentOf(peer: LocalPeer, moment: string, random: () => number): Promise<void> {
   const isPhase = !moment.startsWith('moment ')

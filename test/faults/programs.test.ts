@@ -72,7 +72,7 @@ describe.runIf(runsEverything).each(languages)('the notes service in %s', langua
       await recover(peer, hasUpgraded, language)
     })
 
-  it('upgrades and goes back without an error', async () => {
+  it('upgrades and rolls back without an error', async () => {
     await begin()
     await upgrade()
     await callers.round(2)

@@ -60,7 +60,7 @@ function useStage(name: string, setting: Setting) {
       await peer.stop()
       await peer.start()
       load = keepAdding(peer, callers, { alsoNew: true })
-      if (phaseOf(await peer.status()) === 'wentBack') await peer.control.resume(2)
+      if (phaseOf(await peer.status()) === 'rolledBack') await peer.control.resume(2)
       await peer.control.approve(2)
       await recover(peer, hasUpgraded, planted)
       await load.check(`${planted}, gone`)
@@ -138,12 +138,12 @@ describe.runIf(runsEverything).each([
     loops: /event loop was blocked/
   }
 
-  it.each(cells)('makes the peer go back if its shadow %s, and every acknowledged call is kept', async what => {
+  it.each(cells)('makes the peer roll back if its shadow %s, and every acknowledged call is kept', async what => {
     const planted = `${what} in $enter`
     const callers = await suite.begin(planted)
     // This call can fail. It can also succeed later, because the client retries it until the peer serves version 2 again.
     await callers.add(suite.peer, 2, { isPoison: true, timeoutMs: 6000 })
-    await suite.expectEnd(planted, /^wentBack$/, reasons[what] ?? /^$/)
+    await suite.expectEnd(planted, /^rolledBack$/, reasons[what] ?? /^$/)
     await suite.expectRecovery(callers, planted)
   })
 })
@@ -160,8 +160,8 @@ describe.runIf(runsEverything)('the past simulation object of a twin on trial', 
     const callers = await suite.begin(planted)
     await callers.add(suite.peer, 2, { isPoison: true, timeoutMs: 4000 })
     await suite.peer.until('serves', isServing)
-    if (phaseOf(await suite.peer.status()) === 'trial') await suite.peer.control.goBack(2)
-    await suite.expectEnd(planted, /^wentBack$/, /operator|code 9/)
+    if (phaseOf(await suite.peer.status()) === 'trial') await suite.peer.control.rollBack(2)
+    await suite.expectEnd(planted, /^rolledBack$/, /operator|code 9/)
     await suite.expectRecovery(callers, planted)
   })
 })

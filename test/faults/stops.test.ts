@@ -33,14 +33,14 @@ const phases = {
   probation: /^halted$/,
   // After a halt, the peer keeps serving a version that it already serves.
   waiting: /^waiting$/,
-  preparing: /^(waiting|wentBack)$/,
+  preparing: /^(waiting|rolledBack)$/,
   // The test pauses the peer process but not the host, so the upgrade may finish before the halt arrives. If so, the peer rolls back
   // immediately.
-  draining: /^(waiting|wentBack)$/,
-  transforming: /^(waiting|wentBack)$/,
-  activating: /^(waiting|wentBack)$/,
-  trial: /^wentBack$/,
-  goingBack: /^wentBack$/,
+  draining: /^(waiting|rolledBack)$/,
+  transforming: /^(waiting|rolledBack)$/,
+  activating: /^(waiting|rolledBack)$/,
+  trial: /^rolledBack$/,
+  rollingBack: /^rolledBack$/,
   committed: /^committed$/
 } as const
 type Phase = keyof typeof phases
@@ -113,9 +113,9 @@ describe.runIf(runsEverything)('version 2,', () => {
     const callers = known.copy()
     load = keepAdding(peer, callers)
     await network.publish(peer, version2)
-    if (phase === 'goingBack') {
+    if (phase === 'rollingBack') {
       await peer.until('is on trial', status => phaseOf(status) === 'trial')
-      await peer.control.goBack(2)
+      await peer.control.rollBack(2)
     }
     await held.within(patienceMs)
     expect(phaseOf(await peer.status())).toBe(phase)
@@ -147,7 +147,7 @@ describe.runIf(runsEverything)('version 2,', () => {
       each => each.running.version === 3 && phaseOf(each, 3) === 'committed' && isServing(each),
       patienceMs
     )
-    expect(phaseOf(status) ?? 'superseded').toMatch(/^(superseded|committed|wentBack)$/)
+    expect(phaseOf(status) ?? 'superseded').toMatch(/^(superseded|committed|rolledBack)$/)
     await load.check(phase)
     passed++
   })

@@ -13,11 +13,11 @@ export interface Window extends Setting {
 }
 
 /** Makes the peer roll back from its trial by sending a call that breaks version 1's simulation object. */
-export const goBackFrom = (peer: LocalPeer) =>
+export const rollBackFrom = (peer: LocalPeer) =>
   peer.control.call({ method: 'enter', args: [unspeakable], version: 2, timeoutMs: 20_000 })
 
 const hasCommitted: Goal = status => hasUpgraded(status) && phaseOf(status) === 'committed'
-const wentBack: Goal = status => phaseOf(status) === 'wentBack' && status.running.version === 1 && isServing(status)
+const rolledBack: Goal = status => phaseOf(status) === 'rolledBack' && status.running.version === 1 && isServing(status)
 
 export const windows: Readonly<Record<string, Window>> = {
   'an upgrade with a transform in the pause': {
@@ -63,48 +63,55 @@ export const windows: Readonly<Record<string, Window>> = {
     closed: hasCommitted,
     moments: ['preparing@2', 'switchHost@2', 'running@2', 'trial@2', 'committed@2']
   },
-  'going back from a twin': {
+  'rolling back from a twin': {
     module: 'ledger/v2-twin',
     stable: '1h',
     from: 'trial',
-    open: goBackFrom,
-    closed: wentBack,
-    moments: ['goingBack@2', 'running@1', 'wentBack@2']
+    open: rollBackFrom,
+    closed: rolledBack,
+    moments: ['rollingBack@2', 'running@1', 'rolledBack@2']
   }
 }
 
-const switchBack = ['goingBack@2', 'switchHost@2', 'stage-transforming', 'stage-transformed', 'running@1', 'wentBack@2']
+const switchBack = [
+  'rollingBack@2',
+  'switchHost@2',
+  'stage-transforming',
+  'stage-transformed',
+  'running@1',
+  'rolledBack@2'
+]
 
 /**
  * The rollback modes that start a new host process (§8). `copy` loses the ledger lines written during the trial. The other modes keep all
  * lines.
  */
-export const waysBack: Readonly<Record<string, Window>> = {
-  'going back by a reverse transform': {
+export const rollbackModes: Readonly<Record<string, Window>> = {
+  'rolling back by a reverse transform': {
     module: 'ledger/v2-back',
     back: 'transform',
     stable: '1h',
     from: 'trial',
-    open: peer => peer.control.goBack(2),
-    closed: wentBack,
+    open: peer => peer.control.rollBack(2),
+    closed: rolledBack,
     moments: switchBack
   },
-  'going back from a patch': {
+  'rolling back from a patch': {
     command: 'patch',
     module: 'ledger/v1-patch',
     stable: '1h',
     from: 'trial',
-    open: peer => peer.control.goBack(2),
-    closed: wentBack,
+    open: peer => peer.control.rollBack(2),
+    closed: rolledBack,
     moments: switchBack.filter(each => !each.startsWith('stage-transform'))
   },
-  'going back by a copy': {
+  'rolling back by a copy': {
     module: 'ledger/v2',
     back: 'copy',
     stable: '1h',
     from: 'trial',
-    open: peer => peer.control.goBack(2),
-    closed: wentBack,
+    open: peer => peer.control.rollBack(2),
+    closed: rolledBack,
     moments: switchBack.filter(each => !each.startsWith('stage-transform'))
   }
 }

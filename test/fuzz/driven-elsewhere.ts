@@ -37,7 +37,7 @@ export const driven: Readonly<Record<string, string>> = {
   'simulator-runtime:openDatabase': opens,
   'simulator-runtime:readMeta': "the host's own record, in its own database",
   'simulator-runtime:readStateMeta': opens,
-  'simulator-runtime:readForWayBack': 'entries that the class has just written; patch.test.ts has unreadable ones',
+  'simulator-runtime:readForRollback': 'entries that the class has just written; patch.test.ts has unreadable ones',
   'core:judgeTrial': noBytes,
   'simulator-runtime:parseBatch': ownLog,
   'simulator-runtime:readLogRecords': ownLog,

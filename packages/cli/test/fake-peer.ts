@@ -158,7 +158,7 @@ export async function startFakePeer(
       fake.asked.push(`policy ${JSON.stringify(change)}`)
       return fake.policy()
     },
-    goBack: async version => void fake.asked.push(`goBack ${version}`),
+    rollBack: async version => void fake.asked.push(`rollBack ${version}`),
     async submit(submission) {
       const all = [...submission.documents, ...(submission.descriptor === undefined ? [] : [submission.descriptor])]
       return all.map((document, i) => {

@@ -5,7 +5,7 @@ import type { Descriptor } from '@instar/core'
 import { readGenesisSeed } from '@instar/node/control'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { buildProgram } from '../src/authoring/build-program.js'
-import { wayBackOf } from '../src/authoring/way-back.js'
+import { rollbackModeOf } from '../src/authoring/rollback.js'
 import { startFakePeer, type FakePeer } from './fake-peer.js'
 import { instarHere } from './in-process.js'
 
@@ -42,10 +42,10 @@ afterAll(async () => {
 })
 
 describe('an upgrade to a program', () => {
-  it('goes back by a copy, even as a patch, unless the author chooses `exact`', () => {
+  it('rolls back by a copy, even as a patch, unless the author chooses `exact`', () => {
     const upgrade = descriptor.classes[0]!
     const patch = { fields: { ...upgrade, transform: 'none' as const } }
-    expect([upgrade.back, wayBackOf(patch, undefined).back, wayBackOf(patch, 'exact').back]).toEqual([
+    expect([upgrade.back, rollbackModeOf(patch, undefined).back, rollbackModeOf(patch, 'exact').back]).toEqual([
       'copy',
       'copy',
       'exact'

@@ -85,7 +85,7 @@ describe('the state of a running peer', () => {
   it('why shows gate, rule and peers, and accepts the last characters of a peer id', async () => {
     const { out } = await instar(folder, 'why')
     expect(out).toContain('v2 is served by a future simulation object (shadowed)')
-    expect(out).toContain('way back: NONE: a peer that has upgraded stays on the new version')
+    expect(out).toContain('rollback: NONE: a peer that has upgraded stays on the new version')
     expect(out).toMatch(/schedule closed One peer upgrades at a time\. \[R16\] Waits for …/)
     expect(out).toMatch(
       /failures at this peer:\n {2}Set v2 \(future simulation object\), paint: OutOfContract 3 times, last \d+ s ago: It threw\.\n/
@@ -127,7 +127,7 @@ describe('commands that change a running peer', () => {
     ],
     [['policy', 'unset', 'windows', 'go-now'], ['policy {"unset":["windows","goNow"]}']],
     [['policy', 'set', 'hold', 'on', '--dry-run'], []],
-    [['upgrade', 'back', '2'], ['goBack 2']],
+    [['upgrade', 'back', '2'], ['rollBack 2']],
     [['peer', 'stop'], ['stop']]
   ])('instar %j requests %j', async (args, asked) => {
     expect(await instar(folder, ...args)).toMatchObject({ code: 0, err: '' })

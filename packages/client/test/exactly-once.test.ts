@@ -24,7 +24,7 @@ interface CallStep {
 }
 type Step =
   | CallStep
-  | { readonly do: 'restart' | 'crash' | 'upgrade' | 'goBack' | 'commit' | 'settle' }
+  | { readonly do: 'restart' | 'crash' | 'upgrade' | 'rollBack' | 'commit' | 'settle' }
   /** Other callers open many sessions. With `greedy`, one caller opens them all. With `crowd`, each session has its own caller. */
   | { readonly do: 'greedy' | 'crowd' }
 
@@ -36,7 +36,7 @@ const callStep: fc.Arbitrary<Step> = fc.record({
   fates: fc.array(fate, { maxLength: 3 })
 })
 const event: fc.Arbitrary<Step> = fc
-  .constantFrom('restart', 'crash', 'upgrade', 'goBack', 'commit', 'settle', 'greedy', 'crowd')
+  .constantFrom('restart', 'crash', 'upgrade', 'rollBack', 'commit', 'settle', 'greedy', 'crowd')
   .map(name => ({ do: name }))
 const steps = fc.array(fc.oneof({ weight: 3, arbitrary: callStep }, { weight: 2, arbitrary: event }), {
   minLength: 5,
@@ -67,7 +67,7 @@ class World {
   /** The hosts that have crashed. Their late answers are discarded. */
   readonly #dead = new Set<unknown>()
   hadCrowd = false
-  wentBack = false
+  rolledBack = false
 
   private constructor(object: TestObject, other: TestObject) {
     this.#object = object
@@ -142,11 +142,11 @@ class World {
         this.#phase = 'trial'
         await this.#object.upgrade(2)
         return
-      case 'goBack':
+      case 'rollBack':
         if (this.#phase !== 'trial') return
-        await this.#object.goBack(1)
+        await this.#object.rollBack(1)
         this.#phase = 'old'
-        this.wentBack = true
+        this.rolledBack = true
         return
       case 'commit':
         if (this.#phase !== 'trial') return
@@ -211,7 +211,7 @@ it.each([
   ['no calls', twin],
   ['the calls of the trial', copy]
 ])(
-  'runs each answered command exactly once despite lost messages, restarts and other callers, if going back loses %s',
+  'runs each answered command exactly once despite lost messages, restarts and other callers, if rolling back loses %s',
   async (_, upgrade) => {
     const isLossy = upgrade !== twin
     await fc.assert(
@@ -224,7 +224,7 @@ it.each([
           for (const { id, method, answered } of world.calls) {
             const outcome = await answered
             const times = counts[id] ?? 0
-            const mayBeUndone = isLossy && world.wentBack && method !== 'pass'
+            const mayBeUndone = isLossy && world.rolledBack && method !== 'pass'
             const said = outcome === 'answered' ? 'answered' : `${outcome.code}, executed: ${outcome.detail.executed}`
             expect(times, `${id} was ${said}`).toBeLessThanOrEqual(1)
             if (outcome === 'answered' && !mayBeUndone) expect(times, `${id} was ${said}`).toBe(1)

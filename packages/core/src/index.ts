@@ -128,7 +128,7 @@ export {
   type SwitchStage,
   type TransformKind,
   type UpgradeStep,
-  type WayBack
+  type Rollback
 } from './host-plan/host-plan.js'
 export { canExtendChain } from './host-plan/can-extend-chain.js'
 export {

@@ -55,7 +55,7 @@ describe('code that crashes its host', () => {
     crashHost(simulation, peer, 2)
     expect(phaseOf(peer, 2)).toBe('trial')
     crashHost(simulation, peer, 2)
-    simulation.run(() => phaseOf(peer, 2) === 'wentBack')
+    simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
     expect(peer.state.running).toBe(1)
   })
 
@@ -63,7 +63,7 @@ describe('code that crashes its host', () => {
     const [simulation, peer] = onePeer(2, () => ({ back: 'copy' }))
     simulation.run(() => phaseOf(peer, 2) === 'trial')
     crashHost(simulation, peer, 1)
-    simulation.run(() => phaseOf(peer, 2) === 'wentBack')
+    simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
   })
 
   it('is retired after two crashes in a row, if it is a past simulation object after commit', () => {

@@ -98,17 +98,17 @@ describe('a peer that returns after the others have upgraded', () => {
     ).toEqual([true, true, true, true])
   })
 
-  it('goes back to the version where it started, and then upgrades to the one before the failed version (R22)', () => {
+  it('rolls back to the version where it started, and then upgrades to the one before the failed version (R22)', () => {
     const { simulation, away } = late(4, () => ({ back: 'copy' }))
     away.boot()
     simulation.run(() => phaseOf(away, 4) === 'trial')
-    expect(away.state.host.plan?.wayBack).toEqual({ by: 'copy', to: 1 })
-    away.input({ fact: 'operator', word: 'goBack', version: 4 })
-    simulation.run(() => phaseOf(away, 4) === 'wentBack')
+    expect(away.state.host.plan?.rollback).toEqual({ by: 'copy', to: 1 })
+    away.input({ fact: 'operator', word: 'rollBack', version: 4 })
+    simulation.run(() => phaseOf(away, 4) === 'rolledBack')
     expect(runsOf(away)).toEqual([4, 1])
     simulation.run(() => away.state.running === 3 && phaseOf(away, 3) === 'committed')
     expect(runsOf(away)).toEqual([4, 1, 3])
-    expect(phaseOf(away, 4)).toBe('wentBack')
+    expect(phaseOf(away, 4)).toBe('rolledBack')
   })
 
   const patch = { compatible: true, transform: 'none', back: 'exact' } as const
@@ -116,25 +116,25 @@ describe('a peer that returns after the others have upgraded', () => {
     ['twins', twinUpgrade],
     ['patches', version => classUpgrade(version, version === 1 ? {} : patch)]
   ] satisfies Array<[string, (version: number) => ClassUpgrade]>)(
-    'goes back to its old object if all steps are %s',
+    'rolls back to its old object if all steps are %s',
     (_what, upgrade) => {
       const { simulation, away } = late(3, upgrade)
       away.boot()
       simulation.run(() => phaseOf(away, 3) === 'trial')
-      expect(away.state.host.plan?.wayBack).toMatchObject({ by: 'exact', object: { version: 1 } })
-      away.input({ fact: 'operator', word: 'goBack', version: 3 })
-      simulation.run(() => phaseOf(away, 3) === 'wentBack')
+      expect(away.state.host.plan?.rollback).toMatchObject({ by: 'exact', object: { version: 1 } })
+      away.input({ fact: 'operator', word: 'rollBack', version: 3 })
+      simulation.run(() => phaseOf(away, 3) === 'rolledBack')
       expect(runsOf(away)).toEqual([3, 1])
     }
   )
 
   it.each<[string, Shape, number[]]>([
-    ['a twin after a version without a way back', version => (version === 4 ? twinUpgrade(4) : {}), [3, 4]],
-    ['a copy after a version without a way back', version => (version === 3 ? {} : { back: 'copy' }), [3, 4]],
-    ['a version without a way back after twins', version => (version === 4 ? {} : twinUpgrade(version)), [4]],
+    ['a twin after a version without a rollback', version => (version === 4 ? twinUpgrade(4) : {}), [3, 4]],
+    ['a copy after a version without a rollback', version => (version === 3 ? {} : { back: 'copy' }), [3, 4]],
+    ['a version without a rollback after twins', version => (version === 4 ? {} : twinUpgrade(version)), [4]],
     ['a version that needs an approval', version => (version === 3 ? manual : {}), [2]]
   ])(
-    "combines versions in one switch only if going back still keeps each version's guarantees: %s",
+    "combines versions in one switch only if rolling back still keeps each version's guarantees: %s",
     (_what, shape, expected) => {
       const { simulation, away } = late(4, shape)
       away.boot()
@@ -143,7 +143,7 @@ describe('a peer that returns after the others have upgraded', () => {
     }
   )
 
-  it('upgrades separately to a version whose way back is a reverse transform, with its own rehearsal (R22)', () => {
+  it('upgrades separately to a version whose rollback is a reverse transform, with its own rehearsal (R22)', () => {
     const ways = {
       exact: (version: number) => twinUpgrade(version),
       copy: () => ({ back: 'copy' as const }),
@@ -162,8 +162,8 @@ describe('a peer that returns after the others have upgraded', () => {
         if (isWalk()) {
           seen.walks++
           if (third !== 'none') {
-            away.input({ fact: 'operator', word: 'goBack', version: 3 })
-            simulation.run(() => phaseOf(away, 3) === 'wentBack')
+            away.input({ fact: 'operator', word: 'rollBack', version: 3 })
+            simulation.run(() => phaseOf(away, 3) === 'rolledBack')
             expect(away.state.running).toBe(1)
             seen.back++
           }
@@ -171,7 +171,7 @@ describe('a peer that returns after the others have upgraded', () => {
         const plans = effects.filter(isSwitch).map(each => each.plan)
         const walked = plans.filter(each => each.object.version === 3 && each.steps.length > 1)
         expect(walked.length > 0, backs.join()).toBe(third !== 'transform' && runsOf(away)[0] === 3)
-        for (const { wayBack } of walked) expect(wayBack?.by, backs.join()).not.toBe('transform')
+        for (const { rollback } of walked) expect(rollback?.by, backs.join()).not.toBe('transform')
         if (walked.length > 0) expect(plans.some(each => each.reverse !== undefined)).toBe(false)
       }
     }

@@ -18,7 +18,7 @@ const kinds: readonly Partial<ClassUpgrade>[] = [{ back: 'copy' }, { back: 'tran
 
 type Move =
   | { readonly move: 'publish' | 'wait' | 'cleanAll' }
-  | { readonly move: 'kill' | 'boot' | 'clean' | 'goBack' | 'release'; readonly peer: number }
+  | { readonly move: 'kill' | 'boot' | 'clean' | 'rollBack' | 'release'; readonly peer: number }
   | { readonly move: 'restore'; readonly peer: number; readonly which: number; readonly isKilled: boolean }
 
 const peers = 3
@@ -27,7 +27,7 @@ const moves: fc.Arbitrary<Move> = fc.oneof(
   { weight: 5, arbitrary: fc.record({ move: fc.constantFrom('publish', 'publish', 'cleanAll', 'wait') }) },
   {
     weight: 3,
-    arbitrary: fc.record({ move: fc.constantFrom('kill', 'boot', 'boot', 'release', 'clean', 'goBack'), peer })
+    arbitrary: fc.record({ move: fc.constantFrom('kill', 'boot', 'boot', 'release', 'clean', 'rollBack'), peer })
   },
   { weight: 1, arbitrary: fc.record({ move: fc.constant('restore'), peer, which: fc.nat(2), isKilled: fc.boolean() }) }
 )
@@ -91,14 +91,14 @@ function act(simulation: Simulation, move: Move, published: { count: number }): 
       return
     case 'release':
       return at(move.peer).input({ fact: 'policy', set: {}, unset: ['hold'] })
-    case 'goBack': {
+    case 'rollBack': {
       const { running } = at(move.peer).state
-      return at(move.peer).input({ fact: 'operator', word: 'goBack', version: running })
+      return at(move.peer).input({ fact: 'operator', word: 'rollBack', version: running })
     }
     case 'restore': {
       const old = at(move.peer).disk.old[move.which]
       const phase = at(move.peer).state.versions.get(at(move.peer).state.running)?.phase
-      if (old === undefined || phase === 'trial' || phase === 'goingBack') return
+      if (old === undefined || phase === 'trial' || phase === 'rollingBack') return
       // Restart the peer before the restore, so that it finishes any interrupted work. The real restore command does the same.
       at(move.peer).kill()
       at(move.peer).boot()

@@ -221,7 +221,7 @@ describe('a faulty version', () => {
     expectInOrder(peer, 1, 2)
   })
 
-  it('goes back when the operator orders it, if its author provided a way back', () => {
+  it('rolls back when the operator orders it, if its author provided a rollback', () => {
     const simulation = new Simulation({ peers: 1, seed: 1 })
     const peer = simulation.peers[0]!
     const log = versions(2, version =>
@@ -230,13 +230,13 @@ describe('a faulty version', () => {
     peer.boot()
     for (const { descriptor } of log) simulation.publish(descriptor)
     simulation.run(() => peer.state.versions.get(2)?.phase === 'trial')
-    peer.input({ fact: 'operator', word: 'goBack', version: 2 })
-    simulation.run(() => peer.state.versions.get(2)?.phase === 'wentBack')
+    peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
+    simulation.run(() => peer.state.versions.get(2)?.phase === 'rolledBack')
     expect(peer.state.running).toBe(1)
     expect(peer.disk.meta?.current).toBe(1)
     expect(peer.announced).toMatchObject({
       running: { version: 1 },
-      versions: [{ version: 2, phase: 'wentBack', reason: 'an operator requested a rollback' }]
+      versions: [{ version: 2, phase: 'rolledBack', reason: 'an operator requested a rollback' }]
     })
   })
 })

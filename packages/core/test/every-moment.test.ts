@@ -59,7 +59,7 @@ const whenever =
   ({ peer, isBroken }: World): void => {
     if (isBroken && peer.isUp && phaseOf(peer, 2) === phase) then(peer)
   }
-const isUnhealthy = whenever('trial', peer => peer.input({ fact: 'operator', word: 'goBack', version: 2 }))
+const isUnhealthy = whenever('trial', peer => peer.input({ fact: 'operator', word: 'rollBack', version: 2 }))
 
 const halt = { fact: 'halt', version: 2, unload: true, reason: 'it loses orders' } as const
 const resumption = { fact: 'resume', version: 2, order: '2026-02-01T00:00:00.000Z' } as const
@@ -89,17 +89,17 @@ const journeys: Readonly<Record<string, Journey>> = {
     isOver: isSettledAt(3),
     runs: [3]
   },
-  'going back to a copy': {
+  'rolling back to a copy': {
     log: copies,
     meanwhile: isUnhealthy,
-    isOver: isIn('wentBack'),
+    isOver: isIn('rolledBack'),
     mend: resume,
     runs: [2, 1, 2]
   },
-  'going back from a twin': {
+  'rolling back from a twin': {
     log: twins,
     meanwhile: isUnhealthy,
-    isOver: isIn('wentBack'),
+    isOver: isIn('rolledBack'),
     mend: resume,
     runs: [2, 1, 2]
   },
@@ -155,7 +155,7 @@ const journeys: Readonly<Record<string, Journey>> = {
       ({ peer }) => phaseOf(peer, 2) === 'trial',
       ({ peer }) => peer.trust(halt)
     ),
-    isOver: isIn('wentBack'),
+    isOver: isIn('rolledBack'),
     mend: ({ peer }) => peer.trust(resumption),
     runs: [2, 1, 2]
   }

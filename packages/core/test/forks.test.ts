@@ -119,7 +119,7 @@ describe.each([
     }
   )
 
-  it('makes a peer go back from a twin that the root role rejects', () => {
+  it('makes a peer roll back from a twin that the root role rejects', () => {
     const [simulation, peer, histories] = peerIn('trial', twinUpgrade)
     peer.decide(2, [second(histories, 'theirs')])
     happens(peer)
@@ -129,7 +129,7 @@ describe.each([
 
   for (const [name, phase, shape] of [
     ['committed it', 'committed', copies],
-    ['has no way back from it', 'trial', oneWay]
+    ['has no rollback from it', 'trial', oneWay]
   ] as const) {
     it(`makes the peer diverge if it ${name} and the root role rejects it`, () => {
       const [simulation, peer, histories] = peerIn(phase, shape)
@@ -280,7 +280,7 @@ describe('halts, forks and decisions in any order', () => {
           }
           if (kept === 'none') expect(peer.state.running, where).toBe(1)
           else if (peer.state.running === 2 && fork?.fact !== 'forked') expect(own, where).toBe(kept)
-          const trialIsOver = phaseOf(peer, 2) === 'wentBack' && shape !== oneWay
+          const trialIsOver = phaseOf(peer, 2) === 'rolledBack' && shape !== oneWay
           if (fork?.fact !== 'forked' && !halted && kept !== 'none' && !trialIsOver)
             expect([peer.state.running, phaseOf(peer, 2)], where).toEqual([2, 'committed'])
           if (phaseOf(peer, 2) === 'trial') expect(halted || fork?.fact === 'forked', where).toBe(true)

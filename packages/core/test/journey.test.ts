@@ -46,7 +46,7 @@ it('builds a twin beside the object, switches to it in the same host, and commit
   await expect(`${lines.join('\n')}\n`).toMatchFileSnapshot('transcripts/one-twin.txt')
 })
 
-it('goes back when a version on trial is halted, and upgrades again after the resume (§4)', async () => {
+it('rolls back when a version on trial is halted, and upgrades again after the resume (§4)', async () => {
   const lines: string[] = []
   const simulation = world(lines)
   const [peer] = simulation.peers
@@ -56,7 +56,7 @@ it('goes back when a version on trial is halted, and upgrades again after the re
   simulation.run(() => peer!.state.versions.get(2)?.phase === 'trial')
   lines.length = 0
   peer?.trust({ fact: 'halt', version: 2, unload: false, reason: 'it loses orders' })
-  simulation.run(() => peer!.state.versions.get(2)?.phase === 'wentBack' && peer!.state.host.switching === undefined)
+  simulation.run(() => peer!.state.versions.get(2)?.phase === 'rolledBack' && peer!.state.host.switching === undefined)
   peer?.trust({ fact: 'resume', version: 2, order: '2026-02-01T00:00:00.000Z' })
   simulation.run(() => peer!.isSettledAt(2))
   await expect(`${withoutStages(lines)}\n`).toMatchFileSnapshot('transcripts/halt-and-resume.txt')
@@ -83,19 +83,19 @@ function withoutStages(lines: readonly string[]): string {
   return lines.filter(line => !line.includes('< switch ') && !line.includes('< tick')).join('\n')
 }
 
-it('goes back from a twin, and unloads it', () => {
+it('rolls back from a twin, and unloads it', () => {
   const simulation = world([])
   const [peer] = simulation.peers
   const log = versions(2, version => ({ classes: [twinUpgrade(version)] }))
   peer?.boot()
   for (const { descriptor } of log) simulation.publish(descriptor)
   simulation.run(() => peer!.state.versions.get(2)?.phase === 'trial')
-  peer?.input({ fact: 'operator', word: 'goBack', version: 2 })
+  peer?.input({ fact: 'operator', word: 'rollBack', version: 2 })
   const plans: string[] = []
   const { host } = peer!.state
-  plans.push(`${host.switching?.purpose} ${host.switching?.plan.goBack}`)
-  simulation.run(() => peer!.state.versions.get(2)?.phase === 'wentBack' && host.switching === undefined)
-  expect(plans).toEqual(['goBack exact'])
+  plans.push(`${host.switching?.purpose} ${host.switching?.plan.rollBack}`)
+  simulation.run(() => peer!.state.versions.get(2)?.phase === 'rolledBack' && host.switching === undefined)
+  expect(plans).toEqual(['rollBack exact'])
   expect(peer!.disk.meta?.current).toBe(1)
   expect(host.plan?.future).toEqual([])
 })

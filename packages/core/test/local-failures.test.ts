@@ -29,7 +29,7 @@ function afterAttack(attack: Attack, upgrade: (version: number) => ClassUpgrade,
   }
   simulation.run(() => {
     for (const victim of victims) attack(victim)
-    return victims.every(victim => /failed|wentBack/i.test(phaseOf(victim, 2) ?? ''))
+    return victims.every(victim => /failed|rolledBack/i.test(phaseOf(victim, 2) ?? ''))
   })
   wait(simulation)
   for (const victim of victims) {
@@ -96,7 +96,7 @@ describe('entries that two peers cannot convert do not stop a third peer', () =>
   })
 })
 
-describe('after callers have made two peers go back, a third peer', () => {
+describe('after callers have made two peers roll back, a third peer', () => {
   const strangers: Attack = victim => reportCalls(victim, ['a', 'b'])
 
   it('tries the version, and commits it only when its own callers have used it', () => {
@@ -106,10 +106,10 @@ describe('after callers have made two peers go back, a third peer', () => {
     expect(phaseOf(other, 2)).toBe('committed')
   })
 
-  it('goes back too if the version fails for its own callers', () => {
+  it('rolls back too if the version fails for its own callers', () => {
     const other = afterAttack(strangers, twinUpgrade)
     reportCalls(other, ['c', 'd'])
-    expect(phaseOf(other, 2)).toBe('goingBack')
+    expect(phaseOf(other, 2)).toBe('rollingBack')
   })
 
   it('does not try the version if the callers have certificates', () => {
@@ -156,7 +156,7 @@ describe('after callers have made two peers go back, a third peer', () => {
     victims.forEach(strangers)
     reportCalls(other, [])
     wait(simulation)
-    expect(simulation.peers.map(peer => phaseOf(peer, 2))).toEqual(['committed', 'wentBack', 'wentBack'])
+    expect(simulation.peers.map(peer => phaseOf(peer, 2))).toEqual(['committed', 'rolledBack', 'rolledBack'])
   })
 })
 
@@ -232,7 +232,7 @@ describe('crashes at two peers do stop a third peer', () => {
     expect(phaseOf(afterAttack(crashOnTrial(suspect), twinUpgrade), 2)).toBe('waiting')
   })
 
-  it.each([1, 2])('if the code of version %i crashes on trial, and going back loses writes', suspect => {
+  it.each([1, 2])('if the code of version %i crashes on trial, and rolling back loses writes', suspect => {
     const byCopy = (version: number): ClassUpgrade => ({
       ...programUpgrade(version),
       back: version === 1 ? 'none' : 'copy'

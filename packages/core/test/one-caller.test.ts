@@ -89,7 +89,7 @@ describe('an upgrade reaches all five peers while unknown callers', () => {
     const simulation = network(5)
     harass(simulation, simulation.peers, strike)
     expect(journaled(simulation, 'introduceFailed')).toBe(false)
-    expect(journaled(simulation, 'wentBack')).toBe(false)
+    expect(journaled(simulation, 'rolledBack')).toBe(false)
   })
 })
 
@@ -207,12 +207,12 @@ describe('a version on trial', () => {
   ]
 
   it.each(strikes)(
-    'is committed in time although one caller %s, and goes back if three callers do the same',
+    'is committed in time although one caller %s, and rolls back if three callers do the same',
     (_, strike) => {
       for (const [callers, end] of [
         [['a'], 'committed'],
         [['a', 'timer of a', 'b'], 'committed'],
-        [['a', 'b', 'c'], 'wentBack']
+        [['a', 'b', 'c'], 'rolledBack']
       ] as const) {
         const [simulation, peer] = onTrial()
         const beganMs = simulation.nowMs
@@ -229,7 +229,7 @@ describe('a version on trial', () => {
             lastMs = simulation.nowMs
             strike(peer, callers[struck++ % callers.length]!)
           }
-          return phaseOf(peer, 2) !== 'trial' && phaseOf(peer, 2) !== 'goingBack'
+          return phaseOf(peer, 2) !== 'trial' && phaseOf(peer, 2) !== 'rollingBack'
         })
         expect([callers.length, phaseOf(peer, 2)]).toEqual([callers.length, end])
         expect(simulation.nowMs - beganMs).toBeLessThan(40_000)

@@ -105,14 +105,14 @@ describe('a restriction by the operator', () => {
     }
   )
 
-  it('does not interrupt an upgrade when its window closes, and going back needs no window', () => {
+  it('does not interrupt an upgrade when its window closes, and rolling back needs no window', () => {
     const [simulation, peer] = onePeer({ policy: { windows: now }, over: { back: 'copy', stableMs: 3_600_000 } })
     peer.input({ fact: 'operator', word: 'approve', version: 2 })
     simulation.run(() => phaseOf(peer, 2) === 'draining')
     say(peer, { windows: later })
     simulation.run(() => phaseOf(peer, 2) === 'trial')
     peer.trust({ fact: 'halt', version: 2, unload: false, reason: 'it loses orders' })
-    simulation.run(() => phaseOf(peer, 2) === 'wentBack', minuteMs)
+    simulation.run(() => phaseOf(peer, 2) === 'rolledBack', minuteMs)
   })
 })
 

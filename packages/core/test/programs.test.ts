@@ -112,7 +112,7 @@ describe('a replicated program', () => {
 
   it('keeps its current files for a rollback, without a rehearsal on a copy', () => {
     const { state } = peerWith(() => onArm, program(1), member({ back: 'exact', stableMs: 3_600_000 }))
-    expect(state.host.plan).toMatchObject({ object: { version: 2 }, wayBack: { by: 'exact' } })
+    expect(state.host.plan).toMatchObject({ object: { version: 2 }, rollback: { by: 'exact' } })
     expect(state.versions.get(2)?.rehearsal.passed).toBeUndefined()
   })
 

@@ -103,16 +103,16 @@ describe('an upgrade with a reverse transform', () => {
     expect(plan.object.version).toBe(2)
     expect(back).toMatchObject({
       object: { version: 1, bundle: log[0]?.descriptor.classes[0]?.bundle },
-      goBack: 'transform',
+      rollBack: 'transform',
       steps: [],
       reverse: [{ from: 2, to: 1, bundle: log[1]?.descriptor.classes[0]?.bundle }]
     })
   })
 
-  it('does not start if the way back fails in the rehearsal', () => {
-    const fault = { cause: 'this peer could not go back to version 1', transient: false }
+  it('does not start if the rollback fails in the rehearsal', () => {
+    const fault = { cause: 'this peer could not roll back to version 1', transient: false }
     const { simulation, peer } = start(() => fault, byCode)
     simulation.run(() => phaseOf(peer, 2) === 'failed')
-    expect(announcedReason(peer)).toContain('could not go back to version 1')
+    expect(announcedReason(peer)).toContain('could not roll back to version 1')
   })
 })

@@ -25,15 +25,15 @@ function start(failures: readonly string[]) {
 it.each([
   ['exact', []],
   ['copy', ['an answer differs']]
-])('keeps the way back %s across a restart if the failures of the round trip are %j', (by, failures) => {
+])('keeps the rollback mode %s across a restart if the failures of the round trip are %j', (by, failures) => {
   const { simulation, peer } = start(failures)
   simulation.run(() => phaseOf(peer, 2) === 'trial')
   peer.kill()
   peer.boot()
   simulation.run(() => peer.state.host.status === 'up')
-  expect(peer.state.host.plan?.wayBack?.by).toBe(by)
-  peer.input({ fact: 'operator', word: 'goBack', version: 2 })
-  expect(peer.state.host.switching?.plan.goBack).toBe(by)
+  expect(peer.state.host.plan?.rollback?.by).toBe(by)
+  peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
+  expect(peer.state.host.switching?.plan.rollBack).toBe(by)
 })
 
 it('ignores a round trip that ends after the upgrade has begun', () => {
@@ -45,5 +45,5 @@ it('ignores a round trip that ends after the upgrade has begun', () => {
   }
   peer.input({ fact: 'stateRehearsed', version: 2, outcome: { of: 'rehearseState', ok: true, rehearsed } })
   simulation.run(() => phaseOf(peer, 2) === 'trial' && peer.state.host.switching === undefined)
-  expect(peer.state.host.plan?.wayBack?.by).toBe('exact')
+  expect(peer.state.host.plan?.rollback?.by).toBe('exact')
 })

@@ -112,26 +112,26 @@ describe('a simulation object that fails', () => {
     ])
   })
 
-  it('on trial makes the peer go back, or is retired if there is no way back', () => {
+  it('on trial makes the peer roll back, or is retired if there is no rollback', () => {
     for (const back of ['copy', 'none'] as const) {
       const [simulation, peer] = onePeer(2, () => ({ back }))
       simulation.run(() => phaseOf(peer, 2) === 'trial')
       peer.input({ fact: 'simulationFailed', plan: planOf(peer), revision: 1, cause })
       simulation.run(() => peer.state.host.switching === undefined)
-      expect([phaseOf(peer, 2), peer.state.running]).toEqual(back === 'copy' ? ['wentBack', 1] : ['trial', 2])
+      expect([phaseOf(peer, 2), peer.state.running]).toEqual(back === 'copy' ? ['rolledBack', 1] : ['trial', 2])
       expect(peer.served()).toEqual(back === 'copy' ? [1, 1] : [2, 2])
     }
   })
 })
 
-it('a second failure while the peer goes back does not retire the old version', () => {
+it('a second failure while the peer rolls back does not retire the old version', () => {
   const [simulation, peer] = onePeer(2, () => ({ back: 'copy' }))
   simulation.run(() => phaseOf(peer, 2) === 'trial')
   const plan = planOf(peer)
   peer.input({ fact: 'simulationFailed', plan, revision: 1, cause })
-  expect(phaseOf(peer, 2)).toBe('goingBack')
+  expect(phaseOf(peer, 2)).toBe('rollingBack')
   peer.input({ fact: 'simulationFailed', plan, revision: 1, cause })
-  simulation.run(() => phaseOf(peer, 2) === 'wentBack')
+  simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
   expect(peer.served()).toEqual([1, 1])
   peer.kill()
   peer.boot()

@@ -548,7 +548,7 @@ export class SimulatedPeer {
     }
     // A rollback from a twin upgrade reuses the host process. A rollback from a patch starts a new process. Only the twin upgrade has
     // changed the contract revision.
-    const isBackFromTwin = plan.goBack === 'exact' && plan.object.revision !== this.disk.meta?.revision
+    const isBackFromTwin = plan.rollBack === 'exact' && plan.object.revision !== this.disk.meta?.revision
     const isTakenOver = purpose === 'commit' || isBackFromTwin || plan.steps.some(step => step.transform === 'mapping')
     const stages: SwitchStage[] = isTakenOver
       ? ['activated']
@@ -762,7 +762,7 @@ function describePlan(plan: HostPlan): string {
     ...past,
     ...future,
     ...(steps.length > 0 ? [`steps ${steps.join(' ')}`] : []),
-    ...(plan.goBack === undefined ? [] : ['back'])
+    ...(plan.rollBack === undefined ? [] : ['back'])
   ].join(' + ')
 }
 

@@ -72,7 +72,7 @@ describe.each([
       expect(peer.state.running).toBe(1)
       expect(peer.disk.meta?.current).toBe(1)
       expect(peer.state.host.status).toBe('up')
-      expect(['halted', 'waiting', 'wentBack']).toContain(phaseOf(peer, 2))
+      expect(['halted', 'waiting', 'rolledBack']).toContain(phaseOf(peer, 2))
       expect(peer.announced?.versions.find(each => each.version === 2)?.reason).toContain('it loses orders')
       peer.trust(resume)
       happens(peer)
@@ -100,7 +100,7 @@ describe.each([
     peer.input({ fact: 'freshUntil', untilMs: 0 })
     peer.trust(halt)
     happens(peer)
-    simulation.run(() => phaseOf(peer, 2) === 'wentBack')
+    simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
   })
 
   it('with `unload` unloads the simulation object, and callers get the reason', () => {
@@ -162,14 +162,14 @@ describe('a resume', () => {
   it('takes effect once: a version that fails afterwards is not tried again, even after a restart', () => {
     const [simulation, peer] = peerIn('trial')
     peer.trust(halt)
-    simulation.run(() => phaseOf(peer, 2) === 'wentBack')
+    simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
     peer.trust(resume)
     simulation.run(() => phaseOf(peer, 2) === 'trial')
-    peer.input({ fact: 'operator', word: 'goBack', version: 2 })
-    simulation.run(() => phaseOf(peer, 2) === 'wentBack')
+    peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
+    simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
     restart(peer)
     settle(simulation)
-    expect(phaseOf(peer, 2)).toBe('wentBack')
+    expect(phaseOf(peer, 2)).toBe('rolledBack')
     peer.trust({ ...resume, order: '2026-03-01T00:00:00.000Z' })
     simulation.run(() => peer.isSettledAt(2))
   })
@@ -178,7 +178,7 @@ describe('a resume', () => {
     const [simulation, peer] = peerIn('waiting')
     peer.input({ fact: 'operator', word: 'hold' })
     let seq = 0
-    const fail = (name: string, phase: Phase = 'wentBack'): void => {
+    const fail = (name: string, phase: Phase = 'rolledBack'): void => {
       const [running, second] = peer.state.log.map(({ version, chainId }) => ({
         version,
         chainId: chainId.slice(0, 16)

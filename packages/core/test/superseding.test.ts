@@ -10,10 +10,10 @@ import { Simulation, type SimulatedPeer } from './simulation.js'
 // version 2, has committed it, has it on trial, or has rolled back from it.
 
 /**
- * What each peer does with version 2, in the order in which the test sets the peers up. The rollback (`wentBack`) comes last, because its
+ * What each peer does with version 2, in the order in which the test sets the peers up. The rollback (`rolledBack`) comes last, because its
  * failure reports would stop the other peers from upgrading to version 2.
  */
-const places = ['below', 'committed', 'trial', 'wentBack'] as const
+const places = ['below', 'committed', 'trial', 'rolledBack'] as const
 type Place = (typeof places)[number]
 const halt = { fact: 'halt', version: 2, unload: false, reason: 'it loses orders' } as const
 
@@ -34,7 +34,7 @@ function bring(simulation: Simulation, stands: readonly Place[], bad: Descriptor
     else simulation.run(() => phaseOf(peer, 2) === (stands[i] === 'committed' ? 'committed' : 'trial'))
   }
   for (const [i, peer] of peers.entries())
-    if (stands[i] === 'wentBack') peer.input({ fact: 'operator', word: 'goBack', version: 2 })
+    if (stands[i] === 'rolledBack') peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
   simulation.run(() => peers.every((peer, i) => isAt(peer, stands[i]!)))
 }
 
@@ -50,8 +50,8 @@ describe('a version that supersedes another one', () => {
         fc.nat(),
         (drawn, back, isHalted, seed) => {
           const stands = drawn.toSorted((a, b) => places.indexOf(a) - places.indexOf(b))
-          const stays = stands.includes('trial') || stands.includes('wentBack')
-          if (back === 'none' && stands.includes('wentBack')) return
+          const stays = stands.includes('trial') || stands.includes('rolledBack')
+          if (back === 'none' && stands.includes('rolledBack')) return
           const simulation = new Simulation({ peers: stands.length, seed, timing: { introduceGraceMs: 0 } })
           const log = versions(2, version => ({
             classes: [classUpgrade(version, version === 2 ? { back, stableMs: stays ? 60_000 : 1000 } : {})]

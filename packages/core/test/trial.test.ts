@@ -48,28 +48,28 @@ function later(simulation: Simulation, ms: number): void {
 }
 
 describe('a version that fails on trial', () => {
-  it('goes back, announces why, and is not tried again after a restart (§1)', () => {
+  it('rolls back, announces why, and is not tried again after a restart (§1)', () => {
     const [simulation, peer] = onTrial()
     reportCalls(peer, bad)
-    simulation.run(() => phaseOf(peer, 2) === 'wentBack')
+    simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
     // The peer stops accepting calls to the version at once, so that callers cannot write data that would be lost (R22). The version's code
     // stays loaded until the next host process starts.
     expect(peer.served()).toEqual([1, 1])
     const [announced] = peer.announced!.versions
     expect(announced).toMatchObject({
       version: 2,
-      phase: 'wentBack',
+      phase: 'rolledBack',
       reason: expect.stringMatching(/^30 % of its calls failed/) as string
     })
     restart(peer)
     later(simulation, 100_000)
     const progress = peer.state.versions.get(2)!
-    expect([peer.state.running, progress.phase]).toEqual([1, 'wentBack'])
+    expect([peer.state.running, progress.phase]).toEqual([1, 'rolledBack'])
     const now = { wallMs: simulation.wallMs(), monoMs: simulation.nowMs }
     const health = gatesOf(peer.state, progress, now).find(each => each.name === 'health')
     expect(health?.state).toMatchObject({
       open: false,
-      reason: expect.stringMatching(/failed here \(wentBack\): 30 %/) as string
+      reason: expect.stringMatching(/failed here \(rolledBack\): 30 %/) as string
     })
     peer.input({ fact: 'operator', word: 'resume', version: 2 })
     simulation.run(() => peer.isSettledAt(2))
@@ -83,7 +83,7 @@ describe('a version that fails on trial', () => {
 
   it('is put on hold if its policy says so, until the operator approves it, rolls it back, or resumes it', () => {
     const hold: Partial<ClassUpgrade> = { health: { onFailure: 'hold' } }
-    const words = { approve: 'committed', goBack: 'wentBack', resume: 'committed' } as const
+    const words = { approve: 'committed', rollBack: 'rolledBack', resume: 'committed' } as const
     for (const [word, end] of Object.entries(words)) {
       const [simulation, peer] = onTrial(hold)
       reportCalls(peer, bad)
@@ -113,12 +113,12 @@ describe('a version that fails on trial', () => {
     later(simulation, 50_000)
     const reason = (): string | undefined => peer.announced!.versions[0]?.reason
     expect([phaseOf(peer, 2), reason()]).toEqual(['trial', expect.stringMatching(/; it is held.*30 %/)])
-    expect(reason()).toContain(`it does not go back by itself: ${cause}`)
-    peer.input({ fact: 'operator', word: 'goBack', version: 2 })
-    simulation.run(() => phaseOf(peer, 2) === 'wentBack')
+    expect(reason()).toContain(`it does not roll back by itself: ${cause}`)
+    peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
+    simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
   })
 
-  it('is committed if its author provided no way back, and the failure is recorded', () => {
+  it('is committed if its author provided no rollback, and the failure is recorded', () => {
     const [simulation, peer] = onTrial({ back: 'none' })
     reportCalls(peer, bad)
     expect(peer.state.versions.get(2)?.trial?.failure).toMatch(/^30 %/)
@@ -130,7 +130,7 @@ describe('a version that fails on trial', () => {
     reportCalls(peer, none)
     restart(peer)
     reportCalls(peer, bad, null)
-    simulation.run(() => phaseOf(peer, 2) === 'wentBack')
+    simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
   })
 
   it('is not judged by its errors if there are no call statistics from before the switch', () => {
@@ -154,24 +154,24 @@ describe('the number and duration of trials', () => {
   it('a failed trial is tried again as often as its policy says, across restarts', () => {
     const [simulation, peer] = onTrial({ health: { retry: 1, retryAfterMs: 20_000 } })
     reportCalls(peer, bad)
-    simulation.run(() => phaseOf(peer, 2) === 'wentBack')
-    const wentBackMs = simulation.nowMs
+    simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
+    const rolledBackMs = simulation.nowMs
     peer.disk.journal = [...compactEntries(peer.state, { wallMs: simulation.wallMs(), monoMs: simulation.nowMs })]
     restart(peer)
     simulation.run(() => phaseOf(peer, 2) === 'trial')
-    expect(simulation.nowMs - wentBackMs).toBeGreaterThanOrEqual(20_000)
+    expect(simulation.nowMs - rolledBackMs).toBeGreaterThanOrEqual(20_000)
     reportCalls(peer, bad)
-    simulation.run(() => phaseOf(peer, 2) === 'wentBack')
+    simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
     restart(peer)
     later(simulation, 200_000)
-    expect(phaseOf(peer, 2)).toBe('wentBack')
+    expect(phaseOf(peer, 2)).toBe('rolledBack')
   })
 
   it('a trial that an operator ended is not tried again', () => {
     const [simulation, peer] = onTrial({ health: { retry: 9, retryAfterMs: 1000 } })
-    peer.input({ fact: 'operator', word: 'goBack', version: 2 })
+    peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
     later(simulation, 100_000)
-    expect(phaseOf(peer, 2)).toBe('wentBack')
+    expect(phaseOf(peer, 2)).toBe('rolledBack')
   })
 
   it('a trial without calls is committed after its idle time', () => {
@@ -217,14 +217,14 @@ describe('the number and duration of trials', () => {
       later(simulation, 3_000_000)
       expect(phaseOf(peer, 2)).toBe('trial')
       later(simulation, 1_000_000)
-      expect(phaseOf(peer, 2)).toBe('wentBack')
+      expect(phaseOf(peer, 2)).toBe('rolledBack')
     })
 
     it('do not delay the next trial', () => {
       const retryAfterMs = 600_000
       const [simulation, peer] = onTrial({ health: { retry: 1, retryAfterMs } })
       reportCalls(peer, bad)
-      simulation.run(() => phaseOf(peer, 2) === 'wentBack')
+      simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
       const backMs = simulation.nowMs
       jump(simulation, peer)
       simulation.run(() => phaseOf(peer, 2) === 'trial', 2 * retryAfterMs)
@@ -244,7 +244,7 @@ describe('the number and duration of trials', () => {
   it('a trial that is not committed in time goes back, unless only expired trust delays the commit', () => {
     const health = { idleCommitMs: 100_000, timeoutMs: 30_000 }
     const [simulation, peer] = onTrial({ health })
-    simulation.run(() => phaseOf(peer, 2) === 'wentBack')
+    simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
     expect(peer.announced!.versions[0]?.reason).toMatch(
       /could not be committed within 30 s: not committed yet: fewer than 20 calls/
     )
@@ -281,9 +281,9 @@ describe('a probe', () => {
     return [simulation, peer, asked]
   }
 
-  it('that is missed three times in a row makes the peer go back, even without calls', () => {
+  it('that is missed three times in a row makes the peer roll back, even without calls', () => {
     const [simulation, peer, asked] = world(({ version }) => (version === 2 ? missed : undefined))
-    simulation.run(() => phaseOf(peer, 2) === 'wentBack')
+    simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
     expect(asked.filter(version => version === 2)).toHaveLength(3)
     expect(peer.announced!.versions[0]?.reason).toBe('it missed 3 probes of size in a row: it threw')
   })
@@ -296,7 +296,7 @@ describe('a probe', () => {
   it('that the previous version does not support still applies to the new version', () => {
     const unknown: Outcome = { of: 'probe', ok: false, code: 'UnknownMethod', cause: 'no such method' }
     const [simulation, peer] = world(({ version }) => (version === 2 ? missed : unknown))
-    simulation.run(() => phaseOf(peer, 2) === 'wentBack')
+    simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
   })
 
   it('that finds no running host does not count as missed', () => {
@@ -309,7 +309,7 @@ describe('a probe', () => {
 })
 
 describe('the health gate of other peers', () => {
-  it('closes after two peers went back, or after more if the descriptor says so (§1)', () => {
+  it('closes after two peers rolled back, or after more if the descriptor says so (§1)', () => {
     for (const [abortPercent, isOpen] of [
       [20, false],
       [80, true]
@@ -330,7 +330,7 @@ describe('the health gate of other peers', () => {
       simulation.publish(log[1]!.descriptor)
       simulation.run(() => [first!, others[0]!].every(peer => phaseOf(peer, 2) === 'trial'))
       for (const peer of [first!, others[0]!]) reportCalls(peer, bad)
-      simulation.run(() => [first!, others[0]!].every(peer => phaseOf(peer, 2) === 'wentBack'))
+      simulation.run(() => [first!, others[0]!].every(peer => phaseOf(peer, 2) === 'rolledBack'))
       later(simulation, 5000)
       const last = others.at(-1)!
       const now = { wallMs: simulation.wallMs(), monoMs: simulation.nowMs }

@@ -260,7 +260,7 @@ describe.each([1, 2, 3, 4])('four versions as twins, where version %i runs', cur
   })
 })
 
-it('going back keeps all writes that any version has acknowledged (R22)', async () => {
+it('rolling back keeps all writes that any version has acknowledged (R22)', async () => {
   await start(keyValueV1, keyValueV2, keyValueV3, keyValueV4)
   await object.introduce(4)
   await object.upgrade(2)
@@ -270,7 +270,7 @@ it('going back keeps all writes that any version has acknowledged (R22)', async 
   const first = await causal.put('a', 'x', { context: [] })
   const second = await causal.put('a', 'y', { context: [] })
   await object.at(2, typedKeyValue).put('b', 42, { ttlMs: 10 })
-  await object.goBack(2)
+  await object.rollBack(2)
   expect(object.current).toBe(2)
   expect((await causal.get('a')).context).toEqual([first, second])
   expect(await object.at(2, typedKeyValue).get('b')).toEqual({ value: 42, expiresAt: now + 10 })

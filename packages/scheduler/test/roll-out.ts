@@ -123,7 +123,7 @@ function advance(peer: Member, nowMs: number, trialMs: number, fails: boolean): 
     peer.phase = 'introduced'
     peer.readyMs = nowMs
   } else if (peer.phase === 'trial' && nowMs >= (peer.beganMs ?? 0) + trialMs) {
-    peer.phase = fails ? 'wentBack' : 'committed'
+    peer.phase = fails ? 'rolledBack' : 'committed'
     if (!fails) peer.committedMs = nowMs
   }
 }

@@ -196,7 +196,7 @@ describe('the checker', () => {
   it.each([
     ['a patch', genesis],
     ['an upgrade to the same contract', defineUpgrade({ from: names, to: genesis })]
-  ])('finds no flaw in %s that is correct, also when it goes back', { timeout: 60_000 }, async (_what, patch) => {
+  ])('finds no flaw in %s that is correct, also when it rolls back', { timeout: 60_000 }, async (_what, patch) => {
     const report = await checkUpgrade({ versions: [genesis, patch], seed: 1, budget })
     expect(report.passed, describeReport(report)).toBe(true)
   })
@@ -391,7 +391,7 @@ describe('a reverse transform', () => {
       'forgets an entry',
       'identity',
       forgetful,
-      /has\("b"\) does not get the answer .* after going back, which loses: b/
+      /has\("b"\) does not get the answer .* after rolling back, which loses: b/
     ],
     [
       'counts its calls',

@@ -203,13 +203,13 @@ describe('an upgrade of a class with directory state', () => {
     expect(await files()).toHaveLength(1)
   })
 
-  it('keeps the old directory and can go back to it', async () => {
+  it('keeps the old directory and can roll back to it', async () => {
     await start([v1, v2], { keepBefore: true })
     await object.at(1, notes).add('one')
     await object.upgrade()
     await object.at(2, cards).add('lost')
     expect(await files()).toHaveLength(2)
-    await object.goBack(1)
+    await object.rollBack(1)
     expect(await object.at(1, notes).all()).toEqual(['one'])
     expect(await object.at(1, notes).add('two')).toBe(2)
   })

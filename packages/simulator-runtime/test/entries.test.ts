@@ -252,11 +252,11 @@ describe('a transform by entries', () => {
     expect([...spaces].filter(space => space?.endsWith('.notes'))).toEqual([])
   })
 
-  it('allows going back by copy', async () => {
+  it('allows rolling back by copy', async () => {
     await fill(10)
     await object.upgrade(2)
     await at2().put('item-0001', 100)
-    await object.goBack(1)
+    await object.rollBack(1)
     expect(await at1().count('item-0001')).toBe(1)
   })
 })

@@ -224,18 +224,18 @@ describe('a transform', () => {
   })
 })
 
-describe('going back by copy', () => {
+describe('rolling back by copy', () => {
   it('restores the state before the upgrade, also if the plan is repeated', async () => {
     object = await createTestObject({ versions: [v1, v2(copying(() => undefined))], directory, keepBefore: true })
     await object.call(1, 'put', ['a', 'old'])
     const there = await object.upgrade()
     expect(there.before).toMatchObject({ current: 1 })
     await object.call(2, 'put', ['a', 'trial'])
-    const back = await object.goBack(1)
+    const back = await object.rollBack(1)
     expect(back).toMatchObject({ current: 1, revision: 1 })
     expect(back.before).toBeUndefined()
     expect(await object.call(1, 'get', ['a'])).toBe('old')
-    await object.goBack(1)
+    await object.rollBack(1)
     expect(await object.call(1, 'get', ['a'])).toBe('old')
     await object.upgrade()
     expect(await object.call(2, 'get', ['a'])).toBe('old!')
@@ -246,14 +246,14 @@ describe('going back by copy', () => {
     await object.call(1, 'put', ['a', 'old'])
     await object.upgrade()
     await object.call(2, 'put', ['a', 'trial'])
-    await object.goBack(1)
+    await object.rollBack(1)
     expect(await object.call(1, 'get', ['a'])).toBe('old')
   })
 
   it('fails if the old state was not kept', async () => {
     object = await createTestObject({ versions: [v1, v2(copying(() => undefined))], directory })
     await object.upgrade()
-    await expect(object.goBack(1)).rejects.toMatchObject({ code: 'HostFailed' })
+    await expect(object.rollBack(1)).rejects.toMatchObject({ code: 'HostFailed' })
     expect(await object.call(2, 'all', [])).toEqual([])
   })
 })
@@ -268,7 +268,7 @@ describe('the state of a peer', () => {
       past: [],
       future: [],
       steps: [],
-      goBack: undefined,
+      rollBack: undefined,
       durability: 'os',
       limits: { loadMs: 1, drainMs: 1, transformMs: 1, heapMiB: 1 },
       ...more

@@ -215,13 +215,13 @@ describe('a call in the outbox', () => {
     expect(post.sent.at(-1)).toMatchObject({ version: 1 })
   })
 
-  it('stays in the outbox when the object goes back to an earlier state', async () => {
+  it('stays in the outbox when the object rolls back to an earlier state', async () => {
     await sender.upgrade()
     post.before = () => {
       throw unreachable('no')
     }
     await sender.at(2, bank2).pay('other', [9])
-    await sender.goBack(1)
+    await sender.rollBack(1)
     expect(await sender.at(1, bank).balance()).toBe(0)
     post.before = () => undefined
     await receiver.introduce(2)

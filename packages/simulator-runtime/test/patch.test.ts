@@ -57,7 +57,7 @@ it('a patch uses the state unchanged and answers the calls of both versions', as
   expect(await object.at(2, tally).add(1)).toBe(8)
 })
 
-describe('going back from a patch', () => {
+describe('rolling back from a patch', () => {
   it('keeps every change and every answer of the trial, also after a crash (R22)', async () => {
     object = await createTestObject({ versions: [one, patch], directory })
     const session = await object.openSession()
@@ -65,7 +65,7 @@ describe('going back from a patch', () => {
     expect(await add(1)).toBe(1)
     await object.upgrade()
     expect(await add(2)).toBe(3)
-    const { spaces } = await object.goBack(1)
+    const { spaces } = await object.rollBack(1)
     expect([await add(2), await add(3)]).toEqual([3, 4])
     await object.crash()
     expect([await add(2), await add(4)]).toEqual([3, 5])
@@ -78,7 +78,7 @@ describe('going back from a patch', () => {
     object = await createTestObject({ versions: [one, patch, patch], directory })
     await object.upgrade(3)
     expect(await object.at(1, tally).add(1)).toBe(2)
-    expect(await object.goBack(1)).toMatchObject({ current: 1, revision: 1 })
+    expect(await object.rollBack(1)).toMatchObject({ current: 1, revision: 1 })
     expect(await object.at(3, tally).add(1)).toBe(3)
   })
 
@@ -131,7 +131,7 @@ describe('going back from a patch', () => {
     object = await createTestObject({ versions: [one, patch], directory })
     await object.upgrade()
     const { host } = object
-    await object.goBack(1)
+    await object.rollBack(1)
     expect(object.host).not.toBe(host)
   })
 })
@@ -169,7 +169,7 @@ it.each([
     past: [],
     future: [],
     steps: [{ ...ref, from: 1, to: 2, chainId, transform: 'none', fromRevision: 1, toRevision: 1, ...change }],
-    goBack: undefined,
+    rollBack: undefined,
     durability: 'os',
     limits: { loadMs: 1, drainMs: 1, transformMs: 1, heapMiB: 1 }
   }

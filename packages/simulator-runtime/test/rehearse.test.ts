@@ -349,11 +349,11 @@ describe('a rehearsal of a reverse transform', () => {
   })
 
   it.each([
-    ['that throws', () => Promise.reject(new Error('no way')), /could not go back to version 1: .*no way/],
+    ['that throws', () => Promise.reject(new Error('no way')), /could not roll back to version 1: .*no way/],
     [
       'that writes entries which the old class cannot read',
       unwrap,
-      /could not go back to version 1: The way back writes the entry .*, which Names cannot read: .*no number/
+      /could not roll back to version 1: The rollback writes the entry .*, which Names cannot read: .*no number/
     ]
   ])('%s fails the rehearsal with a clear message', async (_, way, says) => {
     reverse = way

@@ -141,14 +141,14 @@ const afterTrial = [
 it.each([
   ['a function', { transform: taking(), loses }],
   ['entries', byEntries]
-])('goes back by %s and keeps the changes of both versions, without applying them twice', async (_name, reverse) => {
+])('rolls back by %s and keeps the changes of both versions, without applying them twice', async (_name, reverse) => {
   const made = await onTrial(reverse)
-  const meta = await made.goBack(1, 'transform')
+  const meta = await made.rollBack(1, 'transform')
   expect(meta).toMatchObject({ current: 1, revision: 1, spaces: { past: {}, future: {} } })
   expect(await made.call(1, 'all', [])).toEqual(afterTrial)
   await made.call(1, 'put', ['later', 9])
   // Repeat the rollback, as a peer does if it is killed right after rolling back.
-  await made.goBack(1, 'transform')
+  await made.rollBack(1, 'transform')
   expect(await made.call(1, 'all', [])).toEqual([...afterTrial, ['later', 9]].sort(byName))
   await made.upgrade()
   expect(await made.call(2, 'all', [])).toEqual([...afterTrial, ['later', 9]].sort(byName))
@@ -162,14 +162,14 @@ it('continues the trial if the reverse transform throws, and the next attempt se
     }),
     loses
   })
-  await expect(made.goBack(1, 'transform')).rejects.toMatchObject({
+  await expect(made.rollBack(1, 'transform')).rejects.toMatchObject({
     code: 'TransformFailed',
     message: expect.stringContaining('back from version 2') as unknown
   })
   expect(made.current).toBe(2)
   await made.call(2, 'put', ['trial', 70])
   fails = false
-  await made.goBack(1, 'transform')
+  await made.rollBack(1, 'transform')
   expect(await made.call(1, 'all', [])).toContainEqual(['trial', 70])
 })
 
@@ -186,7 +186,7 @@ it("starts again from the trial's state after a kill", async () => {
     loses
   }
   const made = await onTrial(reverse)
-  const cut = made.goBack(1, 'transform')
+  const cut = made.rollBack(1, 'transform')
   await halfway.promise
   holds = false
   const after = join(directory, 'after')
@@ -195,14 +195,14 @@ it("starts again from the trial's state after a kill", async () => {
   await cp(join(directory, 'state-1'), join(after, 'state-1'), { recursive: true })
   const next = await createTestObject({ versions: [v1, v2(reverse)], directory: after, start: 2, lowest: 1 })
   expect(await next.call(2, 'all', [])).toContainEqual(['trial', 7])
-  await next.goBack(1, 'transform')
+  await next.rollBack(1, 'transform')
   expect(await next.call(1, 'all', [])).toEqual(afterTrial)
   await next.close()
   release.resolve(undefined)
   await cut
 })
 
-it('refuses to go back if there is no reverse transform, and the trial continues', async () => {
+it('refuses to roll back if there is no reverse transform, and the trial continues', async () => {
   const v2Again = defineUpgrade({
     from: things,
     to: defineClass(coloured, Coloured),
@@ -211,11 +211,11 @@ it('refuses to go back if there is no reverse transform, and the trial continues
   })
   object = await createTestObject({ versions: [v1, v2Again], directory })
   await object.upgrade()
-  await expect(object.goBack(1, 'transform')).rejects.toMatchObject({ code: 'BundleLoadFailed' })
+  await expect(object.rollBack(1, 'transform')).rejects.toMatchObject({ code: 'BundleLoadFailed' })
   expect(object.current).toBe(2)
 })
 
-it('goes back from files to managed state, and a failed attempt leaves the files unchanged', async () => {
+it('rolls back from files to managed state, and a failed attempt leaves the files unchanged', async () => {
   const files = defineContract('Files', methods)
   class Files {
     constructor(readonly ctx: { readonly directory: string }) {}
@@ -250,10 +250,10 @@ it('goes back from files to managed state, and a failed attempt leaves the files
   object = await createTestObject({ versions: [v1, toFiles], directory })
   await object.upgrade()
   await object.call(2, 'put', ['more', 5])
-  await expect(object.goBack(1, 'transform')).rejects.toMatchObject({ code: 'TransformFailed' })
+  await expect(object.rollBack(1, 'transform')).rejects.toMatchObject({ code: 'TransformFailed' })
   isHonest = true
   await object.call(2, 'put', ['first', 3])
-  await object.goBack(1, 'transform')
+  await object.rollBack(1, 'transform')
   expect(await object.call(1, 'all', [])).toEqual([
     ['first', 3],
     ['more', 5]

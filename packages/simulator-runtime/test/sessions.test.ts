@@ -258,15 +258,15 @@ describe('a session of an object that changes its version', () => {
     expect(await account.at(2, bank).deposits()).toEqual([1, 2])
   })
 
-  it("reports that a command's effects were lost when the object went back to an earlier state, and does not run it again", async () => {
+  it("reports that a command's effects were lost when the object rolled back to an earlier state, and does not run it again", async () => {
     const deposit = await depositor()
     await deposit(1)
     await account.upgrade(2)
     await deposit(2)
-    await account.goBack(1)
+    await account.rollBack(1)
     await expect(deposit(2)).rejects.toMatchObject({
       code: 'AnswerTooOld',
-      message: expect.stringContaining('went back') as string,
+      message: expect.stringContaining('rolled back') as string,
       detail: { executed: 'unknown' }
     })
     expect(await deposit(1)).toBe(1)

@@ -49,7 +49,7 @@ async function recorded(): Promise<Record<number, string[]>> {
 const code = (code: string): unknown => expect.objectContaining({ code })
 
 describe('shadows', () => {
-  it('leave no trial data in outer simulation objects after going back by copy', async () => {
+  it('leave no trial data in outer simulation objects after rolling back by copy', async () => {
     object = await createTestObject({ versions: registers(3), directory, keepBefore: true })
     await object.upgrade(2)
     await put(2, 'before')
@@ -58,7 +58,7 @@ describe('shadows', () => {
     await object.upgrade(3)
     await put(3, 'on trial')
     expect(await object.call(1, 'recorded', [])).not.toEqual(before)
-    await object.goBack(2)
+    await object.rollBack(2)
     expect(await object.call(1, 'recorded', [])).toEqual(before)
     await put(2, 'after')
     expect(await object.call(1, 'keys', [])).toEqual(['after', 'before'])

@@ -160,7 +160,7 @@ describe('a timer', () => {
   )
 })
 
-describe('going back', () => {
+describe('rolling back', () => {
   it.each([
     ['with the current state keeps the timers of the trial', false, ['before', 'in the trial']],
     ['to a copy restores the timers of that copy', true, ['before']]
@@ -172,7 +172,7 @@ describe('going back', () => {
     expect(await after(1)).toEqual(['before'])
     await object.restart()
     await expect.poll(() => object.host.stats().cleaning).toBe(false)
-    await object.goBack(1)
+    await object.rollBack(1)
     expect(await after(hour)).toEqual(expected)
     expect(object.host.timers()?.count).toBe(0)
   })
@@ -188,7 +188,7 @@ describe('going back', () => {
     await object.upgrade()
     await set('version 2', { afterMs: 1 })
     await set('any', { afterMs: 1, anyVersion: true })
-    await object.goBack(1, 'transform')
+    await object.rollBack(1, 'transform')
     expect(await after(1)).toEqual(['any'])
     await object.upgrade()
     expect(await after(0)).toEqual(['any', 'version 2'])

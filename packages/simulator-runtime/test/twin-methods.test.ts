@@ -45,7 +45,7 @@ it("sends a command's calls once, although both classes run", async () => {
   expect([await object.at(1, bank).balance(), await object.at(2, bank2).balance()]).toEqual([-3, -3])
 })
 
-it('continues to send through an upgrade and going back without a new host', async () => {
+it('continues to send through an upgrade and rolling back without a new host', async () => {
   post.before = () => {
     throw unreachable('no')
   }
@@ -53,7 +53,7 @@ it('continues to send through an upgrade and going back without a new host', asy
   const { host } = object
   await object.upgrade(2)
   await object.at(2, bank2).pay('other', [2])
-  await object.goBack(1)
+  await object.rollBack(1)
   await object.at(1, bank).pay('other', [3])
   expect(object.host).toBe(host)
   post.before = () => undefined

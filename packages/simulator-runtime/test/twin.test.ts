@@ -89,9 +89,9 @@ describe('a twin', () => {
     })
   })
 
-  it('changes no answer by upgrading, going back and upgrading again, whatever is called in between (R10, R22)', async () => {
+  it('changes no answer by upgrading, rolling back and upgrading again, whatever is called in between (R10, R22)', async () => {
     await introduced()
-    for (const event of [() => object.upgrade(2), () => object.goBack(1), () => object.upgrade(2)]) {
+    for (const event of [() => object.upgrade(2), () => object.rollBack(1), () => object.upgrade(2)]) {
       await event()
       expect(await answers()).toEqual(everywhere)
       await at1().insert(9)
@@ -105,12 +105,12 @@ describe('a twin', () => {
     expect(await answers()).toEqual(everywhere)
   })
 
-  it('upgrades, goes back and commits in the running process', async () => {
+  it('upgrades, rolls back and commits in the running process', async () => {
     await introduced()
     const { host } = object
     const commits = host.stats().commits
     await object.upgrade(2)
-    await object.goBack(1)
+    await object.rollBack(1)
     await object.upgrade(2)
     await object.commit()
     expect(object.host).toBe(host)
@@ -126,7 +126,7 @@ describe('a twin', () => {
     await introduced()
     for (const event of [
       () => object.upgrade(2),
-      () => object.goBack(1),
+      () => object.rollBack(1),
       () => object.upgrade(2),
       () => object.commit()
     ]) {
@@ -138,12 +138,12 @@ describe('a twin', () => {
     }
   })
 
-  it('can go back after a restart without another process, because the old class is loaded', async () => {
+  it('can roll back after a restart without another process, because the old class is loaded', async () => {
     await introduced()
     await object.upgrade(2)
     await object.restart()
     const { host } = object
-    await object.goBack(1)
+    await object.rollBack(1)
     expect(object.host).toBe(host)
     expect(await answers()).toEqual(everywhere)
   })
@@ -157,7 +157,7 @@ describe('a twin', () => {
     await object.upgrade(2)
     await at1().delete(3)
     await paint(1, 'blue')
-    await object.goBack(1)
+    await object.rollBack(1)
     await paint(1, 'blue')
     expect(await at1().all()).toEqual([1, 2])
     await paint(2, 'red')
@@ -166,7 +166,14 @@ describe('a twin', () => {
 
   it('lets earlier commands end before the upgrade, while queries continue', async () => {
     await introduced()
-    const events = [at1().insert(10), object.upgrade(2), at1().insert(11), at3().list(), object.goBack(1), at2().all()]
+    const events = [
+      at1().insert(10),
+      object.upgrade(2),
+      at1().insert(11),
+      at3().list(),
+      object.rollBack(1),
+      at2().all()
+    ]
     await Promise.all(events)
     expect(await at1().all()).toEqual([1, 2, 3, 10, 11])
     expect(await at2().painted('blue')).toEqual([1, 2, 10, 11])
@@ -208,14 +215,14 @@ describe('a twin', () => {
     })
   })
 
-  it('lets such an object go back to its first version, with all acknowledged changes (R22)', async () => {
+  it('lets such an object roll back to its first version, with all acknowledged changes (R22)', async () => {
     await create([v1, v2(), v3])
     for (const x of [1, 2, 3]) await at1().insert(x)
     await object.upgrade(3)
     await at1().delete(2)
     await at2().paint(1, 'red')
     const before = await answers()
-    const meta = await object.goBack(1)
+    const meta = await object.rollBack(1)
     expect(meta).toMatchObject({
       current: 1,
       spaces: { past: {}, future: { 2: expect.any(String) as string, 3: expect.any(String) as string } }
@@ -256,13 +263,13 @@ describe('a twin that fails', () => {
   it.each([
     ['a call of the new version', () => at2().paint(failing.v1, 'red')],
     ['a call of the old version', () => at1().insert(failing.v2)]
-  ])('on trial rolls back %s, and the peer can still go back', async (_, call) => {
+  ])('on trial rolls back %s, and the peer can still roll back', async (_, call) => {
     await introduced()
     await object.upgrade(2)
     await expect(call()).rejects.toThrow(code('Upgrading'))
     expect(await answers()).toEqual(everywhere)
     expect(failed).toMatchObject([{ revision: 1, role: 'past' }])
-    await object.goBack(1)
+    await object.rollBack(1)
     expect(await answers()).toEqual(everywhere)
   })
 

@@ -181,12 +181,12 @@ describe('a switch through several versions', () => {
     expect((await spacesIn(join(killed(), 'state-1'))).length).toBeLessThanOrEqual(3)
   })
 
-  it('goes back by copy from its last version to its first', async () => {
+  it('rolls back by copy from its last version to its first', async () => {
     await object.close()
     await open({ keepBefore: true })
     await object.upgrade(4)
     await at(4).put('b', '4')
-    expect(await object.goBack(1)).toMatchObject({ current: 1 })
+    expect(await object.rollBack(1)).toMatchObject({ current: 1 })
     expect(await at(1).all()).toEqual([['a', '1']])
   })
 })

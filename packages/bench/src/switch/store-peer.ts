@@ -102,10 +102,10 @@ export class StorePeer {
   }
 
   /** Halts version 2, and measures until the peer has rolled back to version 1. */
-  async goBack(): Promise<SwitchSample> {
+  async rollBack(): Promise<SwitchSample> {
     const { whole } = await this.#measure(async () => {
       await halt(this.#network, this.#peer)
-      await this.#peer.until('has gone back to version 1', phaseIs('wentBack'), hourMs)
+      await this.#peer.until('has rolled back to version 1', phaseIs('rolledBack'), hourMs)
     })
     return whole
   }
@@ -184,7 +184,7 @@ async function introduce(network: LocalNetwork, peer: LocalPeer, shape: Shape): 
 
 async function halt(network: LocalNetwork, peer: LocalPeer): Promise<void> {
   const { code, err } = await runInstar([
-    ...['halt', '2', '--reason', 'the benchmark measures going back', '--yes', '--keys', network.keysDirectory],
+    ...['halt', '2', '--reason', 'the benchmark measures rolling back', '--yes', '--keys', network.keysDirectory],
     ...['--data', peer.dataDirectory, '-o', join(network.directory, 'halt.json'), '--wait', '0s']
   ])
   if (code !== 0) throw new Error(`the halt of version 2 could not be published: ${err}`)

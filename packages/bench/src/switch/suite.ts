@@ -11,7 +11,7 @@ const sizes = {
 }
 const paces = { full: [500, 5000, Infinity], quick: [500] }
 const shapes: readonly Shape[] = ['whole', 'entries', 'twin', 'patch']
-const events = ['nothing', 'introduction', 'building', 'upgrade', 'going back'] as const
+const events = ['nothing', 'introduction', 'building', 'upgrade', 'rolling back'] as const
 type Samples = Readonly<Record<(typeof events)[number], Map<Shape, SwitchSample[]>>>
 
 export const switchSuite: Suite = {
@@ -29,7 +29,7 @@ export const switchSuite: Suite = {
           introduction: new Map(),
           building: new Map(),
           upgrade: new Map(),
-          'going back': new Map()
+          'rolling back': new Map()
         }
         const restarts: number[] = []
         for (let round = 0; round < rounds; round++) {
@@ -44,7 +44,7 @@ export const switchSuite: Suite = {
               add(samples.upgrade, shape, upgrade.whole)
               for (const { building } of [introduction, upgrade])
                 if (building !== undefined) add(samples.building, shape, building)
-              add(samples['going back'], shape, await peer.goBack())
+              add(samples['rolling back'], shape, await peer.rollBack())
               restarts.push(await peer.restart())
             } finally {
               await peer.stop()

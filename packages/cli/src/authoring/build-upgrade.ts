@@ -29,7 +29,7 @@ import {
   type BuiltStart,
   type StartModule
 } from './superseding.js'
-import { wayBackHint, wayBackOf } from './way-back.js'
+import { rollbackHint, rollbackModeOf } from './rollback.js'
 
 interface UpgradeTerms {
   readonly entries: readonly string[]
@@ -142,7 +142,7 @@ export async function buildUpgrade(init: UpgradeInit): Promise<BuiltUpgrade> {
     hints: built
       .flatMap(({ change }) => [
         ...change.hints,
-        ...(init.back === undefined ? [wayBackHint(change)].filter(each => each !== undefined) : [])
+        ...(init.back === undefined ? [rollbackHint(change)].filter(each => each !== undefined) : [])
       ])
       .concat(init.schedule.hints)
   }
@@ -190,7 +190,7 @@ function classUpgradeOf(
     entry,
     // Callers rely on the current durability, so keep it unless the author chooses another one.
     durability: init.durability ?? known.get(oldClass ?? newClass)?.durability ?? 'os',
-    ...wayBackOf(change, init.back),
+    ...rollbackModeOf(change, init.back),
     schedule: { strategy: init.schedule.strategy, deadline: init.deadline, deadlineSpreadMs: init.deadlineSpread },
     introduceOverMs: init.introduceOver,
     probationMs: init.probation,

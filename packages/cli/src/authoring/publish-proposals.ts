@@ -17,7 +17,7 @@ import { openKeystore } from './open-keystore.js'
 import { readTrustState } from './read-trust.js'
 import { submitDocuments } from './submit-documents.js'
 import { uploadBundles } from './upload-bundles.js'
-import { askIfIrreversible, type IrreversibleOptions } from './way-back.js'
+import { askIfIrreversible, type IrreversibleOptions } from './rollback.js'
 
 export interface PublishOptions extends WriteOptions, KeystoreOptions, SpreadingOptions, IrreversibleOptions {
   /** The keystore to sign with. If it lacks the online keys (snapshot and timestamp), a peer that has them signs the new timestamp. */

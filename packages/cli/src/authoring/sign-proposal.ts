@@ -16,7 +16,7 @@ import { catchUp } from './publish-proposals.js'
 import { scheduleCodeOf } from './schedule-code.js'
 import { readTrustAfter } from './trust-after.js'
 import { verifyNamedBundle } from './upload-bundles.js'
-import { askIfIrreversible, type IrreversibleOptions } from './way-back.js'
+import { askIfIrreversible, type IrreversibleOptions } from './rollback.js'
 
 export interface SignProposalOptions extends WriteOptions, SigningOptions, IrreversibleOptions {
   readonly keys: string

@@ -17,7 +17,7 @@ export function addUpgradeBack(upgrade: Command, io: Io): void {
     .action(async (version: number, options: PeerOptions & WriteOptions) => {
       const output = createOutput(io, options)
       const isDry = options.dryRun === true
-      await withPeer(options, io, async client => (isDry ? client.status() : client.goBack(version)))
+      await withPeer(options, io, async client => (isDry ? client.status() : client.rollBack(version)))
       output.result(
         { back: version, dryRun: isDry },
         () => `This peer ${isDry ? 'would go' : 'goes'} back from v${version}.`

@@ -59,7 +59,7 @@ async function showProgress(client: ControlClient, rehearsing: Promise<unknown>,
 
 function backText({ pauseMs, entries, differs }: NonNullable<RehearsalReport['back']>): string {
   const same = differs === 0 ? 'all as before the upgrade' : `${differs} of them changed`
-  return `  going back          about ${toWords(Math.max(1, pauseMs))}, tested on the copy: ${entries} entries, ${same}`
+  return `  rolling back        about ${toWords(Math.max(1, pauseMs))}, tested on the copy: ${entries} entries, ${same}`
 }
 
 function roundTripLines({ calls, unchecked, failures }: NonNullable<RehearsalReport['roundTrip']>): string[] {
@@ -68,7 +68,7 @@ function roundTripLines({ calls, unchecked, failures }: NonNullable<RehearsalRep
       ? `exact: old → new → old on the copy changed no answer (calls compared: ${calls})`
       : 'by copy, which LOSES the calls of the trial, because old → new → old on the copy failed:'
   return [
-    `  going back          ${verdict}`,
+    `  rolling back        ${verdict}`,
     ...failures.map(each => `                      ${each}`),
     ...(unchecked.length === 0 ? [] : [`  not compared        ${unchecked.join(', ')}: no call returned lasting data`])
   ]

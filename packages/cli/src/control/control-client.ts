@@ -62,7 +62,7 @@ export interface ControlClient {
   revokeToken: (name: string) => Promise<unknown>
   timers: (countMax: number) => Promise<readonly ShownTimer[]>
   clearTimers: (target: TimerTarget) => Promise<number>
-  goBack: (version: number) => Promise<void>
+  rollBack: (version: number) => Promise<void>
   call: (call: CallRequest) => Promise<CallAnswer>
   contract: (request: ContractRequest) => Promise<DescribedContract>
   catchUp: () => Promise<readonly NeighbourHeads[]>
@@ -113,7 +113,7 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
     ticket: async () => (await ask<{ ticket: string }>('GET', '/v1/ticket')).ticket,
     log: async linesMax => (await ask<{ lines: string[] }>('GET', `/v1/log?lines=${linesMax}`)).lines,
     approve: (version, { now = false } = {}) => ask('POST', '/v1/approve', { version, now }),
-    goBack: version => ask('POST', '/v1/go-back', { version }),
+    rollBack: version => ask('POST', '/v1/roll-back', { version }),
     hold: target => ask('POST', '/v1/hold', targetOf(target)),
     resume: target => ask('POST', '/v1/resume', targetOf(target)),
     policy: async () => (await ask<{ rules: ShownRule[] }>('GET', '/v1/policy')).rules,

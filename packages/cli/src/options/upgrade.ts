@@ -1,6 +1,6 @@
 import type { ClassUpgrade, Health, Needs } from '@instar/core'
 import { Option, type Command } from 'commander'
-import { waysBack } from '../authoring/way-back.js'
+import { rollbackModes } from '../authoring/rollback.js'
 import type { Io } from '../io.js'
 import { addDryRunOption, addPeerOptions, type PeerOptions, type WriteOptions } from './common.js'
 import { parseDuration, parseMoment } from './duration.js'
@@ -100,7 +100,7 @@ export function addUpgradeOptions(command: Command, io: Io): Command {
       new Option(
         '--back <how>',
         'how a failed trial rolls back: exact (loses nothing; for patches and twins), transform (runs the reverse transform), copy (restores the old state, and loses all writes of the trial) or none (no rollback). The default is exact or transform if the module supports one of them, and otherwise none. A program that is not replicated defaults to transform if possible, and otherwise to copy'
-      ).choices(waysBack)
+      ).choices(rollbackModes)
     )
     .option('-o, --out <dir>', 'the folder for proposal.json, descriptor.json and bundles/', 'upgrade')
   return addPeerOptions(addDryRunOption(command))

@@ -36,7 +36,7 @@ function classLines(each: ClassPlan): readonly string[] {
     `  after it            ${each.after}`,
     `  state               ${each.state}`,
     `  disk                ${disk}`,
-    `  way back            ${each.back}`,
+    `  rollback            ${each.back}`,
     `  trial               ${each.health}`
   ]
 }

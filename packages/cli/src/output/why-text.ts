@@ -17,7 +17,7 @@ export function whyText(why: Why, output: Output, nowMs: number): Lines {
       `  ${version.summary}`
     )
     if (version.deadline !== undefined) lines.push(`  deadline ${version.deadline.at}: ${version.deadline.then}`)
-    if (version.back !== undefined) lines.push(`  way back: ${version.back}`)
+    if (version.back !== undefined) lines.push(`  rollback: ${version.back}`)
     if (version.judged !== undefined) lines.push(`  trial: ${version.judged}`)
     if (version.trial !== undefined) lines.push(...trialLines(version.trial).map(line => `  ${line}`))
     for (const gate of version.gates) lines.push(`  ${gateLine(gate, output)}`, ...chainLines(gate))

@@ -38,7 +38,7 @@ const phases: Readonly<Record<Standing, Phase>> = {
   ready: 'waiting',
   upgrading: 'trial',
   committed: 'committed',
-  failed: 'wentBack'
+  failed: 'rolledBack'
 }
 
 /** Converts a test situation to schedule inputs. Members of the peer's groups are listed individually; other peers are only counted. */

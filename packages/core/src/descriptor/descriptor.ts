@@ -198,7 +198,7 @@ function flawOfProgramUpgrade({ newClass, program, state, transform, past, back 
   if (program.migrate !== undefined && transform !== 'whole')
     return `the program ${newClass} has a migration, so its transform must be \`whole\``
   if (program.reverse !== undefined && back !== 'transform')
-    return `the program ${newClass} has a reverse migration, but does not go back by a transform`
+    return `the program ${newClass} has a reverse migration, but does not roll back by a transform`
   return undefined
 }
 
@@ -208,7 +208,7 @@ function flawOfTwin({ newClass, future, past, transform, back }: ClassUpgrade): 
   if (new Set(parts).size > 1)
     return `the upgrade to ${newClass} is only partly a twin: that needs a future and a past simulation object, and the transform \`mapping\``
   if (back !== 'exact' && back !== 'none' && parts[0] === true)
-    return `the upgrade to ${newClass} is a twin: it goes back exactly or not at all`
+    return `the upgrade to ${newClass} is a twin: it rolls back exactly or not at all`
   return undefined
 }
 
@@ -219,7 +219,7 @@ function flawOfTwin({ newClass, future, past, transform, back }: ClassUpgrade): 
 function flawOfExact({ oldClass, newClass, back, ...upgrade }: ClassUpgrade): string | undefined {
   const isPossible = upgrade.transform === 'mapping' || (oldClass !== undefined && isOnSameState(upgrade))
   if (back !== 'exact' || isPossible) return undefined
-  return `the upgrade to ${newClass} is neither a twin nor a compatible one without a transform, so it cannot go back exactly`
+  return `the upgrade to ${newClass} is neither a twin nor a compatible one without a transform, so it cannot roll back exactly`
 }
 
 /** Whether the old and the new class of an upgrade share the same state. Always true for a patch. */
@@ -230,9 +230,9 @@ export function isOnSameState({ compatible, transform }: Pick<ClassUpgrade, 'com
 /** Checks that `loses` is set if the upgrade rolls back by a reverse transform, and absent otherwise (R22). */
 function flawOfBack({ oldClass, newClass, back, loses }: ClassUpgrade): string | undefined {
   if (back === 'transform' && oldClass === undefined)
-    return `the class ${newClass} is new: there is nothing to go back to`
+    return `the class ${newClass} is new: there is nothing to roll back to`
   if ((back === 'transform') === (loses !== undefined)) return undefined
   return back === 'transform'
-    ? `the upgrade to ${newClass} goes back by a transform, so \`loses\` must say what that loses`
-    : `the upgrade to ${newClass} contains \`loses\`, but does not go back by a transform`
+    ? `the upgrade to ${newClass} rolls back by a transform, so \`loses\` must say what that loses`
+    : `the upgrade to ${newClass} contains \`loses\`, but does not roll back by a transform`
 }

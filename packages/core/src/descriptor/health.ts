@@ -115,7 +115,7 @@ export function healthWords(upgrade: {
   const policy = healthPolicyOf(upgrade)
   const { onFailure, minCalls, errorPercent, idleCommitMs, retry, retryAfterMs, timeoutMs, waitMs, probe } = policy
   const end =
-    upgrade.back === 'none' ? 'it is reported' : onFailure === 'back' ? 'it goes back' : 'its operator decides'
+    upgrade.back === 'none' ? 'it is reported' : onFailure === 'back' ? 'it rolls back' : 'its operator decides'
   const failed = [
     `its error rate rises by ${errorPercent} % over at least ${minCalls} calls`,
     'it crashes its host twice',

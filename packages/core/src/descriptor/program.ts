@@ -97,5 +97,5 @@ export function flawOfReplicated(upgrade: {
   if (upgrade.transform !== 'none') return 'a replicated program must convert its own files, so remove the transform'
   return upgrade.back === 'exact' || upgrade.back === 'none'
     ? undefined
-    : 'a replicated program must never return to older files, so choose the way back exact or none'
+    : 'a replicated program must never return to older files, so choose the rollback mode exact or none'
 }

@@ -86,7 +86,7 @@ const transformWords: Readonly<Record<ClassUpgrade['transform'], string>> = {
 }
 
 const roundTripWords =
-  '; each peer first tests this on a copy of its files, and uses the way back `copy` if the test fails'
+  '; each peer first tests this on a copy of its files, and uses the rollback mode `copy` if the test fails'
 
 const replicatedWords =
   '; the old program must accept the current files, and peers do NOT test this for a replicated program'

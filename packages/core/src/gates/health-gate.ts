@@ -136,6 +136,6 @@ function hasFailed(
   { version, resumedMonoMs, withLocal }: Counted
 ): boolean {
   const { phase, isLocal } = announcement.versions.find(each => each.version === version) ?? {}
-  if (isLocal === true && !(withLocal && phase === 'wentBack')) return false
+  if (isLocal === true && !(withLocal && phase === 'rolledBack')) return false
   return phase !== undefined && isFailurePhase(phase) && (troubleMonoMs.get(version) ?? Infinity) > resumedMonoMs
 }

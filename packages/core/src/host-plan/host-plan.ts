@@ -26,14 +26,14 @@ export interface HostPlan {
    * The rollback method with which the host returns to the state from before the upgrade. Set if this plan runs an older version than the
    * one that wrote the stored state.
    */
-  readonly goBack: WayBack['by'] | undefined
+  readonly rollBack: Rollback['by'] | undefined
   /**
-   * The rollback steps, newest first. Set only with `goBack: 'transform'`. The host skips steps that are already undone in the stored
+   * The rollback steps, newest first. Set only with `rollBack: 'transform'`. The host skips steps that are already undone in the stored
    * state.
    */
   readonly reverse?: readonly ReverseStep[]
   /** How the object can still roll back from the last upgrade (§8). Absent if it cannot roll back. */
-  readonly wayBack?: WayBack
+  readonly rollback?: Rollback
   /** How many times the operator has changed the service's configuration since the peer started. Default: 0. */
   readonly configChanges?: number
   readonly durability: 'os' | 'disk'
@@ -48,7 +48,7 @@ export interface HostPlan {
  *   upgrade the shared state.
  * - `transform`: the host runs the reverse transform in the object's module.
  */
-export type WayBack =
+export type Rollback =
   | { readonly by: 'copy'; readonly to: number }
   | { readonly by: 'exact'; readonly object: ObjectPlan }
   | { readonly by: 'transform' }
@@ -139,13 +139,13 @@ export interface CodeRef {
 }
 
 /** Returns all modules that a host with this plan loads. */
-export function codeOfPlan({ object, past, future, steps, reverse = [], wayBack }: HostPlan): readonly CodeRef[] {
-  return [object, ...past, ...future, ...steps, ...reverse, ...(wayBack?.by === 'exact' ? [wayBack.object] : [])]
+export function codeOfPlan({ object, past, future, steps, reverse = [], rollback }: HostPlan): readonly CodeRef[] {
+  return [object, ...past, ...future, ...steps, ...reverse, ...(rollback?.by === 'exact' ? [rollback.object] : [])]
 }
 
 /** Returns all programs whose commands the peer may run for a host with this plan. */
-export function programsOfPlan({ object, steps, reverse = [], wayBack }: HostPlan): readonly ProgramPlan[] {
-  const parts = [object, ...steps, ...reverse, ...(wayBack?.by === 'exact' ? [wayBack.object] : [])]
+export function programsOfPlan({ object, steps, reverse = [], rollback }: HostPlan): readonly ProgramPlan[] {
+  const parts = [object, ...steps, ...reverse, ...(rollback?.by === 'exact' ? [rollback.object] : [])]
   return parts.flatMap(each => each.program ?? [])
 }
 

@@ -113,9 +113,9 @@ export type JournalEntry =
  * - `goNow`: upgrades without waiting for the schedule.
  * - `hold`: prevents the upgrade, even after the deadline.
  * - `resume`: ends a hold, clears a failure, and restarts a trial's health checks.
- * - `goBack`: ends a trial with a rollback.
+ * - `rollBack`: ends a trial with a rollback.
  */
-export type OperatorCommand = 'approve' | 'goNow' | 'hold' | 'resume' | 'goBack'
+export type OperatorCommand = 'approve' | 'goNow' | 'hold' | 'resume' | 'rollBack'
 
 /** Whether a value from a journal file has a type that this release knows. */
 export function isJournalEntry(value: unknown): value is JournalEntry {

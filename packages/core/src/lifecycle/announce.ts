@@ -15,7 +15,7 @@ const versionsMax = 16
 /** The lowest version that this peer can still run. During a trial, this is the version that the peer would roll back to (§13). */
 export function floorOf(state: PeerState): number {
   const phase = state.versions.get(state.running)?.phase
-  return phase === 'trial' || phase === 'goingBack' ? rollbackTargetOf(state, state.running) : state.running
+  return phase === 'trial' || phase === 'rollingBack' ? rollbackTargetOf(state, state.running) : state.running
 }
 
 /**

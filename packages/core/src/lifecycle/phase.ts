@@ -16,8 +16,8 @@ export const phases = [
   'retired',
   'introduceFailed',
   'withdrawn',
-  'goingBack',
-  'wentBack',
+  'rollingBack',
+  'rolledBack',
   'failed',
   'halted',
   'forked',
@@ -40,7 +40,7 @@ export function isSwitching(phase: Phase): boolean {
     phase === 'draining' ||
     phase === 'transforming' ||
     phase === 'activating' ||
-    phase === 'goingBack'
+    phase === 'rollingBack'
   )
 }
 
@@ -61,7 +61,7 @@ export function isStopped(phase: Phase): boolean {
 
 /** Whether the version failed at this peer (§1, health gate). */
 export function isFailurePhase(phase: Phase): boolean {
-  return phase === 'introduceFailed' || phase === 'failed' || phase === 'wentBack'
+  return phase === 'introduceFailed' || phase === 'failed' || phase === 'rolledBack'
 }
 
 /** Sorts phases in the order of a successful upgrade. All other phases come last. */

@@ -2,18 +2,18 @@ import { defined, InstarError, upgradeAt, type OperatorCommand } from '@instar/c
 import type { Engine } from '../engine/engine.js'
 
 /** @throws InstarError BadInput if the version is not on trial or cannot be rolled back */
-export function assertCanGoBack({ state }: Engine, version: number): void {
+export function assertCanRollBack({ state }: Engine, version: number): void {
   const { lineage, log, running, versions } = state
   const phase = versions.get(version)?.phase
   if (lineage === undefined || version !== running || phase !== 'trial')
     throw new InstarError(
       'BadInput',
-      `Version ${version} is not on trial here (${phase ?? 'it has no phase'}): only a trial goes back.`
+      `Version ${version} is not on trial here (${phase ?? 'it has no phase'}): only a trial rolls back.`
     )
   if (upgradeAt(log, lineage, version)?.back === 'none')
     throw new InstarError(
       'BadInput',
-      `The upgrade to version ${version} has no way back: publish a version that supersedes it.`
+      `The upgrade to version ${version} cannot be rolled back: publish a version that supersedes it.`
     )
 }
 

@@ -44,7 +44,7 @@ import type {
   TrustDocuments
 } from './control-types.js'
 import { callForOperator, describeForOperator } from './operator-call.js'
-import { assertCanGoBack, operate } from './operator-commands.js'
+import { assertCanRollBack, operate } from './operator-commands.js'
 import type { ControlEvent } from './schema/events.js'
 import type { PolicyChange } from './schema/policy.js'
 import type { ConfigChange, ConfigReport } from './schema/service-config.js'
@@ -180,9 +180,9 @@ export class PeerController {
   }
 
   /** Rolls back a version that is on trial. @throws InstarError `BadInput` if it is not on trial at this peer or cannot be rolled back */
-  async goBack(version: number): Promise<void> {
-    assertCanGoBack(this.#init.engine, version)
-    await operate(this.#init.engine, 'goBack', version)
+  async rollBack(version: number): Promise<void> {
+    assertCanRollBack(this.#init.engine, version)
+    await operate(this.#init.engine, 'rollBack', version)
   }
 
   /**

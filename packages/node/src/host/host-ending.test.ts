@@ -18,7 +18,7 @@ const planOf = (object: number, over: Partial<HostPlan> = {}): HostPlan => ({
   past: [],
   future: [],
   steps: [],
-  goBack: undefined,
+  rollBack: undefined,
   durability: 'os',
   limits,
   ...over

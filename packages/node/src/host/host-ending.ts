@@ -139,7 +139,7 @@ function onlyCaller([first, ...others]: readonly RunningCall[], { object }: Host
  * object during a trial; see `HostEnding.refused`.
  */
 function ranAsShadow(call: ServedCall, blame: Blame | undefined, plan: HostPlan): boolean {
-  if (blame?.role === 'past') return call.revision > blame.revision && plan.wayBack === undefined
+  if (blame?.role === 'past') return call.revision > blame.revision && plan.rollback === undefined
   return blame?.role === 'future' && call.revision < blame.revision
 }
 

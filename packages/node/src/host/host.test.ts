@@ -35,7 +35,7 @@ function planOf(entry: string, version = 1, change: Partial<HostPlan> = {}): Hos
     past: [],
     future: [],
     steps: [],
-    goBack: undefined,
+    rollBack: undefined,
     durability: 'os',
     limits,
     ...change
@@ -255,7 +255,7 @@ describe('switching hosts', () => {
     const patient = { ...limits, transformMs: 30_000 }
     expect(await manager.switchHost({ ...upgradePlan('backSlowly'), limits: patient })).toMatchObject({ ok: true })
     const step = { ...refOf('backSlowly'), from: 2, to: 1, chainId: '0'.repeat(16), fromRevision: 1, toRevision: 1 }
-    const back = planOf('one', 1, { goBack: 'transform', reverse: [step], limits: patient })
+    const back = planOf('one', 1, { rollBack: 'transform', reverse: [step], limits: patient })
     expect(await manager.switchHost(back)).toMatchObject({ ok: true, meta: { current: 1 } })
   })
 

@@ -25,7 +25,7 @@ function planOf(entry: string, version: number, steps: HostPlan['steps'] = []): 
     past: [],
     future: [],
     steps,
-    goBack: undefined,
+    rollBack: undefined,
     durability: 'os',
     limits: { loadMs: 30_000, drainMs: 300, transformMs: 10_000, heapMiB: 64 }
   }

@@ -67,7 +67,7 @@ const planOf = (change: Partial<HostPlan> = {}): HostPlan => ({
   past: [],
   future: [],
   steps: [],
-  goBack: undefined,
+  rollBack: undefined,
   durability: 'os',
   limits: { loadMs: 10_000, drainMs: 300, transformMs: 500, heapMiB: 64 },
   ...change

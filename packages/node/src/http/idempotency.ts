@@ -73,7 +73,7 @@ export class Idempotency {
         'KeyReused',
         'This Idempotency-Key was used with another URL, version, body, Authorization or Cookie. Use a new key for a new request.'
       )
-    if (outcome !== undefined && !this.#store.hasGoneBack(outcome)) {
+    if (outcome !== undefined && !this.#store.hasRolledBack(outcome)) {
       exchange.reply({ ...outcome.answer, headers: [...outcome.answer.headers, 'idempotent-replayed', 'true'] })
     } else if (session !== undefined) {
       await request.send({ session, isRepeat: true })
@@ -81,7 +81,7 @@ export class Idempotency {
       const why =
         outcome === undefined
           ? 'it was interrupted, or its answer was too large to keep'
-          : 'this peer has since gone back to an earlier version, which may have undone it'
+          : 'this peer has since rolled back to an earlier version, which may have undone it'
       const message = `The request with this Idempotency-Key was sent before, but ${why}. Read the data to see whether it took effect.`
       throw new CallError('AnswerTooOld', { message, executed: 'unknown' })
     }

@@ -95,7 +95,7 @@ export class KeyStore {
   }
 
   /** Whether the peer has since rolled back the version that gave this response. If so, the request's effects may be lost. */
-  hasGoneBack({ version, backs }: NonNullable<KeyRecord['outcome']>): boolean {
+  hasRolledBack({ version, backs }: NonNullable<KeyRecord['outcome']>): boolean {
     return this.#historyNow()
       .backs.slice(backs)
       .some(to => to < version)

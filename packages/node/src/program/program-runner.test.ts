@@ -36,7 +36,16 @@ beforeEach(async () => {
 function hostWith(options: Partial<ProgramPlan> = {}, drainMs = 60_000): Requester {
   const program = { bundle: '', run, ready: '/', config: ['NAME'], ...options }
   const plan: HostPlan = {
-    ...{ format: 1, plan: 1, className: 'Test', past: [], future: [], steps: [], goBack: undefined, durability: 'os' },
+    ...{
+      format: 1,
+      plan: 1,
+      className: 'Test',
+      past: [],
+      future: [],
+      steps: [],
+      rollBack: undefined,
+      durability: 'os'
+    },
     object: { bundle: '', entry: '', version: 1, revision: 1, chainId: '', program },
     limits: { loadMs: 0, drainMs, transformMs: 0, heapMiB: 0 }
   }

@@ -12,8 +12,8 @@ export function fallbackReason(state: Readonly<PeerState>, progress: VersionProg
   if (rehearsal.passed === undefined && phase !== 'trial') return undefined
   const failures = rehearsal.passed?.roundTrip?.failures ?? []
   return failures.length === 0
-    ? 'the exact way back was not tested here'
-    : `the test of the exact way back failed: ${failures.join('; ')}`
+    ? 'the exact rollback was not tested here'
+    : `the test of the exact rollback failed: ${failures.join('; ')}`
 }
 
 /** Warns about each pending version whose rollback would lose more data than its descriptor promises. */

@@ -228,11 +228,11 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
       problems.push(
         `Version ${version}: ${leftOutWords(leftOut, { wallMs: wallMs(), monoMs: monoMs() })}. \`instar upgrade resume ${version}\` serves it again.`
       )
-    if (phase === 'introduceFailed' || phase === 'failed' || phase === 'wentBack') {
+    if (phase === 'introduceFailed' || phase === 'failed' || phase === 'rolledBack') {
       problems.push(
         `Version ${version} does not work here (${phase}): ${cause ?? 'no cause is known'}. \`instar upgrade resume ${version}\` tries it again.`
       )
-    } else if (phase === 'goingBack' && attempt > 0) {
+    } else if (phase === 'rollingBack' && attempt > 0) {
       problems.push(`Version ${version} cannot be rolled back here: ${reason ?? 'no cause is known'}.`)
     } else if (trial?.failure !== undefined) {
       problems.push(

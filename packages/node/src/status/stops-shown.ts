@@ -62,11 +62,11 @@ function haltProblem(
   { version, unload, reason, at, signedBy }: Stops['halts'][number]
 ): string {
   const phase = state.versions.get(version)?.phase
-  const isHere = version <= state.running && phase !== 'goingBack'
+  const isHere = version <= state.running && phase !== 'rollingBack'
   const here = !isHere
     ? ` The halt lasts until \`instar resume ${version} --reason <text> --keys <dir>\`.`
     : phase === 'trial'
-      ? ' It is on trial here without a way back, so it stays and is not committed.'
+      ? ' Its trial here cannot be rolled back, so it stays and is not committed.'
       : ' It is committed here, so this peer keeps running it until a later version supersedes or follows it.'
   return `Version ${version} is halted${unload ? ' and unloaded' : ''} since ${at} by ${keys(signedBy)}: ${reason}.${here}`
 }

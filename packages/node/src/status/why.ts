@@ -74,7 +74,7 @@ function facadesHere({ host, log, lineage, running }: Readonly<PeerState>): Faca
  * Describes what the peer would lose if it rolled the version back, and which failures cause a rollback. Undefined if the version is
  * committed.
  */
-function wayBack(
+function rollback(
   state: Readonly<PeerState>,
   progress: VersionProgress
 ): Pick<VersionReason, 'back' | 'judged'> | undefined {
@@ -129,7 +129,7 @@ function reasonHere(state: Readonly<PeerState>, progress: VersionProgress, now: 
       phase === 'halted' ||
       phase === 'forked' ||
       isFailurePhase(phase))
-  const back = wayBack(state, progress)
+  const back = rollback(state, progress)
   const trial = trialReport(state, version, now.monoMs)
   const deadline = deadlineOf(state, progress, now)
   return {

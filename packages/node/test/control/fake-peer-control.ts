@@ -211,7 +211,7 @@ export function createFakePeerControl(): FakePeerControl {
       note(`changePolicy ${JSON.stringify(change)}`)
       return [{ rule: 'highestVersion', from: 'operator' }]
     },
-    goBack: async version => note(`goBack ${version}`),
+    rollBack: async version => note(`rollBack ${version}`),
     async submit({ documents, descriptor }) {
       note(`submit ${documents.map(each => each.byteLength).join('+')} descriptor ${descriptor?.byteLength ?? 'none'}`)
       return documents.map((_, i) => ({ document: `document ${i + 1}`, verdict: 'accept' as const }))

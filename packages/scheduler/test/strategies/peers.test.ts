@@ -16,7 +16,7 @@ describe('canary', () => {
   })
 
   it('pauses when the version fails in an earlier stage, and names the peer', () => {
-    expect(ask(schedule, last, [canaryPeer('wentBack')])).toMatchObject({ kind: 'failures', waitsFor: ['c'] })
+    expect(ask(schedule, last, [canaryPeer('rolledBack')])).toMatchObject({ kind: 'failures', waitsFor: ['c'] })
   })
 
   it('lets a stage continue after one failure in it, but not after two', () => {

@@ -35,7 +35,7 @@ import { machineFaultIn } from './open/machine-fault.js'
 import { putMeta } from './open/meta.js'
 import { ModuleCache } from './open/module-cache.js'
 import { prefixOf } from './open/spaces.js'
-import { readForWayBack } from './open/way-back-reader.js'
+import { readForRollback } from './open/rollback-reader.js'
 import { oldStates } from './open/size-of-state.js'
 import { Preparation } from './build/preparation.js'
 import { ProgramClient } from './program/program-client.js'
@@ -420,14 +420,14 @@ export class HostRuntime {
   #checkOldClassCanRead({ store, simulations: { meta } }: OpenState, { readByOld }: LoadedCode): void {
     this.#stopReading?.()
     this.#stopReading = undefined
-    const { object, wayBack } = this.#plan
-    if (readByOld === undefined || wayBack?.by !== 'exact') return
-    this.#stopReading = readForWayBack({
+    const { object, rollback } = this.#plan
+    if (readByOld === undefined || rollback?.by !== 'exact') return
+    this.#stopReading = readForRollback({
       store,
       prefix: prefixOf(meta.spaces.object),
       readEntry: readByOld,
       onUnreadable: (entry, error) => {
-        const cause = `version ${object.version} has written the entry ${entry}, which version ${wayBack.object.version} cannot read: ${error}`
+        const cause = `version ${object.version} has written the entry ${entry}, which version ${rollback.object.version} cannot read: ${error}`
         this.#init.log.warn({ class: this.#plan.className, version: object.version }, cause)
         this.#init.onUnreadable?.(cause)
       }
@@ -460,5 +460,5 @@ interface OpenState extends Serving {
 
 /** Describes what this host serves. The object is on trial if the plan allows a rollback to the old version. */
 function served(plan: HostPlan, code: LoadedCode, meta: StateMeta): Served {
-  return { code, className: plan.className, meta, onTrial: plan.wayBack !== undefined }
+  return { code, className: plan.className, meta, onTrial: plan.rollback !== undefined }
 }

@@ -1,4 +1,4 @@
-import { assertNodeVersion, defined, type StateMeta, type WayBack } from '@instar/core'
+import { assertNodeVersion, defined, type StateMeta, type Rollback } from '@instar/core'
 import { cp, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { decodeValue, encodeValue, openSessionMethod, parseSessionName } from '../codec/index.js'
@@ -36,7 +36,7 @@ export interface TestObjectInit {
   readonly durability?: 'os' | 'disk'
   readonly transformMs?: number
   /**
-   * Keeps a copy of the old state until an upgrade is committed, so that `goBack` can restore it. Twin upgrades need no copy. With
+   * Keeps a copy of the old state until an upgrade is committed, so that `rollBack` can restore it. Twin upgrades need no copy. With
    * `ifNeeded`, patches (upgrades that keep the contract) get no copy either.
    */
   readonly keepBefore?: boolean | 'ifNeeded'
@@ -211,7 +211,7 @@ export class TestObject {
    * Rolls back to the version before the upgrade. This needs `keepBefore`, except after a twin upgrade or a patch. Pass `transform` to use
    * the upgrade's reverse transform instead.
    */
-  goBack(version: number, by?: 'transform'): Promise<StateMeta> {
+  rollBack(version: number, by?: 'transform'): Promise<StateMeta> {
     return this.#switchHost(
       // After a rollback with a reverse transform, stop serving the newer version, as a real peer does.
       { current: version, onTrial: false, ...defined({ highest: by === undefined ? undefined : version }) },
@@ -252,11 +252,11 @@ export class TestObject {
     for (const each of [this.#host, ...this.#dropped]) await each.close()
   }
 
-  async #start(goBack?: WayBack['by']): Promise<HostRuntime> {
+  async #start(rollBack?: Rollback['by']): Promise<HostRuntime> {
     const { outgoing = () => Promise.reject(new Error('there is no other peer in this test')) } =
       this.#init.overrides ?? {}
     const next: HostRuntime = new HostRuntime({
-      plan: this.#plans.planOf(this.#servedVersions, goBack),
+      plan: this.#plans.planOf(this.#servedVersions, rollBack),
       network,
       load: ref => this.#plans.load(ref),
       stateDirectory: this.#directory,
@@ -275,13 +275,13 @@ export class TestObject {
     return next
   }
 
-  async #switchHost(to: Partial<ServedVersions>, goBack?: WayBack['by']): Promise<StateMeta> {
+  async #switchHost(to: Partial<ServedVersions>, rollBack?: Rollback['by']): Promise<StateMeta> {
     const last = this.#servedVersions
     this.#servedVersions = { ...last, ...to }
-    const taken = (await this.#host.takeOver(this.#plans.planOf(this.#servedVersions, goBack)))?.meta
+    const taken = (await this.#host.takeOver(this.#plans.planOf(this.#servedVersions, rollBack)))?.meta
     if (taken !== undefined) return (this.#meta = taken)
     try {
-      await this.#host.prepare(this.#plans.planOf(this.#servedVersions, goBack), new AbortController().signal)
+      await this.#host.prepare(this.#plans.planOf(this.#servedVersions, rollBack), new AbortController().signal)
     } catch (error) {
       this.#servedVersions = last
       throw error
@@ -289,7 +289,7 @@ export class TestObject {
     await this.#host.drain(1000)
     await this.#host.close()
     try {
-      this.#host = await this.#start(goBack)
+      this.#host = await this.#start(rollBack)
     } catch (error) {
       // If the new host fails, start the previous version again, as a peer does.
       this.#servedVersions = last

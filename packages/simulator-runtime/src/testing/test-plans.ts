@@ -7,7 +7,7 @@ import {
   type SimulationModel,
   type TransformKind,
   type UpgradeStep,
-  type WayBack
+  type Rollback
 } from '@instar/core'
 import type { Contract } from '../contract/contract.js'
 import type { ClassDefinition } from '../definition/define-class.js'
@@ -57,7 +57,7 @@ export class TestPlans {
     this.#distinctRevisions = [...new Set(this.#revisions)]
   }
 
-  planOf(served: ServedVersions, goBack?: WayBack['by']): HostPlan {
+  planOf(served: ServedVersions, rollBack?: Rollback['by']): HostPlan {
     const { current, lowest, highest } = served
     const revision = this.revisionOf(current)
     const past = this.#distinctRevisions.filter(each => each < revision && each >= this.revisionOf(lowest)).reverse()
@@ -73,9 +73,9 @@ export class TestPlans {
       }),
       future: future.map(each => ({ ...ref(each), revision: each, model: this.#modelOf(each, 'future') })),
       steps: Array.from({ length: current - 1 }, (_, i) => this.#stepTo(i + 2)),
-      goBack,
-      ...defined({ reverse: goBack === 'transform' ? [this.#reverseStep(current + 1)] : undefined }),
-      ...this.#wayBack(served),
+      rollBack,
+      ...defined({ reverse: rollBack === 'transform' ? [this.#reverseStep(current + 1)] : undefined }),
+      ...this.#rollback(served),
       durability: this.#init.durability,
       limits: { loadMs: 10_000, drainMs: 1000, transformMs: this.#init.transformMs, heapMiB: 512 }
     }
@@ -151,12 +151,12 @@ export class TestPlans {
     }
   }
 
-  #wayBack({ current, onTrial, before }: ServedVersions): { wayBack?: WayBack } {
+  #rollback({ current, onTrial, before }: ServedVersions): { rollback?: Rollback } {
     const definition = this.#definitionOf(current)
     if (!onTrial) return {}
-    if (definition?.instar === 'upgrade' && definition.reverse !== undefined) return { wayBack: { by: 'transform' } }
-    if (this.backOf(current) === 'exact') return { wayBack: { by: 'exact', object: this.#objectPlan(before) } }
-    return this.#init.keepBefore !== false ? { wayBack: { by: 'copy', to: before } } : {}
+    if (definition?.instar === 'upgrade' && definition.reverse !== undefined) return { rollback: { by: 'transform' } }
+    if (this.backOf(current) === 'exact') return { rollback: { by: 'exact', object: this.#objectPlan(before) } }
+    return this.#init.keepBefore !== false ? { rollback: { by: 'copy', to: before } } : {}
   }
 
   #modelOf(version: number, role: 'past' | 'future'): SimulationModel {

@@ -11,7 +11,7 @@ import {
   type SimulationModel,
   type SimulationPlan,
   type UpgradeStep,
-  type WayBack
+  type Rollback
 } from '../../host-plan/host-plan.js'
 import {
   chainIdPrefix,
@@ -50,14 +50,14 @@ export function desiredGoal(state: PeerState): Goal | undefined {
     high = version
     if (phase === 'introducing' && (state.host.goal === undefined || state.host.goal.high < version)) break
   }
-  return { ...goalAt(state, object), high, goBack: object < state.running }
+  return { ...goalAt(state, object), high, rollBack: object < state.running }
 }
 
 /** Returns the versions for a host to serve if its object runs this version: the version itself, and as many older ones as possible. */
 export function goalAt(state: PeerState, object: number): Goal {
   const low =
     state.lineage === undefined ? object : Math.max(state.lowest, lowestServable(state, state.lineage, object))
-  return { object, high: object, low, goBack: false }
+  return { object, high: object, low, rollBack: false }
 }
 
 function objectVersion(state: PeerState): number {
@@ -65,7 +65,7 @@ function objectVersion(state: PeerState): number {
   // An upgrade to a later version takes priority over a rollback, so a fix can still be installed when the rollback fails (§4).
   const next = switching.find(({ version }) => version > state.running)
   if (next !== undefined) return next.version
-  const left = switching.find(({ phase }) => phase === 'goingBack')
+  const left = switching.find(({ phase }) => phase === 'rollingBack')
   // If a failed rollback left the host process down, first restart it with the current version, and only then retry the rollback (P2).
   if (left === undefined || (left.attempt > 0 && state.host.status === 'down')) return state.running
   return rollbackTargetOf(state, left.version)
@@ -138,7 +138,7 @@ export function planOf(state: PeerState, goal: Goal, plan: number): HostPlan {
   const lineage = state.lineage
   invariant(lineage !== undefined, 'a peer that has not joined has no plan')
   const object = classAt(state.log, lineage, goal.object)
-  const wayBack = wayBackOf(state, lineage, object)
+  const rollback = rollbackModeOf(state, lineage, object)
   return {
     format: 1,
     plan,
@@ -147,8 +147,8 @@ export function planOf(state: PeerState, goal: Goal, plan: number): HostPlan {
     past: pastPlans(state, lineage, goal),
     future: futurePlans(state, lineage, goal),
     steps: upgradeSteps(state, lineage, goal.object),
-    ...(goal.goBack ? wayBackFrom(state, lineage, object) : { goBack: undefined }),
-    ...defined({ wayBack, configChanges: state.host.configChanges }),
+    ...(goal.rollBack ? rollbackFrom(state, lineage, object) : { rollBack: undefined }),
+    ...defined({ rollback, configChanges: state.host.configChanges }),
     durability: object.upgrade.durability,
     limits: {
       loadMs: state.config.timing.loadMs,
@@ -167,9 +167,9 @@ export function upgradePlanOf(state: PeerState, version: number): HostPlan {
   const { lineage } = state
   invariant(lineage !== undefined, 'a peer that has not joined has no plan')
   const low = Math.max(state.lowest, lowestServable(state, lineage, version))
-  const plan = planOf(state, { object: version, high: version, low, goBack: false }, 0)
-  const wayBack = wayBackTo(state, lineage, classAt(state.log, lineage, version))
-  return wayBack === undefined ? plan : { ...plan, wayBack }
+  const plan = planOf(state, { object: version, high: version, low, rollBack: false }, 0)
+  const rollback = rollbackTo(state, lineage, classAt(state.log, lineage, version))
+  return rollback === undefined ? plan : { ...plan, rollback }
 }
 
 function objectPlan(state: PeerState, { codeVersion, revision, upgrade }: ClassAt): ObjectPlan {
@@ -177,11 +177,11 @@ function objectPlan(state: PeerState, { codeVersion, revision, upgrade }: ClassA
   return { version: codeVersion, chainId, revision, ...codeOf(state.config, upgrade) }
 }
 
-function wayBackFrom(state: PeerState, lineage: Lineage, to: ClassAt): Pick<HostPlan, 'goBack' | 'reverse'> {
+function rollbackFrom(state: PeerState, lineage: Lineage, to: ClassAt): Pick<HostPlan, 'rollBack' | 'reverse'> {
   const from = classAt(state.log, lineage, state.running)
   const back = effectiveBack(state, from.codeVersion, from.upgrade)
-  if (back === 'none') return { goBack: undefined }
-  return back === 'transform' ? { goBack: back, reverse: [reverseStep(state, from, to)] } : { goBack: back }
+  if (back === 'none') return { rollBack: undefined }
+  return back === 'transform' ? { rollBack: back, reverse: [reverseStep(state, from, to)] } : { rollBack: back }
 }
 
 /** Returns the host plan for a rollback that runs the version's reverse transform. */
@@ -189,9 +189,9 @@ export function planBack(state: PeerState, version: number, before: number): Hos
   const { lineage, log } = state
   invariant(lineage !== undefined, 'a peer that has not joined has no plan')
   const low = Math.min(before, Math.max(state.lowest, lineage.since))
-  const old = planOf(state, { object: before, high: before, low, goBack: false }, 0)
+  const old = planOf(state, { object: before, high: before, low, rollBack: false }, 0)
   const reverse = [reverseStep(state, classAt(log, lineage, version), classAt(log, lineage, before))]
-  return { ...old, future: [], steps: [], goBack: 'transform', reverse }
+  return { ...old, future: [], steps: [], rollBack: 'transform', reverse }
 }
 
 /** Returns the step that converts the state of version `from` back to version `to`. */
@@ -207,13 +207,13 @@ function reverseStep({ log, config }: Readonly<PeerState>, from: ClassAt, to: Cl
 }
 
 /** Returns how the object can roll back. Undefined unless it is on trial or the host is switching versions. */
-function wayBackOf(state: PeerState, lineage: Lineage, object: ClassAt): WayBack | undefined {
+function rollbackModeOf(state: PeerState, lineage: Lineage, object: ClassAt): Rollback | undefined {
   const phase = state.versions.get(object.codeVersion)?.phase
   if (phase === undefined || !occupiesLimit(phase)) return undefined
-  return wayBackTo(state, lineage, object)
+  return rollbackTo(state, lineage, object)
 }
 
-function wayBackTo(state: PeerState, lineage: Lineage, { codeVersion, upgrade }: ClassAt): WayBack | undefined {
+function rollbackTo(state: PeerState, lineage: Lineage, { codeVersion, upgrade }: ClassAt): Rollback | undefined {
   if (upgrade.back === 'none') return undefined
   if (upgrade.back === 'transform') return { by: 'transform' }
   const before = classAt(state.log, lineage, rollbackTargetOf(state, codeVersion))
@@ -314,8 +314,8 @@ export function isSameHost(a: HostPlan, b: HostPlan): boolean {
     plan.object,
     plan.past,
     plan.future,
-    plan.goBack,
-    plan.wayBack,
+    plan.rollBack,
+    plan.rollback,
     plan.durability,
     plan.configChanges
   ]

@@ -8,11 +8,11 @@ export interface Goal {
   readonly object: number
   readonly high: number
   readonly low: number
-  readonly goBack: boolean
+  readonly rollBack: boolean
 }
 
 /** The reason for replacing the host. */
-export type SwitchPurpose = 'start' | 'introduce' | 'withdraw' | 'upgrade' | 'goBack' | 'commit' | 'retire' | 'renew'
+export type SwitchPurpose = 'start' | 'introduce' | 'withdraw' | 'upgrade' | 'rollBack' | 'commit' | 'retire' | 'renew'
 
 /** What the core knows about the host process. */
 export interface HostState {

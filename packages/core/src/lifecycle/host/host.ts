@@ -16,7 +16,7 @@ import { stopOf } from '../versions/stop.js'
 import { needsRefusedProgram } from './programs.js'
 import { rehearsePendingAgain } from './service-config.js'
 import { countCrash, goalNow } from './supervise.js'
-import { failedOnTrial, recordUnreadableData, wayBackFailed } from '../trial/trial.js'
+import { failedOnTrial, recordUnreadableData, rollbackFailed } from '../trial/trial.js'
 import type { Goal, SwitchPurpose } from './host-state.js'
 import type { PeerState } from '../state.js'
 import { nextEffectId, progressOf, setPhase, wakeAtMono, type Turn } from '../turn.js'
@@ -83,7 +83,7 @@ function switchHost(turn: Turn, goal: Goal, plan: HostPlan): void {
 
 function purposeOf(state: PeerState, goal: Goal): { purpose: SwitchPurpose; version: number | undefined } {
   const before = state.host.goal
-  if (goal.goBack) return { purpose: 'goBack', version: state.running }
+  if (goal.rollBack) return { purpose: 'rollBack', version: state.running }
   if (goal.object > state.running) return { purpose: 'upgrade', version: goal.object }
   if (before === undefined || state.host.status === 'down') return { purpose: 'start', version: undefined }
   if (goal.high > before.high) return { purpose: 'introduce', version: goal.high }
@@ -108,7 +108,7 @@ function cancelIfUnwanted(turn: Turn): void {
   const isUnwanted =
     purpose === 'upgrade'
       ? stopOf(state, version) !== undefined || (walk !== undefined && isWalkStopped(state, walk))
-      : (phase !== undefined && isStopped(phase)) || state.versions.get(state.running)?.phase === 'goingBack'
+      : (phase !== undefined && isStopped(phase)) || state.versions.get(state.running)?.phase === 'rollingBack'
   if (!isUnwanted) return
   switching.isCancelled = true
   turn.effects.push({ effect: 'cancelSwitch', id: switching.effect })
@@ -127,9 +127,9 @@ function reached(turn: Turn, goal: Goal): void {
       progress.watchedMonoMs = turn.now.monoMs
       progress.attempt = 0
       setPhase(turn, version, 'probation')
-    } else if (isSwitching(phase) && phase !== 'goingBack' && version === goal.object) {
+    } else if (isSwitching(phase) && phase !== 'rollingBack' && version === goal.object) {
       recordUpgradeTo(turn, version)
-    } else if (phase === 'goingBack' && goal.goBack) {
+    } else if (phase === 'rollingBack' && goal.rollBack) {
       leave(turn, version)
     }
   }
@@ -221,8 +221,8 @@ function switchFailed(
       })
   }
   // If the stored state is already at the old version, the rollback has succeeded. Only the host still needs to start.
-  if (purpose === 'goBack' && outcome.stateVersion !== switching.plan.object.version)
-    wayBackFailed(turn, outcome.cause, isResourceShortage)
+  if (purpose === 'rollBack' && outcome.stateVersion !== switching.plan.object.version)
+    rollbackFailed(turn, outcome.cause, isResourceShortage)
   if (host.status === 'down' || isResourceShortage || (purpose !== 'upgrade' && purpose !== 'introduce')) {
     host.failures++
     host.retryMonoMs = now.monoMs + backoffMs(timing, host.failures)

@@ -7,7 +7,7 @@ import { leaveOut } from '../introduce/leave-out.js'
 import { isSkipped } from '../versions/skipped-versions.js'
 import { isIntroduced, isSwitching } from '../phase.js'
 import type { PeerState } from '../state.js'
-import { failedOnTrial, goBack } from '../trial/trial.js'
+import { failedOnTrial, rollBack } from '../trial/trial.js'
 import { newProgress, setPhase, type Turn } from '../turn.js'
 
 /**
@@ -26,7 +26,7 @@ export function simulationFailed(turn: Turn, fact: Extract<Fact, { fact: 'simula
   if (lineage === undefined || plan === undefined) return
   if (revision > plan.object.revision && fact.transient === true) postpone(turn, revision, cause)
   else if (revision > plan.object.revision) futureFailed(turn, revision, cause, by)
-  else if (revision < plan.object.revision && !(canGoBack(state, lineage) && isForTrial(turn, cause, by)))
+  else if (revision < plan.object.revision && !(canRollBack(state, lineage) && isForTrial(turn, cause, by)))
     pastFailed(turn, lineage, revision, cause, by)
 }
 
@@ -51,7 +51,7 @@ export function handleVersionCrash(turn: Turn, revision: number, cause: string, 
   if (revision === object) return
   const isRefused = wasAddressedToFailedVersion(by, revision, object)
   if (revision > object) futureFailed(turn, revision, cause, by, isRefused)
-  else if (canGoBack(state, lineage) ? !isForTrial(turn, cause, by) : times >= blamedAfter && !isRefused)
+  else if (canRollBack(state, lineage) ? !isForTrial(turn, cause, by) : times >= blamedAfter && !isRefused)
     pastFailed(turn, lineage, revision, cause, by)
 }
 
@@ -111,12 +111,12 @@ function postpone(turn: Turn, version: number, cause: string): void {
 
 function pastFailed(turn: Turn, lineage: Lineage, revision: number, cause: string, by: CausedBy | undefined): void {
   const { state } = turn
-  if (canGoBack(state, lineage)) {
-    goBack(turn, state.running, cause, by === 'unknown')
+  if (canRollBack(state, lineage)) {
+    rollBack(turn, state.running, cause, by === 'unknown')
     return
   }
   // Do not retire the old version during a rollback to it, even though its simulation object may fail again in the meantime.
-  if (state.versions.get(state.running)?.phase === 'goingBack') return
+  if (state.versions.get(state.running)?.phase === 'rollingBack') return
   // Retire all versions that depend on the failed simulation object.
   for (let version = state.lowest; version < state.running; version++) {
     if (isSkipped(state, version)) continue
@@ -128,7 +128,7 @@ function pastFailed(turn: Turn, lineage: Lineage, revision: number, cause: strin
   }
 }
 
-function canGoBack(state: PeerState, lineage: Lineage): boolean {
+function canRollBack(state: PeerState, lineage: Lineage): boolean {
   if (state.versions.get(state.running)?.phase !== 'trial') return false
   const upgrade = upgradeAt(state.log, lineage, state.running)
   return upgrade !== undefined && upgrade.back !== 'none'

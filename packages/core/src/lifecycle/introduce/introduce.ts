@@ -16,7 +16,7 @@ import { isSwitching } from '../phase.js'
 import { preflight } from './preflight.js'
 import { waitForTurn } from './ramp.js'
 import { isLooping } from '../host/supervise.js'
-import { isStuckGoingBack } from '../trial/trial.js'
+import { isStuckRollingBack } from '../trial/trial.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { nextEffectId, setPhase, wakeAtMono, type Turn } from '../turn.js'
 
@@ -108,7 +108,7 @@ function introduce(turn: Turn, progress: VersionProgress): void {
     const isServable =
       isServableBefore(state, state.lineage, version) &&
       !isLooping(turn) &&
-      !isStuckGoingBack(state) &&
+      !isStuckRollingBack(state) &&
       !isLeftOutPermanently(state, version)
     if (upgrade !== undefined && !isServable) setPhase(turn, version, 'introduced')
   }
@@ -154,7 +154,7 @@ function rehearse(turn: Turn, progress: VersionProgress): void {
   const { state } = turn
   const { version } = progress
   const before = rollbackTargetOf(state, version)
-  const old = planOf(state, { object: before, high: version, low: before, goBack: false }, 0)
+  const old = planOf(state, { object: before, high: version, low: before, rollBack: false }, 0)
   progress.effect = nextEffectId(turn)
   turn.effects.push({
     effect: 'rehearse',
@@ -164,7 +164,7 @@ function rehearse(turn: Turn, progress: VersionProgress): void {
     // The second plan upgrades. A third plan tests the rollback, if the upgrade has a reverse transform.
     plans: [
       old,
-      planOf(state, { object: version, high: version, low: before, goBack: false }, 0),
+      planOf(state, { object: version, high: version, low: before, rollBack: false }, 0),
       ...reversed(state, version, before, old)
     ]
   })

@@ -186,7 +186,7 @@ function lostBundles(turn: Turn, version: number, step: PreflightStep): string[]
 
 function planToCome(state: PeerState, version: number): HostPlan {
   const low = rollbackTargetOf(state, version)
-  return planOf(state, { object: version, high: version, low, goBack: false }, 0)
+  return planOf(state, { object: version, high: version, low, rollBack: false }, 0)
 }
 
 /** Formats a size, coarsely rounded. The text goes into announcements, and exact sizes would trigger a new announcement at every change. */

@@ -185,5 +185,5 @@ function standing({ announcement, isOwnClass, isReachable }: CountedPeer, versio
 }
 
 function isGivenUp(phase: Phase): boolean {
-  return phase === 'withdrawn' || phase === 'goingBack' || phase === 'diverged'
+  return phase === 'withdrawn' || phase === 'rollingBack' || phase === 'diverged'
 }

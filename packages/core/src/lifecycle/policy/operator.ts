@@ -3,7 +3,7 @@ import { chainIdPrefix } from '../../version-log/version-log.js'
 import { holdAll } from './policy.js'
 import { stopOf } from '../versions/stop.js'
 import { recordResume } from '../versions/stops.js'
-import { approveTrial, goBack, restartTrialChecks } from '../trial/trial.js'
+import { approveTrial, rollBack, restartTrialChecks } from '../trial/trial.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { newProgress, type Turn } from '../turn.js'
 
@@ -30,7 +30,7 @@ export function applyOperatorOrder(turn: Turn, word: OperatorCommand, version: n
   progress.schedule = undefined
   applyOrder(progress, word)
   if (word === 'approve') approveTrial(turn, progress)
-  if (word === 'goBack') goBack(turn, version, 'an operator requested a rollback')
+  if (word === 'rollBack') rollBack(turn, version, 'an operator requested a rollback')
   if (word !== 'resume') return
   restartTrialChecks(turn, progress)
   progress.attempt = 0

@@ -26,8 +26,8 @@ export function whyNotRestored(state: Readonly<PeerState>, { version, chainId }:
   if (state.damage !== undefined) return state.damage
   if (chainIdPrefix(state.log, version) !== chainId) return `it belongs to version ${version} of another history`
   const phase = versions.get(running)?.phase
-  if (phase === 'trial' || phase === 'goingBack')
-    return `version ${running} is ${phase === 'trial' ? 'on trial' : 'going back'}: start the peer and wait until that has finished`
+  if (phase === 'trial' || phase === 'rollingBack')
+    return `version ${running} is ${phase === 'trial' ? 'on trial' : 'rolling back'}: start the peer and wait until that has finished`
   return undefined
 }
 

@@ -25,7 +25,7 @@ import { endWalk, newProgress, newRehearsal, setPhase, type Turn } from '../turn
  * | preparing, draining, transforming, activating    | waiting: the upgrade starts again | trial: the upgrade succeeded |
  * | the same, with some of several steps done (§14)  | continue with the next step       | trial: the upgrade succeeded |
  * | trial, committed                                 | damaged: the state is too old     | continue                     |
- * | goingBack                                        | wentBack: the rollback succeeded  | continue to roll back        |
+ * | rollingBack                                        | rolledBack: the rollback succeeded  | continue to roll back        |
  * | any other                                        | continue                          | damaged: the state is newer  |
  *
  * An upgrade through several versions has several steps. Until the last step is done, `meta` holds the version at which the upgrade began.
@@ -100,7 +100,8 @@ function fold(state: PeerState, entry: JournalEntry, { wallMs, monoMs }: Now): v
       // The new phase normally follows in its own journal entry, as part of the same write. Set the phase here too, in case that write was
       // interrupted.
       const arrived = state.versions.get(entry.version)
-      if (arrived !== undefined && isSwitching(arrived.phase) && arrived.phase !== 'goingBack') arrived.phase = 'trial'
+      if (arrived !== undefined && isSwitching(arrived.phase) && arrived.phase !== 'rollingBack')
+        arrived.phase = 'trial'
       break
     }
     case 'phase': {
@@ -172,7 +173,7 @@ function reconcile(turn: Turn, lineage: Lineage, found: FoundState | undefined):
   const { state } = turn
   const code = (version: number): number => classAt(state.log, lineage, version).codeVersion
   const underWay = [...state.versions.values()].find(each => each.version > state.running && isSwitching(each.phase))
-  const goingBack = [...state.versions.values()].find(each => each.phase === 'goingBack')
+  const rollingBack = [...state.versions.values()].find(each => each.phase === 'rollingBack')
 
   if (found === undefined) {
     if (state.host.began)
@@ -186,8 +187,8 @@ function reconcile(turn: Turn, lineage: Lineage, found: FoundState | undefined):
     restored(turn, lineage, found.version)
   } else if (underWay !== undefined && found.version === code(underWay.version)) {
     recordUpgradeTo(turn, underWay.version)
-  } else if (goingBack !== undefined && found.version === code(rollbackTargetOf(state, goingBack.version))) {
-    leave(turn, goingBack.version)
+  } else if (rollingBack !== undefined && found.version === code(rollbackTargetOf(state, rollingBack.version))) {
+    leave(turn, rollingBack.version)
   } else if (found.version !== code(state.running)) {
     state.damage = `the journal says that version ${state.running} runs here, but the state directory holds version ${found.version}: they do not belong together; restore both from the same backup`
   } else if (underWay !== undefined) {

@@ -86,7 +86,7 @@ function remarksOf(trial: TrialWatch, unhealthyBefore: boolean): readonly string
   const { before, approved, crashedBefore, missedBefore, unreadable } = trial
   if (approved) return ['an operator has approved it, so its health is not checked']
   return [
-    ...(unreadable === undefined ? [] : [`it does not go back by itself: ${unreadable}`]),
+    ...(unreadable === undefined ? [] : [`it does not roll back by itself: ${unreadable}`]),
     ...(before === undefined ? ['its error rate is not checked: nothing was measured before the switch'] : []),
     ...(unhealthyBefore ? ['its error rate is not checked: just as many calls failed before the switch'] : []),
     ...(crashedBefore ? ['its crashes are ignored: the host process already kept crashing before the switch'] : []),

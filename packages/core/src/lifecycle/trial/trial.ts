@@ -32,7 +32,7 @@ export function endTrials(turn: Turn): void {
   if (missing === '') return
   const { trial } = progress
   const { unreadable } = trial
-  progress.reason = unreadable === undefined ? missing : `it does not go back by itself: ${unreadable}; ${missing}`
+  progress.reason = unreadable === undefined ? missing : `it does not roll back by itself: ${unreadable}; ${missing}`
   rememberTrial(turn, progress, trial)
   const { timeoutMs, idleCommitMs } = trialPolicy(state, progress.version)
   for (const atMs of [timeoutMs, idleCommitMs].map(ms => trial.begunMonoMs + ms))
@@ -92,7 +92,7 @@ function trialFailed(turn: Turn, progress: VersionProgress, watch: TrialWatch, c
   const { state } = turn
   const { version } = progress
   const policy = trialPolicy(state, version)
-  if (policy.onFailure === 'back' && watch.unreadable === undefined && canGoBack(state, version)) {
+  if (policy.onFailure === 'back' && watch.unreadable === undefined && canRollBack(state, version)) {
     progress.returns++
     const mayRetry = progress.returns <= policy.retry
     progress.retryTrialMonoMs = mayRetry ? turn.now.monoMs + policy.retryAfterMs : undefined
@@ -100,7 +100,7 @@ function trialFailed(turn: Turn, progress: VersionProgress, watch: TrialWatch, c
       returns: progress.returns,
       ...defined({ retryAtMs: mayRetry ? turn.now.wallMs + policy.retryAfterMs : undefined })
     })
-    goBack(turn, version, cause, !hasTrialEvidence(turn, watch))
+    rollBack(turn, version, cause, !hasTrialEvidence(turn, watch))
     return
   }
   if (watch.failure !== undefined) return
@@ -114,44 +114,44 @@ function heldWords({ version }: VersionProgress, cause: string): string {
 }
 
 /** Starts to roll back from a trial if the upgrade allows it (§8). Otherwise the peer keeps the version and reports the failure. */
-export function goBack(turn: Turn, version: number, cause: string, mayBeByStrangers = false): void {
+export function rollBack(turn: Turn, version: number, cause: string, mayBeByStrangers = false): void {
   const { state } = turn
   const progress = state.versions.get(version)
   if (progress?.phase !== 'trial' || version !== state.running || state.lineage === undefined) return
   // No rollback is needed if the peer is already upgrading to a later version with a fix (§4).
   if (isSwitchingToLater(state)) return
   // A version that did not change the class can always be rolled back, because only the version number changes.
-  if (!canGoBack(state, version)) {
+  if (!canRollBack(state, version)) {
     progress.cause = cause
-    progress.reason = `the upgrade has no way back, so it runs until another version replaces it: ${cause}`
+    progress.reason = `the upgrade cannot be rolled back, so it runs until another version replaces it: ${cause}`
     return
   }
-  setPhase(turn, version, 'goingBack', { cause, reason: cause, isLocal: mayBeByStrangers })
+  setPhase(turn, version, 'rollingBack', { cause, reason: cause, isLocal: mayBeByStrangers })
 }
 
 /**
  * Handles and reports a failed attempt to roll back (R18). The new version keeps serving until a retry succeeds. A failure caused by the
  * machine rather than the code does not increase the attempt count.
  */
-export function wayBackFailed(turn: Turn, cause: string, isResourceShortage: boolean): void {
+export function rollbackFailed(turn: Turn, cause: string, isResourceShortage: boolean): void {
   const { state } = turn
   const progress = state.versions.get(state.running)
-  if (progress?.phase !== 'goingBack') return
+  if (progress?.phase !== 'rollingBack') return
   if (!isResourceShortage) progress.attempt++
-  progress.reason = `${progress.cause ?? 'it goes back'}; the rollback failed: ${cause}; it is retried`
+  progress.reason = `${progress.cause ?? 'it rolls back'}; the rollback failed: ${cause}; it is retried`
 }
 
 /** Whether the peer has tried to roll back and failed. In that case, a later version with a fix may replace the running version. */
-export function isStuckGoingBack({ versions, running }: PeerState): boolean {
+export function isStuckRollingBack({ versions, running }: PeerState): boolean {
   const progress = versions.get(running)
-  return progress?.phase === 'goingBack' && progress.attempt > 0
+  return progress?.phase === 'rollingBack' && progress.attempt > 0
 }
 
 function isSwitchingToLater({ versions, running }: PeerState): boolean {
   return [...versions.values()].some(({ version, phase }) => version > running && isSwitching(phase))
 }
 
-function canGoBack({ lineage, log }: PeerState, version: number): boolean {
+function canRollBack({ lineage, log }: PeerState, version: number): boolean {
   return lineage !== undefined && upgradeAt(log, lineage, version)?.back !== 'none'
 }
 
@@ -227,7 +227,7 @@ function retryTrials(turn: Turn): void {
   const { state, now } = turn
   for (const progress of [...state.versions.values()]) {
     const { version, phase, retryTrialMonoMs } = progress
-    if (retryTrialMonoMs === undefined || phase !== 'wentBack' || version <= state.running) continue
+    if (retryTrialMonoMs === undefined || phase !== 'rolledBack' || version <= state.running) continue
     if (stopOf(state, version) !== undefined) continue
     if (now.monoMs < retryTrialMonoMs) {
       wakeAtMono(turn, retryTrialMonoMs)

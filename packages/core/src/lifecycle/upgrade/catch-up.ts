@@ -247,7 +247,7 @@ function rehearse(turn: Turn, walk: Walk): void {
     // Both plans run on the same state, which is empty at the beginning. The first plan runs the old version, and the second one all
     // upgrade steps.
     plans: [
-      planOf(state, { object: walk.from, high: walk.from, low: walk.from, goBack: false }, 0),
+      planOf(state, { object: walk.from, high: walk.from, low: walk.from, rollBack: false }, 0),
       planOf(state, goalAt(state, walk.to), 0)
     ]
   })
@@ -257,7 +257,7 @@ function rehearse(turn: Turn, walk: Walk): void {
 function settlePassed(turn: Turn): void {
   const { state } = turn
   const phase = state.versions.get(state.running)?.phase
-  if (phase === 'trial' || phase === 'goingBack') return
+  if (phase === 'trial' || phase === 'rollingBack') return
   for (const passed of [...state.versions.values()]) {
     if (passed.version < state.running && comparePhases(passed.phase, 'trial') < 0)
       setPhase(turn, passed.version, 'committed')

@@ -15,7 +15,7 @@ export function recordUpgradeTo(turn: Turn, version: number): void {
   // A fix can replace a version that is still on trial or cannot roll back (§4). Mark that version as committed, because a rollback from
   // the fix returns to it.
   const left = state.versions.get(state.running)?.phase
-  if (left === 'trial' || left === 'goingBack') setPhase(turn, state.running, 'committed')
+  if (left === 'trial' || left === 'rollingBack') setPhase(turn, state.running, 'committed')
   state.running = version
   updateRanVersions(state)
   turn.entries.push({ type: 'running', version, chainId: chainIdPrefix(state.log, version) ?? '' })
@@ -42,5 +42,5 @@ export function leave(turn: Turn, version: number): void {
   state.running = rollbackTargetOf(state, version)
   updateRanVersions(state)
   turn.entries.push({ type: 'running', version: state.running, chainId: chainIdPrefix(state.log, state.running) ?? '' })
-  setPhase(turn, version, 'wentBack', defined({ cause, reason: cause, isLocal }))
+  setPhase(turn, version, 'rolledBack', defined({ cause, reason: cause, isLocal }))
 }

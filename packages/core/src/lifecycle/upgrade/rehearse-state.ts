@@ -129,8 +129,8 @@ function roundTripPlans(state: Readonly<PeerState>, plan: HostPlan, upgrade: Cla
   const before = planOf(state, goalAt(state, state.running), 0)
   return {
     before,
-    upgraded: { ...plan, wayBack: { by: 'exact', object: before.object } },
-    back: { ...before, goBack: 'exact' },
+    upgraded: { ...plan, rollback: { by: 'exact', object: before.object } },
+    back: { ...before, rollBack: 'exact' },
     ...defined({ probe: healthPolicyOf(upgrade).probe })
   }
 }

@@ -17,7 +17,7 @@ import { ensureFunctions } from '../introduce/bundles.js'
 import { maybeMeasureMachine, preflight } from '../introduce/preflight.js'
 import { recordUpgradeTo } from './record-upgrade.js'
 import { isLooping } from '../host/supervise.js'
-import { isStuckGoingBack } from '../trial/trial.js'
+import { isStuckRollingBack } from '../trial/trial.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { nextEffectId, progressOf, setPhase, wakeAtMono, wakeAtWall, type Turn } from '../turn.js'
 import { scheduleInputs } from './schedule-inputs.js'
@@ -43,7 +43,7 @@ export function decideUpgrade(turn: Turn): void {
     return
   }
   // During a rollback, the peer may upgrade to a version with a fix only after a rollback attempt has failed.
-  if (runs === 'goingBack' && !(isRepair && isStuckGoingBack(state))) {
+  if (runs === 'rollingBack' && !(isRepair && isStuckRollingBack(state))) {
     setPhase(turn, version, 'waiting', {
       reason: `it waits until version ${state.running}, which failed its trial, is rolled back`
     })

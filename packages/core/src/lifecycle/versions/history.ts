@@ -86,7 +86,7 @@ export function divergedAt(state: Readonly<PeerState>): number | undefined {
 function canLeave(state: Readonly<PeerState>, at: number): boolean {
   const { running, lineage, log, versions } = state
   const phase: Phase | undefined = versions.get(running)?.phase
-  if (lineage === undefined || (phase !== 'trial' && phase !== 'goingBack')) return false
+  if (lineage === undefined || (phase !== 'trial' && phase !== 'rollingBack')) return false
   return rollbackTargetOf(state, running) < at && upgradeAt(log, lineage, running)?.back !== 'none'
 }
 

@@ -4,12 +4,12 @@ import { conflictAt, divergedAt } from './history.js'
 import { isStopped, isSwitching, type Phase } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { decisionWords, divergedWords, isKeptOut, stopOf, type Stop } from './stop.js'
-import { goBack } from '../trial/trial.js'
+import { rollBack } from '../trial/trial.js'
 import { newWaited, newProgress, newRehearsal, setPhase, type Turn } from '../turn.js'
 import { defined } from '../../defined.js'
 
 /** The phases after a failure. A version leaves them only when it is resumed (§4). A halt does not change them. */
-const givenUp: ReadonlySet<Phase> = new Set<Phase>(['introduceFailed', 'failed', 'wentBack', 'withdrawn'])
+const givenUp: ReadonlySet<Phase> = new Set<Phase>(['introduceFailed', 'failed', 'rolledBack', 'withdrawn'])
 
 /**
  * Stops halted, forked and superseded versions, and restarts them once the cause is gone (P1). The result depends only on the halts and
@@ -72,8 +72,8 @@ function endTrial(turn: Turn): void {
   if (state.versions.get(running)?.phase !== 'trial') return
   const at = conflictAt(state)
   const halt = state.halted.get(running)
-  if (at !== undefined && at <= running) goBack(turn, running, decisionWords(state, at))
-  else if (halt !== undefined) goBack(turn, running, `it was halted: ${halt.reason}`)
+  if (at !== undefined && at <= running) rollBack(turn, running, decisionWords(state, at))
+  else if (halt !== undefined) rollBack(turn, running, `it was halted: ${halt.reason}`)
 }
 
 /** Marks a committed version as `diverged` if the root key holders have rejected it. Clears the mark if they reverse their decision. */

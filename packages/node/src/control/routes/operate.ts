@@ -97,13 +97,13 @@ export const operateRoutes: readonly Route[] = [
   }),
   defineRoute({
     method: 'POST',
-    path: '/v1/go-back',
-    name: 'goBack',
+    path: '/v1/roll-back',
+    name: 'rollBack',
     summary: 'Roll back a version that is on trial at this peer (§15).',
     body: 'Trial',
     answer: 'Done',
     handle: async (control, { body }) => {
-      await control.goBack(body.version)
+      await control.rollBack(body.version)
       return done
     }
   }),

@@ -69,7 +69,7 @@ function costs(upgrade: ClassUpgrade, { version }: Descriptor): readonly string[
       ? [`  calls: ${words.before}`]
       : [`  before the upgrade: ${words.before}`, `  after it: ${words.after}`]),
     `  state: ${words.state}`,
-    `  way back: ${words.back}`,
+    `  rollback: ${words.back}`,
     `  trial: ${words.health}`
   ]
 }

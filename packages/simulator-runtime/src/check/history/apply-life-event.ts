@@ -55,14 +55,14 @@ export async function applyLifeEvent(step: LifeEvent, init: TakeEventInit): Prom
       await introduceAbove(high)
       for (let version = low; version < life.low; version++) drop(version)
       return
-    case 'goBack':
+    case 'rollBack':
       if (reverseOf(lineage.versions[current - 1]) !== undefined) {
-        await explained(() => object.goBack(life.current, 'transform'))
+        await explained(() => object.rollBack(life.current, 'transform'))
         // The reverse transform keeps the old version's data, so drop only the predictions for the newer versions.
         for (let version = life.high + 1; version <= high; version++) drop(version)
         return
       }
-      await explained(() => object.goBack(life.current))
+      await explained(() => object.rollBack(life.current))
       // The stored old state is used again, so the changes made during the trial are lost (§8, `back: copy`).
       if (!lineage.versions.slice(life.current, current).every(isLossless)) {
         references.now = references.before

@@ -123,7 +123,7 @@ function generate(lineage: Lineage, pools: readonly Pool[], size: keyof typeof s
   while (size !== 'ordinary' && life.current < newest)
     take(life.before === undefined ? { event: 'upgrade', by: 1 } : { event: 'commit' })
   // End with a rollback if possible, to check that the old code can read what the new code wrote.
-  if (life.allows({ event: 'goBack' })) take({ event: 'goBack' })
+  if (life.allows({ event: 'rollBack' })) take({ event: 'rollBack' })
   const first = { now: clock.firstMs, seed: 0, caller: callers[0] }
   return { start, zone: clock.zone, first, setup: [], steps, isFixed: false, probes: probesOf(pools, choices) }
 }
@@ -149,7 +149,7 @@ function pickEvent(life: Life, random: Random): LifeEvent {
     [0.7, { event: 'withdraw' }],
     [isAhead ? 3 : 0.7, { event: 'upgrade', by: 1 }],
     [0.7, { event: 'upgrade', by: 2 }],
-    [1.5, { event: 'goBack' }],
+    [1.5, { event: 'rollBack' }],
     [2, { event: 'commit' }],
     [0.7, { event: 'retire' }],
     [0.7, { event: 'restart' }],

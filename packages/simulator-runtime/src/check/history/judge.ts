@@ -75,9 +75,9 @@ export class Judge {
    */
   compare(call: Call, answer: Answer, expected: Answer, after?: LifeEvent, loses?: string): void {
     if (sameAnswer(answer, expected)) return
-    const isSwitch = after !== undefined && ['upgrade', 'goBack', 'commit'].includes(after.event)
+    const isSwitch = after !== undefined && ['upgrade', 'rollBack', 'commit'].includes(after.event)
     const [kind, rule] = isSwitch ? (['identity', 'R10'] as const) : (['sequence', 'R7'] as const)
-    const behind = loses === undefined ? '' : ` after going back, which loses: ${loses}`
+    const behind = loses === undefined ? '' : ` after rolling back, which loses: ${loses}`
     const text = `${nameOf(call)} does not get the answer of the class of version ${call.version}${behind} (${rule})`
     throw flawed(kind, text, showAnswers(expected, answer))
   }

@@ -120,8 +120,8 @@ class Runner {
     this.#taken.push(step)
     this.#real.recorder.begin()
     if (step.event === 'upgrade') await this.#trialWrites.begin()
-    const unreadable = step.event === 'goBack' ? await this.#unreadableAfter() : undefined
-    const reverse = step.event === 'goBack' ? reverseOf(lineage.versions[this.#life.current - 1]) : undefined
+    const unreadable = step.event === 'rollBack' ? await this.#unreadableAfter() : undefined
+    const reverse = step.event === 'rollBack' ? reverseOf(lineage.versions[this.#life.current - 1]) : undefined
     await applyLifeEvent(step, {
       lineage,
       life: this.#life,

@@ -12,7 +12,7 @@ export interface Call {
  * It is larger than one if the peer was several versions behind.
  */
 export type LifeEvent =
-  | { readonly event: 'introduce' | 'withdraw' | 'goBack' | 'commit' | 'retire' | 'restart' | 'crash' }
+  | { readonly event: 'introduce' | 'withdraw' | 'rollBack' | 'commit' | 'retire' | 'restart' | 'crash' }
   | { readonly event: 'upgrade'; readonly by: number }
 
 export interface CallStep {
@@ -68,7 +68,7 @@ export class Life {
         return this.high > this.current
       case 'upgrade':
         return this.before === undefined && this.current + step.by <= this.#versions.length
-      case 'goBack':
+      case 'rollBack':
         // Only a lossless rollback preserves the states of older simulation objects. Allow any other rollback only if its target is the
         // oldest served version.
         return (
@@ -101,7 +101,7 @@ export class Life {
         this.high = Math.max(this.high, this.current)
         this.low = this.#lowestBehind(this.low, this.current)
         break
-      case 'goBack':
+      case 'rollBack':
         // A peer that rolls back with a reverse transform stops serving the newer version.
         if (reverseOf(this.#versions[this.current - 1]) !== undefined) this.high = this.before ?? this.high
         this.current = this.before ?? this.current

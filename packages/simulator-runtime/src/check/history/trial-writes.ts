@@ -43,7 +43,7 @@ export class TrialWrites {
       try {
         await readEntry?.(new EntryOfState(key, value))
       } catch (error) {
-        return `${entry}, which version ${version} cannot read after going back: ${messageOf(error)} (§8)`
+        return `${entry}, which version ${version} cannot read after rolling back: ${messageOf(error)} (§8)`
       }
       const usual = expected?.get(key)
       if (expected === undefined || (usual !== undefined && isSameValue(usual, value))) continue
@@ -55,7 +55,9 @@ export class TrialWrites {
 
   /** Adds the likely cause to a failure found after a rollback: an entry that the new class wrote differently than the old class would. */
   explain(flaw: Flaw): Flaw {
-    return this.#unusual === undefined ? flaw : { ...flaw, text: `${flaw.text}. Before it went back, ${this.#unusual}` }
+    return this.#unusual === undefined
+      ? flaw
+      : { ...flaw, text: `${flaw.text}. Before it rolled back, ${this.#unusual}` }
   }
 }
 

@@ -44,8 +44,8 @@ export function eventWords(step: LifeEvent, life: Life): string {
       return `withdraw ${life.high + 1}`
     case 'upgrade':
       return `upgrade to ${life.current}`
-    case 'goBack':
-      return `go back to ${life.current}`
+    case 'rollBack':
+      return `roll back to ${life.current}`
     case 'retire':
       return `retire ${life.low - 1}`
     default:

@@ -67,7 +67,7 @@ export function outcomeIn(record: Buffer | undefined, method: string): Outcome {
     return new CallError(first, { ...(second as CallErrorDetail), isStored: true })
   }
   if (kind === 'begun') return tooOld('it was interrupted')
-  if (kind === 'undone') return tooOld('its effects were lost when this peer went back to an earlier state')
+  if (kind === 'undone') return tooOld('its effects were lost when this peer rolled back to an earlier state')
   return tooOld(`its answer of ${String(second)} bytes was too large to keep`)
 }
 

@@ -6,7 +6,7 @@ import { deleteOtherDirectories, makeDirectory, openDirectory, syncDirectory } f
 import { startProgram } from '../program/program-steps.js'
 import { Layer } from '../state/layer.js'
 import { undoneTimers } from '../timers/timer-table.js'
-import { wentBack } from '../twin/relabel.js'
+import { rolledBack } from '../twin/relabel.js'
 import { initialState } from './initial-state.js'
 import { keep, keepObject, retainTwinStates } from './kept-states.js'
 import { markDirectory, readMeta, type StoredMeta } from './meta.js'
@@ -41,7 +41,7 @@ export async function applyPlanToState(init: ApplyPlanInit): Promise<StateMeta> 
   } else {
     await markDirectory(init.directory)
     if (stored.meta.current !== plan.object.version) await init.programs?.({ action: 'stop' })
-    now = plan.goBack !== undefined ? await goBack(init, stored) : await upgrade(init, stored)
+    now = plan.rollBack !== undefined ? await rollBack(init, stored) : await upgrade(init, stored)
     // Discard leftover work for an unfinished upgrade (`prepared`, `walked`). It becomes stale as soon as the host serves calls.
     if (now.meta.prepared !== undefined || now.meta.walked !== undefined)
       now = await write(init, { ...now, meta: withoutWalked(withoutPrepared(now.meta)) })
@@ -84,21 +84,21 @@ async function beginState(init: ApplyPlanInit): Promise<StoredMeta> {
   return written
 }
 
-async function goBack(init: ApplyPlanInit, stored: StoredMeta): Promise<StoredMeta> {
+async function rollBack(init: ApplyPlanInit, stored: StoredMeta): Promise<StoredMeta> {
   const { plan } = init
   const { before, ...meta } = stored.meta
   // Nothing to do if an earlier process completed the rollback before it was killed.
   if (meta.current === plan.object.version) return stored
-  const kept = plan.goBack === 'exact' ? wentBack(meta, plan.object) : undefined
+  const kept = plan.rollBack === 'exact' ? rolledBack(meta, plan.object) : undefined
   if (kept !== undefined) {
     await startProgram(init, kept)
     return write(init, { className: plan.className, meta: kept })
   }
-  if (plan.goBack === 'transform') return goBackByTransform(init, stored)
+  if (plan.rollBack === 'transform') return rollBackByTransform(init, stored)
   if (before?.current !== plan.object.version) {
     throw new InstarError(
       'HostFailed',
-      `The state of version ${plan.object.version} was not kept, so there is no way back to it.`,
+      `The state of version ${plan.object.version} was not kept, so the peer cannot roll back to it.`,
       {
         detail: { current: meta.current }
       }
@@ -122,7 +122,7 @@ async function goBack(init: ApplyPlanInit, stored: StoredMeta): Promise<StoredMe
  * Rolls back one version at a time. Each version's reverse transform builds the previous version's state, and each step is stored
  * separately (R13).
  */
-async function goBackByTransform(init: ApplyPlanInit, stored: StoredMeta): Promise<StoredMeta> {
+async function rollBackByTransform(init: ApplyPlanInit, stored: StoredMeta): Promise<StoredMeta> {
   let now = stored
   await dropLeftOvers(init, stored.meta)
   for (const step of init.plan.reverse ?? [])
@@ -154,7 +154,7 @@ async function upgrade(init: ApplyPlanInit, stored: StoredMeta): Promise<StoredM
  * Retains the state from before the upgrade, so that the operator can restore it. Skipped if the peer already keeps a copy for rollback.
  */
 function keepOldState({ plan, rehearsal, nowMs }: ApplyPlanInit, start: StoredMeta, taken: StoredMeta): StoredMeta {
-  if (rehearsal !== undefined || plan.wayBack?.by === 'copy') return taken
+  if (rehearsal !== undefined || plan.rollback?.by === 'copy') return taken
   return { ...taken, meta: keepObject(taken.meta, start.meta, nowMs) }
 }
 
@@ -217,7 +217,7 @@ async function conformFacades(init: ApplyPlanInit, stored: StoredMeta): Promise<
     past.length +
     (Object.keys(meta.spaces.future).length + newFuture.length - future.length)
   const forgiven = count(withdrawn) - count(stillWithdrawn)
-  const dropBefore = before !== undefined && plan.wayBack?.by !== 'copy'
+  const dropBefore = before !== undefined && plan.rollback?.by !== 'copy'
   if (newPast.length + newFuture.length + gone + forgiven === 0 && !dropBefore) return stored
 
   const generation = meta.generation + 1

@@ -80,15 +80,15 @@ export async function loadCode(plan: HostPlan, load: (ref: CodeRef) => Promise<u
   // Import the old class now, because rolling back a twin upgrade reuses this process and needs the class to be loaded (§8).
   let readByOld: ReadEntry | undefined
   let old: LoadedCode['old']
-  if (plan.wayBack?.by === 'exact') {
-    const before = plan.wayBack.object
+  if (plan.rollback?.by === 'exact') {
+    const before = plan.rollback.object
     const { contract, config, readEntry } = await read(before, `${plan.className} version ${before.version}`, classOf)
     if (before.revision === plan.object.revision) readByOld = readEntry
     old = { className: contract.name, version: before.version, config }
   }
   // Check now that the reverse transform exists, rather than failing during a rollback.
-  if (plan.wayBack?.by === 'transform') {
-    await read(plan.object, `The way back from version ${plan.object.version}`, reverseOf)
+  if (plan.rollback?.by === 'transform') {
+    await read(plan.object, `The rollback from version ${plan.object.version}`, reverseOf)
   }
   assertStands(past, [], plan)
   assertStands(future, past, plan)
@@ -103,11 +103,11 @@ export async function loadCode(plan: HostPlan, load: (ref: CodeRef) => Promise<u
   }
   const reverse = new Map<number, ReverseCode>()
   for (const step of plan.reverse ?? []) {
-    const code = await read(step, `The way back from version ${step.from}`, reverseOf)
+    const code = await read(step, `The rollback from version ${step.from}`, reverseOf)
     if (code.entries !== undefined && object.directory !== undefined)
       throw new InstarError(
         'BundleLoadFailed',
-        `The way back from version ${step.from} of ${plan.className} works by entries, but the old class keeps its state in files.`
+        `The rollback from version ${step.from} of ${plan.className} works by entries, but the old class keeps its state in files.`
       )
     reverse.set(step.from, code)
   }

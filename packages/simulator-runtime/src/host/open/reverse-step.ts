@@ -21,7 +21,7 @@ export async function runReverseStep(init: ApplyPlanInit, step: ReverseStep, sto
   if (code === undefined)
     throw new InstarError(
       'HostFailed',
-      `Version ${step.from} has no reverse transform, so the peer cannot go back from it.`
+      `Version ${step.from} has no reverse transform, so the peer cannot roll back from it.`
     )
   const { before: _before, prepared: _prepared, ...meta } = stored.meta
   const generation = meta.generation + 1

@@ -20,8 +20,8 @@ export function savedStepProgress(
 ): StoredMeta | undefined {
   if (walked === undefined || !leadsThrough(plan.steps, current, walked.meta)) return undefined
   const kept = walked.meta.before?.current
-  const isSameWayBack = plan.wayBack?.by === 'copy' ? kept === plan.wayBack.to : kept === undefined
-  return isSameWayBack ? walked : undefined
+  const isSameRollback = plan.rollback?.by === 'copy' ? kept === plan.rollback.to : kept === undefined
+  return isSameRollback ? walked : undefined
 }
 
 export function withoutWalked({ walked: _dropped, ...meta }: StateMeta): StateMeta {

@@ -50,11 +50,11 @@ async function runStep(
   const here = { current, chainId, revision, spaces }
   // Choose the state to keep for rollback. In an upgrade with several steps, keep the copy from before the first step. Replace a copy that
   // is left from an earlier upgrade.
-  const before = plan.wayBack?.by === 'copy' && found.before?.current === plan.wayBack.to ? found.before : here
+  const before = plan.rollback?.by === 'copy' && found.before?.current === plan.rollback.to ? found.before : here
   const taken: StoredMeta = {
     className: code?.className ?? stored.className,
     meta:
-      plan.wayBack?.by === 'copy'
+      plan.rollback?.by === 'copy'
         ? { ...(await copyStatesForRollback(init, meta, before.spaces)), before }
         : withoutBefore(meta)
   }
@@ -148,7 +148,7 @@ function isMigration(
   old: string | undefined
 ): boolean {
   if (program === undefined || program.replicated === true || old === undefined) return false
-  return transform === 'none' ? plan.wayBack?.by !== 'exact' : program.migrate !== undefined || programs === undefined
+  return transform === 'none' ? plan.rollback?.by !== 'exact' : program.migrate !== undefined || programs === undefined
 }
 
 /** Describes the inputs and outputs of an entry-by-entry transform. */

@@ -48,14 +48,14 @@ export async function runBack(init: RunBackInit): Promise<BackRun> {
       rehearsal: { keeps: space => named.has(space), onAccess: () => undefined, onStep: () => Promise.resolve() }
     })
     const tookMs = performance.now() - begun
-    const { entries, bytes } = await examineSpace(place, meta.spaces.object, code.object, signal, 'The way back')
+    const { entries, bytes } = await examineSpace(place, meta.spaces.object, code.object, signal, 'The rollback')
     const spaces = (object: string) => ({ object, past: {}, future: {} })
     const differences = await differencesOf(place, spaces(before.spaces.object), spaces(meta.spaces.object), signal)
     return { tookMs, entries, bytes, differences }
   } catch (error) {
     signal.throwIfAborted()
     if (!(error instanceof InstarError) || !error.code.startsWith('Transform')) throw error
-    const what = `If the trial failed, this peer could not go back to version ${plan.object.version}: ${messageOf(error)}`
+    const what = `If the trial failed, this peer could not roll back to version ${plan.object.version}: ${messageOf(error)}`
     throw new InstarError(error.code, what, { cause: error })
   }
 }

@@ -81,7 +81,7 @@ export class TransformRehearsal {
         first === undefined ? undefined : await differencesOf(place, first, meta.spaces, this.#init.signal)
       const pauseMs = tookMs - this.#beforeThePause(watch, before.meta)
       // Test the rollback only in the first run, because the result is the same in every run.
-      const back = first === undefined ? await this.#goBack(place, before.meta, meta) : undefined
+      const back = first === undefined ? await this.#rollBack(place, before.meta, meta) : undefined
       const record = new Layer()
       putMeta(record, before)
       await db.batch(toOperations(record), { sync: true })
@@ -152,7 +152,7 @@ export class TransformRehearsal {
   }
 
   /** Rolls back immediately after the upgrade, as if the trial had failed. */
-  async #goBack(place: Place, before: StateMeta, { spaces }: StateMeta): Promise<BackRun | undefined> {
+  async #rollBack(place: Place, before: StateMeta, { spaces }: StateMeta): Promise<BackRun | undefined> {
     if (this.#init.back === undefined || this.#backCode === undefined) return undefined
     return runBack({
       ...this.#init,

@@ -46,7 +46,7 @@ export function afterRun(timer: Timer, nowMs: number): Timer | undefined {
 }
 
 /** Corrects a timer that was written while the clock was ahead. A delay restarts from now, and a recurring timer shifts by whole intervals. */
-export function afterClockWentBack(timer: Timer, nowMs: number): Timer {
+export function afterClockJumpedBack(timer: Timer, nowMs: number): Timer {
   const { everyMs, isDate, attempts } = timer
   const aheadMs = isDate ? 0 : timer.writtenMs - nowMs
   const dueMs = timer.dueMs - (everyMs === 0 ? aheadMs : aheadMs - (aheadMs % everyMs))

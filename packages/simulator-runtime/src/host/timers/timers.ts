@@ -3,7 +3,7 @@ import type { Lane } from '../call/lane.js'
 import { Layer } from '../state/layer.js'
 import type { Store } from '../state/store.js'
 import { TimerTable } from './timer-table.js'
-import { afterClockWentBack, afterRun, beforeAttempt, type Timer } from './timer.js'
+import { afterClockJumpedBack, afterRun, beforeAttempt, type Timer } from './timer.js'
 
 // A timer runs in two steps. First, the peer asks the host for due timers, and the host stores a retry time for each timer. Second, the
 // peer calls each timer's command, with the timer's `caller`, and with the timer's name in place of the arguments. The timer is removed
@@ -137,7 +137,7 @@ export class Timers implements TimerControl {
   async #followClockBack(layer: Layer, nowMs: number): Promise<void> {
     for (const revision of this.#revisions())
       for await (const timer of this.#table.queue(revision))
-        if (timer.writtenMs > nowMs) this.#table.put(layer, timer.name, afterClockWentBack(timer, nowMs))
+        if (timer.writtenMs > nowMs) this.#table.put(layer, timer.name, afterClockJumpedBack(timer, nowMs))
     this.#table.putSummary(layer, { ...this.#table.summary(layer), clockMs: nowMs })
   }
 

@@ -24,7 +24,7 @@ export function upgraded(meta: StateMeta, step: UpgradeStep): StateMeta | undefi
  * After a twin upgrade, the old version's past simulation object becomes the object again. Simulation objects between the two versions
  * become future simulation objects.
  */
-export function wentBack(meta: StateMeta, object: ObjectPlan): StateMeta | undefined {
+export function rolledBack(meta: StateMeta, object: ObjectPlan): StateMeta | undefined {
   const { version: current, chainId, revision } = object
   if (revision === meta.revision) return { ...meta, current, chainId, generation: meta.generation + 1 }
   const { [String(revision)]: kept, ...others } = meta.spaces.past

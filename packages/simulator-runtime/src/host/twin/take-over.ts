@@ -1,6 +1,6 @@
 import type { HostPlan, StateMeta } from '@instar/core'
 import { keep } from '../open/kept-states.js'
-import { upgraded, wentBack } from './relabel.js'
+import { upgraded, rolledBack } from './relabel.js'
 
 /**
  * Returns the new `meta` record if a running host can switch to the plan, or `undefined` if a new process is needed. The switch must need
@@ -21,16 +21,16 @@ export function takenOver(
   const isSame = sameKeys(moved.spaces.past, plan.past) && sameKeys(moved.spaces.future, future)
   if (!isSame || moved.withdrawn !== undefined) return undefined
   // If the plan needs a copy of the old state for rollback, that copy must already exist. Only a new process can create it.
-  if (plan.wayBack?.by === 'copy') return before === undefined ? undefined : moved
+  if (plan.rollback?.by === 'copy') return before === undefined ? undefined : moved
   return before === undefined ? rest : keep(rest, before, nowMs)
 }
 
-function movedTo({ object, steps, goBack }: HostPlan, meta: StateMeta): StateMeta | undefined {
+function movedTo({ object, steps, rollBack }: HostPlan, meta: StateMeta): StateMeta | undefined {
   if (object.version === meta.current) return meta
   // Only a twin upgrade is rolled back within this process: a new process would not help, because it would run the new version's code too.
   // Other rollbacks need a new process, which also unloads the faulty code.
-  if (goBack !== undefined)
-    return goBack === 'exact' && object.revision !== meta.revision ? wentBack(meta, object) : undefined
+  if (rollBack !== undefined)
+    return rollBack === 'exact' && object.revision !== meta.revision ? rolledBack(meta, object) : undefined
   let moved: StateMeta | undefined = meta
   for (const step of steps) {
     if (step.to <= meta.current) continue

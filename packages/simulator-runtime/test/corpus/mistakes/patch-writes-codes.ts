@@ -25,7 +25,7 @@ function patched(by: typeof ColorSet): Checked {
 }
 
 export default {
-  planted: 'a patch stores colours as numbers, which the old code cannot read after going back',
+  planted: 'a patch stores colours as numbers, which the old code cannot read after rolling back',
   found: {
     kind: ['identity', 'type'],
     naming: /version 3 has written the entry "-?\d+" = \d, and version 2 writes "\w+"/

@@ -11,7 +11,9 @@ import { Refused } from '../refused.js'
 import type { ClassChange } from './class-change.js'
 
 /** The rollback modes (§8): lossless (`exact`), with a reverse transform, from a copy of the old state, or no rollback. */
-export const waysBack = ['exact', 'transform', 'copy', 'none'] as const satisfies ReadonlyArray<ClassUpgrade['back']>
+export const rollbackModes = ['exact', 'transform', 'copy', 'none'] as const satisfies ReadonlyArray<
+  ClassUpgrade['back']
+>
 
 /**
  * Chooses the rollback mode of a class upgrade. The default is:
@@ -23,11 +25,11 @@ export const waysBack = ['exact', 'transform', 'copy', 'none'] as const satisfie
  * @param chosen the value of `--back`
  * @throws InstarError `BadInput` if the code does not support the chosen mode
  */
-export function wayBackOf(
+export function rollbackModeOf(
   { fields, reverse }: Pick<ClassChange, 'fields' | 'reverse'>,
   chosen: ClassUpgrade['back'] | undefined
 ): Pick<ClassUpgrade, 'back' | 'loses' | 'program'> {
-  const back = chosen ?? (reverse === undefined ? defaultWayBack(fields) : 'transform')
+  const back = chosen ?? (reverse === undefined ? defaultRollbackMode(fields) : 'transform')
   const flaw = flawOfReplicated({ ...fields, back }) ?? flawOf(back, fields, reverse !== undefined)
   if (flaw !== undefined)
     throw new InstarError('BadInput', `The upgrade to ${fields.newClass} does not support --back ${back}: ${flaw}.`)
@@ -39,7 +41,7 @@ export function wayBackOf(
   return { back, program }
 }
 
-function defaultWayBack(fields: ClassChange['fields']): ClassUpgrade['back'] {
+function defaultRollbackMode(fields: ClassChange['fields']): ClassUpgrade['back'] {
   if (fields.program !== undefined && fields.program.replicated !== true && fields.oldClass !== undefined) return 'copy'
   return isExact(fields) ? 'exact' : 'none'
 }
@@ -53,20 +55,20 @@ function flawOf(back: ClassUpgrade['back'], fields: ClassChange['fields'], hasRe
   if (fields.transform === 'mapping')
     return back === 'exact' || back === 'none' ? undefined : 'it is a twin, which supports only exact and none'
   if (back === 'exact' && !isExact(fields))
-    return 'only a twin, or a compatible upgrade without a transform, can go back without losing calls'
+    return 'only a twin, or a compatible upgrade without a transform, can roll back without losing calls'
   if (back === 'transform' && !hasReverse) return 'its module has no reverse transform (`reverse` of defineUpgrade)'
   return undefined
 }
 
 /** Returns a warning for the author if the upgrade cannot be rolled back and `--back` was not given. */
-export function wayBackHint({ fields, reverse }: Pick<ClassChange, 'fields' | 'reverse'>): string | undefined {
-  if (defaultWayBack(fields) !== 'none' || reverse !== undefined || fields.oldClass === undefined) return undefined
+export function rollbackHint({ fields, reverse }: Pick<ClassChange, 'fields' | 'reverse'>): string | undefined {
+  if (defaultRollbackMode(fields) !== 'none' || reverse !== undefined || fields.oldClass === undefined) return undefined
   if (fields.program?.replicated === true) return undefined
   const price =
     fields.transform === 'none'
       ? 'callers wait while the state is copied'
       : 'the old state takes disk space until the commit'
-  return `The upgrade to ${fields.newClass} has NO way back. With --back copy, it can go back to the old state, which loses all calls of the trial; ${price}. With --back none, this warning disappears.`
+  return `The upgrade to ${fields.newClass} can NOT be rolled back. With --back copy, it can roll back to the old state, which loses all calls of the trial; ${price}. With --back none, this warning disappears.`
 }
 
 /** The option that skips the two confirmations needed to sign or publish an irreversible upgrade (§8). */
@@ -95,10 +97,10 @@ export async function askIfIrreversible(
   if (!io.canAsk)
     throw new InstarError(
       'BadInput',
-      `Version ${version} has no way back for ${names} (${words}), and there is no terminal to ask for confirmation: add --irreversible if you want to ${act} it.`
+      `Version ${version} cannot be rolled back for ${names} (${words}), and there is no terminal to ask for confirmation: add --irreversible if you want to ${act} it.`
     )
   const answer = await io.ask(
-    `Version ${version} has no way back for ${names}: ${words}. ${act === 'sign' ? 'Sign' : 'Publish'} it? [y/N] `
+    `Version ${version} cannot be rolled back for ${names}: ${words}. ${act === 'sign' ? 'Sign' : 'Publish'} it? [y/N] `
   )
   if (!/^\s*y(es)?\s*$/i.test(answer)) throw new Refused(refusal)
   const again = await io.ask(`Only a later version can repair its faults. Type ${version} to ${act} it: `)

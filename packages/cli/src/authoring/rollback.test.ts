@@ -1,7 +1,7 @@
 import { defined, type ClassUpgrade, type Descriptor } from '@instar/core'
 import { describe, expect, it } from 'vitest'
 import type { ClassChange } from './class-change.js'
-import { askIfIrreversible, wayBackHint, wayBackOf } from './way-back.js'
+import { askIfIrreversible, rollbackHint, rollbackModeOf } from './rollback.js'
 
 type Change = Pick<ClassChange, 'fields' | 'reverse'>
 
@@ -12,7 +12,7 @@ const change = (transform: ClassUpgrade['transform'], loses?: string, compatible
 
 const patch = change('none', undefined, true)
 
-describe('wayBackOf', () => {
+describe('rollbackModeOf', () => {
   it.each([
     [change('mapping'), undefined, { back: 'exact' }],
     [change('mapping'), 'none', { back: 'none' }],
@@ -26,7 +26,7 @@ describe('wayBackOf', () => {
     [patch, 'none', { back: 'none' }],
     [change('whole'), undefined, { back: 'none' }]
   ] as const)('for %j with --back %s returns %j', (of, chosen, back) => {
-    expect(wayBackOf(of, chosen)).toEqual(back)
+    expect(rollbackModeOf(of, chosen)).toEqual(back)
   })
 
   it.each([
@@ -34,19 +34,19 @@ describe('wayBackOf', () => {
     [change('whole'), 'exact', /only a twin/],
     [change('whole'), 'transform', /has no reverse transform/]
   ] as const)('for %j refuses --back %s', (of, chosen, sentence) => {
-    expect(() => wayBackOf(of, chosen)).toThrow(sentence)
+    expect(() => rollbackModeOf(of, chosen)).toThrow(sentence)
   })
 
-  it('comes with a warning if there is no way back', () => {
-    expect(wayBackHint(change('whole'))).toMatch(/NO way back.*--back copy.*the old state takes disk space/)
-    expect(wayBackHint(change('none'))).toMatch(/callers wait while the state is copied/)
-    expect(wayBackHint(change('mapping'))).toBeUndefined()
-    expect(wayBackHint(patch)).toBeUndefined()
-    expect(wayBackHint(change('whole', 'colours'))).toBeUndefined()
+  it('comes with a warning if there is no rollback', () => {
+    expect(rollbackHint(change('whole'))).toMatch(/NOT be rolled back.*--back copy.*the old state takes disk space/)
+    expect(rollbackHint(change('none'))).toMatch(/callers wait while the state is copied/)
+    expect(rollbackHint(change('mapping'))).toBeUndefined()
+    expect(rollbackHint(patch)).toBeUndefined()
+    expect(rollbackHint(change('whole', 'colours'))).toBeUndefined()
   })
 })
 
-describe('publishing an upgrade without a way back', () => {
+describe('publishing an upgrade without a rollback', () => {
   const upgrade = (back: ClassUpgrade['back'], oldClass?: string): Descriptor =>
     ({
       version: 7,
@@ -74,7 +74,7 @@ describe('publishing an upgrade without a way back', () => {
     if (refusal === undefined) await asking
     else await expect(asking).rejects.toThrow(refusal)
     expect(asked).toHaveLength(times)
-    expect(asked[0]).toContain('Version 7 has no way back for orders')
+    expect(asked[0]).toContain('Version 7 cannot be rolled back for orders')
   })
 
   it('needs --irreversible without a terminal', async () => {
@@ -84,7 +84,7 @@ describe('publishing an upgrade without a way back', () => {
     await askIfIrreversible(upgrade('none', 'old'), { irreversible: true }, noTerminal, 'publish')
   })
 
-  it.each(['exact', 'transform', 'copy'] as const)('needs no confirmation for the way back %s', async back => {
+  it.each(['exact', 'transform', 'copy'] as const)('needs no confirmation for the rollback mode %s', async back => {
     await askIfIrreversible(upgrade(back, 'old'), {}, noTerminal, 'publish')
   })
 

@@ -9,24 +9,24 @@ function read(upgrade: ClassUpgrade): string {
   return parsed.verdict === 'accept' ? 'accept' : parsed.detail
 }
 
-test('a reverse transform must declare what it loses, and other ways back must not (R22)', () => {
+test('a reverse transform must declare what it loses, and other rollback modes must not (R22)', () => {
   expect(read(classUpgrade(2, { back: 'transform', loses }))).toBe('accept')
   expect(read(classUpgrade(2, { back: 'transform' }))).toContain('must say what that loses')
-  expect(read(classUpgrade(2, { back: 'copy', loses }))).toContain('does not go back by a transform')
+  expect(read(classUpgrade(2, { back: 'copy', loses }))).toContain('does not roll back by a transform')
   expect(read(classUpgrade(2, { back: 'transform', loses: '' }))).toContain('loses')
-  expect(read(twinUpgrade(2, { back: 'transform', loses }))).toContain('it goes back exactly or not at all')
+  expect(read(twinUpgrade(2, { back: 'transform', loses }))).toContain('it rolls back exactly or not at all')
 })
 
-test('only twins and compatible upgrades without a transform can go back exactly (R22)', () => {
+test('only twins and compatible upgrades without a transform can roll back exactly (R22)', () => {
   const patch = { compatible: true, future: undefined, past: undefined, transform: 'none', back: 'exact' } as const
   expect(read(twinUpgrade(2))).toBe('accept')
   expect(read(classUpgrade(2, patch))).toBe('accept')
-  expect(read(classUpgrade(2, { ...patch, transform: 'whole' }))).toContain('cannot go back exactly')
-  expect(read(classUpgrade(2, { ...patch, compatible: false }))).toContain('cannot go back exactly')
-  expect(read(classUpgrade(2, { ...patch, oldClass: undefined }))).toContain('cannot go back exactly')
+  expect(read(classUpgrade(2, { ...patch, transform: 'whole' }))).toContain('cannot roll back exactly')
+  expect(read(classUpgrade(2, { ...patch, compatible: false }))).toContain('cannot roll back exactly')
+  expect(read(classUpgrade(2, { ...patch, oldClass: undefined }))).toContain('cannot roll back exactly')
 })
 
-test('signers and planners see what going back loses', () => {
+test('signers and planners see what rolling back loses', () => {
   const words = (upgrade: ClassUpgrade): string => upgradeWords(upgrade, { old: 'version 1', new: 'version 2' }).back
   expect(words(classUpgrade(2, { back: 'transform', loses: `${loses}.` }))).toMatch(
     /this LOSES: the colours that version 2 gave$/

@@ -61,14 +61,14 @@ async function patchUnderLoad(first: string, patch: string) {
 const reasonOf = ({ versions }: Awaited<ReturnType<LocalPeer['status']>>): string =>
   versions.find(each => each.version === 2)?.reason ?? ''
 
-test('a peer that goes back from a faulty patch keeps every acknowledged write of the trial (R22)', async () => {
+test('a peer that rolls back from a faulty patch keeps every acknowledged write of the trial (R22)', async () => {
   const { peer, known, stop } = await patchUnderLoad('ledger/v1', 'ledger/v1-patch')
   const before = known.acknowledged
-  const status = await peer.until('has gone back', phaseOf(2, 'wentBack')).finally(stop)
+  const status = await peer.until('has rolled back', phaseOf(2, 'rolledBack')).finally(stop)
   expect(status.running.version).toBe(1)
   expect(reasonOf(status)).toMatch(/% of its calls failed/)
   expect(known.acknowledged).toBeGreaterThan(before)
-  await known.check(peer, 'after going back')
+  await known.check(peer, 'after rolling back')
 })
 
 test.runIf(runsEverything)(
@@ -78,11 +78,11 @@ test.runIf(runsEverything)(
     const status = await peer.until('is held', each => reasonOf(each).includes('it is held on trial')).finally(stop)
     expect(status.running.version).toBe(2)
     expect(reasonOf(status)).toContain(
-      'it does not go back by itself: version 2 has written the entry "note", which version 1 cannot read: note is no number'
+      'it does not roll back by itself: version 2 has written the entry "note", which version 1 cannot read: note is no number'
     )
-    await peer.control.goBack(2)
-    await peer.until('has gone back', phaseOf(2, 'wentBack'))
-    await known.check(peer, 'after going back')
+    await peer.control.rollBack(2)
+    await peer.until('has rolled back', phaseOf(2, 'rolledBack'))
+    await known.check(peer, 'after rolling back')
   }
 )
 
@@ -98,30 +98,30 @@ const signedWords = async (): Promise<string> => {
 }
 
 describe.runIf(runsEverything)('a failed trial', () => {
-  test('goes back by a copy, and loses exactly the calls that it acknowledged, as the plan says', async () => {
+  test('rolls back by a copy, and loses exactly the calls that it acknowledged, as the plan says', async () => {
     const { peer, at1, at2 } = await published('copy', '1h')
     expect(await signedWords()).toContain('calls acknowledged during the trial are LOST')
     await peer.until('is on trial', phaseOf(2, 'trial'))
     for (let i = 4; i <= 6; i++) expect(await at2.increment()).toBe(i)
     await halt(peer)
-    await peer.until('has gone back', phaseOf(2, 'wentBack'))
+    await peer.until('has rolled back', phaseOf(2, 'rolledBack'))
     expect(await at1.value()).toBe(3)
     expect(await at1.increment()).toBe(4)
   })
 
-  test('goes back by its reverse transform, and loses only what its author has declared', async () => {
+  test('rolls back by its reverse transform, and loses only what its author has declared', async () => {
     const { peer, at1, at2 } = await published('transform', '1h')
     expect(await signedWords()).toContain('this LOSES: the name')
     await peer.until('is on trial', phaseOf(2, 'trial'))
     expect(await at2.increment()).toBe(4)
     await at2.rename('lost')
     await halt(peer)
-    await peer.until('has gone back', phaseOf(2, 'wentBack'))
+    await peer.until('has rolled back', phaseOf(2, 'rolledBack'))
     expect(await at1.value()).toBe(4)
     expect(await at1.increment()).toBe(5)
   })
 
-  test('does not begin if the way back fails on the state of this peer', async () => {
+  test('does not begin if the rollback fails on the state of this peer', async () => {
     network = await createLocalNetwork({ classes: [fixtureModule('counter')] })
     const peer = network.addPeer('peer')
     await peer.start()
@@ -132,7 +132,7 @@ describe.runIf(runsEverything)('a failed trial', () => {
     const { versions, running } = await peer.until('has failed', phaseOf(2, 'failed'))
     expect(running.version).toBe(1)
     expect(versions.find(each => each.version === 2)?.reason).toMatch(
-      /could not go back to version 1: .*what is a value/
+      /could not roll back to version 1: .*what is a value/
     )
     expect(await at1.increment()).toBe(2)
   })

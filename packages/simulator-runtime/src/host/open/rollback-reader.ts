@@ -18,7 +18,7 @@ const shareMax = 0.02
 /** The maximum length of the reported `readEntry` error. It is short because other peers truncate long messages. */
 const errorLengthMax = 100
 
-interface WayBackReaderInit {
+interface RollbackReaderInit {
   readonly store: Store
   /** The key prefix of the object's state. */
   readonly prefix: ByteKey
@@ -32,7 +32,7 @@ interface WayBackReaderInit {
  * runs in the background and passes the latest value of each written key to the old class's `readEntry`. It ends at the first unreadable
  * entry. Returns a function that stops the check.
  */
-export function readForWayBack({ store, prefix, readEntry, onUnreadable }: WayBackReaderInit): () => void {
+export function readForRollback({ store, prefix, readEntry, onUnreadable }: RollbackReaderInit): () => void {
   // The keys waiting to be checked. Values are not queued, to save memory. Each key carries the async context of the call that wrote it, so
   // that the peer blames that caller if `readEntry` hangs.
   const waiting = new Map<ByteKey, AsyncResource>()
@@ -40,7 +40,7 @@ export function readForWayBack({ store, prefix, readEntry, onUnreadable }: WayBa
   let isStopped = false
 
   const forget = store.onCommit((layer: Layer) => {
-    const writer = new AsyncResource('WayBackReader')
+    const writer = new AsyncResource('RollbackReader')
     for (const [key, value] of layer.entries) {
       if (!key.startsWith(prefix)) continue
       if (value === null) waiting.delete(key)
