@@ -79,7 +79,7 @@ async function load(request: LoadRequest): Promise<readonly FacadeDescription[]>
   }
   runtime = createRuntime(request, hooks)
   await runtime.load()
-  if (!scratch) await warmUp(request, outgoing)
+  if (request.warmsUp) await warmUp(request, outgoing)
   return runtime.describe()
 }
 

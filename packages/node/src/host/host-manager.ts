@@ -309,6 +309,7 @@ export class HostManager implements HostPort {
     if (confined !== undefined) this.#confinementArgs ??= confinedTo(confined, stateDirectory)
     const host: HostProcess = new HostProcess({
       ...{ plan, network, stateDirectory, modulePath, programs, now },
+      warmsUp: this.#serving !== undefined,
       onCall: (header, body, { signal }) => this.#onCall(header, body, signal),
       onBroken: error => {
         log.error({ plan: plan.plan, code: error.code }, error.message)

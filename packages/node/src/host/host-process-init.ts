@@ -23,6 +23,8 @@ export interface HostProcessInit {
   readonly onTimers?: (revisions: readonly number[]) => void
   readonly onBuilt?: (revision: number) => void
   readonly openMs?: number
+  /** Whether the host runs `warmUp` while it loads. That saves time only if another host still answers the calls. Default: false. */
+  readonly warmsUp?: boolean
   readonly log: Logger
   readonly now: () => number
   readonly watch?: WatchLimits

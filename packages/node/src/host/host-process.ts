@@ -167,6 +167,7 @@ export class HostProcess {
       modules,
       config: this.#config,
       callsProgram: scratch?.callsProgram,
+      warmsUp: this.#init.warmsUp === true,
       scratch: scratch?.isCopy === true ? 'copy' : scratch !== undefined,
       hasPrograms: (await programs?.prepare(this.#plans)) ?? false,
       locked: locked ?? confined !== undefined,

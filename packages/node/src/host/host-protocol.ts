@@ -121,6 +121,7 @@ export interface LoadRequest {
   readonly locked: boolean
   /** Whether the peer runs programs for this host. */
   readonly hasPrograms: boolean
+  readonly warmsUp: boolean
   /** The versions that the host would serve after a rollback. Set only for a rehearsal on a copy of the state (`scratch: 'copy'`). */
   readonly back?: HostPlan
   /** For tests: the process kills itself after this many commands, before it answers the last one. */
