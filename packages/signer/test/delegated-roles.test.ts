@@ -303,6 +303,6 @@ it('describes halts and the keys of each role', async () => {
   const text = explainTrust(state, nowMs).join('\n')
   expect(text).toContain('version 1 is HALTED since 2030-01-01T00:00:00Z: it hurts')
   expect(text).toContain('  halt: 1 of 2 keys')
-  expect(text).toContain('policy certificate: only peers with a certificate are admitted')
+  expect(text).toContain('policy certificate: only peers with a certificate count in decisions')
   expect(nextVersionFields(state).version).toBe(2)
 })
