@@ -1,6 +1,6 @@
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { errorCodeOf } from '../store/disk-errors.js'
+import { unlessMissing } from '../store/disk-errors.js'
 import { claimedHash, noHash, readLine, type AuditLine } from './audit-line.js'
 
 /** One file of the audit log. The file's name contains the number of its first line. */
@@ -31,10 +31,7 @@ export function auditFileName(firstSeq: number): string {
 
 /** Returns the files of a log, oldest first. Empty if the directory does not exist. */
 export async function auditFiles(directory: string): Promise<readonly AuditFile[]> {
-  const names = await readdir(directory).catch((thrown: unknown) => {
-    if (errorCodeOf(thrown) === 'ENOENT') return []
-    throw thrown
-  })
+  const names = (await readdir(directory).catch(unlessMissing)) ?? []
   return names
     .flatMap(name => {
       const digits = pattern.exec(name)?.[1]

@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Manifest, ManifestFile } from '@instar/core'
-import { errorCodeOf } from '../store/disk-errors.js'
+import { unlessMissing } from '../store/disk-errors.js'
 import { firstFlaw, firstFlawOfProgram, sha256, type VerifiedFiles } from './bundle-folder.js'
 
 interface Listing {
@@ -60,10 +60,5 @@ export class StoredBundle {
 }
 
 export async function readIfThere(path: string): Promise<Buffer | undefined> {
-  try {
-    return await readFile(path)
-  } catch (thrown) {
-    if (errorCodeOf(thrown) === 'ENOENT') return undefined
-    throw thrown
-  }
+  return readFile(path).catch(unlessMissing)
 }

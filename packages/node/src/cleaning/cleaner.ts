@@ -6,7 +6,7 @@ import type { BundleStore } from '../bundles/bundle-store.js'
 import type { HostManager } from '../host/host-manager.js'
 import { sizeWithin } from '../store/folder-size.js'
 import type { DataPaths } from '../store/data-paths.js'
-import { errorCodeOf } from '../store/disk-errors.js'
+import { unlessMissing } from '../store/disk-errors.js'
 import type { ScratchFolder } from '../store/scratch-folder.js'
 import { UnneededRecord } from './unneeded-record.js'
 
@@ -233,10 +233,6 @@ async function lastWrittenMs(path: string, depth = 2): Promise<number> {
 }
 
 export async function pathsIn(folder: string, isWanted: (name: string) => boolean): Promise<readonly string[]> {
-  try {
-    return (await readdir(folder)).filter(isWanted).map(name => join(folder, name))
-  } catch (thrown) {
-    if (errorCodeOf(thrown) === 'ENOENT') return []
-    throw thrown
-  }
+  const names = (await readdir(folder).catch(unlessMissing)) ?? []
+  return names.filter(isWanted).map(name => join(folder, name))
 }

@@ -31,6 +31,11 @@ export function errorCodeOf(thrown: unknown): string {
   return typeof code === 'string' ? code : ''
 }
 
+/** Turns the error for a missing file into `undefined`, and throws every other error again. Pass it to `catch`. */
+export function unlessMissing(thrown: unknown): undefined {
+  if (errorCodeOf(thrown) !== 'ENOENT') throw thrown
+}
+
 /** Whether another process has the database open. */
 export function isLocked(thrown: unknown): boolean {
   return [thrown, (thrown as Error | undefined)?.cause].some(each => errorCodeOf(each) === 'LEVEL_LOCKED')

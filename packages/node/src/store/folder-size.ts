@@ -1,6 +1,6 @@
 import { lstat, opendir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { errorCodeOf } from './disk-errors.js'
+import { errorCodeOf, unlessMissing } from './disk-errors.js'
 
 /**
  * Returns the total size of all files in a folder and its subfolders. If files appear or disappear in the meantime, they may or may not be
@@ -20,7 +20,9 @@ export async function sizeWithin(path: string, budget: { left: number }): Promis
     for await (const each of await opendir(path)) {
       if (--budget.left < 0) return undefined
       const inside = join(path, each.name)
-      const size = each.isDirectory() ? await sizeWithin(inside, budget) : await sizeOfFile(inside)
+      const size = each.isDirectory()
+        ? await sizeWithin(inside, budget)
+        : ((await lstat(inside).catch(unlessMissing))?.size ?? 0)
       if (size === undefined) return undefined
       bytes += size
     }
@@ -29,13 +31,4 @@ export async function sizeWithin(path: string, budget: { left: number }): Promis
     if (errorCodeOf(error) !== 'ENOENT') throw error
   }
   return bytes
-}
-
-async function sizeOfFile(path: string): Promise<number> {
-  try {
-    return (await lstat(path)).size
-  } catch (error) {
-    if (errorCodeOf(error) === 'ENOENT') return 0
-    throw error
-  }
 }

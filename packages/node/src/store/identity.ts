@@ -1,9 +1,8 @@
-import type { Stats } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
 import { InstarError } from '@instar/core'
 import { generateKeyPair, privateKeyFromProtobuf, privateKeyToProtobuf } from '@libp2p/crypto/keys'
 import type { PrivateKey } from '@libp2p/interface'
-import { errorCodeOf, onDisk } from './disk-errors.js'
+import { onDisk, unlessMissing } from './disk-errors.js'
 import { replaceFile } from './durable-file.js'
 
 /**
@@ -12,7 +11,7 @@ import { replaceFile } from './durable-file.js'
  * @throws InstarError KeyUnsafe, DataDirectoryDamaged, DiskFull
  */
 export async function readOrMakeIdentity(identityKey: string): Promise<PrivateKey> {
-  const found = await onDisk(identityKey, () => statIfThere(identityKey))
+  const found = await onDisk(identityKey, () => stat(identityKey).catch(unlessMissing))
   if (found === undefined) {
     const made = await generateKeyPair('Ed25519')
     await onDisk(identityKey, () => replaceFile(identityKey, privateKeyToProtobuf(made), 0o600))
@@ -46,13 +45,4 @@ export async function readOrMakeIdentity(identityKey: string): Promise<PrivateKe
 async function isPair(identity: PrivateKey): Promise<boolean> {
   const message = new Uint8Array(1)
   return identity.publicKey.verify(message, await identity.sign(message))
-}
-
-async function statIfThere(path: string): Promise<Stats | undefined> {
-  try {
-    return await stat(path)
-  } catch (thrown) {
-    if (errorCodeOf(thrown) === 'ENOENT') return undefined
-    throw thrown
-  }
 }

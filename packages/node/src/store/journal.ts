@@ -2,7 +2,7 @@ import { open, readFile, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { decodeJournal, encodeJournalRecord, InstarError, type Json } from '@instar/core'
 import { AppendOnlyFile } from './append-only-file.js'
-import { errorCodeOf, onDisk } from './disk-errors.js'
+import { onDisk, unlessMissing } from './disk-errors.js'
 import { syncDirectory, writeAllSynced } from './durable-file.js'
 
 /** The format number of the entries that this release writes (§16). */
@@ -40,7 +40,7 @@ export class Journal {
   static async open(path: string): Promise<Journal> {
     // Delete any temporary file left by an interrupted `compact`. The old journal file is still valid.
     await onDisk(path, () => rm(temporaryPath(path), { force: true }))
-    const contents = await onDisk(path, () => readWhole(path))
+    const contents = (await onDisk(path, () => readFile(path).catch(unlessMissing))) ?? new Uint8Array()
     const read = decodeJournal(contents)
     if (read.outcome === 'damaged') {
       throw new InstarError(
@@ -115,13 +115,4 @@ export class Journal {
 
 function temporaryPath(path: string): string {
   return `${path}.new`
-}
-
-async function readWhole(path: string): Promise<Uint8Array> {
-  try {
-    return await readFile(path)
-  } catch (thrown) {
-    if (errorCodeOf(thrown) === 'ENOENT') return new Uint8Array()
-    throw thrown
-  }
 }

@@ -4,6 +4,7 @@
 import { chmod, lstat, mkdir, open, opendir, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { InstarError, invariant } from '@instar/core'
+import { unlessMissing } from './unless-missing.js'
 
 const folder = 'files'
 const ownerOnly = 0o700
@@ -25,13 +26,8 @@ export async function makeDirectory(stateDirectory: string, space: string): Prom
 /** Returns the directory of a state, or `undefined` if it has none. */
 export async function findDirectory(stateDirectory: string, space: string): Promise<string | undefined> {
   const path = directoryOf(stateDirectory, space)
-  try {
-    // Ignore a symbolic link, which could give the class access to files outside its directory.
-    return (await lstat(path)).isDirectory() ? path : undefined
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-    throw error
-  }
+  // Ignore a symbolic link, which could give the class access to files outside its directory.
+  return (await lstat(path).catch(unlessMissing))?.isDirectory() === true ? path : undefined
 }
 
 /** Returns the path of an object's directory. @throws InstarError StateDamaged if it is missing */
@@ -63,7 +59,7 @@ export async function deleteOtherDirectories(
   isNamed: (space: string) => boolean,
   signal: AbortSignal
 ): Promise<void> {
-  for (const space of await namesIn(join(stateDirectory, folder))) {
+  for (const space of (await readdir(join(stateDirectory, folder)).catch(unlessMissing)) ?? []) {
     if (signal.aborted) return
     if (isNamed(space)) continue
     await removeDirectory(join(stateDirectory, folder, space))
@@ -93,15 +89,6 @@ async function makeWritable(path: string): Promise<void> {
 
 async function directoriesIn(path: string): Promise<string[]> {
   return (await readdir(path, { withFileTypes: true })).filter(each => each.isDirectory()).map(each => each.name)
-}
-
-async function namesIn(path: string): Promise<string[]> {
-  try {
-    return await readdir(path)
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return []
-    throw error
-  }
 }
 
 async function* opendirEach(path: string) {

@@ -1,6 +1,7 @@
 import { InstarError, sha256Hex, type StateMeta } from '@instar/core'
 import { open, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { unlessMissing } from '../directory/unless-missing.js'
 import { toBytes, type ByteKey, type Layer } from '../state/layer.js'
 import type { Database, Snapshot } from '../state/merged-entries.js'
 
@@ -61,13 +62,7 @@ export async function markDirectory(directory: string): Promise<void> {
 }
 
 async function isMarked(directory: string): Promise<boolean> {
-  try {
-    await readFile(join(directory, markName))
-    return true
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return false
-    throw error
-  }
+  return (await readFile(join(directory, markName)).catch(unlessMissing)) !== undefined
 }
 
 function parseMeta(bytes: Buffer, directory: string): StoredMeta {

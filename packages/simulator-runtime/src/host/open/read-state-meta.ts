@@ -1,6 +1,7 @@
 import type { StateMeta } from '@instar/core'
-import { access } from 'node:fs/promises'
+import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
+import { unlessMissing } from '../directory/unless-missing.js'
 import { openDatabase } from './database.js'
 import { TableVerifier } from './level-table/table-verifier.js'
 import { readMeta } from './meta.js'
@@ -14,21 +15,11 @@ import { readMeta } from './meta.js'
 export async function readStateMeta(directory: string, tables = new TableVerifier()): Promise<StateMeta | undefined> {
   // Test for the file CURRENT first, because opening a missing database would create it. Without that file, there has never been a
   // database.
-  if (!(await exists(join(directory, 'CURRENT')))) return undefined
+  if ((await stat(join(directory, 'CURRENT')).catch(unlessMissing)) === undefined) return undefined
   const db = await openDatabase(directory, { tables })
   try {
     return (await readMeta(db, directory))?.meta
   } finally {
     await db.close()
-  }
-}
-
-async function exists(path: string): Promise<boolean> {
-  try {
-    await access(path)
-    return true
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return false
-    throw error
   }
 }

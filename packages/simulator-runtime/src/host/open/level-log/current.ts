@@ -1,6 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { InstarError } from '@instar/core'
+import { unlessMissing } from '../../directory/unless-missing.js'
 import { parseManifest, type Manifest } from './manifest.js'
 
 /** Returns the error for a damaged database file. */
@@ -34,8 +35,4 @@ export async function readManifest(directory: string, damaged: Damaged): Promise
 
 function textOf(path: string): Promise<string | undefined> {
   return readFile(path, 'latin1').catch(unlessMissing)
-}
-
-export function unlessMissing(error: unknown): undefined {
-  if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
 }

@@ -1,9 +1,10 @@
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { InstarError } from '@instar/core'
+import { unlessMissing } from '../../directory/unless-missing.js'
 import type { Database } from '../../state/merged-entries.js'
 import { parseBatch, type LoggedBatch } from './batches.js'
-import { readManifest, unlessMissing, type Damaged } from './current.js'
+import { readManifest, type Damaged } from './current.js'
 import { readLogRecords } from './log-records.js'
 
 // When LevelDB opens a database, it replays its log, silently skips damaged records, and deletes the log. So one corrupt byte could lose

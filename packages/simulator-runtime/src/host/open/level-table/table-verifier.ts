@@ -1,6 +1,7 @@
 import { readFile, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { readManifest, unlessMissing, type Damaged } from '../level-log/current.js'
+import { unlessMissing } from '../../directory/unless-missing.js'
+import { readManifest, type Damaged } from '../level-log/current.js'
 import { scanTable } from './check-table.js'
 
 // LevelDB can check the checksums of its tables, but only with an option that the package classic-level does not set (`verify_checksums`).
