@@ -3,36 +3,38 @@ import { Readable } from 'node:stream'
 import { json } from 'node:stream/consumers'
 import { pipeline } from 'node:stream/promises'
 import { defined, type Json } from '@instar/core'
-import type {
-  BundleState,
-  CallAnswer,
-  CallRequest,
-  CarriedAnnouncement,
-  CertificateAnswer,
-  ConfigChange,
-  ConfigReport,
-  ContractRequest,
-  ControlAccess,
-  ControlEvent,
-  DescribedContract,
-  DocumentVerdict,
-  GarbageReport,
-  HoldTarget,
-  NeighbourHeads,
-  NeighbourStatus,
-  PeerPage,
-  PeerStatus,
-  RehearsalReport,
-  PolicyChange,
-  ShownRule,
-  NewToken,
-  ShownTimer,
-  ShownToken,
-  TokenRequest,
-  Submission,
-  TimerTarget,
-  TrustDocuments,
-  Why
+import {
+  fromBase64,
+  toBase64,
+  type BundleState,
+  type CallAnswer,
+  type CallRequest,
+  type CarriedAnnouncement,
+  type CertificateAnswer,
+  type ConfigChange,
+  type ConfigReport,
+  type ContractRequest,
+  type ControlAccess,
+  type ControlEvent,
+  type DescribedContract,
+  type DocumentVerdict,
+  type GarbageReport,
+  type HoldTarget,
+  type NeighbourHeads,
+  type NeighbourStatus,
+  type PeerPage,
+  type PeerStatus,
+  type RehearsalReport,
+  type PolicyChange,
+  type ShownRule,
+  type NewToken,
+  type ShownTimer,
+  type ShownToken,
+  type TokenRequest,
+  type Submission,
+  type TimerTarget,
+  type TrustDocuments,
+  type Why
 } from '@instar/node/control'
 import { readEvents } from './event-reader.js'
 import { toRemoteError } from './remote-error.js'
@@ -205,12 +207,4 @@ function isAsyncIterable(body: Body | undefined): body is AsyncIterable<Uint8Arr
 function toQuery(fields: object): string {
   const given = Object.entries(fields).filter(([, value]) => value !== undefined)
   return new URLSearchParams(Object.fromEntries(given.map(([name, value]) => [name, String(value)]))).toString()
-}
-
-function toBase64(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('base64')
-}
-
-function fromBase64(text: string): Uint8Array {
-  return new Uint8Array(Buffer.from(text, 'base64'))
 }

@@ -1,4 +1,5 @@
 import { defined, flawOfLabels, peerIdText, type SimpleStrategy, type Stage } from '@instar/core'
+import { isTimeZone } from '@instar/node/control'
 import { InvalidArgumentError } from 'commander'
 import { parseDuration, parseMoment } from './duration.js'
 import { parseWindow } from './window.js'
@@ -105,18 +106,9 @@ function windowOf(text: string): BuiltIn | undefined {
     // The caller reports the error and shows the correct syntax.
     return undefined
   }
-  if (!isZone(window.zone))
+  if (!isTimeZone(window.zone))
     throw new InvalidArgumentError(`There is no time zone ${window.zone}: write for example Europe/Berlin or UTC.`)
   return { type: 'window', ...window, days: [...window.days] }
-}
-
-function isZone(name: string): boolean {
-  try {
-    new Intl.DateTimeFormat('en-GB', { timeZone: name })
-    return true
-  } catch {
-    return false
-  }
 }
 
 function canaryOf(text: string): BuiltIn {

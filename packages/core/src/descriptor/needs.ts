@@ -1,4 +1,5 @@
 import * as z from 'zod'
+import { isAtLeast } from './runtime.js'
 
 /** Matches a minimum Node release, such as `>=22`, `>=22.12` or `>=22.12.0`. */
 const nodePattern = /^>=\d{1,5}(?:\.\d{1,5}){0,2}$/
@@ -28,12 +29,5 @@ export type Needs = Readonly<z.infer<typeof needsSchema>>
 
 /** Whether a release of Node is new enough. Pre-release tags are ignored. */
 export function canRunOn(node: string, needed: string): boolean {
-  const least = /^>=([\d.]+)$/.exec(needed)?.[1]?.split('.').map(Number)
-  const here = /^(\d+)\.(\d+)\.(\d+)/.exec(node)?.slice(1).map(Number)
-  if (least === undefined || here === undefined) return false
-  for (const [i, part] of least.entries()) {
-    const ours = here[i] ?? 0
-    if (ours !== part) return ours > part
-  }
-  return true
+  return isAtLeast(node, /^>=([\d.]+)$/.exec(needed)?.[1]?.split('.').map(Number))
 }

@@ -3,8 +3,12 @@ export const runtimePattern = /^>=(\d{1,5})\.(\d{1,5})\.(\d{1,5})$/
 
 /** Whether a release of Instar is new enough. Pre-release tags are ignored. */
 export function canRun(runtime: string, instar: string): boolean {
-  const needed = runtimePattern.exec(runtime)?.slice(1).map(Number)
-  const here = /^(\d+)\.(\d+)\.(\d+)/.exec(instar)?.slice(1).map(Number)
+  return isAtLeast(instar, runtimePattern.exec(runtime)?.slice(1).map(Number))
+}
+
+/** Compares a release such as `22.12.0` with the numbers of the lowest allowed release. False if either is unknown. */
+export function isAtLeast(release: string, needed: readonly number[] | undefined): boolean {
+  const here = /^(\d+)\.(\d+)\.(\d+)/.exec(release)?.slice(1).map(Number)
   if (needed === undefined || here === undefined) return false
   for (const [i, part] of needed.entries()) {
     const ours = here[i] ?? 0

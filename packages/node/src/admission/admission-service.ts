@@ -11,6 +11,7 @@ import {
   type TrustState
 } from '@instar/signer'
 import type { Logger } from 'pino'
+import { toIsoTime } from '../clock.js'
 import type { Store } from '../store/store.js'
 import type { TrustService } from '../trust/trust-service.js'
 import { Mailbox } from './mailbox.js'
@@ -155,7 +156,10 @@ export class AdmissionService {
     const { peer, network, now, log } = this.#init
     const certificate = parseCertificate(bytes, network)
     if (now() >= certificate.expiresMs)
-      throw new InstarError('BadInput', `The certificate expired at ${time(certificate.expiresMs)}: sign a new one.`)
+      throw new InstarError(
+        'BadInput',
+        `The certificate expired at ${toIsoTime(certificate.expiresMs)}: sign a new one.`
+      )
     const verified = verifyCertificate(this.#init.trust.state(), bytes)
     if (verified.verdict !== 'accept') {
       throw new InstarError(
@@ -196,7 +200,7 @@ export class AdmissionService {
   }
 
   #receivedOwn({ serial, expiresMs }: Certificate): void {
-    this.#init.log.info({ serial, expires: time(expiresMs) }, 'this peer received a certificate')
+    this.#init.log.info({ serial, expires: toIsoTime(expiresMs) }, 'this peer received a certificate')
     this.#checkOwn()
   }
 
@@ -238,8 +242,4 @@ export class AdmissionService {
     this.#shown = text
     this.#connected.onOwnChange()
   }
-}
-
-function time(ms: number): string {
-  return new Date(ms).toISOString()
 }

@@ -9,6 +9,7 @@ import {
   type PeerState
 } from '@instar/core'
 import { admissionOf, type Exclusion, type TrustState } from '@instar/signer'
+import { toIsoTime } from '../clock.js'
 import type { AdmissionStatus, CertificateStatus } from '../control/schema/status.js'
 import { toAdmission } from './admission-checker.js'
 import type { AdmissionService } from './admission-service.js'
@@ -138,7 +139,7 @@ function renewal({ certificate }: AdmissionStatus, state: Readonly<PeerState>, n
   if (first === undefined) return []
   const { certificates, their } = named(ending, state.config.peer)
   return [
-    `${certificates} at ${time(first.untilMs)}, in ${leftWords(first.untilMs - now.wallMs)}: after that, other peers ignore ${their} announcements. A holder of an admission key renews every certificate that ends soon: \`instar admit --all --keys <dir>\`.`
+    `${certificates} at ${toIsoTime(first.untilMs)}, in ${leftWords(first.untilMs - now.wallMs)}: after that, other peers ignore ${their} announcements. A holder of an admission key renews every certificate that ends soon: \`instar admit --all --keys <dir>\`.`
   ]
 }
 
@@ -168,12 +169,8 @@ export function certificateStatus(certificate: ByCertificate): CertificateStatus
     serial,
     class: name,
     groups: [...groups],
-    notBefore: time(fromMs),
-    expires: time(untilMs),
+    notBefore: toIsoTime(fromMs),
+    expires: toIsoTime(untilMs),
     ...defined({ invitation })
   }
-}
-
-function time(ms: number): string {
-  return new Date(ms).toISOString()
 }

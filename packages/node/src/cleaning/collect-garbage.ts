@@ -11,6 +11,7 @@ import {
   type Staying
 } from '@instar/core'
 import type { BundleStore } from '../bundles/bundle-store.js'
+import { toIsoTime } from '../clock.js'
 import type { Garbage, GarbageReport } from '../control/control-types.js'
 import type { HostManager } from '../host/host-manager.js'
 import type { DataPaths } from '../store/data-paths.js'
@@ -135,7 +136,7 @@ async function keptStates({ host, state }: GarbageCollectionInit, going: Readonl
     ]
   const { keepMs } = effectivePolicy(state()).oldStates
   return states
-    .map(each => ({ ...toFound(each), because: `the policy keeps it until ${toTime(each.sinceMs + keepMs)}` }))
+    .map(each => ({ ...toFound(each), because: `the policy keeps it until ${toIsoTime(each.sinceMs + keepMs)}` }))
     .filter(({ name }) => !going.has(name))
 }
 
@@ -148,8 +149,4 @@ async function keptFiles({ paths, scratch }: GarbageCollectionInit): Promise<Gar
   for (const path of await pathsIn(scratch.directory, name => scratch.isInUse(name)))
     await add(path, 'a rehearsal uses it')
   return kept
-}
-
-function toTime(wallMs: number): string {
-  return new Date(wallMs).toISOString()
 }

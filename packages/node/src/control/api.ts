@@ -1,4 +1,5 @@
 /** The exports of `@instar/node/control`, for programs that control a running peer. Importing them does not load the peer itself. */
+export { fromBase64, toBase64 } from './base64.js'
 export { readControlAccess, type ControlAccess } from './control-access.js'
 export type {
   BundleState,
@@ -19,6 +20,7 @@ export type {
   TrustDocuments
 } from './control-types.js'
 export type { PeerControl } from './peer-control.js'
+export { isTimeZone } from '../policy/policy-schema.js'
 export type { PolicyRule, ShownRule } from '../policy/shown-policy.js'
 export type { PolicyChange } from './schema/policy.js'
 export {

@@ -42,25 +42,22 @@ export class TokenBucket {
   }
 }
 
+export interface TokenBucketsInit {
+  readonly perSecond: number
+  readonly atOnce: number
+  readonly now: () => number
+  readonly keysMax?: number
+}
+
 /**
  * One token bucket per key. When there are too many keys, full buckets are dropped first, because a full bucket is identical to a new one.
  * If more room is needed, the oldest bucket is dropped.
  */
 export class TokenBuckets {
-  readonly #init: {
-    readonly perSecond: number
-    readonly atOnce: number
-    readonly now: () => number
-    readonly keysMax?: number
-  }
+  readonly #init: TokenBucketsInit
   readonly #buckets = new Map<string, TokenBucket>()
 
-  constructor(init: {
-    readonly perSecond: number
-    readonly atOnce: number
-    readonly now: () => number
-    readonly keysMax?: number
-  }) {
+  constructor(init: TokenBucketsInit) {
     this.#init = init
   }
 

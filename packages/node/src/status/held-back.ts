@@ -9,6 +9,7 @@ import {
   type PeerState,
   type VersionProgress
 } from '@instar/core'
+import { toIsoTime } from '../clock.js'
 import { revokeCommand } from './silent-peers.js'
 
 /** How long before an upgrade's deadline the status may start warning that the upgrade is still pending. */
@@ -25,7 +26,7 @@ export function heldBackProblems(state: Readonly<PeerState>, now: Now): string[]
     ...versions.flatMap(progress => deadlineNear(state, progress, now)),
     ...overdueVersions(state, now).map(
       ({ version, sinceMs, reason }) =>
-        `Version ${version} has been overdue here since ${time(sinceMs)}, and this peer is held back: ${reason}.`
+        `Version ${version} has been overdue here since ${toIsoTime(sinceMs)}, and this peer is held back: ${reason}.`
     )
   ]
 }
@@ -51,7 +52,7 @@ function pausedByPeers(state: Readonly<PeerState>, progress: VersionProgress, no
   const deadline = deadlineOf(state, progress, now)
   if (deadline === undefined || deadline.atMs <= now.wallMs || !healthGate(state, version, now).open) return []
   return [
-    `Version ${version} is paused here by its schedule (${schedule.reason}). At ${time(deadline.atMs)}, ${deadline.then}. If the failures are real, \`instar halt ${version} --reason <text> --keys <dir>\` stops the version. If not, ${revokeCommand(version)} excludes these peers.`
+    `Version ${version} is paused here by its schedule (${schedule.reason}). At ${toIsoTime(deadline.atMs)}, ${deadline.then}. If the failures are real, \`instar halt ${version} --reason <text> --keys <dir>\` stops the version. If not, ${revokeCommand(version)} excludes these peers.`
   ]
 }
 
@@ -65,7 +66,7 @@ function deadlineNear(state: Readonly<PeerState>, progress: VersionProgress, now
   if (leftMs <= 0 || leftMs > warningMs) return []
   if (needsApproval)
     return [
-      `Version ${version} is due here by ${time(atMs)}, and needs your approval: \`instar upgrade approve ${version}\` lets this peer upgrade. The deadline does not replace your approval.`
+      `Version ${version} is due here by ${toIsoTime(atMs)}, and needs your approval: \`instar upgrade approve ${version}\` lets this peer upgrade. The deadline does not replace your approval.`
     ]
   const { phase, readyMs = now.wallMs } = progress
   // Warn only once half of the time to the deadline has passed, so that a short deadline does not cause an immediate warning.
@@ -74,10 +75,6 @@ function deadlineNear(state: Readonly<PeerState>, progress: VersionProgress, now
   // The deadline overrides only the schedule, so warn only if the schedule would block the upgrade past the deadline.
   if (gate?.gate !== 'schedule' || (gate.cause.untilMs ?? Infinity) <= atMs) return []
   return [
-    `Version ${version} still waits here, and its deadline is near. At ${time(atMs)}, ${then}. \`instar why\` shows what it waits for, and \`instar upgrade hold ${version}\` keeps it waiting.`
+    `Version ${version} still waits here, and its deadline is near. At ${toIsoTime(atMs)}, ${then}. \`instar why\` shows what it waits for, and \`instar upgrade hold ${version}\` keeps it waiting.`
   ]
-}
-
-function time(wallMs: number): string {
-  return new Date(wallMs).toISOString()
 }

@@ -9,24 +9,22 @@ import { onDisk } from './disk-errors.js'
  * leftover that the cleanup may delete.
  */
 export class ScratchFolder {
-  readonly #directory: string
   readonly #inUse = new Set<string>()
   readonly directory: string
 
   /** @param directory - the folder for all temporary folders. It must exist. */
   constructor(directory: string) {
-    this.#directory = directory
-    this.directory = this.#directory
+    this.directory = directory
   }
 
   /** Creates a folder with a unique name. @throws InstarError DiskFull, DataDirectoryDamaged */
   async make(prefix: string): Promise<string> {
     const name = `${prefix}${randomBytes(6).toString('hex')}`
-    const path = join(this.#directory, name)
+    const path = join(this.directory, name)
     // Mark the folder as in use before creating it, so that a concurrent cleanup cannot delete it.
     this.#inUse.add(name)
     try {
-      await onDisk(this.#directory, () => mkdir(path, { mode: 0o700 }))
+      await onDisk(this.directory, () => mkdir(path, { mode: 0o700 }))
       return path
     } catch (thrown) {
       this.#inUse.delete(name)
@@ -39,7 +37,7 @@ export class ScratchFolder {
     try {
       await removeDirectory(path)
     } finally {
-      this.#inUse.delete(path.slice(this.#directory.length + 1))
+      this.#inUse.delete(path.slice(this.directory.length + 1))
     }
   }
 

@@ -1,13 +1,9 @@
 import { accept, reject, type Json, type Verdict } from '@instar/core'
 import { field, isArray, isObject, positiveInteger, type JsonObject } from '../metadata/canonical.js'
+import type { RoleKeys } from '../metadata/role-keys.js'
 import type { RepositoryDocument } from './envelope.js'
 import { readRepositoryKey, type RepositoryKey } from './key.js'
 import { keysMax } from './limits.js'
-
-export interface RoleKeys {
-  readonly keyIds: readonly string[]
-  readonly threshold: number
-}
 
 /** The keys listed in a document, indexed by key id. Keys of unsupported types are omitted. */
 export type RepositoryKeys = ReadonlyMap<string, RepositoryKey>

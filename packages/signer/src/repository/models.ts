@@ -1,6 +1,7 @@
 import type { Json } from '@instar/core'
 import { field, isArray, isObject, type JsonObject } from '../metadata/canonical.js'
-import { readKeys, readRoleKeys, type RepositoryKeys, type RoleKeys } from './delegation.js'
+import type { RoleKeys } from '../metadata/role-keys.js'
+import { readKeys, readRoleKeys, type RepositoryKeys } from './delegation.js'
 import { roleNameCharactersMax, topLevelRoles, type TopLevelRole } from './limits.js'
 import { readFileFacts, readMetaFile, type FileFacts, type MetaFile } from './meta-file.js'
 

@@ -1,6 +1,7 @@
 import { accept, messageOf, reject, type Verdict } from '@instar/core'
 import type { JsonObject } from '../metadata/canonical.js'
-import { meetsThreshold, type RepositoryKeys, type RoleKeys } from './delegation.js'
+import type { RoleKeys } from '../metadata/role-keys.js'
+import { meetsThreshold, type RepositoryKeys } from './delegation.js'
 import { readRepositoryDocument, type RepositoryDocument } from './envelope.js'
 import type { TopLevelRole } from './limits.js'
 import { matchFile } from './meta-file.js'

@@ -1,4 +1,5 @@
 import { parseDescriptor } from '@instar/core'
+import { short } from '../authoring/descriptions/text.js'
 import { delegatedRoles, topLevelRoles, type DelegatedRole, type MetadataRole } from '../metadata/document.js'
 import { keepNone } from '../metadata/root.js'
 import { toleranceOf } from '../metadata/tolerance.js'
@@ -122,10 +123,6 @@ function expiry(expiresMs: number, nowMs: number): string {
 
 function iso(ms: number): string {
   return new Date(ms).toISOString().replace('.000Z', 'Z')
-}
-
-function short(hex: string): string {
-  return hex.slice(0, 8)
 }
 
 function plural(count: number, word: string): string {

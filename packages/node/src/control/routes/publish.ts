@@ -1,6 +1,7 @@
 import type { Readable } from 'node:stream'
 import { bundlePathLengthMax, InstarError, manifestBytesMax } from '@instar/core'
 import * as z from 'zod'
+import { fromBase64, toBase64 } from '../base64.js'
 import type { BundleState } from '../control-types.js'
 import { defineRoute, type Route } from '../route.js'
 
@@ -100,14 +101,6 @@ export const publishRoutes: readonly Route[] = [
 
 function toAnswer(state: BundleState) {
   return { id: state.id, complete: state.complete, missing: [...state.missing] }
-}
-
-function toBase64(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('base64')
-}
-
-function fromBase64(text: string): Uint8Array {
-  return new Uint8Array(Buffer.from(text, 'base64'))
 }
 
 async function readAll(body: Readable, bytesMax: number): Promise<Uint8Array> {

@@ -15,6 +15,7 @@ import type { TrustState } from '../../trust/state.js'
 import type { UpgradeChange } from '../kinds/upgrade.js'
 import { duration, strategyWords } from './strategy.js'
 import { describeVersions } from './targets.js'
+import { plural } from './text.js'
 
 export function describeUpgrade(trusted: TrustState, change: UpgradeChange, body: JsonObject): readonly string[] {
   const { descriptor } = change
@@ -40,7 +41,7 @@ function describeClass(upgrade: ClassUpgrade, { manifests, descriptor }: Upgrade
   const size =
     manifest === undefined
       ? 'of unknown size'
-      : `${bundleBytes(manifest)} bytes in ${countOf(manifest.files.length, 'file')}`
+      : `${bundleBytes(manifest)} bytes in ${plural(manifest.files.length, 'file')}`
   return [
     `${oldClass === undefined ? `adds class ${newClass}` : `upgrades class ${oldClass} → ${newClass}`}${describeStart(upgrade, descriptor)}`,
     `  code: ${entry} in bundle ${bundle}, ${size}`,
@@ -100,8 +101,4 @@ function introduction({ introduceOverMs = introduceOverMsDefault, future, needs 
     ...(future === undefined ? [] : [`  introduced ${ramp}`]),
     ...(requirements.length === 0 ? [] : [`  needs ${requirements.join(', ')}`])
   ]
-}
-
-function countOf(count: number, what: string): string {
-  return `${count} ${what}${count === 1 ? '' : 's'}`
 }

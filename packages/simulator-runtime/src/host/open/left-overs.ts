@@ -1,3 +1,4 @@
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { StateMeta } from '@instar/core'
 import { deleteOtherDirectories } from '../directory/directories.js'
 import type { HostLog } from '../host-types.js'
@@ -77,8 +78,4 @@ export class LeftOvers {
     for (const space of before) this.#named.add(space)
     then()
   }
-}
-
-function nextTurn(): Promise<void> {
-  return new Promise(resolve => setImmediate(resolve))
 }

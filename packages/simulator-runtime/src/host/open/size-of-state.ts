@@ -35,7 +35,7 @@ async function bytesOf(db: Database, directory: string, { spaces }: KeptState): 
   return bytes
 }
 
-async function bytesIn(path: string): Promise<number> {
+export async function bytesIn(path: string): Promise<number> {
   let bytes = 0
   for await (const each of await opendir(path)) {
     const inside = join(path, each.name)

@@ -1,5 +1,3 @@
-import { lstat, opendir } from 'node:fs/promises'
-import { join } from 'node:path'
 import { InstarError, messageOf, type StateMeta, type UpgradeStep } from '@instar/core'
 import { OldAccess } from '../build/build-access.js'
 import { EntryOfState } from '../build/mapped-entry.js'
@@ -9,6 +7,7 @@ import { findDirectory } from '../directory/directories.js'
 import type { StepCode } from '../open/load-code.js'
 import { stateError } from '../open/database.js'
 import { machineFaultIn } from '../open/machine-fault.js'
+import { bytesIn } from '../open/size-of-state.js'
 import { prefixOf, withinSpace } from '../open/spaces.js'
 import { assertKind } from '../open/transform.js'
 import { storedEntries, type Database } from '../state/merged-entries.js'
@@ -113,15 +112,6 @@ export async function examineSpace(
   const files = await findDirectory(directory, space)
   if (files !== undefined) bytes += await bytesIn(files)
   return { entries, bytes, isRead: code.readEntry !== undefined }
-}
-
-async function bytesIn(folder: string): Promise<number> {
-  let bytes = 0
-  for await (const each of await opendir(folder)) {
-    const path = join(folder, each.name)
-    bytes += each.isDirectory() ? await bytesIn(path) : (await lstat(path)).size
-  }
-  return bytes
 }
 
 async function readOne(

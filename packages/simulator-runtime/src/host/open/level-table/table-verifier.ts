@@ -1,5 +1,6 @@
 import { readFile, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { setImmediate } from 'node:timers/promises'
 import { unlessMissing } from '../../directory/unless-missing.js'
 import { readManifest, type Damaged } from '../level-log/current.js'
 import { scanTable } from './check-table.js'
@@ -75,7 +76,7 @@ async function liveTables(directory: string, damaged: Damaged): Promise<Readonly
   return (await readManifest(directory, damaged))?.tables ?? new Map<number, number>()
 }
 
-async function flawOf(bytes: Buffer, { signal, pause = untilNextTurn }: LookInit): Promise<string | undefined> {
+async function flawOf(bytes: Buffer, { signal, pause = () => setImmediate() }: LookInit): Promise<string | undefined> {
   const looking = scanTable(bytes)
   for (;;) {
     const begun = performance.now()
@@ -84,8 +85,4 @@ async function flawOf(bytes: Buffer, { signal, pause = untilNextTurn }: LookInit
     await pause(performance.now() - begun)
     signal?.throwIfAborted()
   }
-}
-
-function untilNextTurn(): Promise<void> {
-  return new Promise(resolve => setImmediate(resolve))
 }
