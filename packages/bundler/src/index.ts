@@ -5,7 +5,6 @@ export { readBundle, verifyBundle, writeBundle, type Bundle } from './bundle-fil
 export { compareContracts, type ContractComparison, type ContractFacts, type MethodFacts } from './contract-facts.js'
 export { compareWithSource, type SourceDifference } from './compare-with-source.js'
 export { inspectModule } from './inspect-module.js'
-export { manifestOf } from './manifest-of.js'
 export type { ModuleFacts } from './module-facts.js'
 export type { ProgramFacts } from './program-facts.js'
 export { readProgramFiles, writeProgramFiles, type ProgramFiles } from './program-files.js'

@@ -18,7 +18,6 @@ export interface ModuleFacts {
   /** The class that the upgrade replaces. Absent if the module defines a new class. */
   readonly oldClass?: string
   readonly contract: ContractFacts
-  readonly oldContract?: ContractFacts
   readonly future?: SimulationModel
   readonly past?: SimulationModel
   readonly transform: TransformKind
@@ -77,7 +76,6 @@ export function factsOf(exported: unknown): ModuleFacts {
     newClass: contract.name,
     oldClass: oldContract.name,
     contract,
-    oldContract,
     ...defined({
       program: programFacts(to, definition as Partial<UpgradeDefinition>),
       future: future && modelOf(future, to.contract, from),

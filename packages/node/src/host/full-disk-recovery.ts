@@ -12,9 +12,9 @@ export interface FullDiskRecoveryInit {
   readonly now: () => number
   /** Whether the disk has enough free space to open and write a state. */
   readonly hasRoom?: (directory: string) => Promise<boolean>
-  readonly firstPauseMs?: number
 }
 
+const firstPauseMs = 2000
 const pauseMsMax = 60_000
 
 /**
@@ -26,20 +26,17 @@ const pauseMsMax = 60_000
 export class FullDiskRecovery {
   readonly #init: FullDiskRecoveryInit
   readonly #hasRoom: (directory: string) => Promise<boolean>
-  readonly #firstPauseMs: number
-  #pauseMs: number
+  #pauseMs = firstPauseMs
   #triedAt = -Infinity
   #looking: NodeJS.Timeout | undefined
 
   constructor(init: FullDiskRecoveryInit) {
     this.#init = init
     this.#hasRoom = init.hasRoom ?? hasRoomDefault
-    this.#firstPauseMs = init.firstPauseMs ?? 2000
-    this.#pauseMs = this.#firstPauseMs
   }
 
   broke(): void {
-    if (this.#init.now() - this.#triedAt > pauseMsMax) this.#pauseMs = this.#firstPauseMs
+    if (this.#init.now() - this.#triedAt > pauseMsMax) this.#pauseMs = firstPauseMs
     if (this.#looking === undefined) this.#lookIn(this.#pauseMs)
   }
 

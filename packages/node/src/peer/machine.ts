@@ -13,15 +13,13 @@ export interface MachineInit {
   readonly directory: string
   readonly stateSize: Pick<StateSize, 'measureNow'>
   readonly log: Pick<Logger, 'warn'>
-  /** The folders in which the kernel describes control groups. Tests use other folders. */
-  readonly system?: { readonly proc: string; readonly cgroup: string }
 }
 
 /**
  * Measures the free disk space and memory, so that the peer can check whether an upgrade fits. A value that cannot be measured is left out.
  * Never rejects.
  */
-export async function measureMachine({ directory, stateSize, log, system }: MachineInit): Promise<MachineFacts> {
+export async function measureMachine({ directory, stateSize, log }: MachineInit): Promise<MachineFacts> {
   const known = async (what: string, measure: () => Promise<number | undefined>): Promise<number | undefined> => {
     try {
       return await measure()
@@ -37,7 +35,7 @@ export async function measureMachine({ directory, stateSize, log, system }: Mach
       return bavail * bsize
     }),
     known('the size of the state', () => stateSize.measureNow()),
-    known('the free memory', async () => Math.min(freemem(), await freeInGroup(system)))
+    known('the free memory', async () => Math.min(freemem(), await freeInGroup()))
   ])
   return {
     platform: thisPlatform,
@@ -52,13 +50,13 @@ export async function measureMachine({ directory, stateSize, log, system }: Mach
  * Counts the file cache as free, because the kernel reclaims it on demand. `process.availableMemory` counts the cache as used, and can
  * return almost zero in a container that has read many files.
  */
-async function freeInGroup(system = { proc: '/proc', cgroup: '/sys/fs/cgroup' }): Promise<number> {
-  const own = await readText(join(system.proc, 'self/cgroup'))
+async function freeInGroup(): Promise<number> {
+  const own = await readText('/proc/self/cgroup')
   const path = own === undefined ? undefined : /^0::(\/.*)$/m.exec(own)?.[1]
   if (path === undefined) return Infinity
   let free = Infinity
   for (let group = path; ; group = dirname(group)) {
-    free = Math.min(free, await freeIn(join(system.cgroup, group)))
+    free = Math.min(free, await freeIn(join('/sys/fs/cgroup', group)))
     if (group === '/') return free
   }
 }

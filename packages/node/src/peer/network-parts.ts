@@ -17,7 +17,7 @@ export type NetworkParts = Awaited<ReturnType<typeof createNetworkParts>>
 
 /** Creates the components that track the network: trusted versions, admitted peers, and their announcements. */
 export async function createNetworkParts(foundation: Foundation) {
-  const { options, config, seed, directory, log, signer, events, refusals, overlay, engine, input } = foundation
+  const { config, seed, directory, log, signer, events, refusals, overlay, engine, input } = foundation
   const { identity, store, audit } = directory
   const { network } = config
 
@@ -78,9 +78,6 @@ export async function createNetworkParts(foundation: Foundation) {
     run,
     onAnswer: () => events.emit('copyAnswered'),
     store,
-    ...defined({
-      rates: options.urgentPerMinute === undefined ? undefined : { urgentPerMinute: options.urgentPerMinute }
-    }),
     now: wallMs,
     log,
     judge: announcer => admission.judge(announcer),
@@ -101,7 +98,6 @@ export async function createNetworkParts(foundation: Foundation) {
     announcements,
     certificates: admission,
     onClock: (peer, theirMs) => clocks.heard(peer, theirMs),
-    ...defined({ everyMs: options.syncEveryMs }),
     refusals,
     log
   })

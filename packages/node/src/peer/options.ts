@@ -73,10 +73,6 @@ export interface PeerOptions {
   readonly log?: Logger
   /** Overrides for the default timeouts and intervals; see `Timing`. */
   readonly timing?: Partial<Timing>
-  /** How often the peer compares trust documents with a random neighbour. Default 60 s. */
-  readonly syncEveryMs?: number
-  /** How many urgent changes of its own state the peer announces per minute (§13). Default 12. */
-  readonly urgentPerMinute?: number
   /** Lifts the connection limits for peers that share one IP address. Default: true if the peer listens only on loopback. */
   readonly sameHost?: boolean
   /** For tests: kills the process at a chosen moment; see `parseFaults`. Default: the environment variable INSTAR_FAULTS. */

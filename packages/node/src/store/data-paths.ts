@@ -13,7 +13,6 @@ export interface DataPaths {
   readonly state: string
   /** The Idempotency-Keys of HTTP callers, with their answers. */
   readonly httpKeys: string
-  readonly controlSocket: string
   readonly log: string
   readonly audit: string
   /** The list of host processes that may still be running. */
@@ -37,7 +36,6 @@ export function dataPaths(root: string): DataPaths {
     bundles: join(root, 'bundles'),
     state: join(root, 'state'),
     httpKeys: join(root, 'http-keys'),
-    controlSocket: join(root, 'control.sock'),
     log: join(root, 'log'),
     audit: join(root, 'audit'),
     hosts: join(root, 'hosts'),

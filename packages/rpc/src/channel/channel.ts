@@ -36,7 +36,7 @@ export interface RequestOptions {
   readonly signal?: Cancellation
 }
 
-export type ChannelEndCode = 'closed' | 'goodbye' | 'broken' | 'protocol' | 'silent' | 'stalled'
+type ChannelEndCode = 'closed' | 'goodbye' | 'broken' | 'protocol' | 'silent' | 'stalled'
 
 /** Why a channel ended. The codes `closed` and `goodbye` mean a normal end; all other codes mean a failure. */
 export interface ChannelEnd {
@@ -49,7 +49,6 @@ export interface ChannelCounters {
   readonly framesSent: number
   readonly framesReceived: number
   readonly bytesSent: number
-  readonly bytesReceived: number
   /** The number of writes to the transport. If calls are frequent, one write contains several frames. */
   readonly sends: number
   readonly pending: number
@@ -75,7 +74,6 @@ export class Channel {
   #lastSentAt: number
   #lastReceivedAt: number
   #framesReceived = 0
-  #bytesReceived = 0
   #onQuiet: (() => void) | undefined
   readonly #outbox: Outbox
   readonly #outgoing: OutgoingCalls
@@ -148,7 +146,6 @@ export class Channel {
       framesSent: this.#outbox.frames,
       framesReceived: this.#framesReceived,
       bytesSent: this.#outbox.bytesSent,
-      bytesReceived: this.#bytesReceived,
       sends: this.#outbox.sends,
       pending: this.#outgoing.size,
       serving: this.#incoming.size,
@@ -169,7 +166,6 @@ export class Channel {
 
   #onData(chunk: Chunk): void {
     this.#lastReceivedAt = this.#now()
-    this.#bytesReceived += chunk.byteLength
     if (this.#end !== undefined) return
     const wrong = this.#decoder.push(chunk)
     if (wrong !== undefined) this.#failProtocol(wrong)
