@@ -33,16 +33,11 @@ interface TypedRoute<
   Params extends z.ZodObject,
   Query extends z.ZodObject,
   Body extends ComponentName | 'bytes' | undefined
-> {
-  readonly method: Route['method']
-  readonly path: string
-  readonly name: string
-  readonly summary: string
+> extends Omit<Route, 'handle'> {
   readonly params?: Params
   readonly query?: Query
   readonly body?: Body
   readonly answer: Answer
-  readonly untilEnded?: true
   readonly handle: (
     control: PeerControl,
     input: RouteInput<z.output<Params>, z.output<Query>, BodyOf<Body>>

@@ -2,7 +2,6 @@ import type { Readable } from 'node:stream'
 import { bundlePathLengthMax, InstarError, manifestBytesMax } from '@instar/core'
 import * as z from 'zod'
 import { fromBase64, toBase64 } from '../base64.js'
-import type { BundleState } from '../control-types.js'
 import { defineRoute, type Route } from '../route.js'
 
 const bundleParams = z.object({ id: z.string().regex(/^[0-9a-f]{64}$/, 'a bundle id is 64 hexadecimal digits') })
@@ -72,7 +71,7 @@ export const publishRoutes: readonly Route[] = [
     summary: 'Which files of a bundle are still missing at this peer.',
     params: bundleParams,
     answer: 'BundleState',
-    handle: async (control, { params }) => toAnswer(await control.bundle(params.id))
+    handle: (control, { params }) => control.bundle(params.id)
   }),
   defineRoute({
     method: 'PUT',
@@ -82,8 +81,7 @@ export const publishRoutes: readonly Route[] = [
     params: bundleParams,
     body: 'bytes',
     answer: 'BundleState',
-    handle: async (control, { params, body }) =>
-      toAnswer(await control.putManifest(params.id, await readAll(body, manifestBytesMax)))
+    handle: async (control, { params, body }) => control.putManifest(params.id, await readAll(body, manifestBytesMax))
   }),
   defineRoute({
     method: 'PUT',
@@ -95,13 +93,9 @@ export const publishRoutes: readonly Route[] = [
     query: z.object({ path: z.string().min(1).max(bundlePathLengthMax) }),
     body: 'bytes',
     answer: 'BundleState',
-    handle: async (control, { params, query, body }) => toAnswer(await control.putFile(params.id, query.path, body))
+    handle: (control, { params, query, body }) => control.putFile(params.id, query.path, body)
   })
 ]
-
-function toAnswer(state: BundleState) {
-  return { id: state.id, complete: state.complete, missing: [...state.missing] }
-}
 
 async function readAll(body: Readable, bytesMax: number): Promise<Uint8Array> {
   const parts: Uint8Array[] = []
