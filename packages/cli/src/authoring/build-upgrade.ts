@@ -31,7 +31,7 @@ import {
 } from './superseding.js'
 import { rollbackHint, rollbackModeOf } from './rollback.js'
 
-interface UpgradeTerms {
+export interface UpgradeTerms {
   readonly entries: readonly string[]
   readonly trust: ReadTrust
   readonly title: string

@@ -1,5 +1,5 @@
-import type { ClassUpgrade, Health, Needs } from '@instar/core'
 import { Option, type Command } from 'commander'
+import type { UpgradeTerms } from '../authoring/build-upgrade.js'
 import { rollbackModes } from '../authoring/rollback.js'
 import type { Io } from '../io.js'
 import { addDryRunOption, addPeerOptions, type PeerOptions, type WriteOptions } from './common.js'
@@ -8,20 +8,9 @@ import { healthExample, parseHealth } from './health.js'
 import { needsExample, parseNeeds } from './needs.js'
 import { parseStrategy, type WrittenStrategy } from './schedule.js'
 
-export interface UpgradeOptions extends PeerOptions, WriteOptions {
-  readonly notes: string
+export interface UpgradeOptions
+  extends PeerOptions, WriteOptions, Omit<UpgradeTerms, 'entries' | 'trust' | 'title' | 'schedule' | 'nowMs'> {
   readonly schedule: WrittenStrategy
-  readonly deadline: string
-  readonly deadlineSpread: number
-  readonly retireAfter: number
-  readonly retireBy?: string
-  readonly stable: number
-  readonly introduceOver: number
-  readonly health?: Health
-  readonly probation: number
-  readonly needs?: Needs
-  readonly durability?: 'os' | 'disk'
-  readonly back?: ClassUpgrade['back']
   readonly out: string
 }
 

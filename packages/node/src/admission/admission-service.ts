@@ -10,21 +10,14 @@ import {
   type Certificate,
   type TrustState
 } from '@instar/signer'
-import type { Logger } from 'pino'
 import { toIsoTime } from '../clock.js'
-import type { Store } from '../store/store.js'
 import type { TrustService } from '../trust/trust-service.js'
 import { Mailbox } from './mailbox.js'
-import { OwnCertificates, type OwnCertificate } from './own-certificates.js'
+import { OwnCertificates, type OwnCertificate, type OwnCertificatesInit } from './own-certificates.js'
 import { AdmissionChecker, type Announcer } from './admission-checker.js'
 
-export interface AdmissionServiceInit {
-  readonly peer: string
-  readonly network: string
+export interface AdmissionServiceInit extends Omit<OwnCertificatesInit, 'trusted'> {
   readonly trust: Pick<TrustService, 'state' | 'onChange'>
-  readonly store: Pick<Store, 'readValue' | 'writeValue'>
-  readonly now: () => number
-  readonly log: Logger
 }
 
 /** What the service needs from the announcements and the sync. Both are created after the service, because they need it too. */

@@ -1,7 +1,6 @@
 import { InstarError, ignore, messageOf, reject, type Verdict } from '@instar/core'
 import { isRevoked, parseCertificate, verifyCertificate, type Certificate, type TrustState } from '@instar/signer'
-import type { Logger } from 'pino'
-import type { Store } from '../store/store.js'
+import type { MailboxInit } from './mailbox.js'
 
 /** A certificate for this peer. */
 export interface OwnCertificate {
@@ -13,13 +12,9 @@ export interface OwnCertificate {
   readonly counts: boolean
 }
 
-export interface OwnCertificatesInit {
+export interface OwnCertificatesInit extends MailboxInit {
   readonly peer: string
   readonly network: string
-  readonly trusted: () => TrustState
-  readonly store: Pick<Store, 'readValue' | 'writeValue'>
-  readonly now: () => number
-  readonly log: Logger
 }
 
 const storeKey = 'own-certificates'

@@ -1,30 +1,24 @@
 import { dirname, join } from 'node:path'
-import { codeOfPlan, InstarError, messageOf, type CodeRef, type HostPlan } from '@instar/core'
+import { codeOfPlan, InstarError, messageOf, type HostPlan } from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import type { Logger } from 'pino'
 import type { ScratchFolder } from '../store/scratch-folder.js'
 import { confinement } from './confinement.js'
+import type { HostProcessInit } from './host-process-init.js'
 import { moduleKey } from './host-protocol.js'
-import type { HostRecord } from './host-record.js'
 import { HostProcess } from './host-process.js'
 
-export interface RehearsalInit {
+export interface RehearsalInit extends Pick<HostProcessInit, 'modulePath' | 'network' | 'log' | 'record' | 'locked'> {
   /**
    * The code and versions to run in each rehearsal step: for example, first with the future simulation object and then after the upgrade.
    * All steps share one initially empty state.
    */
   readonly plans: readonly HostPlan[]
-  readonly modulePath: (ref: CodeRef) => string | Promise<string>
-  readonly network: string
   /** The operator's configuration values. If they do not satisfy the new code, the rehearsal fails with `ConfigNeeded`. */
   readonly config?: ConfigValues
   readonly scratch: ScratchFolder
-  readonly log: Logger
   /** Returns monotonic milliseconds. */
   readonly now: () => number
   readonly signal?: AbortSignal
-  readonly record?: HostRecord
-  readonly locked?: boolean
 }
 
 export type RehearsalResult =

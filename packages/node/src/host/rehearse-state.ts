@@ -5,7 +5,6 @@ import {
   codeOfPlan,
   InstarError,
   messageOf,
-  type CodeRef,
   type ErrorCode,
   type HostPlan,
   type RoundTrip,
@@ -13,29 +12,26 @@ import {
 } from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { removeDirectory, type CopiedState, type RehearsalRun } from '@instar/simulator-runtime/host'
-import type { Logger } from 'pino'
-import type { ProgramRunner } from '../program/program-runner.js'
 import { makeRoundTrip, refusalOfPrograms, type WithHost } from '../round-trip/round-trip.js'
 import { createRedaction } from '../service-config/redaction.js'
 import { sizeOfFolder } from '../store/folder-size.js'
 import { spareBytes, FreeSpaceWatch, type FreeSpace } from '../store/free-space.js'
 import type { ScratchFolder } from '../store/scratch-folder.js'
 import { confinement } from './confinement.js'
+import type { HostProcessInit } from './host-process-init.js'
 import { HostProcess, type CopyOptions } from './host-process.js'
 import { moduleKey } from './host-protocol.js'
-import type { HostRecord } from './host-record.js'
 import { toReport, withRoundTrip, type Runs, type StateRehearsalReport } from './state-rehearsal-report.js'
-import type { WatchLimits } from './watch-report.js'
 
-export interface StateRehearsalInit {
+export interface StateRehearsalInit extends Pick<
+  HostProcessInit,
+  'modulePath' | 'network' | 'programs' | 'log' | 'watch' | 'record' | 'locked'
+> {
   /** The code and versions that the host will serve after the upgrade. */
   readonly plan: HostPlan
   /** The code and versions that the host would serve after a rollback. Set only if the author wrote a reverse transform. */
   readonly back?: HostPlan
   readonly roundTrip?: RoundTripPlans
-  readonly modulePath: (ref: CodeRef) => string | Promise<string>
-  readonly network: string
-  readonly programs?: ProgramRunner | undefined
   /** The operator's configuration values, for programs and their migrations. */
   readonly config?: ConfigValues
   /** The directory of the real state. The rehearsal only measures its size. */
@@ -43,14 +39,10 @@ export interface StateRehearsalInit {
   /** The folder for the temporary files. It must be on the same disk as the state. */
   readonly scratch: ScratchFolder
   readonly copyState: (to: string, options: CopyOptions) => Promise<CopiedState>
-  readonly log: Logger
   /** Returns monotonic milliseconds. */
   readonly now: () => number
   readonly signal: AbortSignal
   readonly onProgress: (progress: StateRehearsalProgress) => void
-  readonly watch?: WatchLimits
-  readonly record?: HostRecord
-  readonly locked?: boolean
   /** The rehearsal leaves this many bytes of the disk free for other programs and for the host that answers calls. */
   readonly leaveFreeBytes?: number
   readonly freeSpace?: FreeSpace

@@ -10,8 +10,6 @@ import {
   type RosterEntry,
   type Verdict
 } from '@instar/core'
-import type { PrivateKey } from '@libp2p/interface'
-import type { Logger } from 'pino'
 import { countsAt, type Announcer } from '../admission/admission-checker.js'
 import type { Engine } from '../engine/engine.js'
 import type { StoredAnnouncement } from '../store/store.js'
@@ -19,8 +17,7 @@ import { envelopeBytesMax, openAnnouncement, readStoredAnnouncement } from './an
 import { AnnouncementPace, defaultRates, type AnnouncementRates } from './announcement-pace.js'
 import type { Topic } from './gossip.js'
 import type { Overlay } from './overlay.js'
-import type { RunRecord } from './own-run.js'
-import { AnnouncementPublisher } from './announcement-publisher.js'
+import { AnnouncementPublisher, type AnnouncementPublisherInit } from './announcement-publisher.js'
 import { announcementTopicName } from './topics.js'
 
 interface HeardAnnouncement {
@@ -34,17 +31,15 @@ interface HeardAnnouncement {
 
 type HeardListener = (statement: Announcement, from: string, admission: Admission) => void
 
-export interface AnnouncementsInit {
+export interface AnnouncementsInit extends Pick<
+  AnnouncementPublisherInit,
+  'identity' | 'network' | 'bootEpoch' | 'keepEpoch' | 'run' | 'log' | 'ownCertificate'
+> {
   readonly overlay: Overlay
   /** Gives access to the core, which decides which announcements to keep and which may influence decisions. */
   readonly engine: Pick<Engine, 'state' | 'input'>
   /** Returns the engine's monotonic time in milliseconds. */
   readonly monoMs: () => number
-  readonly identity: PrivateKey
-  readonly network: string
-  readonly bootEpoch: number
-  readonly keepEpoch: (epoch: number) => Promise<void>
-  readonly run: RunRecord
   /**
    * Runs after this process has replied to another running copy of this peer (§13). The callback should sync with the neighbours, so that
    * they relay the reply to that copy.
@@ -58,12 +53,10 @@ export interface AnnouncementsInit {
   readonly rates?: Partial<AnnouncementRates>
   readonly now?: () => number
   readonly random?: () => number
-  readonly log: Logger
   /** Decides whether the peer of an announcement is admitted, and why (R21). */
   readonly judge: (announcer: Announcer) => Admission
   /** The peers in the operator's bootstrap list. They are trusted to relay announcements even without a certificate. */
   readonly namedPeers: ReadonlySet<string>
-  readonly ownCertificate?: () => string | undefined
   /** Runs for each new announcement from a peer, and for each announcement restored at startup. */
   onAnnouncement(statement: Announcement): void
 }

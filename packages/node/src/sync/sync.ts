@@ -2,22 +2,15 @@ import { InstarError, messageOf } from '@instar/core'
 import type { Heads } from '@instar/signer'
 import type { Connection, Stream } from '@libp2p/interface'
 import type { Logger } from 'pino'
-import type { Announcements } from '../overlay/announcements.js'
 import { syncLimits } from '../overlay/limits.js'
-import type { Overlay } from '../overlay/overlay.js'
 import type { Refusals } from '../overlay/refusals.js'
-import type { TrustService } from '../trust/trust-service.js'
 import { FalseClaimBackoff } from './false-claim-backoff.js'
 import { pull, serve, type ExchangeInit, type Pulled } from './exchange.js'
 import { Frames, PeerLied, PeerStalled } from './frames.js'
 import { syncProtocol } from './messages.js'
 import { Serving } from './serving.js'
 
-export interface SyncInit {
-  readonly overlay: Overlay
-  readonly network: string
-  readonly trust: TrustService
-  readonly announcements: Announcements
+export interface SyncInit extends Omit<ExchangeInit, 'pulledBytesMax' | 'onAhead'> {
   /** The average time between exchanges with a random neighbour. Default 60 s. */
   readonly everyMs?: number
   /** How long a peer is allowed to take for one message. A slower peer is banned for a short time. Default 10 s. */
@@ -25,9 +18,6 @@ export interface SyncInit {
   readonly limits?: Partial<typeof syncLimits>
   readonly refusals?: Refusals
   readonly random?: () => number
-  readonly now?: () => number
-  readonly certificates?: NonNullable<ExchangeInit['certificates']>
-  readonly onClock?: NonNullable<ExchangeInit['onClock']>
   readonly log: Logger
 }
 

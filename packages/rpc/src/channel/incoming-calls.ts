@@ -5,19 +5,13 @@ import { frameKind, type Frame, type ProtocolFault } from '../frame/frame.js'
 import type { CallHandler, Cancellation, IncomingCall } from './call-handler.js'
 import { Deadlines } from './deadlines.js'
 import type { CallerShare } from './caller-quotas.js'
-import type { ChannelLimits } from './limits.js'
-import type { Outbox } from './outbox.js'
-import { nameOf } from './outgoing-calls.js'
+import { nameOf, type OutgoingCallsInit } from './outgoing-calls.js'
 
-interface IncomingCallsInit {
-  readonly outbox: Outbox
-  readonly limits: ChannelLimits
+interface IncomingCallsInit extends OutgoingCallsInit {
   /** This channel's part of the caller's quota. Absent if the process sets no quotas. */
   readonly share: CallerShare | undefined
   readonly handler: CallHandler | undefined
   readonly isLocal: boolean
-  readonly now: () => number
-  readonly onSettled: () => void
 }
 
 /** Runs incoming calls, at most `servingMax` concurrently. Each call has its own deadline and abort signal. */

@@ -16,7 +16,7 @@ interface Pending {
   readonly stopListening: (() => void) | undefined
 }
 
-interface OutgoingCallsInit {
+export interface OutgoingCallsInit {
   readonly outbox: Outbox
   readonly limits: ChannelLimits
   readonly now: () => number

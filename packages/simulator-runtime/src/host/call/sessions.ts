@@ -1,5 +1,6 @@
 import { hash, randomBytes } from 'node:crypto'
 import { CallError, InFlightMap } from '@instar/core'
+import type { HostRuntimeLimits } from '../host-types.js'
 import type { ByteKey, Layer } from '../state/layer.js'
 import type { Database } from '../state/merged-entries.js'
 import { busy } from './failures.js'
@@ -14,12 +15,10 @@ import {
   type Outcome
 } from './session-records.js'
 
-export interface SessionLimits {
-  readonly sessionsMax: number
-  readonly outcomesMax: number
-  readonly sessionWindow: number
-  readonly keptAnswerBytesMax: number
-}
+export type SessionLimits = Pick<
+  HostRuntimeLimits,
+  'sessionsMax' | 'outcomesMax' | 'sessionWindow' | 'keptAnswerBytesMax'
+>
 
 export interface SessionRequest {
   readonly caller: string

@@ -1,29 +1,18 @@
 import { messageOf } from '@instar/core'
-import { BackgroundBuild, type BuildLimits } from '../build/background-build.js'
+import { BackgroundBuild } from '../build/background-build.js'
+import type { PreparationInit } from '../build/preparation.js'
 import { twinMapping } from '../build/state-mapping.js'
 import { nameOf, type FacadeCode } from '../call/facade.js'
-import type { Deadlines } from '../call/deadlines.js'
-import type { Lane } from '../call/lane.js'
-import type { Simulations } from '../call/simulations.js'
-import type { BuildProgress, HostRuntimeInit, SimulationFailed } from '../host-types.js'
+import type { SimulationFailed } from '../host-types.js'
 import { unbuildable } from '../open/database.js'
 import { initialState } from '../open/initial-state.js'
 import { machineFaultIn } from '../open/machine-fault.js'
 import { putMeta } from '../open/meta.js'
 import { notesPrefixOf, prefixOf, spaceNamer } from '../open/spaces.js'
 import type { Layer } from '../state/layer.js'
-import type { Store } from '../state/store.js'
 
-export interface TwinBuildsInit {
-  readonly store: Store
+export interface TwinBuildsInit extends Omit<PreparationInit, 'log' | 'step' | 'code'> {
   readonly directory: string
-  readonly lane: Lane
-  readonly deadlines: Deadlines
-  readonly simulations: Simulations
-  readonly limits: BuildLimits
-  readonly random: HostRuntimeInit['random']
-  readonly calls: () => number
-  readonly onProgress: (progress: BuildProgress) => void
   readonly onBuilt: (revision: number) => void
   readonly onFailed: (failed: SimulationFailed) => void
 }
