@@ -40,54 +40,13 @@ import { readEvents } from './event-reader.js'
 import { toRemoteError } from './remote-error.js'
 
 /** A typed client for the control API of a running peer. If the peer answers with an error, the client throws the same error. */
-export interface ControlClient {
-  status: () => Promise<PeerStatus>
-  /** Returns all other peers that the peer knows, sorted by id. */
-  peers: () => Promise<readonly NeighbourStatus[]>
-  /** Like `status`, but lists every known peer instead of only the most important peers. */
-  wholeStatus: () => Promise<PeerStatus>
-  why: (peer?: string) => Promise<Why>
-  ticket: () => Promise<string>
-  log: (linesMax: number) => Promise<readonly string[]>
-  approve: (version: number, options?: { readonly now?: boolean }) => Promise<void>
-  hold: (target: HoldTarget) => Promise<void>
-  resume: (target: HoldTarget) => Promise<void>
-  /** Tries an upgrade on a copy of the state, which can take long. If the client disconnects, the peer cancels the rehearsal. */
-  rehearse: (version?: number) => Promise<RehearsalReport>
-  collectGarbage: (options: { readonly dryRun: boolean }) => Promise<GarbageReport>
-  policy: () => Promise<readonly ShownRule[]>
-  changePolicy: (change: PolicyChange) => Promise<readonly ShownRule[]>
-  config: () => Promise<ConfigReport>
-  changeConfig: (change: ConfigChange) => Promise<ConfigReport>
-  tokens: () => Promise<readonly ShownToken[]>
-  createToken: (request: TokenRequest) => Promise<NewToken>
-  revokeToken: (name: string) => Promise<unknown>
-  timers: (countMax: number) => Promise<readonly ShownTimer[]>
-  clearTimers: (target: TimerTarget) => Promise<number>
-  rollBack: (version: number) => Promise<void>
-  call: (call: CallRequest) => Promise<CallAnswer>
-  contract: (request: ContractRequest) => Promise<DescribedContract>
-  catchUp: () => Promise<readonly NeighbourHeads[]>
-  trustDocuments: () => Promise<TrustDocuments>
-  submitCertificate: (bytes: Uint8Array) => Promise<CertificateAnswer>
-  submit: (submission: Submission) => Promise<readonly DocumentVerdict[]>
-  announcements: () => Promise<readonly CarriedAnnouncement[]>
-  hear: (announcements: readonly CarriedAnnouncement[]) => Promise<readonly DocumentVerdict[]>
-  bundle: (id: string) => Promise<BundleState>
-  putManifest: (id: string, manifest: Uint8Array) => Promise<BundleState>
-  /** Uploads one file of a bundle. If `bytes` is an async iterable, the client sends each chunk as soon as it arrives. */
-  putFile: (id: string, path: string, bytes: Uint8Array | AsyncIterable<Uint8Array>) => Promise<BundleState>
-  /** Stops the peer. Resolves when the process of the peer has ended. */
-  stop: () => Promise<void>
-  /** Yields the status of the peer, and then all later events. Ends when the peer stops. */
-  events: () => AsyncGenerator<ControlEvent>
-}
+export type ControlClient = ReturnType<typeof createControlClient>
 
 /** Number of peers fetched per request, the maximum that the control API allows. */
 const pageSize = 500
 
 /** Creates a client for one peer. @param signal cancels all operations of the client */
-export function createControlClient(access: ControlAccess, signal?: AbortSignal): ControlClient {
+export function createControlClient(access: ControlAccess, signal?: AbortSignal) {
   const open = (method: string, path: string, body?: Body) => send({ ...access, method, path, signal }, body)
   const ask = async <T>(method: string, path: string, body?: Body): Promise<T> => {
     const answer = (await json(await open(method, path, body))) as T
@@ -108,56 +67,76 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
   const targetOf = (target: HoldTarget) => (target === 'all' ? {} : { version: target })
 
   return {
-    status: () => ask('GET', '/v1/status'),
+    status: (): Promise<PeerStatus> => ask('GET', '/v1/status'),
+    /** Returns all other peers that the peer knows, sorted by id. */
     peers,
-    wholeStatus: async () => ({ ...(await ask<PeerStatus>('GET', '/v1/status')), peers: await peers() }),
-    why: peer => ask('GET', `/v1/why${peer === undefined ? '' : `?peer=${encodeURIComponent(peer)}`}`),
-    ticket: async () => (await ask<{ ticket: string }>('GET', '/v1/ticket')).ticket,
-    log: async linesMax => (await ask<{ lines: string[] }>('GET', `/v1/log?lines=${linesMax}`)).lines,
-    approve: (version, { now = false } = {}) => ask('POST', '/v1/approve', { version, now }),
-    rollBack: version => ask('POST', '/v1/roll-back', { version }),
-    hold: target => ask('POST', '/v1/hold', targetOf(target)),
-    resume: target => ask('POST', '/v1/resume', targetOf(target)),
-    policy: async () => (await ask<{ rules: ShownRule[] }>('GET', '/v1/policy')).rules,
-    changePolicy: async change =>
+    /** Like `status`, but lists every known peer instead of only the most important peers. */
+    wholeStatus: async (): Promise<PeerStatus> => ({
+      ...(await ask<PeerStatus>('GET', '/v1/status')),
+      peers: await peers()
+    }),
+    why: (peer?: string): Promise<Why> =>
+      ask('GET', `/v1/why${peer === undefined ? '' : `?peer=${encodeURIComponent(peer)}`}`),
+    ticket: async (): Promise<string> => (await ask<{ ticket: string }>('GET', '/v1/ticket')).ticket,
+    log: async (linesMax: number): Promise<readonly string[]> =>
+      (await ask<{ lines: string[] }>('GET', `/v1/log?lines=${linesMax}`)).lines,
+    approve: (version: number, { now = false }: { readonly now?: boolean } = {}): Promise<void> =>
+      ask('POST', '/v1/approve', { version, now }),
+    rollBack: (version: number): Promise<void> => ask('POST', '/v1/roll-back', { version }),
+    hold: (target: HoldTarget): Promise<void> => ask('POST', '/v1/hold', targetOf(target)),
+    resume: (target: HoldTarget): Promise<void> => ask('POST', '/v1/resume', targetOf(target)),
+    policy: async (): Promise<readonly ShownRule[]> => (await ask<{ rules: ShownRule[] }>('GET', '/v1/policy')).rules,
+    changePolicy: async (change: PolicyChange): Promise<readonly ShownRule[]> =>
       (await ask<{ rules: ShownRule[] }>('POST', '/v1/policy', change as unknown as Json)).rules,
-    config: () => ask('GET', '/v1/config'),
-    changeConfig: change => ask('POST', '/v1/config', change as Json),
-    tokens: async () => (await ask<{ tokens: ShownToken[] }>('GET', '/v1/tokens')).tokens,
-    createToken: request => ask('POST', '/v1/tokens', defined(request)),
-    revokeToken: name => ask('POST', '/v1/revoke-token', { name }),
-    timers: async countMax => (await ask<{ timers: ShownTimer[] }>('GET', `/v1/timers?limit=${countMax}`)).timers,
-    clearTimers: async target => (await ask<{ cleared: number }>('POST', '/v1/clear-timers', target)).cleared,
-    collectGarbage: options => ask('POST', '/v1/gc', options),
-    rehearse: version => ask('POST', '/v1/rehearsals', version === undefined ? {} : { version }),
-    contract: request => ask('GET', `/v1/contract?${toQuery(request)}`),
-    call: call => ask('POST', '/v1/calls', { ...call } as Json),
-    catchUp: async () => (await ask<{ peers: NeighbourHeads[] }>('POST', '/v1/catch-up')).peers,
-    async trustDocuments() {
+    config: (): Promise<ConfigReport> => ask('GET', '/v1/config'),
+    changeConfig: (change: ConfigChange): Promise<ConfigReport> => ask('POST', '/v1/config', change as Json),
+    tokens: async (): Promise<readonly ShownToken[]> =>
+      (await ask<{ tokens: ShownToken[] }>('GET', '/v1/tokens')).tokens,
+    createToken: (request: TokenRequest): Promise<NewToken> => ask('POST', '/v1/tokens', defined(request)),
+    revokeToken: (name: string): Promise<unknown> => ask('POST', '/v1/revoke-token', { name }),
+    timers: async (countMax: number): Promise<readonly ShownTimer[]> =>
+      (await ask<{ timers: ShownTimer[] }>('GET', `/v1/timers?limit=${countMax}`)).timers,
+    clearTimers: async (target: TimerTarget): Promise<number> =>
+      (await ask<{ cleared: number }>('POST', '/v1/clear-timers', target)).cleared,
+    collectGarbage: (options: { readonly dryRun: boolean }): Promise<GarbageReport> => ask('POST', '/v1/gc', options),
+    /** Tries an upgrade on a copy of the state, which can take long. If the client disconnects, the peer cancels the rehearsal. */
+    rehearse: (version?: number): Promise<RehearsalReport> =>
+      ask('POST', '/v1/rehearsals', version === undefined ? {} : { version }),
+    contract: (request: ContractRequest): Promise<DescribedContract> => ask('GET', `/v1/contract?${toQuery(request)}`),
+    call: (call: CallRequest): Promise<CallAnswer> => ask('POST', '/v1/calls', { ...call } as Json),
+    catchUp: async (): Promise<readonly NeighbourHeads[]> =>
+      (await ask<{ peers: NeighbourHeads[] }>('POST', '/v1/catch-up')).peers,
+    async trustDocuments(): Promise<TrustDocuments> {
       const trusted = await ask<{ documents: string[]; descriptors: string[] }>('GET', '/v1/trust')
       return { documents: trusted.documents.map(fromBase64), descriptors: trusted.descriptors.map(fromBase64) }
     },
-    async submit({ documents, descriptor }) {
+    async submit({ documents, descriptor }: Submission): Promise<readonly DocumentVerdict[]> {
       const body = {
         documents: documents.map(toBase64),
         ...defined({ descriptor: descriptor && toBase64(descriptor) })
       }
       return (await ask<{ verdicts: DocumentVerdict[] }>('POST', '/v1/documents', body)).verdicts
     },
-    async announcements() {
+    async announcements(): Promise<readonly CarriedAnnouncement[]> {
       const { announcements } = await ask<AnnouncementsBody>('GET', '/v1/announcements')
       return announcements.map(({ envelope, ageMs }) => ({ envelope: fromBase64(envelope), ageMs }))
     },
-    async hear(carried) {
+    async hear(carried: readonly CarriedAnnouncement[]): Promise<readonly DocumentVerdict[]> {
       const announcements = carried.map(({ envelope, ageMs }) => ({ envelope: toBase64(envelope), ageMs }))
       return (await ask<{ verdicts: DocumentVerdict[] }>('POST', '/v1/announcements', { announcements })).verdicts
     },
-    submitCertificate: bytes => ask('POST', '/v1/certificates', { certificate: toBase64(bytes) }),
-    bundle: id => ask('GET', `/v1/bundles/${id}`),
-    putManifest: (id, manifest) => ask('PUT', `/v1/bundles/${id}/manifest`, manifest),
-    putFile: (id, path, bytes) => ask('PUT', `/v1/bundles/${id}/file?path=${encodeURIComponent(path)}`, bytes),
-    stop: () => ask('POST', '/v1/stop'),
-    async *events() {
+    submitCertificate: (bytes: Uint8Array): Promise<CertificateAnswer> =>
+      ask('POST', '/v1/certificates', { certificate: toBase64(bytes) }),
+    bundle: (id: string): Promise<BundleState> => ask('GET', `/v1/bundles/${id}`),
+    putManifest: (id: string, manifest: Uint8Array): Promise<BundleState> =>
+      ask('PUT', `/v1/bundles/${id}/manifest`, manifest),
+    /** Uploads one file of a bundle. If `bytes` is an async iterable, the client sends each chunk as soon as it arrives. */
+    putFile: (id: string, path: string, bytes: Uint8Array | AsyncIterable<Uint8Array>): Promise<BundleState> =>
+      ask('PUT', `/v1/bundles/${id}/file?path=${encodeURIComponent(path)}`, bytes),
+    /** Stops the peer. Resolves when the process of the peer has ended. */
+    stop: (): Promise<void> => ask('POST', '/v1/stop'),
+    /** Yields the status of the peer, and then all later events. Ends when the peer stops. */
+    async *events(): AsyncGenerator<ControlEvent> {
       yield* readEvents(await open('GET', '/v1/events'))
     }
   }
