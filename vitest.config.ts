@@ -7,7 +7,7 @@ import { skippedIn } from './test/parts.ts'
 const long = process.env['INSTAR_LONG'] === '1'
 const patience = long ? 20 : 1
 
-// The processes of all tests load the same modules, so Node caches their compiled code.
+// Let Node cache compiled code, because the processes of all tests load the same modules.
 const env = { NODE_COMPILE_CACHE: join(import.meta.dirname, 'node_modules/.cache/compiled') }
 
 // Let Node load the built packages directly. Vitest would transform them first, which makes their code slower.

@@ -104,8 +104,8 @@ test.runIf(runsEverything)(
     for (const at of [first, second]) await countsAt(at, liar, false)
     await liar.until('it knows why', ({ problems }) => problems.join().includes(`instar revoke --undo ${liar.id}`))
 
-    // Kill the peer to show that the upgrade no longer waits for it. A dead peer that was still admitted would delay the upgrade for ten
-    // minutes (§1).
+    // Kill the peer to show that the upgrade no longer waits for it. If the peer were still admitted, the upgrade would wait ten minutes
+    // (§1).
     await liar.kill()
     await network.upgrade(first, { modules: [intSetModule(2)], stable: '0s' })
     for (const peer of [first, second])

@@ -92,7 +92,7 @@ describe('faulty code', () => {
     await expectHarmless(v1)
     for (const [method, kind, fault] of fatal) await (await expectRefused(v1, method, kind, 'OutOfContract'))(fault)
     expect(await call(v1, 'add', 'command')).toBe(2)
-    // After a call has crashed the host, the peer refuses that call for a while, so that it cannot crash the next host too.
+    // After a call has crashed the host, the peer refuses that call for a while, to protect the next host.
     const { restarts } = (await peer.status()).host
     await expect(call(v1, 'loop', 'query')).rejects.toMatchObject({
       code: 'MethodBanned'

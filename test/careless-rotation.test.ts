@@ -14,7 +14,7 @@ const serves = (version: number) => (status: PeerStatus) => status.served?.[1] =
 
 test('a halt and certificate-only admission stay in force while the authors’ key is rotated and their targets are renewed', async () => {
   network = await createLocalNetwork({ classes: [intSetModule(1)] })
-  // Starting `early` caches an invitation. Peer `two` reuses it below, during the key rotation, when no new invitation can be signed.
+  // Starting `early` caches an invitation for peer `two`. That peer joins during the key rotation, when no invitation can be signed.
   const [one, early] = (await network.startPeers(['one', 'early'])) as [LocalPeer, LocalPeer]
   await network.upgrade(one, { modules: [intSetModule(2)], schedule: 'manual' })
   await one.until('serves version 2', serves(2))

@@ -1,5 +1,5 @@
 // These tests change one bit in a file of a stopped peer. When the peer starts again, it must either refuse to start and name the file, or
-// continue as before. It must never trust older documents than before, and never give a wrong answer.
+// continue as before. It must never fall back to older trust documents, and never give a wrong answer.
 
 import { cp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join, relative } from 'node:path'

@@ -21,7 +21,7 @@ const says = (words: string) => (status: PeerStatus) => status.problems.some(eac
 const check = async (peer: LocalPeer) => (await runInstar(['status', '--check', '--data', peer.dataDirectory])).code
 const choose = async (peer: LocalPeer) => runInstar(['upgrade', 'resume', '--data', peer.dataDirectory])
 
-/** Restarts a peer and waits until its neighbour sees the restart. By then, the peer has also heard from any running copy of itself. */
+/** Restarts a peer and waits until its neighbour sees the restart. By then, the peer has detected any running copy of itself. */
 async function restart(peer: LocalPeer, neighbour: LocalPeer): Promise<void> {
   const epochHeard = (status: PeerStatus) => status.peers.find(each => each.peer === peer.id)?.epoch ?? 0
   const before = epochHeard(await neighbour.status())

@@ -97,8 +97,8 @@ for (const side of ['before', 'after'] as const) {
         const publish = async (): Promise<void> => {
           const upgrade = { modules: [modules.slowTransform], stable: '300ms', retireAfter: '0s' }
           await network.publish(author, await network.buildUpgrade(author, upgrade))
-          // Keep the author's peer at version 1, so that the other peer must keep serving that version. The test can then kill the other
-          // peer after its commit, but before it retires version 1.
+          // Keep the author's peer at version 1, so that the tested peer must keep serving that version. The test can then kill the tested
+          // peer after it commits version 2, but before it stops serving version 1.
           await author.control.hold(2)
         }
         await Promise.all([dead, i === 0 ? publish() : undefined])

@@ -70,8 +70,8 @@ describe.runIf(runsEverything)(
       await untilRuns(first, '3.5', '3.4')
       for (const peer of peers.slice(1)) await approve(peer, 2)
       for (const peer of peers) await untilRuns(peer, '3.5', '3.5')
-      // The rollback fails although no peer has committed the version yet. As its manual says, etcd 3.4 refuses the files once all members
-      // have upgraded.
+      // The rollback fails, although no peer has committed the version yet. etcd 3.4 refuses the files once all cluster members have
+      // upgraded, as etcd's manual documents.
       await instarAt(last, 'upgrade', 'back', '2')
       await last.until('reports the refusal', ({ problems }) => problems.join().includes('cannot be downgraded'))
       await untilRuns(last, '3.5', '3.5')

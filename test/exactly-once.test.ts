@@ -85,8 +85,7 @@ describe('a command whose answer was lost with the connection', () => {
         const object = client.object(counter, peer.id, { version: 1, deadlineMs })
         const other = await network.client()
         const value = () => other.object(counter, peer.id, { version: 1 }).value()
-        // This call also confirms that the peer serves the version. The test later drops all answers, so it would not notice a refusal
-        // then.
+        // This call also confirms that the peer serves the version. Later the test drops all answers, and could not notice a refusal.
         expect(await value()).toBe(0)
         for (let i = 1; i <= before; i++) expect(await object.increment()).toBe(i)
         line.loseAnswersFrom('increment')

@@ -315,7 +315,7 @@ describe.skipIf(!canMount)('a full disk', () => {
     }
 
     await disk.fill()
-    // The database still has some free space in its own files, so continue until the peer refuses a command.
+    // Keep writing until the peer refuses a command, because the database still has some free space inside its own files.
     let refused: unknown
     for (let element = 1000; refused === undefined && element < 10_000; element++) {
       const call = { method: 'insert', args: [element], version: 1, timeoutMs: 2000 }

@@ -78,7 +78,7 @@ async function follow(terminal: Terminal, page: string): Promise<void> {
   for (const { command, lines } of commands) await terminal.run(command, lines)
 }
 
-/** Returns a command that starts Node 20. If `node` is a different release, the command fakes its version number. */
+/** Returns a command that starts Node 20. If the installed `node` is another release, the command makes it report version 20. */
 async function oldNode(terminal: Terminal): Promise<string> {
   if ((await terminal.run('node --version')).startsWith('v20.')) return 'node'
   return `node --import "data:text/javascript,Object.defineProperty(process.versions,'node',{value:'20.0.0'});delete process.features.typescript"`

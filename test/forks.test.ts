@@ -69,7 +69,7 @@ describe.runIf(runsEverything)('two conflicting descriptors for version 2', () =
       peers.some(each => each.peer === first.id && each.versions.some(({ phase }) => phase === 'diverged'))
     )
 
-    // The peer still reports that it runs the rejected variant (`diverged`) after a restart. Only a reset by its operator ends this.
+    // After a restart, the peer still reports `diverged`, because it runs the rejected variant. Only a reset by its operator clears this.
     await first.kill()
     await first.start({ words: ['--bootstrap', second.addresses[0]!] })
     await first.until('is diverged still', status => status.diverged === 2)
@@ -84,7 +84,7 @@ describe.runIf(runsEverything)('two conflicting descriptors for version 2', () =
     await first.start({ words: ['--bootstrap', second.addresses[0]!] })
     const joined = await first.until('has joined again', status => status.served?.[1] === 2)
     expect(joined).toMatchObject({ peer: id, running: (await second.status()).running })
-    // The existing client remembers which variant of version 2 this peer ran before, so it refuses the peer's new variant.
+    // The existing client refuses the peer, because it remembers that the peer used to run a different variant of version 2.
     await expect(at2(first).contains(1)).rejects.toMatchObject({ code: 'Diverged' })
     const anew = await network.client()
     expect(await anew.object(colorSet, first.id, { version: 2, deadlineMs: 30_000 }).contains(1)).toBe(false)

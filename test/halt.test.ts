@@ -26,7 +26,7 @@ const order = (word: 'halt' | 'resume', via: LocalPeer, more: readonly string[] 
     ...['--data', via.dataDirectory, '-o', join(network.directory, `${word}.json`), '--wait', '0s', ...more]
   ])
 
-/** Creates a folder with only the halt keys. With more keys, publishing a halt would also renew the expired trust documents. */
+/** Creates a folder with only the halt keys. If it had more keys, publishing a halt would also renew the expired trust documents. */
 async function haltKeys(): Promise<string> {
   const directory = join(network.directory, 'halt-keys')
   await mkdir(directory, { mode: 0o700 })

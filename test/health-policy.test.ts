@@ -81,7 +81,7 @@ describe('a version that fails three of ten calls', () => {
     await third.until('has heard of both', ({ peers: others }) =>
       others.every(each => each.versions.some(({ version, phase }) => version === 2 && phase === 'rolledBack'))
     )
-    // Approve with `now` to bypass the schedule, which would wait for the two peers that rolled back.
+    // Approve with `now` to bypass the schedule, which would otherwise wait for the two peers that rolled back.
     await third.control.approve(2, { now: true })
     const health = async (peer: LocalPeer) =>
       (await peer.control.why()).versions[0]?.gates.find(each => each.gate === 'health')

@@ -87,8 +87,8 @@ test('a program answers both versions during its upgrade, and rolls back when tw
   expect((await ask('POST /posts', key('before'))).body).toEqual(before.body)
   expect((await ask('POST /posts', key('on trial'))).body).toMatchObject({ posts: posts + 1 })
 
-  // One caller's requests reach the program unchanged, and the other's are translated. The errors of a single caller cannot fail a trial,
-  // so this trial fails only if both kinds are counted.
+  // Two callers cause errors: one in requests forwarded unchanged, the other in translated requests. A single caller cannot fail a trial.
+  // So this trial fails only if the peer counts the errors of both kinds of requests.
   const other = { 'instar-token': (await peer.control.createToken({ name: 'other' })).secret }
   const fail = () => Promise.all([ask('GET /new/1?status=500'), ask('GET /old/1?status=500', other)])
   await expect.poll(async () => (await fail())[1].body['version'], { interval: 1, timeout: 60_000 }).toBe('one')

@@ -10,7 +10,7 @@ import { runsEverything } from './fixtures/selection.js'
 let network: LocalNetwork | undefined
 afterEach(() => network?.stop())
 
-/** How long a peer that is down can delay the others (§1). The default is ten minutes. */
+/** How long the other peers wait for a peer that is down (§1). The default is ten minutes. */
 const timing = { introduceGraceMs: 1_000, lookEveryMs: 500 }
 const deadlineMs = 60_000
 
@@ -19,7 +19,7 @@ async function recordsOf(peer: LocalPeer, ...types: readonly string[]) {
   return journal.outcome === 'damaged' ? [] : journal.records.filter(({ type }) => types.includes(type))
 }
 
-/** Returns the versions that a peer has run, beginning with the one at which it joined. They come from its journal. */
+/** Reads from a peer's journal which versions the peer has run, beginning with the version at which it joined. */
 async function versionsRun(peer: LocalPeer): Promise<number[]> {
   const records = await recordsOf(peer, 'joined', 'running')
   return records.map(({ body }) => (body as { version: number }).version)

@@ -1,5 +1,5 @@
-// These tests check how the code of an upgrade reaches all peers, although some peers send wrong bytes, leave or are killed. The code is
-// large, so that it consists of many pieces.
+// These tests check that an upgrade's code reaches all peers, even if some peers send wrong bytes, leave or are killed. The code is large,
+// so that it is transferred in many pieces.
 
 import { randomBytes } from 'node:crypto'
 import { mkdir, readdir, readFile, stat, symlink, writeFile } from 'node:fs/promises'
@@ -116,7 +116,7 @@ describe('a bundle', () => {
     const heard = first!.until('has the bundle', ({ versions }) =>
       versions.some(({ version, phase }) => version === 2 && !['known', 'fetching'].includes(phase))
     )
-    // Stop this peer until the publisher has left, so that it can get the bundle only from the first peer.
+    // Keep this peer stopped until the publisher has left, so that the first peer is its only source for the bundle.
     await second!.stop()
     await network.publish(author!, folder)
     await heard

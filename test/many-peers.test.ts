@@ -9,8 +9,8 @@ afterEach(() => network?.stop())
 const count = 20
 const patienceMs = 240_000
 
-// All peers in this test share one IP address. With its default penalty for that, gossipsub would stop choosing neighbours above ten peers,
-// and drop all messages above fifteen.
+// All peers in this test share one IP address, which gossipsub penalises by default. With that penalty, gossipsub would stop choosing
+// neighbours above ten peers, and drop all messages above fifteen peers.
 test.runIf(runsEverything)(
   '20 peers behind one address receive all announcements of each other, and a version that one publishes reaches all',
   async () => {

@@ -1,6 +1,7 @@
 // These tests check that a faulty version stops an upgrade, but a single hostile caller does not (§2c, decision 59):
 // - A caller that blocks the host process is banned from the method. The upgrade still reaches all peers.
-// - If a version fails without being called, the peer stops serving it. Once it has failed at two peers, no other peer starts serving it.
+// - If a version fails without being called, the peer stops serving that version. After two peers have seen this failure, no other peer
+//   starts serving the version.
 
 import { CallError } from '@instar/core'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'

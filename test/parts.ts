@@ -1,7 +1,7 @@
 import { globSync } from 'node:fs'
 import { join } from 'node:path'
 
-/** The files that `npm test` leaves to `npm run test:slow`. Most of them start many processes or search for rare faults. */
+/** The test files that only `npm run test:slow` runs, not `npm test`. Most of them start many processes or search for rare faults. */
 const slow = [
   'test/**/*.test.ts',
   'packages/bundler/src/inspect-module.test.ts',

@@ -109,7 +109,7 @@ describe('reference example A', () => {
   test.runIf(runsEverything)(
     'allows the reference run of the papers: O1.m; O1.m; [introduce 2]; O1.m; O2.p; [upgrade]; O1.m; O2.p; [retire 1]; O2.p; O2.p',
     async () => {
-      // Peers keep serving version 1 until the second peer has also upgraded (§14). This lets the test control when version 1 is retired.
+      // The second peer controls when version 1 is retired, because peers serve that version until both have upgraded (§14).
       const [peer, behind] = await startPeers(['calls', 'holds-version-1-back'])
       const { o, so } = await callersOf(peer!)
 

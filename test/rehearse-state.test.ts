@@ -134,7 +134,7 @@ describe.runIf(runsEverything)('a rehearsal on a copy of the state', () => {
       patienceMs
     )
     expect(await scratchOf(peer!)).toEqual([])
-    // The processes of the rehearsal have ended together with the peer.
+    // Check that the rehearsal's processes ended together with the peer.
     for (const pid of hosts) expect(() => process.kill(pid, 0)).toThrow()
     killNow(hosts)
   })

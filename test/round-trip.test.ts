@@ -1,5 +1,5 @@
-// For state in files, a peer tests a lossless rollback (`back: exact`) by running the old, the new and again the old version on a copy. If
-// that test fails, a rollback restores a copy of the old state instead.
+// If a class keeps its state in files, the peer tests whether a lossless rollback (`back: exact`) works. It runs the old version, the new
+// version and the old version again on a copy of the files. If that test fails, a rollback restores a copy of the old state instead.
 
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, describe, expect, test } from 'vitest'

@@ -62,7 +62,7 @@ interface Case {
   readonly after: (state: TrustState, names: Record<string, string>, peer: FakePeer) => void
   /** Whether the user lacks the snapshot and timestamp keys. If so, a peer with those keys must sign both documents afterwards. */
   readonly leavesJoin?: true
-  /** The expected error of a mirror export, until the runbook's commands have repaired the network. */
+  /** The error with which a mirror export must fail until the runbook's commands have repaired the network. */
   readonly noMirrorBefore?: RegExp
 }
 
@@ -226,7 +226,7 @@ const cases: Record<string, Case> = {
   }
 }
 
-/** The title of the chapter whose test needs real peers, because the chapter stops one peer and starts another. */
+/** The title of the chapter that stops one peer and starts another. Its test therefore needs real peers. */
 const amongPeers = 'Hostile code ran on a peer'
 
 describe('the runbook', () => {
@@ -393,8 +393,8 @@ async function createWorld(who: Readonly<Record<string, Partial<Record<MetadataR
 }
 
 /**
- * Uses stolen keys to sign a document with the highest version number that peers accept, so that no genuine document can have a higher one.
- * Returns the id of the first key.
+ * Uses stolen keys to sign a document with the highest number that peers accept, so that no genuine document can outrank it. Returns the id
+ * of the first key.
  */
 async function driveUp(at: World, role: Exclude<MetadataRole, 'root'>, stolen: readonly string[]): Promise<string> {
   const trusted = await at.state()

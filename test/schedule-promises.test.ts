@@ -24,7 +24,7 @@ const window = (from: string, to: string) => ({
   zone: 'UTC'
 })
 
-/** Starts peers and publishes version 2 with a six-hour deadline. Returns when all peers know version 2, but no peer is ready to upgrade. */
+/** Starts peers and publishes version 2 with a six-hour deadline. On return, all peers know version 2, but none is ready to upgrade. */
 function network(peers: number, strategy: Strategy, over: Partial<ClassUpgrade> = {}): Simulation {
   const simulation = new Simulation({
     ...{ peers, seed: 1 },

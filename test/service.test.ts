@@ -168,7 +168,7 @@ test('a peer that npx has started stops together with npx, which does not forwar
   const words = ['npx', '--offline', 'instar', 'peer', 'start', '--data', service.dataDirectory]
   const { child, ended } = await startService(words, process.env as Record<string, string>, clone)
   child.kill('SIGTERM')
-  // The peer inherits npx's output stream, so the stream stays open until the peer exits.
+  // Waiting for npx's output to end also waits for the peer, because the peer inherits that stream.
   expect((await ended).out).toMatch(/Stopped\.\n$/)
 })
 

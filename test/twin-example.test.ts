@@ -100,7 +100,7 @@ describe('a twin', () => {
       const status = await peer.until('rolled back', phaseOf(2, 'rolledBack'))
       expect(status.running.version).toBe(1)
       expect(status.versions.find(each => each.version === 2)?.reason).toMatch(/no thirteen today/)
-      // The peer no longer serves version 2, so these calls get an error. They have left no data.
+      // These calls must fail and leave no data, because the peer no longer serves version 2.
       for (const each of await refused)
         expect(each).toMatchObject({
           code: expect.stringMatching(/NotYet|DeadlineExceeded|Unreachable|Upgrading/) as unknown

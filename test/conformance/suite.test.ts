@@ -8,8 +8,8 @@ const run = promisify(execFile)
 const clientPath = join(import.meta.dirname, 'client.ts')
 
 /**
- * Finds the folder of the public suite (theupdateframework/tuf-conformance). Returns undefined if this machine does not have the suite, or
- * something that it needs.
+ * Finds the folder of the public suite (theupdateframework/tuf-conformance). Returns undefined if the suite or one of its dependencies is
+ * not installed.
  */
 async function findSuite(): Promise<string | undefined> {
   const parts =

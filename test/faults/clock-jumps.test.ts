@@ -27,7 +27,7 @@ const hasCommitted: Goal = status => hasUpgraded(status) && phaseOf(status) === 
 const hasRetired: Goal = status => status.served?.[0] === 2
 const waits: Goal = status => phaseOf(status) === 'waiting' && status.served?.[1] === 2
 
-/** How long trials and retirements wait in these tests. A shorter time would let a slow machine hide the effect of a clock jump. */
+/** How long a trial lasts, and how long until an old version is retired. If shorter, a slow machine could mask a clock jump. */
 const spanMs = 12_000
 const span = `${spanMs / 1000}s`
 

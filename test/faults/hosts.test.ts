@@ -32,7 +32,7 @@ const patienceMs = 120_000
 
 const reasonOf = ({ versions }: PeerStatus): string => versions.find(each => each.version === 2)?.reason ?? ''
 
-/** A test case: a planted fault, and the phase and reason that the status of version 2 must then show. */
+/** A test case: a fault to inject, and the phase and reason that the status must then show for version 2. */
 interface Cell {
   readonly planted: string
   readonly ends: RegExp
@@ -121,7 +121,7 @@ describe.runIf(runsEverything)('version 2, at its introduction,', () => {
     cell('exits in import for real', /^introduceFailed$/, /code 9/),
     cell('loops in import for real', /^introduceFailed$/, /did not load its code within 10000 ms/),
     cell('fills the heap in import for real', /^introduceFailed$/, /memory|heap|SIG/),
-    // This code exits shortly after loading, so the fault may appear only in the phase `probation`, when the peer already serves version 2.
+    // This code exits shortly after loading. By then, the peer may already serve version 2 (phase `probation`).
     cell('exits later in import for real', /^introduceFailed$/, /code 9/),
     // This code fails only after the new host has taken over the state from the running host.
     cell('throws in initialize for real', /^introduceFailed$/, /it stumbles/),
@@ -172,7 +172,7 @@ describe.runIf(runsEverything)('version 2, while it waits,', () => {
     const callers = await suite.begin(cell('nothing', each.ends), false)
     await suite.peer.stop()
     await suite.peer.start({ env: { NODE_ENV: `planted: ${each.planted}` } })
-    // Call only version 1. The peer must still blame the crashes on version 2, because that is its newest code.
+    // Call only version 1. The peer must still blame the crashes on version 2, because version 2 is the newest code in the host.
     load = keepAdding(suite.peer, callers, { who: [{}, {}, {}] })
     const { running } = await suite.expectEnd(each)
     expect(running.version).toBe(1)
@@ -208,7 +208,7 @@ describe.runIf(runsEverything)('version 2, on trial,', () => {
       const by = await stage.network.client()
       await callers.add(peer, 2, { by, isPoison: true, timeoutMs: 4000 })
       await peer.until('has met the fault', status => status.host.restarts > host.restarts, patienceMs)
-      // The peer does not roll back yet, because crashes triggered by only one or two callers may be those callers' fault (§15).
+      // The peer does not roll back yet. If only one or two callers trigger the crashes, those callers may be at fault (§15).
       if (times < 3) expect(phaseOf(await peer.status())).toBe('trial')
       await by.close()
     }

@@ -1,6 +1,6 @@
 // These tests kill a peer, its hosts (the processes that run the service) or both with SIGKILL, while clients call the peer. The kills come
-// before and after every step of an upgrade and of rolling back, and at random times. In crash-matrix.test.ts, one peer is killed at all
-// steps in turn.
+// before and after every step of an upgrade or a rollback, and at random times. See also crash-matrix.test.ts, which kills a single peer at
+// each step in turn.
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { hostsOf, killNow } from '../fixtures/processes.js'
@@ -39,7 +39,7 @@ describe.runIf(runsEverything).each(Object.entries(everyWindow))('%s:', (name, w
   /** Asserts that the peer recovers from the kill: its upgrade continues, and every acknowledged line exists exactly once. */
   async function seeThrough(callers: Callers, where: string, strike: Promise<void>, victim: Victim): Promise<void> {
     const { peer } = stage
-    // The kill is awaited below. Suppress its rejection for now, so that it does not mask an earlier failure.
+    // The test awaits the kill below. Until then, ignore a rejection of that promise, which could mask an earlier failure.
     strike.catch(() => undefined)
     const load = callers.start(peer, 2)
     try {

@@ -26,7 +26,7 @@ const timing = {
 }
 const patienceMs = 180_000
 
-/** The test cases. The twin upgrade has no rehearsal case, because it builds its state in the background without first trying on a copy. */
+/** The test cases. The twin upgrade has no rehearsal case, because it builds its state in the background without a dry run. */
 const cells = [
   { module: 'ledger/v2-misbehaves', when: 'seen by its rehearsal' },
   { module: 'ledger/v2-misbehaves', when: 'for real' },

@@ -1,14 +1,14 @@
 import type { LocalPeer, StartOptions } from '@instar/local-network'
 
 /**
- * Start options that plan a fault, and a function that waits for this fault. Tests must wait for it, because a test whose fault never
- * happens has tested nothing.
+ * The options that start a peer with a fault, and a function that waits for the fault. Always wait: a test proves nothing if its fault
+ * never happens.
  */
 export interface PlannedFault {
   readonly options: StartOptions
   /**
-   * Resolves when the fault has happened and, if the fault kills the peer, when the peer has ended. @throws Error if this takes longer than
-   * `ms`
+   * Resolves when the fault has happened. If the fault kills the peer, also waits for the peer to exit. @throws Error if this takes longer
+   * than `ms`
    */
   within(ms: number): Promise<void>
 }

@@ -77,8 +77,7 @@ const poison = { isPoison: true, timeoutMs: 60_000 } as const
 const over = /took longer than 1000 ms/
 
 /**
- * Faults in the code that repeats version 1 commands on version 2's state. `reason` is what the peer must report when it stops serving
- * version 2.
+ * Faults in the code that repeats version 1 commands on version 2's state. The peer must report `reason` when it stops serving version 2.
  */
 const before = [
   { what: 'throws', reason: /failed in \$add: planted: it stumbles/ },

@@ -39,7 +39,7 @@ export interface Stage {
   readonly network: LocalNetwork
   readonly peer: LocalPeer
   /**
-   * Resets the peer to its initial state, and restarts it if a planned fault kills it during startup. Returns callers that know the
+   * Resets the peer to its initial state. Restarts the peer if an injected fault kills it during startup. Returns callers that know the
    * ledger's contents.
    */
   reset(options?: StartOptions): Promise<Callers>

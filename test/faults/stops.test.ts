@@ -26,12 +26,12 @@ const repair = {
   retireAfter: '1h'
 } as const
 
-/** For each phase in which version 2 can be halted: the phase that it must have after the halt. */
+/** Maps the phase in which version 2 is halted to the phase that it must have afterwards. */
 const phases = {
   rehearsing: /^halted$/,
   introducing: /^halted$/,
   probation: /^halted$/,
-  // After a halt, the peer keeps serving a version that it already serves.
+  // In this phase, the peer already serves version 2, and a halt does not change that.
   waiting: /^waiting$/,
   preparing: /^(waiting|rolledBack)$/,
   // The test pauses the peer process but not the host, so the upgrade may finish before the halt arrives. If so, the peer rolls back
@@ -79,7 +79,7 @@ describe.runIf(runsEverything)('version 2,', () => {
     version2 = await network.buildUpgrade(peer, {
       modules: [fixtureModule('ledger/v2-back')],
       back: 'transform',
-      // The trial is long enough for one test to make the peer roll back, and short enough for another test to wait for the commit.
+      // The trial is long enough for one test to trigger a rollback, and short enough for another test to wait for the commit.
       stable: '8s',
       retireAfter: '1h'
     })
@@ -105,7 +105,7 @@ describe.runIf(runsEverything)('version 2,', () => {
   async function holdIn(phase: Phase): Promise<Callers> {
     tried++
     const held = planFault(peer, `hold:${phase}@2`)
-    // Any new trust document ends the injected pause. The documents of version 2 do not, because they arrive before the pause begins.
+    // Any new trust document ends the injected pause. Version 2's own documents arrive before the pause begins, so they do not end it.
     await startAgain(held.options)
     await rm(network.keysDirectory, { recursive: true })
     await cp(keys, network.keysDirectory, { recursive: true })

@@ -128,7 +128,7 @@ describe.runIf(runsEverything && lacks === undefined).each(Object.entries(window
         })
       }
       expect(failed).toEqual([])
-      // Skip this check if a filter is set, because the few selected system calls might not recur in this run.
+      // Skip this check if a filter is set. A filter selects only a few system calls, and this run might not make any of them.
       if (only.source === '(?:)')
         expect(results.filter(each => each.startsWith('struck')).length).toBeGreaterThan(chosen.length / 2)
     })

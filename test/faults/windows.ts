@@ -122,8 +122,8 @@ function isAsBefore({ from }: Window, status: PeerStatus): boolean {
 }
 
 /**
- * Starts one part of the upgrade, and acts as the operator until that part is complete. Repeats the starting request if the peer refuses it
- * or exits before it takes effect.
+ * Sends the request that starts one part of the upgrade, and acts as the operator until that part is complete. Repeats the request if the
+ * peer refuses it, or if the peer exits before acting on it.
  *
  * @returns the recovery steps that were necessary
  */
@@ -132,8 +132,7 @@ export async function openAndRecover(stage: Stage, window: Window, where: string
   const took: string[] = []
   for (let words = 1; words <= wordsMax; words++) {
     const heardBy = peer.pid
-    // Ignore an error of this request: if the peer process has ended, only the status after its restart shows whether the request had an
-    // effect.
+    // Ignore an error here. If the peer has exited, only its status after the restart shows whether the request took effect.
     const isRefused = await window.open(peer, stage.publish).then(
       () => false,
       () => true

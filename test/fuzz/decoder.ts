@@ -11,15 +11,15 @@ export interface Decoder {
   /** Reads the bytes as a peer does. The fuzzer measures the size of the result, because a small input must not use much memory. */
   readonly decode: (bytes: Uint8Array) => unknown
   /**
-   * Adds a valid checksum or signature to a changed input, as an attacker with the key could. Otherwise, the decoder would refuse the input
-   * before it reads the content. Returns undefined if the input cannot have a checksum or signature.
+   * Adds a valid checksum or signature to a mutated input, as an attacker with the key could. Without one, the decoder would refuse the
+   * input before reading its content. Returns undefined if the input cannot have a checksum or signature.
    */
   readonly seal?: (bytes: Uint8Array) => Uint8Array | undefined | Promise<Uint8Array | undefined>
   /** Tells whether the decoder is allowed to throw this error. The fuzzer reports all other errors. */
   readonly mayThrow?: (thrown: unknown) => boolean
   /**
-   * Whether the decoder accepted the input. By default, these results count as accepted: an `accept` verdict, a list containing such a
-   * verdict, and any object that is not a verdict.
+   * Whether the decoder accepted the input. By default, it did if the result is an `accept` verdict, a list that contains one, or any
+   * object that is not a verdict.
    */
   readonly isRead?: (result: unknown) => boolean
   /** Whether the decoder is slow. The main CI job then tries fewer inputs. */

@@ -6,7 +6,7 @@ import { createRandom } from './random.js'
 /** The maximum size of a fuzz input. Peers reject larger messages without parsing them. */
 const mutantBytesMax = 640 * 1024
 /**
- * A decoder is too slow if it uses this much CPU time three times in a row. A single slow run may be due to garbage collection. A good
+ * A decoder is too slow if it uses this much CPU time in three consecutive runs. A single slow run may be due to garbage collection. A good
  * decoder needs only a few milliseconds for the largest input.
  */
 const slowMs = 1000
@@ -111,7 +111,7 @@ async function judge(decoder: Decoder, input: Uint8Array): Promise<{ flaw?: stri
   return { ms }
 }
 
-/** Tells whether a value is larger than `most`. Each item counts as one, and each text or byte array as its length. */
+/** Tells whether a value's size exceeds `most`. Each item has size 1, and a text or byte array has its length as its size. */
 function weighs(value: unknown, most: number): boolean {
   const open: unknown[] = [value]
   const seen = new Set<object>()

@@ -11,7 +11,7 @@ export function keyPairOf(word: string): KeyPair {
   return importKeyPair(Buffer.concat([Buffer.from('302e020100300506032b657004220420', 'hex'), bytesOf(word)]))
 }
 
-/** Creates an ECDSA P-256 key pair. The same word always gives the same keys, but their signatures differ each time. */
+/** Creates an ECDSA P-256 key pair. The same word always gives the same keys, but ECDSA signatures still differ each time. */
 export function ecdsaKeyPairOf(word: string): KeyPair {
   const curve = createECDH('prime256v1')
   curve.setPrivateKey(bytesOf(word))

@@ -74,7 +74,7 @@ function kindOf({ decoder, flaw }: Finding): string {
   return `${decoder} ${thrownAt ?? flaw.replaceAll(/\d+/g, '')}`
 }
 
-/** Starts a thread that watches the fuzzer, because a thread that hangs cannot report this itself. */
+/** Starts a watchdog thread, because the fuzzer's own thread cannot report that it hangs. */
 function startWatch(): { at: (decoder: string, iteration: number) => void; stop: () => void } {
   const shared = new Int32Array(new SharedArrayBuffer(8))
   const source = `

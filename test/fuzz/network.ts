@@ -70,7 +70,7 @@ export interface FuzzedNetwork {
   readonly network: string
   /** The trust state of a peer that has only the documents of version 1. */
   readonly state: TrustState
-  /** The trust state of a peer that has all documents: also version 2, a halt, an admission policy and a second root document. */
+  /** The trust state of a peer that has all documents, including version 2, a halt, an admission policy and a second root document. */
   readonly newest: TrustState
   readonly documents: readonly Uint8Array[]
   readonly descriptors: readonly Uint8Array[]

@@ -82,8 +82,7 @@ export async function compile(source: string, options: BuildOptions): Promise<Co
       target: 'node22',
       charset: 'utf8',
       legalComments: 'none',
-      // Remove comments and shorten names. They can contain paths, and the bundle id would then depend on the
-      // folder in which the author works.
+      // Remove comments and shorten names. Both can contain local paths, which would make the bundle id depend on the author's folder.
       minifyWhitespace: true,
       minifyIdentifiers: true,
       keepNames: true,

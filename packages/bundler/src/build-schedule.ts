@@ -12,8 +12,8 @@ const library = '@instar/scheduler'
 const bytesMax = 64 * 1024
 
 /**
- * Builds the bundle of a scheduling function. Its `code` keeps the author's names and is formatted, because signers read it. Equal sources
- * always give the same bundle id, in any folder.
+ * Builds the bundle of a scheduling function. The returned `code` is formatted and not minified, because signers must read it. Equal
+ * sources always give the same bundle id, in any folder.
  *
  * @throws InstarError BundleBuildFailed
  */
@@ -28,8 +28,7 @@ export async function buildScheduleBundle(module: string): Promise<BuiltBundle &
   // Refuse CommonJS modules, because the compiler would write their paths into the bundle.
   const [commonJs] = Object.entries(built.metafile.inputs).find(([, { format }]) => format === 'cjs') ?? []
   if (commonJs !== undefined) throw refused(`uses the CommonJS module ${commonJs}: use only ES modules`)
-  // The first compiler pass removed all white space, along with the comments, which contain local paths. This second pass makes the code
-  // readable again.
+  // Format the code again. The first compiler pass minified white space in order to drop comments, which contain local paths.
   const { code } = await transform(built.outputFiles[0]?.text ?? '')
   const bytes = Buffer.from(code)
   if (bytes.byteLength > bytesMax)

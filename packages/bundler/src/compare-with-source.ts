@@ -59,7 +59,7 @@ interface Origin {
   readonly line: number
 }
 
-/** Builds a source. Returns the code, and a function that says from which module and line each token comes. */
+/** Builds a source module. Returns the code, and a function that maps each token to its original module and line. */
 async function buildWithOrigins(
   source: string
 ): Promise<{ readonly code: string; readonly originOf: (token: Token | undefined) => Origin }> {
@@ -99,7 +99,7 @@ function unique(texts: readonly string[]): readonly string[] {
   return [...new Set(texts)]
 }
 
-/** Returns the name and version of the npm package that contains a module. Returns undefined if that is the author's own package. */
+/** Returns the name and version of the npm package that contains a module, or undefined for the author's own package. */
 function foreignPackageOf(module: string, source: string): string | undefined {
   const found = packageOf(dirname(module))
   return found === packageOf(dirname(source)) ? undefined : found

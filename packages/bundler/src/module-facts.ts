@@ -33,8 +33,8 @@ export interface ModuleFacts {
   /** The policy that decides whether a trial has failed (§15). */
   readonly health?: Health
   /**
-   * Whether the new object can also serve the callers of the old version (§6). It can if the upgrade has no simulation objects and
-   * {@link compareContracts} finds no difference.
+   * Whether the new object can also answer calls to the old version (§6). True if the upgrade has no simulation objects and {@link
+   * compareContracts} finds no difference between the contracts.
    */
   readonly compatible: boolean
   /** Forbidden operations that the module attempted while loading, such as reading a file. */
@@ -128,8 +128,8 @@ function stateOf({ directory }: Partial<ClassDefinition>): StateKind {
 }
 
 /**
- * Rejects shadow methods if the class stores its state in files. Twins and shadowed past simulation objects use such methods to repeat a
- * command in the other version's state. Both writes must happen in one transaction, which files do not support (§8).
+ * Rejects shadow methods if the class stores its state in files. A shadow method repeats a command in the other version's state; twins and
+ * shadowed simulation objects have such methods. The command and its repetition need one transaction, which files do not support (§8).
  */
 function assertNoShadows(map: unknown, past: SimulationDefinition | undefined): void {
   if (map !== undefined) throw new TypeError('a twin needs managed state, and the new class keeps its state in files')

@@ -5,8 +5,8 @@ import { dirname, join, relative, sep } from 'node:path'
 import type { Plugin } from 'esbuild'
 
 /**
- * Returns the `node_modules` folders that contain Instar's own copy of the authoring functions. They are needed if the author has not
- * installed these functions.
+ * Returns the `node_modules` folders that contain Instar's own copy of the authoring functions. Builds use this copy if the author has not
+ * installed one.
  */
 export function ownPackages(): string[] {
   const folders = createRequire(import.meta.url).resolve.paths('@instar/simulator-runtime') ?? []
@@ -33,9 +33,9 @@ export function onlyProjectFiles(source: string): Plugin {
   }
 }
 
-/** Creates a check of whether a file may be bundled with the module `source`. The check returns the reason for a refusal, or undefined. */
+/** Returns a function that explains why a file may not be bundled with `source`, or returns undefined if the file is allowed. */
 export function projectFileCheck(source: string): (path: string) => string | undefined {
-  // The module itself can be a link. Use the folder that contains the link, and not the folder of its target.
+  // If the module is a symlink, use the folder of the link, not the folder of its target.
   const folder = realpathSync(dirname(source))
   const project = projectOf(folder)
   const isOpen = isReadByOthers(source)

@@ -57,10 +57,7 @@ function onInterrupt(listener: () => void): () => void {
   }
 }
 
-/**
- * Whether npx started this command directly. If so, this process must exit when npx does. False if npx ran another program that started
- * Instar.
- */
+/** Whether npx started this command directly, rather than through another program. If so, this process must exit when npx exits. */
 function isRunByNpx(): boolean {
   const { npm_command: command, npm_lifecycle_script: script = '' } = process.env
   return command === 'exec' && /^\W*instar\b/.test(script)

@@ -50,8 +50,8 @@ function report(thrown: unknown, asJson: boolean, io: Io): void {
 }
 
 /**
- * Formats an unexpected error with its stack. The message can contain text from another peer, so it is printed as one line and cannot pose
- * as several messages.
+ * Formats an unexpected error with its stack. The message is printed on one line, because it can contain text from another peer that
+ * imitates further messages.
  */
 function stackOf(thrown: unknown): Lines {
   const frames = thrown instanceof Error ? (thrown.stack ?? '').split('\n').filter(line => /^ +at /.test(line)) : []

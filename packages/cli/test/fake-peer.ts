@@ -14,7 +14,7 @@ export interface FakePeer extends PeerControl {
   readonly changes: Partial<PeerStatus>
   readonly certificates: Uint8Array[]
   readonly emit: (event: ControlEvent) => void
-  /** Documents that connected peers have and this peer lacks. It receives them when it catches up. */
+  /** Documents that this peer lacks, and receives from connected peers when it catches up. */
   readonly ahead: Uint8Array[]
   /** What connected peers answer when this peer asks for their newest documents. At first, no peer is connected. */
   readonly neighbours: NeighbourHeads[]
@@ -27,7 +27,7 @@ export interface FakePeer extends PeerControl {
 
 /**
  * Starts the real control server in the given data directory, with a fake peer behind it. The fake verifies trust documents like a real
- * peer and stores bundles in memory. All its other answers are invented.
+ * peer and stores bundles in memory. All its other answers are made-up test data.
  *
  * @param answer can change each answer of the control API
  */

@@ -1,5 +1,5 @@
-// Many texts in the output of a command come from other peers, authors and their code. These tests check that no such
-// text can control the terminal.
+// A command's output often contains text from other peers, from authors and from their code. These tests check that such text cannot
+// control the terminal.
 import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'

@@ -30,7 +30,7 @@ const manifest: Manifest = {
 let folder: string
 let peer: FakePeer
 let network: string
-/** A keystore with all keys except one of the two halt keys. That one is in `other`. */
+/** A keystore with all keys except the second halt key, which is in the keystore `other`. */
 let own: Keystore
 let other: Keystore
 

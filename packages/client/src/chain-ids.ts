@@ -4,8 +4,9 @@ import type { ChannelPool } from '@instar/rpc'
 const chainIdsMax = 1024
 
 /**
- * Lets the client detect forks (R1, R20). A chain id is a hash of a version's upgrade history (§6). The client caches the first chain id
- * that a peer reports, and sends it with later calls. If the peer has since switched to another history, it refuses those calls.
+ * Lets the client detect that a peer has switched to another fork of a version (R1, R20). The client caches the first chain id (a hash of
+ * the version's history, §6) that each peer reports, and sends it with later calls. A peer refuses calls whose chain id no longer matches
+ * its own.
  */
 export function createChainIds(pool: Pick<ChannelPool, 'peek'>): (peer: string, version: number) => string | undefined {
   const chainIds = new Map<string, Map<number, string>>()

@@ -71,7 +71,7 @@ export function connect(options: ConnectOptions): Promise<Client> {
   return Client.connect(options)
 }
 
-/** A program that calls the objects of a network without being a peer of it. */
+/** A client calls the objects of a network without being one of its peers. */
 export class Client {
   /** The id of the network. */
   readonly network: string
@@ -131,11 +131,11 @@ export class Client {
   }
 
   /**
-   * Returns a typed stub that sends each call to any live peer that serves the version. If that peer fails, the client tries another peer,
-   * unless the call is a command that may already have run.
+   * Returns a typed stub that sends each call to any live peer that serves the version. If that peer fails, the client tries another peer.
+   * It does not do so for a command that may already have run.
    *
-   * Each peer has its own state. So the stub offers all queries, but only those commands and flows that are marked `anyPeer`. Calling any
-   * other method fails locally with `InvalidInput`.
+   * Each peer has its own state, so commands and flows are available only if they are marked `anyPeer`. All queries are available. Calling
+   * any other method fails locally with `InvalidInput`.
    */
   any<C extends Contract>(contract: C, options: ObjectOptions): StubOf<AnyPeerOf<C>> {
     return createAnyPeerStub(
@@ -159,7 +159,7 @@ export class Client {
   }
 
   /**
-   * Lists the methods of a version at one peer, with the reason for each method that the peer disallows (R8). Fails if the peer does not
+   * Lists the methods of a version at one peer. For each disallowed method, the list gives the reason (R8). Fails if the peer does not
    * serve the version.
    *
    * @throws CallError

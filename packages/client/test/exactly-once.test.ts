@@ -10,7 +10,7 @@ import { expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
 import { copy, tally, tallyV1, twin } from './tally.js'
 
-// Real callers call a real object through sessions. Only the network is simulated: it loses the requests and answers that fast-check chooses.
+// These tests connect real callers to a real object. Only the network is simulated: fast-check chooses which requests and answers get lost.
 
 /** The result of one attempt. `late` means that the request arrives only after the caller has retried. */
 type Fate = 'answered' | 'requestLost' | 'answerLost' | 'late'

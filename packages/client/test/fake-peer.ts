@@ -32,8 +32,8 @@ export interface FakePeer {
 }
 
 /**
- * Starts a fake peer on loopback with real libp2p. It records all calls, and answers each call with its arguments. It runs repeated
- * requests only once, and it never forgets a session.
+ * Starts a fake peer on loopback with real libp2p. It records all calls, and answers each call with the call's arguments. It runs repeated
+ * requests only once, and never forgets a session.
  */
 export async function startFakePeer(
   init: Partial<Hello> & { identity?: PrivateKey; port?: number } = {}

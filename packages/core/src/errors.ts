@@ -85,7 +85,7 @@ function textOf(thrown: unknown): string {
   }
 }
 
-/** A mistake in the code of Instar. Code that catches it must report it. */
+/** A bug in Instar itself. Code that catches this error must report it. */
 export class InvariantViolation extends Error {
   override readonly name = 'InvariantViolation'
 }

@@ -29,7 +29,7 @@ function certificate(peer: SimulatedPeer, over: Partial<Extract<Admission, { by:
   }
 }
 
-/** Creates an announcement in which another peer reports that it runs version 1 and that version 2 has failed. */
+/** Creates another peer's announcement, which says that the peer runs version 1 and that version 2 has failed. */
 function troubled(peer: SimulatedPeer, name: string, over: Partial<Announcement> = {}): Announcement {
   const chainId = chainIdPrefix(peer.state.log, 1)!
   return {
@@ -50,7 +50,7 @@ function troubled(peer: SimulatedPeer, name: string, over: Partial<Announcement>
   }
 }
 
-/** Creates a peer whose upgrade to version 2 is on hold by its operator. */
+/** Creates a peer whose operator has put the upgrade to version 2 on hold. */
 function heldPeer(): [Simulation, SimulatedPeer] {
   const [simulation, peer] = onePeer(2, undefined, true)
   simulation.run(() => phaseOf(peer, 2) === 'waiting')

@@ -6,7 +6,7 @@ import { defined } from '../src/defined.js'
 const twin = { future: 'twin', past: 'twin', transform: 'mapping', back: 'exact' } as const
 const cause = 'its event loop was blocked for 10000 ms, so it was killed, while Counter version 2, add ran'
 
-/** Reports that the host process has crashed, and waits until the next one runs. @param suspect the revision whose code ran at the crash */
+/** Reports a crash of the host process, and waits until a new one runs. @param suspect the contract revision whose code crashed */
 function crashHost(simulation: Simulation, peer: SimulatedPeer, suspect: number | undefined): void {
   const plan = peer.state.host.plan!.plan
   peer.input({ fact: 'hostExited', plan, cause, ...defined({ suspect }), crash: true })

@@ -8,8 +8,8 @@ import { Simulation, type SimulatedPeer, type SimulationOptions } from './simula
 type Shape = (version: number) => Partial<ClassUpgrade>
 
 /**
- * Creates a network in which one peer stopped at version 1, and all others have since committed all versions. `effects` records what the
- * late peer does after its next start.
+ * Creates a network in which one peer was shut down at version 1, while all other peers committed all later versions. `effects` records
+ * what the late peer does after its next start.
  */
 function late(
   count: number,

@@ -150,8 +150,8 @@ describe('peers without a certificate in an open network', () => {
   }
 
   /**
-   * Runs an open network in which every peer receives these false announcements. Returns when each honest peer first loaded and first ran
-   * each version.
+   * Runs an open network in which every peer receives these false announcements. Returns the times at which each honest peer first loaded
+   * and first ran each version.
    */
   function firstTimes(honest: number, seed: number, lies: readonly Lie[]): Map<string, number> {
     const simulation = new Simulation({ peers: honest, seed, open: true })

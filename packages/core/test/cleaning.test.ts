@@ -135,7 +135,7 @@ test('cleanup deletes nothing that a peer still needs, and eventually deletes ev
         200_000
       )
       simulation.run(() => simulation.peers.every(each => each.state.lowest === published.count), 200_000)
-      // Clean twice: when the old states are gone, their bundles are no longer needed.
+      // Clean twice. The first run removes the old states, so the second run can remove their bundles.
       pass(simulation, keepMs + 1000)
       cleanAll(simulation)
       pass(simulation, retentionMs + 1000)
@@ -156,7 +156,7 @@ test('cleanup deletes nothing that a peer still needs, and eventually deletes ev
   )
 })
 
-/** Starts an isolated peer and asks it after `afterMs` which bundles to keep. Returns the lowest kept version and the reason. */
+/** Starts an isolated peer, and asks after `afterMs` which bundles it would keep. Returns the lowest kept version and the reason. */
 function unanswered(afterMs: number, others: ReadonlyArray<{ readonly floor: number; readonly admission: Admission }>) {
   const simulation = new Simulation({ peers: 2, seed: 1, policy: { oldStates: { keepMs: 0, bytesMax: 0 } } })
   const [alone, other] = simulation.peers as [SimulatedPeer, SimulatedPeer]
@@ -201,7 +201,7 @@ test('an isolated peer keeps all bundles at first, and later uses its stored ann
   })
   expect(unanswered(26 * minuteMs, []).from).toBe(2)
   expect(unanswered(26 * minuteMs, [{ floor: 1, admission: stranger }]).from).toBe(2)
-  // A peer that knows another peer keeps all bundles for a day. The other peer may reconnect and report further peers that still need them.
+  // An isolated peer keeps all bundles for a day if it knows another peer. That peer may reconnect and report peers that need the bundles.
   for (const admission of [openAdmission, certified]) {
     expect(unanswered(26 * minuteMs, [{ floor: 3, admission }]).from).toBe('all')
     expect(unanswered(1441 * minuteMs, [{ floor: 3, admission }]).from).toBe(2)

@@ -8,7 +8,7 @@ type Place = 0 | 1
 const idOf = (n: number): string => n.toString(16).padStart(16, '0')
 const run = (n: number): OwnRun => ({ id: idOf(n), chosen: 0, chosenHeard: 0, standing: 'alone' })
 
-/** Two processes that run with copies of the same data directory. Each one sometimes receives the newest announcement of the other. */
+/** Two processes that run with copies of the same data directory. From time to time, each receives the other's newest announcement. */
 class Copies {
   readonly runs: [OwnRun, OwnRun]
   readonly #startedMs: [number, number]

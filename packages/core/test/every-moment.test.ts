@@ -168,7 +168,7 @@ interface Mishap {
   readonly jumpMs: number
 }
 
-/** Runs a scenario in which a crash or a clock jump happens at this moment. `met` is false if the scenario ended before the moment. */
+/** Runs a scenario with a crash or a clock jump at the given moment. `met` is false if the scenario ended before that moment. */
 function go(
   journey: Journey,
   moment: number,

@@ -71,8 +71,8 @@ describe.each([
       peer.trust({ fact: 'forked', version: 2 })
       happens(peer)
       settle(simulation)
-      // The fork arrives too late to stop a peer that is already activating the new version. The version runs on trial, but is not
-      // committed (R20).
+      // A peer that is already activating the new version learns of the fork too late to stop. It runs the version on trial, but never
+      // commits during the fork (R20).
       const went = phase === 'activating'
       expect(phaseOf(peer, 2)).toBe(went ? 'trial' : 'forked')
       expect(peer.state.running).toBe(went ? 2 : 1)
@@ -291,8 +291,8 @@ describe('halts, forks and decisions in any order', () => {
   })
 
   /**
-   * Returns `halted` if the peer may load the version despite a halt, and undefined if not. A halt without `unload` allows loading a
-   * version that the peer already serves.
+   * Returns `halted` if the peer may load the version despite a halt, and undefined otherwise. That is allowed only if the peer already
+   * serves the version and the halt has no `unload`.
    */
   function stays(peer: SimulatedPeer, version: number, purpose: string): string | undefined {
     const phase = phaseOf(peer, version)

@@ -133,7 +133,7 @@ describe('the error rate check', () => {
       (others, bad, at, health) => {
         const all = [...others]
         all.splice(Math.min(at, all.length), 0, bad)
-        // Up to 5 % of the other callers' calls fail, so the policy must allow at least this many errors.
+        // The other callers have error rates of up to 5 %, so the health policy must tolerate at least 5 %.
         expect(
           judge(figures(...all), quiet, { ...health, errorPercent: Math.max(health.errorPercent, 5) }).is
         ).not.toBe('unhealthy')

@@ -72,7 +72,7 @@ describe('a new peer', () => {
   })
 })
 
-/** Creates a class upgrade in which this version introduces the class of the simulated peers. */
+/** Creates a class upgrade that adds the simulated peers' class to the network at this version. */
 function first(version: number): ClassUpgrade {
   return { ...classUpgrade(1), newClass: 'Counter1', bundle: classUpgrade(version).bundle }
 }

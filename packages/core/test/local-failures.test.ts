@@ -177,7 +177,7 @@ function crashOnTrial(suspect: number, by?: CausedBy): Attack {
   }
 }
 
-/** Makes a starting host process fail at the moment when it starts its external program. */
+/** Makes a host process fail its startup, at the point where it launches the external program. */
 function failStart(victim: SimulatedPeer, purpose: 'start' | 'introduce' | 'upgrade'): void {
   const { switching } = victim.state.host
   if (switching?.purpose !== purpose) return

@@ -29,8 +29,8 @@ function crashHost(peer: SimulatedPeer, how: Exit): void {
 }
 
 /**
- * Runs the simulation until all peers have upgraded. In the meantime, attacks each victim about once a second, but only while it serves
- * both versions.
+ * Runs the simulation until all peers have upgraded. Meanwhile, attacks each victim about once a second while that victim serves both
+ * versions.
  */
 function harass(
   simulation: Simulation,
@@ -157,7 +157,7 @@ describe('a version that fails for callers', () => {
     const [peer, ...others] = simulation.peers as [SimulatedPeer, ...SimulatedPeer[]]
     simulation.run(() => phaseOf(peer, 2) === 'probation' && peer.state.roster.size === 3)
     for (const { id } of others.slice(0, callers)) {
-      // Set the admission status of the callers before each crash, because their announcements reset it.
+      // Set the callers' admission status again before each crash, because each of their announcements resets the status.
       peer.input({ fact: 'admissions', admissions: new Map(others.map(each => [each.id, admission])) })
       crashHost(peer, { suspect: 2, by: { caller: id, revision: 2, ...over } })
       simulation.run(() => peer.state.host.status === 'up')

@@ -5,7 +5,7 @@ import { Simulation, type SimulatedPeer } from './simulation.js'
 /**
  * Creates a network with a single peer, and publishes `count` versions.
  *
- * @param held whether the operator holds the peer, so that it does not upgrade
+ * @param held whether the operator has put the peer's upgrades on hold
  */
 export function onePeer(
   count: number,

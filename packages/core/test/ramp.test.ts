@@ -8,10 +8,7 @@ import { Simulation, type SimulatedPeer } from './simulation.js'
 
 const minute = 60_000
 
-/**
- * Creates a network that runs version 1. Also returns the peer that must be the first to introduce version 2, and a function that publishes
- * version 2.
- */
+/** Creates a network that runs version 1. Also returns the peer that must load version 2 first, and a function that publishes version 2. */
 function network(peers: number, seed = 1): [Simulation, SimulatedPeer, () => void] {
   const simulation = new Simulation({ peers, seed })
   for (const peer of simulation.peers) peer.boot()
@@ -166,7 +163,7 @@ describe('the order of introduction', () => {
           const passed = all.filter(each => each.is === 'passed').length
           const trying = all.filter(each => each.is === 'trying').length
           if (passed < first) expect(passed + trying).toBeLessThanOrEqual(first * 2 ** periods)
-          // If no peer can act, let one waiting period pass. Each period allows more peers to begin their introduction.
+          // If no peer can act, let one waiting period pass. After each period, more peers may load the version.
           if (!all.some(act)) periods++
           expect(periods).toBeLessThanOrEqual(Math.log2(peers / first) + 2)
         }

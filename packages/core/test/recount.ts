@@ -60,7 +60,7 @@ function classes(state: PeerState, version: number, now: Now) {
   })
 }
 
-/** Returns the peers whose failures close the health gate, and the number of peers that have tried the version. */
+/** Returns the failed peers that make the health check block the version, and the number of peers that have tried the version. */
 export function failures(state: PeerState, version: number, now: Now) {
   const untried = [undefined, 'known', 'fetching', 'rehearsing', 'superseded', 'halted', 'forked', 'diverged']
   const resumedMonoMs = state.resumedHere.get(version)?.monoMs ?? -Infinity

@@ -1,5 +1,5 @@
-// Before an upgrade, a peer tries it on a copy of its real state (R13). These tests check how the result affects the upgrade, and whether
-// it survives a restart.
+// Before an upgrade, a peer rehearses the transform on a copy of its real state (R13). These tests check how the result affects the
+// upgrade, and whether the result survives a restart.
 
 import { describe, expect, it } from 'vitest'
 import type { HostPlan } from '../src/index.js'

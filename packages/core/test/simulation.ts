@@ -41,7 +41,7 @@ interface Disk {
   others: Descriptor[]
   /** The halts, resumes, forks and fork resolutions that the peer has received, by version. They are replayed at every start. */
   words: Map<number, TrustWord[]>
-  /** For each future simulation object, the bundle whose code created its state. */
+  /** For each future simulation object, the bundle with the code that created the simulation object's state. */
   futures: Map<number, string>
   /** The last completed version of an interrupted multi-version upgrade. `meta` still holds the original version. */
   walkedTo: number | undefined
@@ -68,7 +68,7 @@ interface Pending {
   atMs: number
   order: number
   peer: number
-  /** Which start of the peer process scheduled this event. A restart cancels the event. If undefined, the event survives restarts. */
+  /** The number of the peer start during which this event was scheduled. A restart cancels the event, unless this field is undefined. */
   boot: number | undefined
   run: () => void
 }
@@ -100,8 +100,8 @@ export interface SimulationOptions {
     probe: Extract<Effect, { effect: 'probe' }>
   ) => Extract<Outcome, { of: 'probe' }> | undefined
   /**
-   * If this is set, a peer can fetch a bundle only from a running peer that has it. The first peer gets every published bundle. Peers
-   * delete a bundle when they have not needed it for `retentionMs`.
+   * If set, a peer can fetch a bundle only from a running peer that has the bundle. The first peer gets every published bundle. Peers
+   * delete bundles that they have not needed for `retentionMs`.
    */
   readonly scarceBundles?: { readonly retentionMs: number }
   /** If true, the `manual` schedule waits for an approval. Otherwise, every schedule lets the peer upgrade immediately. */
@@ -302,8 +302,8 @@ export class SimulatedPeer {
   }
 
   /**
-   * Lets the peer receive a descriptor after this delay. If its process is down, it receives the descriptor at its next start. A peer
-   * accepts versions only in order.
+   * Delivers a descriptor to the peer after this delay. If the peer is down, it receives the descriptor at its next start. Descriptors are
+   * delivered in version order.
    */
   learn(descriptor: Descriptor, delayMs: number): void {
     this.simulation.always(this, delayMs, () => {
@@ -546,8 +546,8 @@ export class SimulatedPeer {
         stateVersion: this.disk.meta?.current
       })
     }
-    // A rollback from a twin upgrade reuses the host process. A rollback from a patch starts a new process. Only the twin upgrade has
-    // changed the contract revision.
+    // A rollback from a twin upgrade reuses the host process, whereas a rollback from a patch starts a new process. The contract revision
+    // tells the two apart, because a patch does not change it.
     const isBackFromTwin = plan.rollBack === 'exact' && plan.object.revision !== this.disk.meta?.revision
     const isTakenOver = purpose === 'commit' || isBackFromTwin || plan.steps.some(step => step.transform === 'mapping')
     const stages: SwitchStage[] = isTakenOver

@@ -88,7 +88,7 @@ const table: ReadonlyArray<[journal: Phase | undefined, running: number, old: st
   ['introduceFailed', 1, 'runs 1, 2 is introduceFailed', 'damaged'],
   ['failed', 1, 'runs 1, 2 is failed', 'damaged'],
   ['withdrawn', 1, 'runs 1, 2 is withdrawn', 'damaged'],
-  // These stopped versions start again, because a restart takes halts and forks only from trust documents, and this test provides none.
+  // Work on these stopped versions resumes: after a restart, only trust documents can halt or fork them, and this test has none.
   ['halted', 1, 'runs 1, 2 is rehearsing', 'damaged'],
   ['forked', 1, 'runs 1, 2 is rehearsing', 'damaged'],
   ['superseded', 1, 'runs 1, 2 is rehearsing', 'damaged'],
@@ -190,8 +190,8 @@ describe.each(walks)(
       ...(phase === undefined ? [] : [{ type: 'phase', ...last, phase } as const])
     ]
     /**
-     * Starts the peer and describes the result. The text ends with "walks on" if the multi-version upgrade is still active, meaning that
-     * version 3 is neither committed nor abandoned.
+     * Starts the peer and describes the result. The text ends with "walks on" if the upgrade from version 1 to version 3 is still in
+     * progress.
      */
     const end = (found: FoundState | number | undefined): string => {
       const { damage, running, versions, walk } = boot(entries, found, walked)

@@ -47,7 +47,7 @@ function restart(peer: SimulatedPeer): void {
   peer.boot()
 }
 
-/** Waits until the peer has completed everything that it had begun. */
+/** Runs the simulation long enough for the peer to finish all work that it has begun. */
 function settle(simulation: Simulation, forMs = 120_000): void {
   const until = simulation.nowMs + forMs
   simulation.run(() => simulation.nowMs >= until)

@@ -10,8 +10,8 @@ import { Simulation, type SimulatedPeer } from './simulation.js'
 // version 2, has committed it, has it on trial, or has rolled back from it.
 
 /**
- * What each peer does with version 2, in the order in which the test sets the peers up. The rollback (`rolledBack`) comes last, because its
- * failure reports would stop the other peers from upgrading to version 2.
+ * How far each peer gets with version 2, in the order of the test's setup. `rolledBack` comes last, because that peer's failure report
+ * would stop the other peers from upgrading to version 2.
  */
 const places = ['below', 'committed', 'trial', 'rolledBack'] as const
 type Place = (typeof places)[number]
@@ -76,7 +76,7 @@ describe('a version that supersedes another one', () => {
           for (const effect of late) {
             if (effect.effect !== 'switchHost' || effect.purpose !== 'upgrade') continue
             expect(effect.plan.object.version).toBe(3)
-            // Each peer uses the upgrade that starts from the version that it runs.
+            // Each peer uses the class upgrade that starts from its running version.
             for (const { from, bundle } of effect.plan.steps) expect(bundle).toBe(sha256Hex(`bundle 3 from ${from}`))
           }
           for (const peer of simulation.peers) {

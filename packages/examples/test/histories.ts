@@ -12,8 +12,8 @@ export interface Reference {
   /** Returns the right answer, or `'Failed'` if the call must fail with that error. */
   call(version: number, method: string, args: readonly unknown[]): unknown
   /**
-   * Removes the data that exists only at this version. A peer loses that data when it stops serving the version without having upgraded to
-   * it (R22).
+   * Removes the data that only this version can express. A peer loses that data if it stops serving the version before upgrading to it
+   * (R22).
    */
   withdraw(version: number): void
 }

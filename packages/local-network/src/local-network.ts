@@ -27,9 +27,9 @@ export interface PublishInit {
   /** When the peers upgrade. Default `eager`: as soon as possible. */
   readonly schedule?: string
   readonly deadline?: string
-  /** The period over which the peers stagger their introduction of the version. Default `0s`: no staggering. */
+  /** The period over which the peers, one after another, start to serve the version. Default `0s`: all start at once. */
   readonly introduceOver?: string
-  /** How long a peer tests the introduced version before it can upgrade. Default `200ms`. */
+  /** How long a peer monitors the newly loaded version before it can upgrade. Default `200ms`. */
   readonly probation?: string
   /** The minimum duration of the trial after the upgrade. Default `500ms`. */
   readonly stable?: string
@@ -42,7 +42,7 @@ export interface PublishInit {
   readonly compatible?: boolean
   /** The first faulty version that peers should skip. This upgrade replaces that version and all later ones. */
   readonly supersedes?: number
-  /** Modules for peers that upgrade from a version other than the previous one, keyed by the version that they upgrade from. */
+  /** Modules for peers that do not run the previous version, keyed by the version that those peers run. */
   readonly from?: Readonly<Record<number, string>>
 }
 

@@ -30,7 +30,7 @@ export async function follow(attacker: Node, topic: string): Promise<void> {
   await until(() => (mesh.get(topic)?.size ?? 0) > 0, 'the attacker is in the mesh')
 }
 
-/** Returns the gossipsub score that `peer` gives to `other`. Below zero, `peer` stops sending gossip directly to `other`. */
+/** Returns the gossipsub score that `peer` gives to `other`. If it is negative, `peer` stops sending gossip directly to `other`. */
 export function scoreOf(peer: TestPeer, other: string): number {
   return peer.overlay.gossipScore(other)
 }

@@ -1,4 +1,4 @@
-// Peers that only make and answer calls. They use real connections, and a host whose answers the test defines.
+// Peers that only make and answer calls. They use real connections and a fake host. The test defines the host's answers.
 
 import type { Routes } from '@instar/core'
 import { connectionParts, type Hello } from '@instar/rpc'

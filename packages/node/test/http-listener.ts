@@ -42,7 +42,7 @@ const served: Served = {
 const echo: RequestListener = ({ url, headers }, response) =>
   response.setHeader('access-control-allow-origin', '*').end(JSON.stringify({ url, headers }))
 
-/** Starts a listener in front of an HTTP server that plays the program. Both stop when the test ends. */
+/** Starts a listener in front of an HTTP server that acts as the program. Both stop when the test ends. */
 export async function startListener({ settings, holdMs = 60_000, refusal, program = echo, ...given }: Options = {}) {
   const root = await mkdtemp(join(tmpdir(), 'instar-http-'))
   const directory = await openDataDirectory(root)

@@ -64,7 +64,7 @@ export interface TestPeerInit {
   readonly messageTimeoutMs?: number
   readonly listen?: string
   readonly announce?: readonly string[]
-  /** Runs before a peer fetches documents because of a gossip message. If it returns false, the peer does not fetch them. */
+  /** Runs before a gossip message makes a peer fetch documents. Returning false skips the fetch. */
   readonly canPull?: () => boolean
   readonly now?: () => number
   readonly sameHost?: boolean

@@ -3,7 +3,7 @@ export interface SimulatedClock {
   readonly wallMs: () => number
   readonly monoMs: () => number
   readonly after: (delayMs: number, callback: () => void) => () => void
-  /** Lets time pass. Each timer runs when it is due. The work that it starts ends before the next timer runs. */
+  /** Advances the time, and runs each timer when it is due. The work that one timer starts finishes before the next timer runs. */
   pass(ms: number): Promise<void>
   setWall(ms: number): void
   /** Simulates a suspended laptop. Time passes only on the wall clock. */

@@ -6,7 +6,7 @@ export interface WaitOptions {
   readonly kind?: WaitKind
   /** The peers that must act first, by id. */
   readonly waitsFor?: readonly string[]
-  /** The wall-clock time at which the wait ends, if the wait depends only on time. */
+  /** The wall-clock time at which the wait ends. Set only if the wait depends on nothing but time. */
   readonly untilMs?: number
   /** Maximum delay before the next evaluation (default: until `untilMs`, or one minute). Changes at other peers also trigger an evaluation. */
   readonly lookAgainMs?: number

@@ -30,8 +30,8 @@ export interface ScheduleFunction {
 }
 
 /**
- * Defines an author's scheduling function. Export the result as the default of a module, and name that module with `--schedule`. The
- * function must return `go()` or `wait(reason)`. If it throws, the peer waits.
+ * Defines an author's scheduling function. Make the result a module's default export, and pass that module to `--schedule`. The function
+ * must return `go()` or `wait(reason)`. If it throws, the peer waits.
  */
 export function defineSchedule(schedule: ScheduleFunction): ScheduleFunction {
   return schedule

@@ -1,29 +1,29 @@
 import type { Labels, PeerCount, ScheduleInputs } from '@instar/core'
 import { standingOf, type Standing } from './standing.js'
 
-// Peers can lie in announcements (docs/protocol/claims.md). The counts in this file let untrusted peers delay an upgrade but never speed it
-// up. To keep that guarantee, a schedule must use the `ready` and `committed` counts only as reasons to upgrade. It must use all other
-// counts only as reasons to wait.
+// Peers can lie in announcements (docs/protocol/claims.md). This file counts peers so that untrusted peers can delay an upgrade but never
+// speed it up. To keep that guarantee, a schedule must follow two rules. High `ready` and `committed` counts may only be reasons to
+// upgrade. All other counts may only be reasons to wait.
 
 /**
  * The other peers that a schedule can count: by default, all peers with this peer's class.
  *
  * Counts of `ready` and `committed` include only trusted peers (see `vouched`). Other counts include all admitted peers. An unreachable
- * peer is included only if it was upgrading when it was last heard from.
+ * peer is included only if its last announcement said that it was upgrading.
  */
 export interface Peers {
   /** Counts the peers with this upgrade status. If `labels` is given, counts only peers that have all those labels. */
   count(standing: Standing, labels?: Labels): number
   /**
-   * The fraction of peers with this upgrade status, from 0 to 1. The denominator is all trusted peers, plus any untrusted peers that
-   * `count` includes. If there are no such peers, the result is 0.
+   * The fraction of peers with this upgrade status, from 0 to 1. The denominator is the number of trusted peers, plus any untrusted peers
+   * that `count` includes. If the denominator is 0, the result is 0.
    */
   share(standing: Standing, labels?: Labels): number
   /** Counts the trusted peers: those that have a certificate or that the operator has listed. */
   vouched(labels?: Labels): number
   /**
-   * Returns sample ids of peers with this upgrade status, for messages. Each set of peers with identical attributes contributes at most
-   * three ids.
+   * Returns sample ids of peers with this upgrade status, for messages. Among peers with identical attributes, at most three ids are
+   * returned.
    */
   some(standing: Standing, labels?: Labels): readonly string[]
   /** Narrows the selection to the members of this group. */
@@ -34,7 +34,7 @@ export interface Peers {
   only(matches: (peer: PeerRow) => boolean): Peers
 }
 
-/** A row represents peers with identical attributes. Each member of this peer's groups gets a separate row. */
+/** One row stands for all peers with identical attributes. Exception: each member of this peer's groups has its own row. */
 export type PeerRow = Omit<PeerCount, 'count' | 'named'> & { readonly peer?: string }
 
 interface Row {

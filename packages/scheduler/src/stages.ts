@@ -15,14 +15,14 @@ const doneShare = 0.9
 const failedShare = 0.05
 
 /**
- * Once this many peers in earlier stages have committed, one peer alone cannot block the roll-out. Peers choose their own labels, so a
- * malicious peer can join any stage that is defined by labels.
+ * Once this many peers in earlier stages have committed, one peer alone cannot block the roll-out. This guards against a malicious peer,
+ * which can choose its own labels and so join any stage defined by labels.
  */
 const outvotingCount = 2
 
 /**
- * How long a stage waits for the last peer of the earlier stages to begin its upgrade. The wait is this time plus two trials, for each
- * earlier stage.
+ * If only one peer of the earlier stages has not committed, a stage waits for it only for a limited time. For each earlier stage, the wait
+ * is this time plus two trial periods.
  */
 const beginMs = 10 * 60_000
 
@@ -39,7 +39,7 @@ export function waitForStage(
   const tried = peers.only(peer => stageOf(stages, peer) <= own)
   const canOutvote = earlier.count('committed') >= outvotingCount
   const isLoneFailure = tried.count('failed') === 1 && (canOutvote || earlier.count('failed') === 0)
-  // Also pause if so many peers in earlier stages have failed that those stages cannot finish, even if the overall failure rate is low.
+  // Even if the overall failure rate is low, pause when the earlier stages have too many failures to finish.
   if (!isLoneFailure && (tried.share('failed') > failedShare || 1 - earlier.share('failed') < doneShare)) {
     const failed = tried.some('failed')
     const words = formatPeerList({ peers: failed, count: tried.count('failed') })

@@ -146,7 +146,7 @@ describe(`a roll-out to 2,000 peers that join and leave, two of them dishonest (
       const groups = peers.filter(isAway).map(({ groups: [group] }) => group)
       expect(new Set(groups).size).toBe(groups.length)
     }
-    // Let no peers join or leave, because a lost member blocks its group until an operator declares it gone.
+    // No peers may join or leave here, because a lost member blocks its group until an operator declares it gone.
     const { peers } = rollOut({
       ...common,
       endMs: hours(8),

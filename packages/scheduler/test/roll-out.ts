@@ -2,8 +2,8 @@ import { placeSteps, sha256Hex, timeIn, type Labels, type PeerCount, type PeerFa
 import { factsOf, type ScheduleFunction } from '../src/index.js'
 import { version } from './facts.js'
 
-// Simulates the roll-out of a version over many peers. Only schedules are evaluated: all peers know the same announcements, and an upgrade
-// always takes the same time. Peers join and disappear all the time, and two of them lie.
+// Simulates the roll-out of a version over many peers. The simulation covers only schedules: all peers know the same announcements, and
+// every upgrade takes the same time. Peers join and disappear all the time, and two of them lie.
 
 /** One peer of the simulation. */
 export interface Member {
@@ -43,7 +43,10 @@ export interface RollOutInit {
   readonly callsPerSecond?: (peer: Member, nowMs: number) => number
   /** Whether the operator of a peer has approved the version. Default: never. */
   readonly isApproved?: (peer: Member, nowMs: number) => boolean
-  /** The roll-out can count as done even if peers that joined within this period have not upgraded. Default: two hours plus four trials. */
+  /**
+   * Peers that joined within this period are ignored when deciding whether the roll-out is done. Default: two hours plus four trial
+   * periods.
+   */
   readonly patienceMs?: number
   /** Whether the upgrade fails at a peer. */
   readonly fails?: (peer: Member) => boolean

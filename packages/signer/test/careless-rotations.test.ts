@@ -104,7 +104,7 @@ beforeAll(async () => {
   ])
 })
 
-/** All key holders of a network, with all keys that ever existed, and two of its peers. */
+/** A test network: two of its peers, its key holders, and every key that they have ever had. */
 class Simulation {
   /** The peer at which proposals are written and published. */
   here = begun

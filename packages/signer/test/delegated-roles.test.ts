@@ -119,7 +119,7 @@ describe('a halt', () => {
   it('wins over a resume with the same number, and both are kept as evidence', async () => {
     const [a, b] = keysOf(net).halt
     const halt = await signHalt(2, [orderAt(net.state, 1)], [a!])
-    // Give the `resume` document the later expiry, which would normally win a tie between documents with the same number.
+    // Give the `resume` document the later expiry. Between two documents with the same number, the later expiry normally wins.
     const resume = await signHalt(2, [orderAt(net.state, 1, { order: 'resume' })], [b!], later(400 * dayMs))
     for (const order of [
       [halt, resume],

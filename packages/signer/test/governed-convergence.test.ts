@@ -76,8 +76,8 @@ beforeAll(async () => {
     ...[await signHalt(4, [orderAt(atTwo, 3, { unload: true })], [newHalt])],
     ...[await signTargets(4, [one, two, other], [b!, c!], year, after), other],
     await signDocument({ ...nextRoot(2, keysOf(net), { targets: 2 }), instar: decided }, root),
-    // Peers may disagree about which halts the lost key signed. They converge once the new key signs a halt document that covers both
-    // versions.
+    // Peers may disagree about which halts were signed with the lost key. A halt document from the new key ends the disagreement, because
+    // it has an order for each of the two versions.
     ...[await signAdmission(3, 'certificate', admission), await signHalt(5, [orderAt(atTwo, 1), resume], [newHalt])],
     await signSnapshot(4, { targets: 4, halt: 5, admission: 3 }, snapshot[0]!),
     await signTimestamp(4, 4, timestamp[0]!, 7.5 * dayMs)
@@ -86,8 +86,8 @@ beforeAll(async () => {
 })
 
 /**
- * Returns the parts of a trust state that must be equal once two peers have converged. Stored descriptors are left out, because they depend
- * on when a peer learned which of two conflicting descriptors won.
+ * Returns the parts of a trust state that must be equal once two peers have converged. Stored descriptors are left out: they can differ,
+ * depending on when each peer learned the winner of a conflict between descriptors.
  */
 function essence(state: TrustState) {
   const metadata = documentsOf(state).filter(each => each.info.role !== 'descriptor')

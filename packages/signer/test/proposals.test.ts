@@ -143,7 +143,7 @@ describe.each(Object.keys(every) as (keyof typeof every)[])('a proposal of kind 
     const { state, documents } = await finishProposals([proposal], net.state, undefined, nowMs)
     expect(documents).toHaveLength(1)
     expect(describeProposal(proposal, state).join('\n')).toContain('(published already)')
-    // Without online keys, publishing leaves the snapshot to other peers. With online keys, it signs a snapshot.
+    // Publishing signs a new snapshot only if the online (snapshot and timestamp) keys are given. Otherwise other peers sign it.
     const joined = await finishProposals([proposal], net.state, online, nowMs)
     expect(joined.documents.length).toBeGreaterThan(1)
     expect(await finishProposals([proposal], joined.state, undefined, nowMs)).toMatchObject({ documents })

@@ -10,7 +10,7 @@ export const topRoles = ['root', 'timestamp', 'snapshot', 'targets'] as const
 export type TopRole = (typeof topRoles)[number]
 
 export interface PublishOptions {
-  /** The keys that sign the document instead of the role's own keys. */
+  /** If set, these keys sign the document in place of the role's own keys. */
   readonly signers?: readonly KeyPair[]
   readonly body?: (signed: JsonObject) => JsonObject
   /** Changes the file after it was signed. */

@@ -86,9 +86,7 @@ const highest = (role: MetadataRole) => numberLimit(role, 1) - 1
 const publish = async (trusted: TrustState, proposals: readonly Proposal[], keys: OnlineKeys | undefined = online) =>
   finishProposals(proposals, trusted, keys, nowMs + 1000)
 
-/**
- * Checks that all peers end in the same state. The order of the documents does not matter, and the thief's documents make no difference.
- */
+/** Checks that all peers end in the same state, whatever the order of the documents, and even if they hold the thief's documents. */
 function expectAgreed(states: readonly TrustState[], documents: readonly Uint8Array[], expected: TrustState): void {
   for (const state of states) {
     const twice = feed(feed(state, documents), documents)
@@ -141,7 +139,7 @@ describe('a stolen key that signed the highest possible number', () => {
     )
     const { state: rotated } = await publish(driven, [rotation], undefined)
     expect(rotated.targets).toBeUndefined()
-    // The old, invalidated targets document survives a restart, because the next targets document builds on it.
+    // The invalidated targets document must survive a restart, because the next targets document is based on its content.
     const stored = restoreTrust(
       net.network,
       documentsOf(rotated).map(each => each.bytes)

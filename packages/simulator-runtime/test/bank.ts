@@ -42,7 +42,7 @@ const methods = {
 export const bank = defineContract('Bank', methods)
 export const bank2 = defineContract('Bank', {
   ...methods,
-  /** Calls a version 1 method that pays and then fails. Ignores this error, and sends a deposit itself. */
+  /** Calls a version 1 method that pays and then fails. Catches the error, and then sends a deposit of its own. */
   payBySelf: command(z.tuple([z.string(), amount]), z.void()),
   payTwice: flow(z.tuple([z.string(), amount]), amount)
 })

@@ -48,7 +48,7 @@ afterEach(async () => {
 const start = async (versions: TestObjectInit['versions'], more: Partial<TestObjectInit> = {}) =>
   (object = await createTestObject({ versions, directory, ...more }))
 
-/** Two promises control a hanging method: the method resolves `reached`, and then waits until the test resolves the other promise. */
+/** Two promises control a hanging method: the method resolves `reached`, and then waits until the test resolves `pause`. */
 let reached: PromiseWithResolvers<void>
 let pause: PromiseWithResolvers<void>
 
@@ -237,7 +237,7 @@ describe('an upgrade of a class with directory state', () => {
     }
     const copying = upgradeBy(async ({ oldDirectory, newDirectory }) => {
       await cp(oldDirectory, newDirectory, { recursive: true })
-      // Root can write to any folder, so the test looks at the mode.
+      // Check the folder's mode, because a test write would prove nothing: root can write to any folder.
       expect((await stat(join(newDirectory, 'cards'))).mode & 0o200).toBe(0o200)
       const db = new DatabaseSync(join(oldDirectory, 'db'), { readOnly: true })
       await writeFile(join(newDirectory, 'cards', '1'), String(db.prepare('select note from notes').get()?.['note']))

@@ -115,7 +115,7 @@ const v2 = defineUpgrade({
   past: PastStock,
   transform: {
     entries: onEntry,
-    // Carry over items that were assigned a shelf through version 2 but have no entry in version 1.
+    // Carry over items that exist only in version 2, because a caller has assigned them a shelf.
     futureEntries: async ({ key, value }, { oldState, newState }) => {
       if (!(await oldState.has(key))) await newState.put(key, { count: 0, shelf: value })
     }

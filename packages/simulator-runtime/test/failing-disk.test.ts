@@ -91,7 +91,7 @@ describe("the build of a twin's state", () => {
   })
 
   it('blames a failed read on the disk, fails no call, and starts again', async () => {
-    // The state build must fail even though the mapping function catches the read error, because its result is based on a failed read.
+    // The state build must fail even though the mapping function catches the read error, because the function's output may be wrong.
     await create(async ({ key }, { oldState, newState }) => {
       const other = await oldState.get('1').catch(() => undefined)
       await newState.put(key, other === true ? 'blue' : 'red')

@@ -104,7 +104,7 @@ describe('a flow', () => {
     await object.introduce(2)
     expect(await object.at(1, bank).transfer('other', 7)).toEqual({ here: -7, there: 7 })
     expect(await object.at(2, bank2).balance()).toBe(1)
-    // The interceptor's own flow calls the intercepted version directly.
+    // `payTwice` is a flow of the interceptor itself, so its calls go directly to version 1.
     expect(await object.at(2, bank2).payTwice('other', 1)).toBe(-9)
     expect(object.host.stats().withdrawn).toBe(0)
   })

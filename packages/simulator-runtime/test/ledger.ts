@@ -126,7 +126,7 @@ class FutureLedger {
 
   async moveTwice(amount: number): Promise<number> {
     await this.ctx.state.put('count', 1 + (await this.count()))
-    // Both calls run at the same time. Each must see the changes of the other.
+    // Start both calls at once. The later call must see the changes of the earlier one.
     await Promise.all([this.ctx.delegate.move(amount), this.ctx.delegate.move(amount)])
     if (amount > 50) throw new Failed('too much')
     return this.count()

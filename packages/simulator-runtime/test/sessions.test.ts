@@ -58,8 +58,8 @@ describe('a session', () => {
   })
 
   it('keeps the answers of one batch across a kill, until the caller has confirmed the last of them', async () => {
-    // These commands fail without waiting, so they share a batch. If a retry below ran the command again, it would fail with `Failed`
-    // instead of the stored error.
+    // These commands fail without waiting, so they share a batch. The retries below must get the stored errors. A retry that ran the
+    // command again would get `Failed`.
     const run = (seq: number, how: string, doneBelow = 1): Promise<unknown> =>
       object.call(1, 'failAfterWriting', [how], { session, seq, doneBelow }).catch((error: unknown) => error)
     const { commits } = object.host.stats()
@@ -272,7 +272,7 @@ describe('a session of an object that changes its version', () => {
     expect(await deposit(1)).toBe(1)
     expect(await deposit(3)).toBe(4)
     expect(await account.at(1, bank).deposits()).toEqual([1, 3])
-    // After a second upgrade to the same version, the answer from the first trial must still be refused.
+    // After a rollback and a second upgrade to the same version, a retry must still not get its answer from the first trial.
     await account.upgrade(2)
     await expect(deposit(2)).rejects.toMatchObject({ code: 'AnswerTooOld' })
   })

@@ -99,9 +99,7 @@ class Things {
   }
 }
 
-/**
- * Special numbers that make one version's shadow methods fail. The number `opaque` makes them report that they cannot describe the change.
- */
+/** Special numbers that make one version's shadow methods fail. With `opaque`, the methods report that they cannot describe the change. */
 export const failing = { v1: 1404, v2: 2404, v3: 3404, opaque: 5555 }
 
 class TwinNumbers extends Numbers {
@@ -184,10 +182,7 @@ export const v3 = defineUpgrade({
   }
 })
 
-/**
- * People with their badges. Version 2 stores the person for each badge. So when two people swap their badges, two entries of the new state
- * swap their keys.
- */
+/** People with their badges. Version 2 is keyed by badge. So when two people swap badges, two entries of the new state swap keys. */
 const text = z.string()
 export const badgesContract = defineContract('Badges', {
   give: command(z.tuple([text, text]), z.void()),

@@ -11,8 +11,8 @@ import { situations } from '../stage.js'
 import { keepTemplate } from '../template.js'
 
 /**
- * A wrapper that starts each of the program's commands. Outside rehearsals, it first runs the shell code that a test has injected for that
- * command.
+ * A wrapper script that starts each of the program's commands. It first runs any shell code that a test has injected for the command,
+ * except in rehearsals.
  */
 const wrapper = `fault=$1; shift; export NOTES_COMMAND=$fault
 if [ -z "$INSTAR_REHEARSAL" ] && [ -f "$fault" ]; then . "$fault"; fi

@@ -93,7 +93,7 @@ export function signerDecoders(net: FuzzedNetwork): readonly Decoder[] {
   ]
 }
 
-/** Calls every function that derives data from the trust state. No accepted document may make any of those functions throw. */
+/** Calls every function that derives data from the trust state. None of them may throw, whichever documents were accepted. */
 function lookAt(state: TrustState, network: string, documents: readonly Uint8Array[]): unknown {
   const later = documents.reduce((each, document) => trust(each, document, nowMs).state, state)
   for (const each of [state, later]) {
@@ -138,7 +138,7 @@ const trustReaders = [
   'judgeDescriptor'
 ].map(name => `signer:${name}`)
 
-/** Decoders for certificates, which peers and operators send, and for invitations, which are in tickets. */
+/** Decoders for certificates (sent by peers and operators) and for invitations (contained in tickets). */
 function admissionDecoders({
   state,
   newest,

@@ -10,7 +10,7 @@ const versions = { full: 50, quick: 5 }
 const stateBytes = 10 * 1024 * 1024
 const deadlineMs = 60_000
 const patienceMs = 3_600_000
-/** The two kinds of upgrade that are measured: `as-it-is` keeps the state, and `whole` builds a new state while calls wait. */
+/** The two kinds of upgrade that are measured. `as-it-is` keeps the state unchanged. `whole` pauses calls and builds a new state. */
 const shapes = ['as-it-is', 'whole'] as const
 const units = { total: 's', 'per version': 'ms' } as const
 type CatchUpSample = Record<keyof typeof units, number>

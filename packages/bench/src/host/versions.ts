@@ -4,7 +4,7 @@ import { sameEntry, Twin } from '../fixtures/bench-twin.js'
 import { Same } from '../fixtures/bench-upgrade.js'
 import { bench } from '../fixtures/contract.js'
 
-/** Copies the contract. An upgrade that keeps the same contract object has no simulation objects, so there would be nothing to measure. */
+/** Copies the contract. If both versions shared one contract object, the upgrade would have no simulation objects to measure. */
 const nextContract = (): typeof bench => defineContract('Bench', bench.methods)
 
 /** Creates several upgrades, one after the other. Each has simulation objects that only pass calls on. */

@@ -14,7 +14,7 @@ export interface Build {
 }
 
 export interface Rest {
-  /** How long a process is left idle before the measurement starts. The measurement then takes the same time again. */
+  /** How long a process is left idle before the measurement starts. The measurement itself lasts equally long. */
   readonly restMs: number
   readonly signal: AbortSignal
 }

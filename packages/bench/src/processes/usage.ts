@@ -36,7 +36,7 @@ function treeOf(pid: number): number[] {
   return [pid, ...children.flatMap(child => treeOf(Number(child)))]
 }
 
-/** Returns user time plus kernel time, which are adjacent fields of `/proc/<pid>/stat`. */
+/** Returns user time plus kernel time. The two are adjacent fields of `/proc/<pid>/stat`. */
 function timeMs(pid: number, field: number): number {
   // The second field is the name of the program in parentheses. The name can contain spaces and parentheses, so the other fields start
   // after the last `)`.

@@ -17,8 +17,8 @@ export interface Situation {
 export type CoreSample = Record<'cpu' | 'strategy' | 'memory', number>
 
 /**
- * The interval between two announcements of one peer, as in an idle network. This is the worst case: during a real upgrade, announcements
- * arrive faster, so more of them share one evaluation of the schedule.
+ * The interval between two announcements of one peer in an idle network. This gives the highest cost per announcement. During a real
+ * upgrade, announcements arrive faster, so one evaluation of the schedule covers several of them.
  */
 const roundMs = 600_000
 

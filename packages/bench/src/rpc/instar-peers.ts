@@ -65,8 +65,7 @@ export class InstarPeers {
 
   async #introduce(network: LocalNetwork, peer: LocalPeer, module: string, version: number): Promise<void> {
     this.#signal.throwIfAborted()
-    // This upgrade needs an approval and never gets one. So the peer never runs the new version, and simulation objects continue to serve
-    // it.
+    // This upgrade waits for an approval that never comes. So the peer keeps answering the new version's calls through simulation objects.
     await network.upgrade(peer, { modules: [module], schedule: 'manual' })
     await peer.until(`serves version ${version}`, ({ served }) => served?.[1] === version)
   }

@@ -1,8 +1,7 @@
 import { phases, type Phase } from '@instar/core'
 
 /**
- * The unit of each metric. Each metric is a duration that starts when the publishing peer accepts the upgrade. It ends when all other peers
- * have reached a given phase.
+ * The unit of each metric. Each metric is the time from the publication of an upgrade until all receiving peers have reached a given phase.
  */
 export const spreadUnits = { known: 'ms', 'bundle complete': 'ms', introduced: 'ms' } as const
 

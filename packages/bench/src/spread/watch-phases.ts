@@ -2,10 +2,10 @@ import type { Phase } from '@instar/core'
 import type { LocalPeer } from '@instar/local-network'
 
 export interface PhaseWatch {
-  /** Resolves when the first event of the peer has arrived. All later events are sure to be received. */
+  /** Resolves when the peer's first event has arrived. From then on, no event is missed. */
   readonly listening: Promise<unknown>
   /**
-   * Resolves when the version is committed. The result has the start of each phase, in milliseconds since 1970.
+   * Resolves when the version is committed, with the start time of each phase in milliseconds since 1970.
    *
    * @throws Error if the version fails
    */

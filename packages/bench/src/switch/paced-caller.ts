@@ -52,7 +52,7 @@ export class PacedCaller {
     return { atMs: performance.now(), answered: this.#latencies.length, errors: this.#errors }
   }
 
-  /** Returns the duration of calls and the number of errors between two points in time. Without `to`, the period ends now. */
+  /** Returns the call latencies and the number of errors in the period from `from` to `to`. Without `to`, the period ends now. */
   seen(from: Mark, to: Mark = this.mark()): Seen {
     const sorted = Float64Array.from(this.#latencies.slice(from.answered, to.answered)).sort()
     const none = sorted.length === 0

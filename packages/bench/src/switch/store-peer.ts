@@ -20,7 +20,7 @@ export const switchUnits = {
   pause: 'ms',
   errors: '',
   'calls/s': '',
-  /** Calls per second during the upgrade, divided by the calls per second that the same peer answers without an upgrade. */
+  /** The call rate during the upgrade, divided by the same peer's call rate while no upgrade is running. */
   kept: '',
   took: 's'
 } as const
@@ -88,7 +88,7 @@ export class StorePeer {
     return (await this.#measure(() => wait(restMs))).whole
   }
 
-  /** Introduces version 2. Measures from its publication until the peer serves it with a simulation object. */
+  /** Publishes version 2, and measures until the peer answers version 2 calls through a simulation object. */
   introduce(shape: Shape): Promise<EventSample> {
     return this.#measure(() => introduce(this.#network, this.#peer, shape))
   }
@@ -110,7 +110,7 @@ export class StorePeer {
     return whole
   }
 
-  /** Measures how long it takes to stop and start the peer without calls. An upgrade without Instar would take at least this time. */
+  /** Measures how long an idle peer takes to stop and start. An upgrade without Instar would take at least this long. */
   async restart(): Promise<number> {
     await this.#caller.stop()
     const startedMs = performance.now()
@@ -173,7 +173,7 @@ async function introduce(network: LocalNetwork, peer: LocalPeer, shape: Shape): 
     modules: [fixture(`store-${shape}`)],
     schedule: 'manual',
     ...defined({ command: shape === 'patch' ? 'patch' : undefined }),
-    // Twins and patches roll back without loss by default. The other kinds of upgrade need a copy of the old state.
+    // Twin upgrades and patches can roll back without loss by default. Other upgrades need a copy of the old state to roll back.
     ...defined({ back: shape === 'twin' || shape === 'patch' ? undefined : 'copy' }),
     probation: '0s',
     stable: '1h',

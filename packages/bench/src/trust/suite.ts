@@ -93,7 +93,7 @@ async function createSubjects(): Promise<readonly Subject[]> {
 function subjectsOf(network: TrustNetwork, kind: DocumentKind): readonly Subject[] {
   const { documents, next } = network
   const known = { name: `${kind}, known`, network, document: documents[kind], verdict: 'Known' }
-  // A descriptor has no signature of its own. Peers accept it only if its hash is listed in a trusted `targets` document.
+  // A descriptor has no signature of its own. Peers accept a descriptor only if a trusted `targets` document lists its hash.
   if (kind === 'descriptor') {
     return [known, { name: `${kind}, not named by targets`, network, document: next[kind], verdict: 'NeedsNewerTrust' }]
   }

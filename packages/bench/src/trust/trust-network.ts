@@ -27,7 +27,7 @@ export type DocumentKind = (typeof metadataKinds)[number] | 'descriptor'
 export interface TrustNetwork {
   readonly state: TrustState
   readonly documents: Readonly<Record<DocumentKind, Uint8Array>>
-  /** For each kind, a newer document that a peer accepts if its trust state is `state`. */
+  /** One newer document of each kind. A peer with the trust state `state` accepts these documents. */
   readonly next: Readonly<Record<DocumentKind, Uint8Array>>
   readonly descriptorBytes: number
 }

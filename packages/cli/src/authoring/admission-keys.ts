@@ -7,7 +7,7 @@ import { openKeystore } from './open-keystore.js'
 
 /** A keystore's keys for signing peer certificates, and its ledger of issued certificates. */
 export interface AdmissionKeys {
-  /** The available signing keys, at most `threshold` of them. If there are fewer, the holders of other keystores must sign as well. */
+  /** The keystore's admission keys, at most `threshold` of them. With fewer than `threshold`, other keystores must add signatures. */
   readonly signers: readonly Signer[]
   readonly threshold: number
   readonly ledger: AdmissionLedger

@@ -57,8 +57,8 @@ export interface Renewals {
 }
 
 /**
- * Returns the admitted peers that need a new certificate, because their current one expires within `withinMs`, came from an invitation, or
- * is unknown. In an open network, peers often have no known certificate.
+ * Returns the admitted peers that need a new certificate. A certificate is replaced if it expires within `withinMs` or came from an
+ * invitation. Peers without a known certificate also get one; such peers are common in an open network.
  */
 export function dueAdmittees(status: PeerStatus, withinMs: number, nowMs: number): Renewals {
   const counted: readonly Counted[] = [

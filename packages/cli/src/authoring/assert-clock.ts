@@ -8,8 +8,8 @@ import { Refused } from '../refused.js'
 const toleranceMs = 5 * 60_000
 
 /**
- * Refuses to sign if this machine's clock is wrong, because the signed document would expire too late or too early. The reference is the
- * local peer, which knows its own clock and those of its neighbours.
+ * Refuses to sign if this machine's clock is wrong, because the signed document would expire too late or too early. It compares the clock
+ * with those of the local peer and its neighbours.
  *
  * @throws Refused if the clock differs by more than 5 minutes, unless `trustClock` is set
  */

@@ -31,7 +31,7 @@ interface GenesisClass {
   readonly builtProgram: BuiltProgram | undefined
 }
 
-/** Builds and checks the classes of version 1. It writes no files; the returned `write` does. */
+/** Builds and checks the classes of version 1. No files are written until the caller runs the returned `write` function. */
 export async function buildGenesis(init: GenesisInit): Promise<Genesis> {
   const classes: GenesisClass[] = []
   const hints: string[] = []

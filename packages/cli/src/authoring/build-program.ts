@@ -31,8 +31,8 @@ export async function buildProgram({ folders, ...commands }: ProgramFacts, modul
 }
 
 /**
- * Returns a warning if the `run` command lacks `{data}`, the only way for a program to learn its data directory. This is not an error,
- * because a program may store nothing.
+ * Returns a warning if the `run` command lacks the placeholder `{data}`. Without it, the program cannot find its data directory. This is
+ * not an error, because some programs store nothing.
  */
 function dataHints(run: readonly string[], module: string): string[] {
   if (run.some(word => word.includes('{data}'))) return []

@@ -55,7 +55,7 @@ export interface UpgradeTerms {
 }
 
 interface Repair {
-  /** The lowest version that the upgrade replaces. All later versions are replaced too (§4). */
+  /** The lowest faulty version that this upgrade replaces. It also replaces all later published versions (§4). */
   readonly supersedes?: number | undefined
   /** Additional modules, for peers that run an older version than the newest one. */
   readonly from?: readonly StartModule[] | undefined
@@ -76,10 +76,7 @@ export interface BuiltUpgrade {
   readonly hints: readonly string[]
 }
 
-/**
- * Builds the bundles, the descriptor and the proposal of the next version, which follows the newest version that the peer trusts. It writes
- * no files.
- */
+/** Builds the bundles, descriptor and proposal of the version after the peer's newest trusted version. Writes no files. */
 export async function buildUpgrade(init: UpgradeInit): Promise<BuiltUpgrade> {
   const { admissionOf, nextVersionFields, propose } = await import('@instar/signer')
   const { trusted, upgrades } = init.trust
@@ -158,8 +155,8 @@ function isCompatible(init: UpgradeInit, { facts }: BuiltClass): boolean {
 }
 
 /**
- * Reuses a patch as the upgrade from each older version, down to `lowest`. Skips a version if its contract differs, or if the author gave a
- * separate module for it.
+ * Reuses a patch as the upgrade from each older version, down to `lowest`. Skips versions that have a different contract, and versions for
+ * which the author gave a separate module.
  */
 function patchedBelow(
   patch: BuiltStart,
@@ -195,8 +192,7 @@ function classUpgradeOf(
     introduceOverMs: init.introduceOver,
     probationMs: init.probation,
     ...defined({ needs: init.needs }),
-    // The next roll-out stage starts when this stage's trials end. To enforce the soak time between stages, make each trial at least that
-    // long.
+    // The next roll-out stage starts when this stage's trials end. So each trial must last at least the schedule's soak time.
     stableMs: Math.max(init.stable, soakMsOf(init.schedule.strategy)),
     ...defined({ health: change.health }),
     retirement: { quietMs: init.retireAfter, ...defined({ notAfter: init.retireBy }) }

@@ -4,8 +4,8 @@ import type { Descriptor } from '@instar/core'
 import { writeAtomically } from './write-atomically.js'
 
 /**
- * The result of `instar upgrade check` for one bundle, stored next to the proposal under the bundle id. Signers get a warning if the record
- * is missing. The record is unsigned, so it is a reminder and not a proof.
+ * The result of `instar upgrade check` for one bundle. It is stored next to the proposal, in a file named after the bundle id. Signers get
+ * a warning if the record is missing. The record is unsigned, so it does not prove that the check ran.
  */
 export interface CheckRecord {
   readonly format: 1

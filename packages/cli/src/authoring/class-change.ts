@@ -3,7 +3,7 @@ import { defined, InstarError, type ClassUpgrade, type Health, type StateKind } 
 import type { BuiltClass } from './build-class.js'
 import type { RunningContract } from './running-contracts.js'
 
-/** The parts of a class upgrade that follow from the author's code, and not from the command line. */
+/** The fields of a class upgrade that come from the author's code rather than from command-line options. */
 export interface ClassChange {
   readonly fields: Pick<
     ClassUpgrade,

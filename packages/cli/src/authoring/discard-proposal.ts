@@ -85,7 +85,7 @@ function describe({ hash, keyIds }: DiscardedProposal, read: UpgradeProposal, th
   ]
 }
 
-/** Lists the discarded proposals with their known signers, collected from the ledger and the proposal file. */
+/** Lists the discarded proposals and who signed them, according to the keystore's ledger and the proposal file. */
 export function discardedOf(entries: readonly LedgerEntry[], read: UpgradeProposal): readonly DiscardedProposal[] {
   const keysOf = new Map<string, Set<string>>()
   const add = (hash: string, keyIds: readonly string[]): void =>

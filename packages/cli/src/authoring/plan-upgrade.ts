@@ -145,8 +145,8 @@ interface Place {
 }
 
 /**
- * Returns the highest version that a peer can serve before it upgrades. Each newer contract needs a future simulation object that calls the
- * previous version. So the result is just below the first version that lacks a usable simulation object (§7).
+ * Returns the highest version that a peer can serve before it upgrades. Each newer contract needs a future simulation object, which
+ * translates its calls to the previous version. The range ends before the first version without a usable simulation object (§7).
  */
 function servedBefore(log: VersionLog, lineage: Lineage, { version, running, low, first }: Place): number {
   const across = [...rangeOf(low + 1, running)]

@@ -20,7 +20,7 @@ import { uploadBundles } from './upload-bundles.js'
 import { askIfIrreversible, type IrreversibleOptions } from './rollback.js'
 
 export interface PublishOptions extends WriteOptions, KeystoreOptions, SpreadingOptions, IrreversibleOptions {
-  /** The keystore to sign with. If it lacks the online keys (snapshot and timestamp), a peer that has them signs the new timestamp. */
+  /** The keystore to sign with. If it lacks the snapshot and timestamp keys, a peer that holds those keys signs the new timestamp. */
   readonly keys?: string
   readonly bundles?: string
 }
@@ -84,7 +84,7 @@ async function finish(
   const proposals = ready.map(each => each.proposal)
   const trusted = await readTrustState(client)
   const signed = await finishProposals(proposals, trusted, undefined, io.now())
-  // A proposal can replace the snapshot and timestamp keys, so apply all proposals before looking for those keys in the keystore.
+  // Apply all proposals before searching the keystore for the snapshot and timestamp keys, because a proposal can replace those keys.
   const onlineKeys = await onlineKeysAt(options, signed, io)
   if (onlineKeys === undefined) return { ...signed, joined: false }
   const joined = await finishProposals(proposals, trusted, onlineKeys, io.now())
@@ -115,7 +115,7 @@ async function uploadAll(
   const proposals = ready.map(each => each.proposal)
   if (proposals.every(each => each.kind !== 'upgrade')) return
   const { finishProposals } = await import('@instar/signer')
-  // Check the proposals first, so that the author does not wait for an upload that cannot be published.
+  // Check the proposals before the slow upload, so that the author learns at once if they cannot be published.
   await withPeer(options, io, async client => {
     await client.catchUp()
     await finishProposals(proposals, await readTrustState(client), undefined, io.now())

@@ -35,8 +35,7 @@ export function rollbackModeOf(
     throw new InstarError('BadInput', `The upgrade to ${fields.newClass} does not support --back ${back}: ${flaw}.`)
   if (back === 'transform') return { back, ...reverse }
   if (fields.program === undefined) return { back }
-  // Only the rollback mode `transform` runs a program's reverse migration. For other modes, remove the command, so that it does not mislead
-  // signers.
+  // Remove the program's reverse migration unless the rollback mode is `transform`. It would never run, and would mislead signers.
   const { reverse: _unused, ...program } = fields.program
   return { back, program }
 }
@@ -71,7 +70,7 @@ export function rollbackHint({ fields, reverse }: Pick<ClassChange, 'fields' | '
   return `The upgrade to ${fields.newClass} can NOT be rolled back. With --back copy, it can roll back to the old state, which loses all calls of the trial; ${price}. With --back none, this warning disappears.`
 }
 
-/** The option that skips the two confirmations needed to sign or publish an irreversible upgrade (§8). */
+/** The option `--irreversible`. It skips the confirmation prompts for signing and publishing an upgrade without a rollback (§8). */
 export interface IrreversibleOptions {
   readonly irreversible?: true
 }

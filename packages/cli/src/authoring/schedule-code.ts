@@ -9,7 +9,7 @@ export interface VerifiedFunction extends CodeRef {
   readonly same: boolean
   /** The source module. Absent if none of the given modules has the file name of the function. */
   readonly module?: string
-  /** The first line that differs. Absent if there is none, or if this machine does not have the bundle. */
+  /** The first line that differs. Absent if no line differs, or if this machine does not have the bundle. */
   readonly difference?: { readonly line: number; readonly inBundle: string; readonly fromSource: string }
 }
 
@@ -70,7 +70,7 @@ async function linesOf({ bundle, entry }: CodeRef, folder: string): Promise<read
   return splitLines(Buffer.from(files.get(entry) ?? []).toString())
 }
 
-/** Splits at every JavaScript line terminator. Otherwise a forged bundle could disguise code as part of a comment. */
+/** Splits code at every JavaScript line terminator, so that a malicious bundle cannot make code look like part of a comment. */
 function splitLines(code: string): readonly string[] {
   return code.trimEnd().split(/\r\n|[\n\r\u2028\u2029]/)
 }

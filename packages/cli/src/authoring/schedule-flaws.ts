@@ -1,7 +1,7 @@
 import { partsOf, type Schedule, type SimpleStrategy, type Strategy } from '@instar/core'
 import { toWords } from '../options/duration.js'
 
-/** The context needed to check whether a schedule can ever let a peer upgrade. */
+/** The data needed to check whether a schedule can ever let a peer upgrade. */
 interface Surroundings {
   readonly nowMs: number
   /** Minimum duration of each trial. */

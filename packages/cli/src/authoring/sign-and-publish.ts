@@ -14,8 +14,7 @@ import { readTrustAfter } from './trust-after.js'
 export interface SignAndPublishOptions extends OfferOptions, SigningOptions, SpreadingOptions {}
 
 /**
- * Creates a proposal. `number` overrides the default document number, which is needed if the keystore has already signed a document with
- * that number.
+ * Creates a proposal. `number` overrides the document number, in case the keystore has already signed a document with the default number.
  */
 export type MakeProposal = (trusted: TrustState, number?: number) => Promise<Proposal>
 
@@ -23,8 +22,8 @@ export type MakeProposal = (trusted: TrustState, number?: number) => Promise<Pro
  * Shows a proposal, asks for confirmation and signs it. If the proposal then has enough signatures, it is published. If not, it stays in a
  * file for the other signers.
  *
- * The file is always saved before publishing, so that a failed attempt can be repeated. The keystore would refuse to sign the same document
- * number again.
+ * The signed proposal is always saved before publishing, because the keystore never signs the same document number twice. If publishing
+ * fails, the user can retry with the saved file.
  */
 export async function signAndPublish(make: MakeProposal, options: SignAndPublishOptions, io: Io): Promise<void> {
   const output = createOutput(io, options)
@@ -78,8 +77,8 @@ async function sign(
 }
 
 /**
- * Signs with the next document number that the keystore has not signed yet. The keystore never signs a number twice, so without this an
- * unpublished proposal could block an urgent halt.
+ * Signs a proposal, moving on to the next document number if the keystore has already signed this one. Otherwise an unpublished proposal
+ * with the same number could block an urgent halt.
  */
 async function signOnFreeNumber(
   make: MakeProposal,

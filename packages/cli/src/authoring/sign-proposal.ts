@@ -22,7 +22,7 @@ export interface SignProposalOptions extends WriteOptions, SigningOptions, Irrev
   readonly keys: string
   readonly rebase?: true
   readonly after?: readonly string[]
-  /** The document number to use when `rebase` rebuilds the proposal on the newest documents. Requires `rebase`. */
+  /** The document number for the rebuilt proposal. Valid only together with `rebase`. */
   readonly number?: number
 }
 

@@ -11,7 +11,7 @@ export async function submitDocuments(client: ControlClient, submission: Submiss
   if (refused !== undefined) throw new Refused(`The peer refused ${verdictWords(refused)}.`)
 }
 
-/** Whether the peer refused a document. Returns false if the peer ignored the document because it already has it. */
+/** Whether the peer refused a document. A document that the peer already has does not count as refused. */
 function isRefusal({ verdict, code }: DocumentVerdict): boolean {
   return verdict === 'reject' || (verdict === 'ignore' && code !== 'Known')
 }

@@ -88,7 +88,7 @@ export function upgradesFromAllVersions(
   return all
 }
 
-/** Whether the old class has the same code in version `start` as in the version for which the module was written. */
+/** Whether the class to be replaced has the same code in version `start` as in the version that the module upgrades from. */
 function isSameAt(log: VersionLog, { from, change }: BuiltStart, start: number): boolean {
   const { oldClass } = change.fields
   if (oldClass === undefined) return !classesAt(log, start).has(change.fields.newClass)

@@ -21,7 +21,7 @@ export interface VerifiedClass extends Pick<ClassUpgrade, 'newClass' | 'bundle'>
   readonly same: boolean
   /** The source module of the class. Absent if none of the given modules belongs to it. */
   readonly module?: string
-  /** The file name in the bundle. Present only if the file name is the sole difference from the source. */
+  /** The module's file name in the bundle. Present only if the bundle differs from the source in nothing but this name. */
   readonly renamed?: string
   /** The first difference between bundle and source. Absent if they are equal, or if this machine does not have the published bundle. */
   readonly difference?: SourceDifference
@@ -89,8 +89,8 @@ interface Source {
 }
 
 /**
- * Finds the source module of a bundle. It prefers a module that builds the same bundle, and then one with the same file name. If there is
- * only one module and one bundle, they belong together.
+ * Finds the source module of a bundle. The first choice is a module that builds an identical bundle, the second a module with the same file
+ * name. A single module is always paired with a single bundle.
  */
 function sourceOf(
   { bundle, entry }: ClassUpgrade,

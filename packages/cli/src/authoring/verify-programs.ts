@@ -17,8 +17,8 @@ export interface VerifiedProgram {
 }
 
 /**
- * Compares the program bundles of a version with the reviewer's folders. The reviewer names the folders, because reading them from the
- * module would run its code.
+ * Compares the program bundles of a version with folders that the reviewer names. The folder paths are not read from the author's module,
+ * because that would run the author's code.
  *
  * @throws InstarError `BundleBuildFailed`, or `BadInput` if folders are given for a version without a program
  */

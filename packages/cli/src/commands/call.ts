@@ -118,7 +118,7 @@ function parseArgument(text: string): Json {
   try {
     return JSON.parse(text) as Json
   } catch {
-    // Text that is not JSON is passed as a string. Users would otherwise have to quote it twice: for the shell and for JSON.
+    // Pass an argument that is not valid JSON as a string. This saves users from quoting strings twice, for the shell and for JSON.
     return text
   }
 }

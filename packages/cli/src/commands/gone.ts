@@ -34,8 +34,8 @@ export function addGone(program: Command, io: Io): void {
 }
 
 /**
- * Builds the admission entry that marks a peer as gone. The entry records how often the peer has started, and stops applying if the peer
- * starts again.
+ * Builds the admission entry that marks a peer as gone. The entry contains the peer's restart counter (epoch), so it stops applying if the
+ * peer starts again.
  *
  * @throws InstarError BadInput if the peer cannot be declared gone
  */

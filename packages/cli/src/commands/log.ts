@@ -42,8 +42,7 @@ function addVerify(log: Command, io: Io): void {
     )
     .addHelpText('after', '\nExample:\n  $ instar log verify --data ./one')
     .action(async () => {
-      // Read the options of the parent command `log` too. It has options with the same names, and Commander assigns their values to the
-      // parent even if they come after `verify`.
+      // Include the options of the parent command `log`. If both commands define an option, Commander stores its value in the parent.
       const options = command.optsWithGlobals<PeerOptions>()
       const { checkAudit } = await import('@instar/node/control')
       const output = createOutput(io, options)
@@ -74,7 +73,7 @@ async function auditLines(directory: string, linesMax: number): Promise<readonly
   return auditTail(directory, linesMax)
 }
 
-/** Returns the last audit log line of a running peer. Call this before reading the log files, so that they are sure to include the line. */
+/** Returns a running peer's last audit log line. Call this before reading the log files, so that they already contain that line. */
 async function runningHead(options: PeerOptions, io: Io): Promise<AuditHead | undefined> {
   try {
     const { audit } = await withPeer(options, io, async client => client.status())

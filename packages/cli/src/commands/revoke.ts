@@ -60,7 +60,7 @@ Examples:
   addAdmissionOptions(command, 'revocation.json')
 }
 
-/** Returns the other admitted peers that report a failure of a version. @throws InstarError BadInput if there is none */
+/** Returns the other admitted peers that report a failure of a version. @throws InstarError BadInput if there are no such peers */
 function failedAt(version: number, { peers }: PeerStatus): readonly string[] {
   const failed = peers.filter(
     ({ admitted, versions }) =>
@@ -124,7 +124,7 @@ function undone(
 
 const dayMs = 86_400_000
 
-/** Returns the serial numbers of this keystore's expired certificates and invitations. They can be dropped from the revocation list. */
+/** Returns the serial numbers of this keystore's expired certificates and invitations, which the revocation list no longer needs. */
 async function expiredSerials({ keys }: Options, network: string, io: Io): Promise<ReadonlySet<string>> {
   if (keys === undefined) return new Set()
   const { openAdmissionLedger } = await import('@instar/signer')

@@ -97,7 +97,7 @@ async function createProgress({ openPage }: Io, output: Output): Promise<Progres
   }
 }
 
-/** The kinds of missing test coverage that signers are warned about. Each kind means that a whole method or upgrade was not tested. */
+/** The gaps in test coverage that cause a warning for signers. Each means that a whole method or upgrade was not tested. */
 const seriousGaps: ReadonlyArray<CheckGap['kind']> = ['neverUpgraded', 'neverSucceeded', 'neverChanged']
 
 async function writeRecords({ report, bundles }: CheckedModules, out: string, io: Io): Promise<void> {

@@ -9,7 +9,7 @@ export function parseDuration(text: string): number {
   return Math.round(Number(digits) * (unitMs[unit] ?? 1))
 }
 
-/** Returns an ISO time. The text is an ISO time in UTC, or a duration from now such as `7d`. @throws InvalidArgumentError */
+/** Parses an ISO time in UTC, or a duration from now such as `7d`, and returns an ISO time. @throws InvalidArgumentError */
 export function parseMoment(text: string, nowMs: number): string {
   if (/^\d+(\.\d+)?(ms|s|m|h|d)$/.test(text)) return new Date(nowMs + parseDuration(text)).toISOString()
   const ms = Date.parse(text)

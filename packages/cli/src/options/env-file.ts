@@ -9,7 +9,7 @@ const entryPattern =
 /**
  * Parses a .env file. Checks each entry first, because Node's `parseEnv` silently skips malformed lines.
  *
- * @throws InstarError BadInput, with the number of the first malformed line. It omits the content, which may be a secret.
+ * @throws InstarError BadInput, with the number of the first malformed line. The error omits the line's text, which may be a secret.
  */
 export function parseEnvFile(content: string): Record<string, string> {
   const text = `${content.replaceAll('\r\n', '\n')}\n`

@@ -31,8 +31,8 @@ const forms = {
 } satisfies Record<BuiltIn['type'], string>
 
 /**
- * Parses a strategy, or several of them: `<a> and <b>`, `<a> or <b>`, or `<a> for <stage>, then <b>`. A stage is `10%`, `region=eu` or a peer
- * id. The path of a scheduling function can stand for any strategy.
+ * Parses a strategy, or a combination of strategies: `<a> and <b>`, `<a> or <b>`, or `<a> for <stage>, then <b>`. A stage is `10%`,
+ * `region=eu` or a peer id. Each strategy can also be the path of a scheduling function.
  *
  * @throws InvalidArgumentError
  */

@@ -3,7 +3,7 @@ import type { Output } from './output.js'
 import { shortPeer } from './peer-name.js'
 import { colourPhase } from './status-text.js'
 
-/** Describes an event in one line. Returns undefined for a status event, because other events have already reported its changes. */
+/** Describes an event in one line. Returns undefined for status events, which only repeat what other events have reported. */
 export function eventText(event: ControlEvent, output: Output): string | undefined {
   const at = event.at.slice(11, 23)
   switch (event.type) {

@@ -37,7 +37,7 @@ export function cleanLine(text: string): string {
     .join('')
 }
 
-/** Converts lines to the text that is printed on the terminal. Only colour codes of this program remain in it. */
+/** Converts lines to terminal text. Removes all escape sequences except this program's own colour codes. */
 export function toTerminalText(lines: Lines): string {
   if (typeof lines === 'string') return cleanLine(lines).replaceAll(`\u001b[${ours};`, '\u001b[')
   return lines.map(toTerminalText).join('\n')

@@ -80,7 +80,7 @@ export function countsText({ known, admitted, connected, silent, failing }: Peer
   ].join(', ')
 }
 
-/** Formats the status line that shows when this peer will sign the next timestamp. Empty if the peer has no online keys. */
+/** Formats the status line that shows when this peer will sign the next timestamp. Empty if the peer has no keys for that. */
 function renewalLine({ renewal }: PeerStatus['trust']): readonly string[] {
   if (renewal === undefined) return []
   const one = renewal.signers === 1 ? '' : ` as one of ${renewal.signers} signers`
@@ -116,7 +116,7 @@ function excludedLine(title: string, peers: readonly { readonly peer: string }[]
   return peers.length === 0 ? [] : [`${title} ${peers.map(({ peer }) => shortPeer(peer)).join(', ')}`]
 }
 
-/** Formats the status line with the outbox's counts of waiting, delivered and failed calls. Empty if no call is waiting or has failed. */
+/** Formats the status line that counts the outbox's waiting, delivered and failed calls. Empty without waiting or failed calls. */
 function outboxLine({ outbox }: PeerStatus['host'], output: Output): readonly string[] {
   if (outbox === undefined || outbox.waiting + outbox.refused + outbox.givenUp === 0) return []
   const { waiting, delivered, refused, givenUp } = outbox

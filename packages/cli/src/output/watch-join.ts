@@ -4,7 +4,7 @@ import type { PeerOptions } from '../options/common.js'
 import { toWords } from '../options/duration.js'
 import type { Output } from './output.js'
 
-/** Waits until a new signed timestamp covers all of the peer's trust documents. Returns false if that takes longer than `waitMs`. */
+/** Waits until a fresh signed timestamp confirms the peer's trust documents. Returns false if that takes longer than `waitMs`. */
 export async function watchJoin(options: PeerOptions, io: Io, output: Output, waitMs: number): Promise<boolean> {
   let isWaiting = false
   try {

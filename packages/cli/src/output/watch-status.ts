@@ -33,8 +33,8 @@ export async function watchStatus(client: ControlClient, output: Output, io: Io)
 }
 
 /**
- * Converts a status to a phase event for the newest version. Without this event, a script could wait forever for a phase that began before
- * it started watching.
+ * Converts a status event to a phase event for the newest version. A script that starts watching late thus still sees the current phase,
+ * instead of waiting for it forever.
  */
 function toNewestPhase(event: ControlEvent): ControlEvent {
   const newest = event.type === 'status' ? event.status.versions.at(-1) : undefined

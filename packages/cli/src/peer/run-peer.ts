@@ -90,7 +90,7 @@ async function introduce(
   ])
 }
 
-/** Prints the peer's events. Problems appear in both `status` and `problem` events, so `problem` events are skipped to avoid duplicates. */
+/** Prints the peer's events. Skips `problem` events, because `status` events report the same problems. */
 async function follow(dataDirectory: string, output: Output): Promise<void> {
   const client = createControlClient(await readControlAccess(dataDirectory))
   let known: readonly string[] = []

@@ -85,10 +85,10 @@ async function packagesUsedBy(main: InstalledPackage): Promise<readonly Installe
   return [...found.values()].slice(1)
 }
 
-/** Copies the published files of a package. In the copied `package.json`, scripts and dependencies are removed and `fields` are added. */
+/** Copies the published files of a package. The copied `package.json` gains `fields`, and loses its scripts and dependencies. */
 async function copyPackage({ folder, manifest }: InstalledPackage, to: string, fields: object): Promise<void> {
   const excluded = manifest.files.filter(each => each.startsWith('!')).map(each => join(folder, each.slice(1)))
-  // Source maps refer to sources that the package does not contain.
+  // Skip source maps, because the package does not contain the sources that they refer to.
   const filter = (path: string): boolean => !path.endsWith('.map') && !excluded.includes(path)
   for (const path of ['README.md', ...manifest.files.filter(each => !each.startsWith('!'))])
     await cp(join(folder, path), join(to, path), { recursive: true, filter })

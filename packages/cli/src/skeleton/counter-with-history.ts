@@ -69,8 +69,8 @@ export default defineUpgrade({
   to: defineClass(counterV2, CounterWithHistory),
   twin: {
     /**
-     * Converts one entry of the old state. Instar calls this for each entry when a peer introduces version 2, and again
-     * if an entry changes meanwhile.
+     * Converts one entry of the old state. Instar calls this for each entry before a peer starts to serve version 2. If an entry changes
+     * during the conversion, Instar converts it again.
      */
     map: async ({ value: total }, { newState }) => {
       if (total !== 0) await newState.put('history', [{ amount: total, note: 'before version 2' }])

@@ -42,10 +42,7 @@ const announcementSchema = z.strictObject({
   labels: labelsSchema.optional(),
   /** The approximate number of calls to the object per second. Absent if the rate is below one call per second. */
   load: z.int().min(1).max(loadMax).optional(),
-  /**
-   * Counts how often the peer has started. Of two announcements, the one with the higher epoch is newer. If the epochs are equal, the one
-   * with the higher `seq` is newer (§13).
-   */
+  /** How often the peer has started. Announcements are ordered by `epoch` first and by `seq` second; higher means newer (§13). */
   epoch: z.int().min(1).max(epochMax),
   seq: z.int().min(1),
   /** Identifies the process that made the announcement. If two processes use the same key, they are copies of one peer. */
@@ -73,7 +70,7 @@ const announcementSchema = z.strictObject({
       })
     )
     .max(16),
-  /** The newest version whose descriptor the peer trusts. A neighbour that knows fewer versions fetches the missing descriptors (R3). */
+  /** The newest version whose descriptor the peer trusts. Neighbours use it to notice and fetch descriptors that they lack (R3). */
   newest: versionNumber,
   instar: z.string().max(40),
   /** The admission certificate of the peer in base64, if it has one (§5). It is verified separately. */
@@ -84,7 +81,7 @@ const announcementSchema = z.strictObject({
     .optional()
 })
 
-/** What a peer announces about itself. Each announcement is complete, so it replaces the one before it. */
+/** A peer's description of its own state. Each announcement is complete, so it replaces the peer's previous one. */
 export type Announcement = Readonly<z.infer<typeof announcementSchema>>
 /** The part of an announcement that the core provides. The calling code adds the other fields. */
 export type AnnouncementContent = Omit<

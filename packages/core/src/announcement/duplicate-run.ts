@@ -1,8 +1,10 @@
-// Each start of a peer is a *run* with a random id. If a data directory is copied and both copies are started, two runs share one key but
-// change separate states. Once the runs receive each other's announcements, only one run continues to accept commands.
+// Detects two running copies of one peer. Each start of a peer is a *run* with a random id. If a data directory is copied and both copies
+// are started, two runs share one key but change separate states. Once the runs receive each other's announcements, only one run continues
+// to accept commands.
 //
-// An announcement from another run does not prove that a copy is running. This peer may have sent the announcement itself, before it was
-// restored from a backup. The proof is an announcement that mentions the current run's id, which no earlier process could know.
+// An announcement from another run does not prove that a copy is running. This peer may have sent that announcement itself, before it was
+// restored from a backup. A copy is proven only if its announcement mentions the current run's id, because no earlier process could know
+// that id.
 
 import * as z from 'zod'
 
@@ -16,7 +18,7 @@ export const runSchema = z.strictObject({
    * neighbours' clocks.
    */
   startedMs: z.int().min(0),
-  /** Increases when an operator picks this process among duplicates of a peer. The process with the highest value accepts commands. */
+  /** Increases when an operator chooses this copy of the peer to accept commands. The copy with the highest value wins. */
   chosen: z.int().min(0),
   /** Whether this process refuses commands because a duplicate of the same peer is running. */
   refusesCommands: z.boolean(),
@@ -28,10 +30,10 @@ export const runSchema = z.strictObject({
 export type Run = Readonly<z.infer<typeof runSchema>>
 
 /**
- * Whether this run accepts commands, which depends on the other copies of the same peer.
+ * Whether this process accepts commands. That depends on whether other copies of the same peer are running.
  *
- * - `alone`: accepts commands. No copy is known, or the operator has chosen this run.
- * - `first`: accepts commands. Another copy exists and refuses them.
+ * - `alone`: accepts commands. No copy is known, or the operator has chosen this process.
+ * - `first`: accepts commands. Another copy exists, and that copy refuses commands.
  * - `second`: refuses commands until an operator chooses one of the copies.
  * - `dismissed`: refuses commands, because the operator has chosen another copy.
  */
@@ -66,7 +68,7 @@ function standingBeside(own: OwnRun, their: Run, startedMs: number): Standing {
   return isLater ? 'second' : 'first'
 }
 
-/** Records that the operator has picked this process, among duplicates of the peer, to accept commands. Overrides earlier choices. */
+/** Records that the operator has chosen this copy of the peer to accept commands. Overrides earlier choices. */
 export function chooseRun(own: OwnRun): OwnRun {
   return { ...own, standing: 'alone', chosen: Math.max(own.chosen, own.chosenHeard) + 1 }
 }

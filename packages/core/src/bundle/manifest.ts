@@ -35,7 +35,7 @@ const manifestSchema = z.strictObject({
     )
     .min(1)
     .max(bundleFilesMax),
-  /** Symbolic links. Each `target` is the path of a file or folder of this bundle, so no link can lead out of it. */
+  /** Symbolic links. Each `target` is a file or folder of this bundle, so no link can point outside the bundle. */
   links: z
     .array(z.strictObject({ path: bundlePath, target: bundlePath }))
     .max(bundleFilesMax)

@@ -5,7 +5,7 @@
 export const callErrorCodes = [
   /** A simulation object refuses the call, because it could not give a correct answer (R8). Not executed. `reason` explains this. */
   'Disallowed',
-  /** The peer has not introduced the version yet (R3). Not executed. Retry after `retryAfterMs`. */
+  /** The peer does not serve this new version yet (R3). Not executed. Retry after `retryAfterMs`. */
   'NotYet',
   /** The peer is switching versions, or its host process is restarting. `executed` shows whether the call may have run. */
   'Upgrading',
@@ -25,7 +25,7 @@ export const callErrorCodes = [
   'OutOfContract',
   /** The object threw an error that is meant for the caller. Changes by a command were discarded. */
   'Failed',
-  /** A command waited for a call to another peer, which is not allowed (§9). Its changes were discarded. */
+  /** A command waited for a call to another peer, which is not allowed (§9). The command's changes were discarded. */
   'OutgoingCallInCommand',
   /** The caller is not admitted to this network. */
   'NotAdmitted',
@@ -42,16 +42,13 @@ export const callErrorCodes = [
   /** The call was forwarded too many times, probably in a loop. The last peer did not execute it. */
   'TooManyHops',
   /**
-   * The caller and the peer follow conflicting histories (forks) of this version, or the root key holders have rejected the peer's history
-   * (§6). Not executed.
+   * The version is forked: the peer follows a different history than the caller, or a history that the root key holders have rejected (§6).
+   * Not executed.
    */
   'Diverged',
-  /** The host of the peer has crashed too often, and stays down until the operator resumes it. Not executed. Try another peer. */
+  /** The peer's host process has crashed too often, and only the operator can restart it. Not executed. Try another peer. */
   'HostDown',
-  /**
-   * The data directory of the peer was copied, and the other copy executes the commands. Not executed until the operator chooses one of the
-   * copies. Try another peer.
-   */
+  /** Two copies of this peer are running, and this copy refuses commands until the operator chooses one. Not executed. Try another peer. */
   'Copied',
   /** The caller is banned from this method for `retryAfterMs`, because its last call to the method crashed the host. Not executed. */
   'MethodBanned'
@@ -73,7 +70,7 @@ export interface CallErrorDetail {
   readonly isStored?: true
   readonly retryAfterMs?: number
   readonly served?: readonly [low: number, high: number]
-  /** The newest version whose descriptor the peer trusts. A caller that is behind can fetch that descriptor and upgrade (§14). */
+  /** The newest version whose descriptor the peer trusts. A caller on an older version can fetch that descriptor and upgrade (§14). */
   readonly newest?: number
   /** The later version that replaces the one in the call. */
   readonly by?: number

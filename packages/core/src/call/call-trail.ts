@@ -2,8 +2,8 @@ import { fromString } from 'uint8arrays'
 
 const trailCharactersMax = 120
 /**
- * The maximum size of a trail, the list of hops that a forwarded call carries. The limit keeps the call small enough to send. It is in
- * bytes, because callers can supply multi-byte characters.
+ * The maximum size of a trail, the list of hops that a forwarded call carries. The limit keeps the call small enough to send. It counts
+ * bytes rather than characters, because callers can supply multi-byte characters.
  */
 const trailBytesMax = 180
 const mark = ' → '

@@ -1,6 +1,6 @@
 /**
- * Turns text from other parties into a single line that is safe to print on a terminal. Control characters, line ends and characters that
- * change the text direction become spaces. Otherwise the text could move the cursor, add a false line, or change the order of the words.
+ * Turns untrusted text into a single line that is safe to print on a terminal. Replaces control characters, line ends and text-direction
+ * marks with spaces. These characters could move the cursor, add a forged line, or reorder the words.
  */
 export function toOneLine(text: string): string {
   return text.replace(/[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]+/gu, ' ')

@@ -20,8 +20,8 @@ export const losesLengthMax = 300
 /** How an upgrade changes one class: its code, the transform of the state, the simulation objects and the schedule. */
 const classUpgradeSchema = z.strictObject({
   /**
-   * The version from which the class upgrade starts. Defaults to the previous version. A descriptor that replaces bad versions needs this
-   * field, because it has one class upgrade for each version that peers may still run (§4).
+   * The version from which the class upgrade starts. Defaults to the previous version. The field is needed if the descriptor replaces bad
+   * versions. Such a descriptor has one class upgrade for each version that peers may still run (§4).
    */
   from: versionNumber.optional(),
   /** The class before the upgrade. Absent if the class is new at this version. In the first descriptor, all classes are new. */
@@ -71,7 +71,7 @@ const classUpgradeSchema = z.strictObject({
   schedule: scheduleSchema,
   /** How long the new version's code must stay loaded without a failure before the peer accepts calls to that version (§2). */
   probationMs: z.int().min(0).max(86_400_000),
-  /** The period over which peers gradually introduce the version (§2b). With 0, all peers do so immediately. Default: 10 minutes. */
+  /** The period over which peers, one after another, start to serve the version (§2b). With 0, all start at once. Default: 10 minutes. */
   introduceOverMs: z
     .int()
     .min(0)
@@ -90,7 +90,7 @@ const classUpgradeSchema = z.strictObject({
       .int()
       .min(0)
       .max(366 * 86_400_000),
-    /** After this date, a peer retires the previous version even if it still has callers, unless a rollback is still possible. */
+    /** After this date, a peer retires the previous version even if callers still use it. Only a possible rollback delays this. */
     notAfter: isoTime.optional()
   })
 })
@@ -108,7 +108,7 @@ const descriptorSchema = z.strictObject({
   createdAt: isoTime,
   /** The releases of Instar that can run this version, for example `>=0.1.0` (§16). */
   runtime: z.string().regex(runtimePattern),
-  /** The bad versions that this one replaces (§4). They lie directly below this version and are sorted in descending order. */
+  /** The bad versions that this version replaces, in descending order (§4). They must be the versions immediately before it. */
   supersedes: z.array(versionNumber).max(64),
   classes: z.array(classUpgradeSchema).min(1).max(64)
 })
@@ -202,7 +202,10 @@ function flawOfProgramUpgrade({ newClass, program, state, transform, past, back 
   return undefined
 }
 
-/** Checks that a twin upgrade is complete: `future` and `past` must both be `twin`, and `transform` must be `mapping` (§8). */
+/**
+ * Checks the settings of a twin upgrade, in which both versions keep a full state. `future` and `past` must both be `twin`, and `transform`
+ * must be `mapping` (§8).
+ */
 function flawOfTwin({ newClass, future, past, transform, back }: ClassUpgrade): string | undefined {
   const parts = [future === 'twin', past === 'twin', transform === 'mapping']
   if (new Set(parts).size > 1)
@@ -213,8 +216,8 @@ function flawOfTwin({ newClass, future, past, transform, back }: ClassUpgrade): 
 }
 
 /**
- * Checks that a lossless rollback (`back: 'exact'`) is possible. The old version's state must stay up to date, which needs a twin or a
- * compatible upgrade without a transform (§8).
+ * Checks that a lossless rollback (`back: 'exact'`) is possible, which requires the old version's state to stay up to date. Only twin
+ * upgrades and compatible upgrades without a transform keep it up to date (§8).
  */
 function flawOfExact({ oldClass, newClass, back, ...upgrade }: ClassUpgrade): string | undefined {
   const isPossible = upgrade.transform === 'mapping' || (oldClass !== undefined && isOnSameState(upgrade))

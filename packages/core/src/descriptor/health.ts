@@ -7,7 +7,7 @@ const milliseconds = z
   .max(86_400_000 * 366)
 const percent = z.int().min(1).max(100)
 
-/** The arguments of a probe are stored as text, because calls can contain fractions, and canonical JSON cannot. */
+/** A probe's arguments are stored as text, because they can contain non-integer numbers, which canonical JSON forbids. */
 const jsonArray = z.string().max(1000).refine(isJsonArray, 'not a JSON array')
 
 const probeSchema = z.strictObject({
@@ -32,8 +32,8 @@ export const healthSchema = z.strictObject({
   /** The pause before an automatic retry. Default: 10 min. */
   retryAfterMs: milliseconds.optional(),
   /**
-   * The trial fails if the version is not committed within this time. The limit does not apply while the commit waits only for fresh trust
-   * metadata. If omitted or 0, there is no limit.
+   * The trial fails if the version is not committed within this time. There is no timeout while expired trust metadata are the only
+   * obstacle to the commit. If omitted or 0, there is no limit.
    */
   timeoutMs: milliseconds.optional(),
   /**
@@ -48,12 +48,12 @@ export const healthSchema = z.strictObject({
   minCalls: z.int().min(1).max(1_000_000).optional(),
   /** The trial fails if the share of failed calls grows by more than this number of percentage points. Default: 5. */
   errorPercent: percent.optional(),
-  /** After this time, a trial can commit without `minCalls` successful calls. Default: 0, so only `stableMs` must pass. */
+  /** After this time, a trial can commit with fewer than `minCalls` successful calls. Default: 0, so only `stableMs` must pass. */
   idleCommitMs: milliseconds.optional(),
   /** The health probe. If omitted, the peer sends no probes. */
   probe: probeSchema.optional(),
   /**
-   * The roll-out stops once the version has failed at this percentage of the peers that tried it. At least two peers must have failed (§1).
+   * The roll-out stops once this percentage of the peers that tried the version report a failure. At least two peers must report one (§1).
    * Default: 20.
    */
   abortPercent: percent.optional()

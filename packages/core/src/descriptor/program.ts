@@ -34,8 +34,8 @@ export const programSchema = z.strictObject({
   /** The port of a program that always listens on the same port. */
   port: z.int().min(1).max(65535).optional(),
   /**
-   * Whether the dry run before an upgrade (the rehearsal) starts the program, or a separate command to start it with. By default, the
-   * rehearsal starts only programs that have neither `config` nor `port`.
+   * Whether the dry run before an upgrade (the rehearsal) starts the program. A command instead of `true` is used to start the program in
+   * the rehearsal. By default, the rehearsal starts only programs that have neither `config` nor `port`.
    */
   rehearse: z.union([z.boolean(), command]).optional(),
   /** Whether the program is a member of a cluster. Such a program never runs on a copy of its directory (decision 110). */
@@ -46,7 +46,7 @@ export const programSchema = z.strictObject({
   readyMs: timeLimitMs.optional(),
   /** The command that converts a copy of the previous version's directory. */
   migrate: command.optional(),
-  /** The command that converts a copy of this version's directory back for the previous version. */
+  /** The command that converts a copy of this version's directory back to the previous version's format. */
   reverse: command.optional()
 })
 
@@ -68,9 +68,9 @@ export function flawOfProgram(program: unknown): string | undefined {
 }
 
 /**
- * Returns the command that starts a program during a rehearsal, or undefined if the rehearsal must not start the program. A second instance
- * with the same configuration could disturb the real one, so a program with `config` needs the author's explicit `rehearse`. Replicated
- * programs are never started.
+ * Returns the command that starts a program in the dry run before an upgrade, or undefined if the program must not be started. A program
+ * with `config` starts only if the author has set `rehearse`, because a second instance with the same configuration could disturb the real
+ * one. Replicated programs never start.
  */
 export function rehearsalCommandOf({
   rehearse,

@@ -28,7 +28,7 @@ const simpleStrategySchema = z.discriminatedUnion('type', [
   z.strictObject({ type: z.literal('at'), time: isoTime }),
   /** Upgrade when an operator of this peer approves. */
   z.strictObject({ type: z.literal('manual') }),
-  /** Upgrade on these days between two local times. If `to` is not after `from`, the window ends on the next day. */
+  /** Upgrade on these days, between the local times `from` and `to`. If `to` is at or before `from`, the window ends on the next day. */
   z.strictObject({
     type: z.literal('window'),
     days: z.array(z.enum(weekdays)).min(1).max(7),
@@ -81,19 +81,19 @@ const strategySchema = z.discriminatedUnion('type', [
   })
 ])
 
-/** When peers upgrade. After the deadline, they no longer wait for the strategy (R16). */
+/** Defines when peers upgrade: as the strategy allows, or at the latest after the deadline (R16). */
 export const scheduleSchema = z.strictObject({
   strategy: strategySchema,
   /** After this time, a peer upgrades even if the strategy says to wait. The trust, health and limit checks still apply (§1). */
   deadline: isoTime,
-  /** The period after the deadline over which late peers spread their upgrades (R16). */
+  /** Peers that have not upgraded by the deadline spread their upgrades over this period (R16). */
   deadlineSpreadMs: z
     .int()
     .min(0)
     .max(30 * 86_400_000)
 })
 
-/** The rule that decides when a peer upgrades. The trust, health and limit gates must also be open. */
+/** The rule that decides when a peer upgrades. The trust, health and limit checks must also pass. */
 export type Strategy = Readonly<z.infer<typeof strategySchema>>
 /** A strategy without nested strategies. */
 export type SimpleStrategy = Readonly<z.infer<typeof simpleStrategySchema>>
@@ -123,8 +123,8 @@ export function functionsOf(strategy: Strategy): readonly FunctionStrategy[] {
 }
 
 /**
- * Whether a peer needs its operator's approval even after the deadline (R16). In a two-stage strategy, one `manual` stage makes both stages
- * need approval. This keeps the second stage from upgrading before an unapproved first stage.
+ * Whether a peer needs its operator's approval even after the deadline (R16). If one stage of a two-stage strategy is `manual`, both stages
+ * need approval. Otherwise the second stage could upgrade while the first stage still waits for its approval.
  */
 export function needsApproval(strategy: Strategy): boolean {
   if (strategy.type === 'any') return strategy.of.every(needsApproval)
@@ -137,8 +137,8 @@ export function soakMsOf(strategy: Strategy): number {
 }
 
 /**
- * Whether the strategy needs details of every peer of the class. If not, it gets details only of the members of this peer's groups, which
- * is much cheaper in a large network.
+ * Whether the strategy needs details about every peer of the class. Other strategies get details only about the members of this peer's
+ * groups, which is much cheaper in a large network.
  */
 export function readsWholeClass(strategy: Strategy): boolean {
   if (strategy.type === 'firstThen' && 'peers' in strategy.peers) return true

@@ -15,7 +15,7 @@ export function startOf({ from }: { readonly from?: number | undefined }, versio
 }
 
 /**
- * Returns the versions that peers may upgrade from to reach this descriptor, in descending order (§4). There are several only if the
+ * Returns the versions from which peers can upgrade directly to this version, in descending order (§4). There are several only if the
  * descriptor supersedes other versions.
  */
 export function startsOf({ version, supersedes }: Pick<Starting, 'version' | 'supersedes'>): readonly number[] {
@@ -23,8 +23,8 @@ export function startsOf({ version, supersedes }: Pick<Starting, 'version' | 'su
 }
 
 /**
- * Checks that each class has exactly one upgrade from each starting version (§4). If the class did not exist at that version, its upgrade
- * has no `oldClass`.
+ * Checks that each class has exactly one upgrade from each possible starting version (§4). If the class did not exist at a starting
+ * version, that upgrade has no `oldClass`.
  */
 export function flawOfStarts({ version, supersedes, classes }: Starting): string | undefined {
   const starts = startsOf({ version, supersedes })

@@ -15,8 +15,7 @@ export type GateState =
       readonly rule: string
       readonly reason: string
       /**
-       * The peers that this peer waits for. The list can be huge, so it is not copied. Read it before the core's next step, which may
-       * change it.
+       * The peers that this peer waits for. The list can be huge, so it is not copied. Read it before the next call of `step` changes it.
        */
       readonly waitsFor: Sequence<string>
       readonly cause: WaitCause
@@ -41,7 +40,7 @@ export function closed(
   return { open: false, gate, rule, reason, waitsFor, cause }
 }
 
-/** Shortens a list of peer ids for people. It shows the last eight characters of the first three ids, and the number of the other peers. */
+/** Formats a list of peer ids for display: the last eight characters of the first three ids, then the number of remaining peers. */
 export function namePeers(peers: Sequence<string>): string {
   const shown = firstOf(peers, 3).map(peer => `…${peer.slice(-8)}`)
   const more = peers.length - shown.length

@@ -23,13 +23,15 @@ const untried: ReadonlySet<Phase> = new Set<Phase>([
 ])
 
 /**
- * The health gate closes if the version has failed at this peer (§1). It also closes if the failed peers of one class are:
+ * The health gate blocks a version that has failed at this peer (§1). It also blocks the version if enough other peers of one class report
+ * a failure. All of these conditions must hold:
  *
- * - at least two,
- * - at least `abortPercent` of the peers that tried the version, and
- * - a large enough share of their class (see `stoppingClasses`).
+ * - At least two peers have failed.
+ * - At least `abortPercent` of the peers that tried the version have failed.
+ * - The failed peers are a large enough share of their class (see `stoppingClasses`).
  *
- * Peers mark a failure as *local* if unknown callers may have caused it (decision 103). Local failures close the gate in only two cases:
+ * A peer marks its failure as *local* if unknown callers may have caused it (decision 103). Other peers' local failures close the gate in
+ * only two cases:
  *
  * - Before the upgrade, if a rollback would lose writes at this peer. The operator then decides whether to take that risk.
  * - Before the commit, until this peer's own callers have used the version. Otherwise an idle peer would commit a bad version.
@@ -60,7 +62,7 @@ export function healthGate(state: PeerState, version: number, now: Now): GateSta
   return closed('health', '§1', reason, suspected.peers, { kind: 'condition' })
 }
 
-/** Returns the failed peers of a class in which they are enough to close the gate. */
+/** Looks for a class with enough failed peers to close the health gate, and returns those peers. */
 function tooManyFailures(state: PeerState, version: number, now: Now, withLocal: boolean) {
   const counted = { version, withLocal, resumedMonoMs: state.resumedHere.get(version)?.monoMs ?? -Infinity }
   const { abortPercent } = trialPolicy(state, version)
@@ -74,7 +76,10 @@ function tooManyFailures(state: PeerState, version: number, now: Now, withLocal:
   return undefined
 }
 
-/** Says how this peer can continue although other peers report local failures. Undefined if such failures do not delay this peer. */
+/**
+ * Tells the operator how to continue if this peer is blocked by failures that callers may have caused at other peers. Returns undefined if
+ * such failures do not block this peer.
+ */
 function remedyForLocalFailures(state: PeerState, own: VersionProgress): string | undefined {
   const { version, trial } = own
   if (version > state.running && rollbackLosesWrites(state, own))
@@ -87,7 +92,7 @@ function remedyForLocalFailures(state: PeerState, own: VersionProgress): string 
 function rollbackLosesWrites(state: PeerState, { version, rehearsal }: VersionProgress): boolean {
   const upgrade = state.lineage === undefined ? undefined : upgradeAt(state.log, state.lineage, version)
   if (upgrade === undefined) return false
-  // Only the rehearsal shows whether `exact` works on this peer's files, and the rehearsal needs an open gate.
+  // Before the rehearsal, assume that the declared rollback mode works. A closed gate would keep the rehearsal from testing it.
   return (rehearsal.passed === undefined ? upgrade.back : effectiveBack(state, version, upgrade)) === 'copy'
 }
 

@@ -5,9 +5,9 @@ export const weekdays = ['mon', 'tue', 'wed', 'thu', 'fri', 'sat', 'sun'] as con
 type Weekday = (typeof weekdays)[number]
 
 /**
- * A weekly period, in a given time zone, during which this peer may begin upgrades. If `to` is not after `from`, the window ends on the
- * next day. When daylight saving time skips an hour, a window within that hour does not open. When it repeats an hour, the window opens
- * twice.
+ * A weekly period, in a given time zone, during which this peer may begin upgrades. If `to` is at or before `from`, the window ends on the
+ * next day. A window does not open if it lies within an hour that daylight saving time skips. It opens twice if it lies within a repeated
+ * hour.
  */
 export interface MaintenanceWindow {
   /** The weekdays on which the window begins. */

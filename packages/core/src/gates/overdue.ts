@@ -4,10 +4,10 @@ import type { PeerState, VersionProgress } from '../lifecycle/state.js'
 import { firstClosed } from './all-gates.js'
 import { lacksApproval, overdueFromMs, policyGate, scheduleOf } from './schedule-gate.js'
 
-/** A version whose deadline has passed, and the reason why this peer still does not run it. */
+/** A version whose deadline has passed, and the reason why this peer has not upgraded to it. */
 export interface Overdue {
   readonly version: number
-  /** The wall clock time of the deadline, plus this peer's individual delay, which keeps late peers from upgrading together. */
+  /** The deadline plus this peer's individual delay, as wall clock time. The delay keeps late peers from upgrading all at once. */
   readonly sinceMs: number
   readonly reason: string
 }
@@ -30,7 +30,7 @@ export function overdueVersions(state: Readonly<PeerState>, now: Now): readonly 
 /** The deadline of a version that this peer has not upgraded to yet. */
 export interface Deadline {
   readonly version: number
-  /** The wall clock time of the deadline, plus this peer's individual delay, which keeps late peers from upgrading together. */
+  /** The deadline plus this peer's individual delay, as wall clock time. The delay keeps late peers from upgrading all at once. */
   readonly atMs: number
   /** What happens at the deadline, worded as a part of a sentence. */
   readonly then: string
@@ -38,13 +38,13 @@ export interface Deadline {
   readonly needsApproval: boolean
 }
 
-/** Returns what happens at the deadline of a version (R16), or undefined if it has no schedule or the upgrade has begun. */
+/** Describes what happens at the deadline of a version (R16). Undefined if the version has no schedule or its upgrade has begun. */
 export function deadlineOf(state: Readonly<PeerState>, progress: VersionProgress, now: Now): Deadline | undefined {
   const { version, phase } = progress
   const schedule = scheduleOf(state, version)
   if (version <= state.running || schedule === undefined || comparePhases(phase, 'waiting') > 0) return undefined
   const atMs = overdueFromMs(state, schedule, version)
-  // `goNow` makes this check skip the maintenance windows. A closed window only postpones the upgrade until the next window opens.
+  // Pass `goNow` to ignore the maintenance windows here. A closed window only postpones the upgrade, and does not prevent it.
   const policy = policyGate(state, { ...progress, goNow: true }, schedule, now)
   if (!policy.open) return { version, atMs, then: `nothing changes: ${policy.reason}`, needsApproval: false }
   if (lacksApproval(state, progress, schedule))

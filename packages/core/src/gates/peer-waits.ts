@@ -6,11 +6,11 @@ import { phaseAt, type RosterEntry } from '../roster/entry.js'
 import { firstClosed } from './all-gates.js'
 import { overdueFromMs, scheduleOf } from './schedule-gate.js'
 
-/** Another peer that this peer is waiting for, before introducing a version (§2b) or upgrading to it (§1). */
+/** Another peer that this peer must wait for before it can load a version (§2b) or upgrade to it (§1). */
 export interface PeerWait {
   readonly version: number
   readonly peer: string
-  /** The latest wall clock time at which this peer stops waiting, if the other peer stays silent. */
+  /** The wall clock time at which this peer stops waiting if the other peer stays silent. */
   readonly untilMs: number
 }
 
@@ -43,14 +43,14 @@ function waitOf(state: Readonly<PeerState>, progress: VersionProgress, now: Now)
   const gate = schedule === undefined ? undefined : firstClosed(state, progress, now)
   if (schedule === undefined || gate?.gate !== 'schedule') return { ahead: [], untilMs: () => now.wallMs }
   const deadlineMs = overdueFromMs(state, schedule, version)
-  // The timeout depends on what blocks the upgrade: the strategy (R15), or peers that do not serve the version yet (§1).
+  // The timeout depends on the reason for the wait: the schedule's strategy (R15), or peers that do not serve the version yet (§1).
   const patienceMs = gate.rule === 'R15' ? unreachableAfterMs : introduceGraceMs
   return {
     ahead: gate.waitsFor,
     untilMs({ announcement, heardMonoMs }) {
       const there = phaseAt(announcement, version)
-      // Normally, this peer stops waiting for a silent peer. But if that peer went silent during its upgrade, the wait lasts until the
-      // deadline (R18).
+      // The wait for a silent peer normally times out. If the peer went silent during its own upgrade, wait until the deadline instead
+      // (R18).
       const keepsPlace = there !== undefined && occupiesLimit(there)
       return keepsPlace ? deadlineMs : Math.min(deadlineMs, wallMsOf(heardMonoMs + patienceMs))
     }

@@ -31,7 +31,7 @@ export function scheduleGate(state: PeerState, progress: VersionProgress, now: N
 }
 
 /**
- * Whether the upgrade may bypass the schedule's strategy, because the operator forced it (`goNow`) or the deadline has passed (R16). The
+ * Whether the upgrade may bypass the schedule's strategy. It may if the operator forced it (`goNow`) or the deadline has passed (R16). The
  * `manual` strategy needs approval even after the deadline.
  */
 export function mayBypassStrategy(state: PeerState, progress: VersionProgress, schedule: Schedule, now: Now): boolean {
@@ -93,8 +93,8 @@ export function scheduleOf(state: PeerState, version: number): Schedule | undefi
 }
 
 /**
- * Returns the time from which this peer upgrades regardless of the strategy, unless that is `manual` (R16). The time is the deadline plus a
- * hash-based delay, so that late peers do not all upgrade at the same moment.
+ * Returns the time from which this peer upgrades without waiting for the strategy (R16). A `manual` strategy still needs approval. The time
+ * is the deadline plus a hash-based delay, so that late peers do not all upgrade at the same moment.
  */
 export function overdueFromMs(state: PeerState, schedule: Schedule, version: number): number {
   const place = placeOf(state.config.peer, entryOf(state.log, version).chainId)
@@ -102,10 +102,11 @@ export function overdueFromMs(state: PeerState, schedule: Schedule, version: num
 }
 
 /**
- * Checks that the other peers serve the new version before this peer upgrades (§1). After its upgrade, this peer calls them at the new
- * version, so they must be able to answer. The check ignores:
+ * Checks that the other peers serve the new version before this peer upgrades (§1). They must be able to answer this peer's calls, which
+ * use the new version after the upgrade. The check ignores:
  *
- * - peers that have been silent for `introduceGraceMs`, or whose host keeps crashing;
+ * - peers that have been silent for `introduceGraceMs`;
+ * - peers whose host process keeps crashing;
  * - peers at which the version has failed or is stopped;
  * - late peers, if they are too small a share of their class to block an upgrade;
  * - peers that started more than `introduceGraceMs` after this peer became ready, because a large network always has a newcomer.
@@ -134,7 +135,7 @@ function isOnItsWay({ announcement }: RosterEntry, version: number): boolean {
   if (announcement.floor >= version || serves(announcement, version) || announcesCrashLoop(announcement)) return false
   const phase = phaseAt(announcement, version)
   if (phase === undefined) return true
-  // The other peer has unloaded this version's simulation object (§2c), so it cannot serve the version before it upgrades.
+  // The other peer has unloaded this version's simulation object (§2c). That peer will serve the version only after its own upgrade.
   const isLeftOut = announcement.served !== undefined && (phase === 'introduced' || phase === 'waiting')
   return !isLeftOut && !isFailurePhase(phase) && !isStopped(phase)
 }

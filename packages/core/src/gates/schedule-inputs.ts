@@ -11,7 +11,7 @@ export interface ScheduleInputs {
   /** How long the new version must run on trial before the peer commits it. */
   readonly stableMs: number
   readonly self: SelfFacts
-  /** The other members of this peer's groups, sorted by id. If `readsWholeClass` is true, all other peers of the class instead. */
+  /** The other members of this peer's groups, sorted by id. If `isWholeClass` is true, the list has all other peers of the class. */
   readonly members: readonly PeerFacts[]
   /** Whether `members` contains all other peers of the class. */
   readonly isWholeClass: boolean
@@ -31,7 +31,7 @@ interface CommonFacts {
   readonly phase?: Phase
   /**
    * The peer's position in the roll-out order, from 0 to 1, evenly distributed by a hash. The first reachable peer of each class gets
-   * position 0. The first trusted (`vouched`) peer also gets position 0, unless the local peer comes before it.
+   * position 0. So does the first trusted (`vouched`) peer, unless the local peer is ahead of it in the order.
    */
   readonly place: number
 }
@@ -43,10 +43,7 @@ export interface SelfFacts extends CommonFacts {
   readonly callsPerSecond: number
   /** The size of the stored state. Absent if it could not be measured yet. */
   readonly stateBytes?: number
-  /**
-   * The wall clock time at which this peer became ready to upgrade. It is moved later by the time for which the whole roll-out was paused,
-   * for example by a halt.
-   */
+  /** The wall clock time at which this peer became ready to upgrade, plus the length of any pauses of the whole roll-out, such as halts. */
   readonly readyMs: number
 }
 
@@ -77,7 +74,7 @@ export interface PeerCount extends CommonFacts {
   readonly named: readonly string[]
 }
 
-/** The buckets into which {@link PeerCount} groups roll-out positions. With exact positions, each peer would need its own row. */
+/** The values to which {@link PeerCount} rounds roll-out positions. With exact positions, each peer would need its own row. */
 export const placeSteps = [0.01, 0.02, 0.05, 0.1, 0.2, 0.25, 0.3, 0.4, 0.5, 0.6, 0.7, 0.75, 0.8, 0.9, 1] as const
 
 /** The maximum number of peer ids listed in one {@link PeerCount} row. */
@@ -105,7 +102,7 @@ export type ScheduleDecision =
       readonly kind: WaitKind
       /** Why the peer must wait, worded so that it can be embedded in a sentence. */
       readonly reason: string
-      /** The ids of the peers that must act first. Operators see this list, and the wait for each peer has a time limit. */
+      /** The ids of the peers that must act first. Operators see this list. The wait for each listed peer eventually times out. */
       readonly waitsFor?: readonly string[]
       /** The wall clock time at which the wait ends. Present only if the wait depends on time alone. */
       readonly untilMs?: number

@@ -4,8 +4,8 @@ import { haltOrForkOf } from '../lifecycle/versions/stop.js'
 import { closed, open, type GateState } from './gate.js'
 
 /**
- * Allows a version if the trust metadata are fresh and the version is neither halted nor forked (§1). A closed gate keeps new work from
- * starting, but does not stop code that is already running (P1).
+ * Allows a version if the trust metadata have not expired and the version is neither halted nor forked (§1). A closed gate keeps new work
+ * from starting, but does not stop code that is already running (P1).
  */
 export function trustGate(state: PeerState, version: number, now: Now): GateState {
   const block = haltOrForkOf(state, version)

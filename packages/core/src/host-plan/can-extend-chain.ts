@@ -24,8 +24,8 @@ export function canExtendChain(
     case 'twin':
       return inner.every(each => each === 'twin') && !across.includes('interceptor')
     case 'interceptor':
-      // An interceptor takes over all calls meant for the object, so it must be next to the object. The other side of the object can have
-      // only `direct` simulation objects: a second interceptor or a shadowed one would miss calls.
+      // An interceptor receives all calls meant for the object, so it must be next to the object in the chain. All simulation objects on
+      // the object's other side must be `direct`, because any other model would miss calls.
       return inner.length === 0 && across.every(each => each === 'direct')
   }
 }

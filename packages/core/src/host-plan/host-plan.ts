@@ -9,7 +9,7 @@ import type { ProgramPlan } from '../descriptor/program.js'
  */
 export interface HostPlan {
   readonly format: 1
-  /** The number of the plan. It grows with every plan of this peer, and identifies the process in logs and in the journal. */
+  /** A sequence number that increases with each new plan of this peer. Logs and the journal use it to identify the host process. */
   readonly plan: number
   /** The class of the object. Used only in messages. */
   readonly className: string
@@ -18,14 +18,11 @@ export interface HostPlan {
   readonly past: readonly SimulationPlan[]
   readonly future: readonly SimulationPlan[]
   /**
-   * The upgrade steps that lead to this object's version, oldest first. The host skips steps that the stored state has already been
-   * through. A step without a transform keeps the state unchanged.
+   * The upgrade steps that lead to this object's version, oldest first. The host skips steps that are already applied to the stored state.
+   * A step without a transform keeps the state unchanged.
    */
   readonly steps: readonly UpgradeStep[]
-  /**
-   * The rollback method with which the host returns to the state from before the upgrade. Set if this plan runs an older version than the
-   * one that wrote the stored state.
-   */
+  /** How the host rolls the state back when it starts. Set if the stored state was written by a newer version than this plan runs. */
   readonly rollBack: Rollback['by'] | undefined
   /**
    * The rollback steps, newest first. Set only with `rollBack: 'transform'`. The host skips steps that are already undone in the stored
@@ -44,8 +41,8 @@ export interface HostPlan {
  * How an object can roll back.
  *
  * - `copy`: the host restores the saved state of version `to` (`StateMeta.before`).
- * - `exact`: the old class stays loaded and takes over without loss. After a twin upgrade it uses its own state, and after a compatible
- *   upgrade the shared state.
+ * - `exact`: the old class stays loaded and takes over without loss. After a twin upgrade, the old class has its own state. After a
+ *   compatible upgrade, both classes share one state.
  * - `transform`: the host runs the reverse transform in the object's module.
  */
 export type Rollback =
@@ -54,25 +51,25 @@ export type Rollback =
   | { readonly by: 'transform' }
 
 export interface ObjectPlan extends CodeRef {
-  /** Present if the object is a program. */
+  /** Present if the object is an external program. */
   readonly program?: ProgramPlan
   /** The newest version that changed the code of this object. `meta.current` has the same value. */
   readonly version: number
   /** A prefix of the hash of the version history up to `version`. It shows which fork the state belongs to (§6). */
   readonly chainId: string
-  /** The version that introduced the contract of this object. */
+  /** The version in which this object's contract first appeared. */
   readonly revision: number
 }
 
 export interface SimulationPlan extends CodeRef {
-  /** The revision of the contract that this simulation object serves. */
+  /** The version in which the contract that this simulation object serves first appeared. */
   readonly revision: number
   readonly model: SimulationModel
 }
 
 /**
- * Which calls a simulation object receives (R11). Its *delegate* is the object that it calls: the running object, or the next simulation
- * object on the way there.
+ * Which calls a simulation object receives (R11). Each simulation object passes calls to its *delegate*: either the running object, or the
+ * next simulation object in the chain that leads to the running object.
  *
  * - `direct`: it receives only calls to its own version.
  * - `interceptor`: it also receives all calls that are meant for its delegate.
@@ -85,7 +82,7 @@ export const simulationModels = ['direct', 'interceptor', 'shadowed', 'twin'] as
 export type SimulationModel = (typeof simulationModels)[number]
 
 export interface UpgradeStep extends CodeRef {
-  /** The program of version `to`, if that version is a program. The step runs its command `migrate`. */
+  /** The external program of version `to`, if there is one. The step runs the program's `migrate` command. */
   readonly program?: ProgramPlan
   readonly from: number
   readonly to: number
@@ -99,9 +96,9 @@ export interface UpgradeStep extends CodeRef {
 
 /** A rollback step, which undoes one upgrade by running its reverse transform (§8). */
 export interface ReverseStep extends CodeRef {
-  /** The program of version `from`, if that version is a program. The step runs its command `reverse`. */
+  /** The external program of version `from`, if there is one. The step runs the program's `reverse` command. */
   readonly program?: ProgramPlan
-  /** The version that the object leaves. `to` is the version that it returns to. */
+  /** The version that the object rolls back from. `to` is the version that it rolls back to. */
   readonly from: number
   readonly to: number
   /** The chain id prefix of version `to`. */
@@ -160,8 +157,8 @@ export interface HostLimits {
 }
 
 /**
- * The record in the state database that determines which version runs (§10). The host writes it atomically with the changes that it
- * describes, and syncs it to disk. The record lists all key prefixes that are in use, and data under other prefixes is deleted.
+ * The record in the state database that determines which version runs (§10). The host writes the record in the same transaction as the
+ * changes that it describes, and syncs it to disk. The record lists all key prefixes that are in use. Data under other prefixes is deleted.
  */
 export interface StateMeta {
   readonly format: 1
@@ -174,16 +171,14 @@ export interface StateMeta {
   /** Increases each time a new state is built. The number is part of the state's key prefixes. */
   readonly generation: number
   readonly spaces: StateSpaces
-  /**
-   * For each simulation object that was removed after a failure, the cause of that failure (§7). The key is the revision of its contract.
-   */
+  /** The cause of failure of each simulation object that was removed (§7), keyed by the revision of its contract. */
   readonly withdrawn?: {
     readonly past: Readonly<Record<string, string>>
     readonly future: Readonly<Record<string, string>>
   }
   /**
-   * The key prefixes of a new state that was built entry by entry, ahead of the upgrade to the version `chainId`. That state is out of date
-   * as soon as a host answers another call (§8).
+   * The key prefixes of a new state that was built in advance, entry by entry, for the version `chainId`. The new state becomes stale as
+   * soon as a host answers another call (§8).
    */
   readonly prepared?: { readonly chainId: string; readonly object: string; readonly past: string }
   /**
@@ -199,8 +194,8 @@ export interface StateMeta {
     readonly spaces: StateSpaces
   }
   /**
-   * After a twin upgrade, the old class keeps running on its own state. This field records which version wrote each such state. The key is
-   * the revision of the old class's contract.
+   * After a twin upgrade, the old class keeps running on its own state. This field records the version that wrote each of these old states,
+   * keyed by the revision of the old class's contract.
    */
   readonly outgrown?: Readonly<Record<string, { readonly current: number; readonly chainId: string }>>
   /** The states of earlier versions that the operator can restore, oldest first. The peer's policy limits how long they are kept. */
@@ -215,14 +210,14 @@ export interface KeptState {
   readonly chainId: string
   readonly revision: number
   readonly spaces: StateSpaces
-  /** The wall clock time at which the object stopped using this state. Later changes are missing from it. */
+  /** The wall clock time at which the object stopped using this state. The backup lacks all later changes. */
   readonly sinceMs: number
 }
 
 /** The key prefixes in the state database for the object, and for simulation objects that have a state. */
 export interface StateSpaces {
   readonly object: string
-  /** `past` and `future` use the revision of each simulation object as the key. */
+  /** The key prefixes of the simulation objects. `past` and `future` are indexed by contract revision. */
   readonly past: Readonly<Record<string, string>>
   readonly future: Readonly<Record<string, string>>
 }

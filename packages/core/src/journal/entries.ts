@@ -5,8 +5,8 @@ import type { PolicyOverrides } from '../lifecycle/policy/local-policy.js'
 import type { Lineage } from '../version-log/version-log.js'
 
 /**
- * An entry of the journal, which the peer writes to disk before it acts (§11). A restart rebuilds the peer's state from these entries. A
- * fork can give two versions the same number, so entries also contain the version's history hash (`chainId`) where that matters (R1).
+ * An entry of the journal. The peer writes each entry to disk before acting on it (§11), and rebuilds its state from the entries after a
+ * restart. A fork can give two versions the same number, so some entries also contain the version's history hash (`chainId`, R1).
  */
 export type JournalEntry =
   /** The peer has joined the network. Its object begins at `version` and has never run a lower version. */
@@ -16,8 +16,11 @@ export type JournalEntry =
   /** The lowest version that this peer serves. */
   | { readonly type: 'served'; readonly low: number }
   /**
-   * A version has changed phase. `cause` describes the last failure, `attempt` counts the failed attempts of the current transition, and
-   * `readyMs` is when the peer became ready to upgrade. `isLocal` marks a failure that does not stop other peers.
+   * A version has changed phase.
+   * - `cause` describes the last failure.
+   * - `attempt` counts the failed attempts of the current transition.
+   * - `readyMs` is when the peer became ready to upgrade.
+   * - `isLocal` marks a failure that does not stop other peers.
    */
   | {
       readonly type: 'phase'
@@ -52,7 +55,7 @@ export type JournalEntry =
       readonly crashedBefore?: true
       readonly missedBefore?: true
       readonly before?: Before
-      /** Why the trial failed. Used when the peer keeps running the failed version. An empty string clears the failure. */
+      /** Why the trial failed. Used if the peer keeps the failed version instead of rolling back. An empty string clears the failure. */
       readonly failure?: string
       /** Why the previous version cannot use the current state (§8). */
       readonly unreadable?: string
@@ -88,8 +91,8 @@ export type JournalEntry =
       readonly usedAtMs?: number
     }
   /**
-   * An operator is restoring the state of this version from a backup. The entry is written before the state changes, so that the next start
-   * knows to check whether the restore succeeded. The next `running` entry marks the end of the restore.
+   * An operator is restoring the state of this version from a backup. The entry is written before the state changes. It tells the next
+   * start to check whether the restore succeeded. The next `running` entry marks the end of the restore.
    */
   | { readonly type: 'restore'; readonly version: number; readonly chainId: string; readonly atMs: number }
   /** An operator has reset this peer. It joins the network like a new peer, even if it once created the network (§6). */

@@ -106,10 +106,7 @@ function readRecord(
   }
 }
 
-/**
- * Whether the file ends with sectors that an interrupted write never reached. Such sectors contain zeros, and a complete record never ends
- * with a zero.
- */
+/** Whether the file ends with zero-filled sectors, as an interrupted write leaves them. A complete record never ends with a zero byte. */
 function isUnwritten(bytes: Uint8Array, offset: number): boolean {
   let zerosFrom = bytes.length
   while (zerosFrom > offset && bytes[zerosFrom - 1] === 0) zerosFrom--

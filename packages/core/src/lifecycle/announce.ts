@@ -49,8 +49,8 @@ function contentOf(state: PeerState, lineage: Lineage, monoMs: number): Announce
 }
 
 /**
- * Rounds the load to 1, 3, 10, 30 and so on, so that announcements seldom change. The announced value stays the same until the load leaves
- * that value's range by more than 20 %.
+ * Rounds the load to 1, 3, 10, 30 and so on, so that announcements seldom change. To avoid flapping, the announced value changes only when
+ * the load is more than 20 % beyond the rounding boundary.
  */
 function loadOf({ callsPerSecond, announced }: PeerState): Pick<AnnouncementContent, 'load'> {
   const load = stepOfLoad(callsPerSecond)
@@ -92,7 +92,7 @@ function unsettled(state: PeerState): Announcement['versions'] {
   return (
     [...state.versions.values()]
       .filter(({ version, phase }) => version >= state.lowest && !(isSettled(phase) && version <= state.running))
-      // During an upgrade through several versions, the peer announces only the last of them.
+      // During an upgrade through several versions, the peer announces only the target version.
       .filter(({ version }) => !(walk?.isBegun === true && version > walk.from && version < walk.to))
       .sort((a, b) => a.version - b.version)
       .slice(0, versionsMax)

@@ -60,8 +60,8 @@ export type Effect =
       readonly timeoutMs: number
     }
   /**
-   * In the background, remove all left-over files, and all bundles and old states that this effect does not list. Do not remove anything
-   * that a later effect asks for. Report `done` even if something could not be removed.
+   * Remove left-over files in the background, and all bundles and old states except those listed here. Keep anything that a later effect
+   * needs. Report `done` even if something could not be removed.
    */
   | {
       readonly effect: 'clean'

@@ -20,14 +20,14 @@ export interface Now {
 }
 
 /**
- * The version of the stored state, from its `meta` record (§10). If an upgrade through several versions was interrupted, `walkedTo` is the
- * last version whose state was completed (§14).
+ * The version of the stored state, from its `meta` record (§10). After an interrupted upgrade through several versions, `walkedTo` is the
+ * last version for which the state was fully converted (§14).
  */
 export type FoundState = VersionRef & { readonly walkedTo?: number }
 
 /**
- * The call that was running when the code failed. Absent if no call was running. It is `unknown` if the call could not be identified, or if
- * the process was killed externally.
+ * The call that was running when the code failed. Absent if no call was running. The value is `unknown` if the call could not be
+ * identified, or if the process was killed externally.
  */
 export type CausedBy =
   | 'unknown'
@@ -35,7 +35,7 @@ export type CausedBy =
       readonly caller: string
       /** The contract revision at which the call was made. */
       readonly revision: number
-      /** True if the caller made this call while serving another call, so that the original caller is unknown. */
+      /** True if the caller was itself handling another call, so the original caller is unknown. */
       readonly isPassedOn?: boolean
     }
 
@@ -102,8 +102,8 @@ export type Fact =
   /** The operator restarts a host that stays down after too many crashes. */
   | { readonly fact: 'restartHost' }
   /**
-   * The contract revisions that the object's pending timers will call. A new host process reports them before the switch to it ends, and
-   * again after each change.
+   * The contract revisions that the object's pending timers will call. A new host process reports them while it starts, and again after
+   * each change.
    */
   | { readonly fact: 'timers'; readonly revisions: readonly number[] }
   /** This peer has just run a call at this version. */

@@ -26,8 +26,8 @@ export const phases = [
 ] as const
 
 /**
- * The phase of one version at one peer. `diverged` means that the peer committed a descriptor for the version that the root key holders
- * later rejected (§6).
+ * The phase of one version at one peer. `diverged` means that the peer committed the version, but the root key holders later rejected its
+ * descriptor (§6).
  */
 export type Phase = (typeof phases)[number]
 

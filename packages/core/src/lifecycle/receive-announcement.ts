@@ -13,7 +13,7 @@ export function receiveAnnouncement({ state, now }: Turn, fact: Extract<Fact, { 
   if (after !== undefined && !isSameJson(readBySchedules(before), readBySchedules(after))) state.rosterRevision++
 }
 
-/** Returns the part of an announcement that schedules read. If only other parts change, no schedule is evaluated again. */
+/** Returns the part of an announcement that schedules read. Only a change in this part triggers a new evaluation of the schedules. */
 function readBySchedules(entry: RosterEntry | undefined): readonly unknown[] {
   // Schedules do not read announcements of peers that are not admitted.
   if (entry === undefined || entry.admission.by === 'nothing') return []

@@ -32,7 +32,7 @@ export interface PeerState {
   log: VersionLog
   /** The version history of the network, according to the trust documents. */
   trusted: VersionLog
-  /** The trust metadata count as fresh until this wall clock time. 0 means that they have never been fresh. */
+  /** The wall clock time at which the trust metadata expire. 0 means that the peer has never had unexpired metadata. */
   freshUntilMs: number
   /** The forked versions. Each has two valid descriptors, and the root key holders have not chosen between them yet (R20). */
   forked: Set<number>
@@ -41,7 +41,7 @@ export interface PeerState {
   halted: Map<number, Halt>
   /** For each resumed version, the id of the newest signed order that ended its halt. */
   resumed: Map<number, string>
-  /** For each version, the last time that this peer resumed it, by a signed order or an operator's command. */
+  /** When this peer last resumed each version, whether by a signed order or an operator's command. */
   resumedHere: Map<number, ResumedHere>
   roster: Roster
   /** A counter that grows with each change to the data that schedules read. Schedules are then evaluated again. */
@@ -50,7 +50,7 @@ export interface PeerState {
   schedulesRestMonoMs: number
   /** The monotonic time of the next check for departed peers. */
   forgetMonoMs: number
-  /** Until this wall clock time, no certificate of a known peer starts or expires. */
+  /** The next wall clock time at which a known peer's certificate may become valid or expire. */
   admissionChangesAtMs: number
   /** Whether this peer has completed a sync with a neighbour since its start. */
   synced: boolean
@@ -65,7 +65,7 @@ export interface PeerState {
   joinedAt: number
   /** The version that the object runs. While the phase of this version is `trial`, the peer can still roll back. */
   running: number
-  /** The progress of each known version above `joinedAt`, and of each version below `running` that this peer still serves. */
+  /** The progress of each known version above `joinedAt`. Also includes the versions below `running` that this peer still serves. */
   versions: Map<number, VersionProgress>
   /** The lowest version that this peer still serves. All lower versions are retired. */
   lowest: number
@@ -73,21 +73,21 @@ export interface PeerState {
   policy: PolicyOverrides
 
   /**
-   * The versions for which the disk may still hold a simulation object's state from a rejected fork (§6). A version leaves this set once a
-   * host has started without that version.
+   * The versions whose simulation objects may have left state from a rejected fork on the disk (§6). A version is removed from this set
+   * once a host has started without that version.
    */
   foreign: Set<number>
 
   /**
-   * The version whose old state the operator began to restore, according to the journal. The next start checks whether the restore was
-   * completed.
+   * The version of the backup that the operator began to restore, according to the journal. The next start checks whether the restore
+   * finished.
    */
   restoring: VersionRef | undefined
   /** The state backups from earlier versions. Undefined until the host has reported them. */
   oldStates: readonly OldState[] | undefined
   /** An upgrade through several versions in one switch (§14). Set from before its rehearsal until the end of its trial. */
   walk: Walk | undefined
-  /** Versions that this peer upgrades to one by one, because an upgrade through all of them at once failed. */
+  /** The versions that this peer upgrades to one at a time, because a combined upgrade through them failed. */
   oneByOne: { readonly first: number; readonly last: number } | undefined
 
   host: HostState
@@ -145,7 +145,7 @@ export interface VersionProgress {
   phase: Phase
   /** Wall clock time of the last change of phase, to show to people. */
   sinceWallMs: number
-  /** The wall clock time at which this peer had introduced the version and became ready to upgrade. */
+  /** The wall clock time at which this peer became ready to upgrade, by reaching the phase `introduced`. */
   readyMs: number | undefined
   /** How long the whole roll-out has been paused since `readyMs`, for example by a halt; see `countStandstill`. */
   standstill: { readonly endedMs: number; readonly sinceMonoMs: number | undefined } | undefined
@@ -179,7 +179,7 @@ export interface VersionProgress {
   isSuspected: boolean
   /** The trusted callers whose calls made code of this version fail (§2c); see `isEvidence`. */
   readonly witnesses: Set<string>
-  /** Set after callers made the version's simulation object fail, so that the host runs without it (§2c); see `leaveOut`. */
+  /** Set while the host runs without the version's simulation object, because callers made it fail (§2c); see `leaveOut`. */
   leftOut: LeftOut | undefined
   /** This peer's progress in the staggered introduction of the version (§2b). Set once the version is ready to be introduced. */
   ramp: Ramp | undefined
@@ -205,8 +205,8 @@ export interface LeftOut {
   readonly times: number
   readonly cause: string
   /**
-   * The monotonic time at which the host may reload the simulation object. Infinity means never, so the version is served only after the
-   * upgrade. Undefined means that the simulation object has already been reloaded.
+   * The monotonic time at which the host may reload the simulation object. Infinity means never: the peer then serves the version only
+   * after the upgrade. Undefined means that the simulation object has already been reloaded.
    */
   readonly untilMonoMs: number | undefined
 }
@@ -255,11 +255,9 @@ interface ProbeState {
 interface Ramp {
   /** The monotonic time at which the version became ready to be introduced. */
   readonly sinceMonoMs: number
-  /**
-   * The monotonic time since which this peer has been waiting only for trusted peers, if any. Undefined while an untrusted peer delays it.
-   */
+  /** The monotonic time since which only trusted peers have kept this peer waiting. Undefined while an untrusted peer delays this peer. */
   vouchedSinceMonoMs?: number | undefined
-  /** When this peer may introduce the version. Set once enough other peers have passed their probation. `wallMs` is for display only. */
+  /** When this peer may load the version. Set once the version has passed probation at enough peers. `wallMs` is for display only. */
   turn: { readonly monoMs: number; readonly wallMs: number } | undefined
   /** The peers that must pass probation first. This peer stops waiting for them at the monotonic time `untilMonoMs`. */
   waits: { readonly ahead: Iterable<string>; readonly untilMonoMs: number } | undefined
@@ -269,9 +267,7 @@ interface Ramp {
 
 /** Records when calls last used one version. */
 export interface Quiet {
-  /**
-   * When the version became idle, on the `servingMs` clock. This can precede the peer's last start, because idle time survives restarts.
-   */
+  /** When the version became idle, on the `servingMs` clock. Idle time survives restarts, so this can be before the peer's last start. */
   fromMs: number
   /** The wall clock time of the last call, for people. Undefined if no call is known. */
   usedAtMs: number | undefined

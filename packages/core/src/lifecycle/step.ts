@@ -131,7 +131,7 @@ function applyFact(turn: Turn, fact: Fact): void {
       state.freshUntilMs = fact.untilMs
       return
     case 'forked':
-      // Forget any earlier resolution of this fork, because a later root document can revoke the resolution.
+      // Forget any earlier decision on this fork. A later root document can revoke such a decision, which reopens the fork.
       state.decided.delete(fact.version)
       state.forked.add(fact.version)
       return
@@ -236,8 +236,7 @@ function done(turn: Turn, id: number, outcome: Outcome): void {
   if (outcome.of === 'preflight') {
     if (state.machine.measuring !== id) return
     measured(turn, outcome.facts)
-    // Re-evaluate the schedules without the usual pause. An upgrade needs the resource measurement and the schedule's decision to be up to
-    // date at the same moment.
+    // Re-evaluate the schedules at once. An upgrade starts only if the resource measurement and the schedule's decision are both fresh.
     state.schedulesRestMonoMs = -Infinity
     return
   }

@@ -94,7 +94,7 @@ export function newRehearsal(): StateRehearsal {
 /** Phases that the journal does not contain, because a restart can derive them from other records. */
 const transientPhases: ReadonlySet<Phase> = new Set<Phase>(['fetching', 'rehearsing', 'probation', 'waiting'])
 
-/** Clears the record of an upgrade through several versions, once its last version is committed, has failed or was stopped. */
+/** Clears the record of an upgrade through several versions, once the target version is committed, has failed or was stopped. */
 export function endWalk(state: PeerState, version: number, phase: Phase): void {
   if (state.walk?.isBegun === true && state.walk.to === version && !occupiesLimit(phase)) state.walk = undefined
 }

@@ -43,8 +43,8 @@ export function flawOfCertificate(
 }
 
 /**
- * Whether two class names can mean the same class. An unknown name also passes, because it can come from a version that this peer does not
- * know yet.
+ * Whether two class names can refer to the same class. Also true if a name is unknown, because it may come from a version that this peer
+ * has not received yet.
  */
 function isOfClass(log: VersionLog, { class: name, running }: Runs, certified: string): boolean {
   if (name === certified) return true

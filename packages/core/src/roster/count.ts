@@ -43,9 +43,9 @@ export function talliesOf(state: Readonly<PeerState>, now: Now): Tallies {
 }
 
 /**
- * Returns the classes in which enough peers object to block an upgrade, sorted by class and each with its objecting peers. The threshold is
- * a share of the class's trusted peers, including this peer. Each class is counted separately, so that a large class cannot outvote a small
- * one.
+ * Returns the classes in which enough peers object to an upgrade to block it. The result is sorted by class and lists the objecting peers.
+ * The threshold is a share of the class's trusted peers, including this peer. Each class is counted separately, so that a large class
+ * cannot outvote a small one.
  *
  * @param objections a query for the objecting peers, keyed by `objectsIn`
  */

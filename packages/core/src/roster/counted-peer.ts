@@ -28,9 +28,9 @@ export interface CountedPeer {
   /** Whether the other peer runs the same class as the local peer, even if an upgrade has renamed the class. */
   readonly isOwnClass: boolean
   /**
-   * The class under which this peer's failure reports and delays are counted (see `classKey`), or undefined if unknown. The class in the
-   * certificate overrides the announced class. A peer could otherwise pretend to belong to a tiny class, in which a few reports stop an
-   * upgrade.
+   * The class for which the peer's failure reports and delays are counted (see `classKey`), or undefined if unknown. The class in the
+   * certificate overrides the announced class. Otherwise a peer could claim to belong to a tiny class, where a few reports are enough to
+   * stop an upgrade.
    */
   readonly objectsIn: string | undefined
   /** Whether the peer has announced itself within `unreachableAfterMs`. */
@@ -59,7 +59,7 @@ export function toCountedPeer(viewpoint: Viewpoint, entry: RosterEntry | undefin
   }
 }
 
-/** Returns the durations of silence after which the result of `toCountedPeer` can change. */
+/** Returns the timeouts at which a silent peer's attributes (see `toCountedPeer`) can change. */
 export function silenceLimitsMs({ config: { timing } }: Viewpoint): readonly number[] {
   return [timing.introduceGraceMs, timing.unreachableAfterMs, timing.departedAfterMs]
 }

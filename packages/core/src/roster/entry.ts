@@ -46,7 +46,7 @@ export function exclusionReason({ log, config }: Knowledge, entry: RosterEntry, 
   }
 }
 
-/** Whether the announcements of a peer count for decisions (R21). */
+/** Whether a peer is admitted, so that its announcements affect decisions (R21). */
 export function isAdmitted(knowledge: Knowledge, entry: RosterEntry, now: Now): boolean {
   return exclusionReason(knowledge, entry, now) === undefined
 }
@@ -69,7 +69,7 @@ export function isReachable(
   return monoMs - heardMonoMs <= unreachableAfterMs
 }
 
-/** Returns the admitted peers, sorted by id. This reads all peers, so a rule that runs often uses `countPeers`. */
+/** Returns the admitted peers, sorted by id. This scans all peers, so code that runs often should use `countPeers` instead. */
 export function admittedPeers(
   knowledge: Knowledge & { readonly roster: { values(): Iterable<RosterEntry> } },
   now: Now
@@ -83,8 +83,8 @@ export function byPeer(a: RosterEntry, b: RosterEntry): number {
 }
 
 /**
- * Returns a version's phase at another peer, or undefined if that peer has not announced one. Versions up to the lowest one that the peer
- * can still run (`floor`) count as committed.
+ * Returns a version's phase at another peer, or undefined if that peer has not announced one. Versions up to the peer's `floor`, the lowest
+ * version that it can still run, count as committed.
  */
 export function phaseAt(announcement: Announcement, version: number): Phase | undefined {
   const spoken = announcement.versions.find(each => each.version === version)
@@ -93,8 +93,8 @@ export function phaseAt(announcement: Announcement, version: number): Phase | un
 }
 
 /**
- * Whether a peer's host process keeps crashing. A peer signals this by announcing its running version with the phase `committed`, which it
- * never does otherwise.
+ * Whether a peer's host process keeps crashing. A peer signals this by listing its running version with the phase `committed`. Healthy
+ * peers never list committed versions.
  */
 export function announcesCrashLoop({ running, versions }: Announcement): boolean {
   return versions.some(({ version, phase }) => version === running.version && phase === 'committed')

@@ -126,8 +126,8 @@ export class Roster {
   }
 
   /**
-   * Updates one peer's item in all cached query results that are marked `isVolatile`. Call this after a change to data that those queries
-   * read from outside the roster.
+   * Refreshes one peer's item in all cached query results that are marked `isVolatile`. Such queries also read data outside the roster, so
+   * call this when that data changes.
    */
   recount(peer: string): void {
     this.#tallies?.update(this.get(peer), this.#now, this.get(peer), this.#now)

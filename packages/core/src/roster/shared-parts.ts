@@ -10,7 +10,7 @@ export class SharedParts {
   readonly #texts = new Map<string, unknown>()
   readonly #objects = new Map<string, unknown>()
 
-  /** Returns an equal announcement that shares its parts with earlier ones. `last` is the previous copy for the same peer. */
+  /** Returns a copy of the announcement that shares equal parts with earlier announcements. `last` is the same peer's previous copy. */
   copyOf(announcement: Announcement, last: Announcement | undefined): Announcement {
     const copy = { ...announcement }
     copy.peer = last?.peer ?? copy.peer

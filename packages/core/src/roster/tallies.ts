@@ -5,8 +5,8 @@ import type { SortedList } from './sorted-list.js'
 import { Tally, type RosterQuery } from './tally.js'
 
 /**
- * A cached query result is dropped if it is not read for this long. Rebuilding it scans all peers, and with a shorter period other peers
- * could trigger that often.
+ * A cached query result is dropped if it is not read for this long. Rebuilding a result scans all peers. With a shorter period, other peers
+ * could force frequent rebuilds.
  */
 const unreadMsMax = 15 * 60_000
 
@@ -27,7 +27,7 @@ export class Tallies {
     this.viewpoint = viewpoint
   }
 
-  /** Whether any query result read since the last `watchReads` call has changed. */
+  /** Whether a query result has changed that was read since the last call of `watchReads`. */
   get hasChanged(): boolean {
     return this.#hasChanged
   }

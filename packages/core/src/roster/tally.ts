@@ -27,7 +27,7 @@ export interface Listing<Item> {
    */
   itemOf(peer: CountedPeer): Item | undefined
   readonly isBefore: (a: Item, b: Item) => boolean
-  /** Set this if an item depends on more than the id of its peer. The item is then replaced after every announcement. */
+  /** Set this if an item depends on more than its peer's id. The item is then rebuilt after each announcement of that peer. */
   readonly isVolatile?: boolean
 }
 

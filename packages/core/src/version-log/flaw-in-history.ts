@@ -3,8 +3,8 @@ import type { Descriptor } from '../descriptor/descriptor.js'
 import { entryOf, findLineage, upgradeAt, type VersionLog } from './version-log.js'
 
 /**
- * Checks a descriptor that supersedes other versions (§4). Each peer must find a class upgrade that starts from its own version, and all
- * peers must end with the same classes. Returns the problem in words, or undefined.
+ * Checks a descriptor that supersedes other versions (§4). It must contain a class upgrade from every version that a peer may run, and all
+ * these upgrades must lead to the same classes. Returns a description of the problem, or undefined.
  *
  * @param log the versions before the descriptor
  */

@@ -67,8 +67,8 @@ export interface Lineage {
   readonly since: number
   readonly className: string
   /**
-   * The superseded versions that this peer's object has run. They are part of its upgrade path, whereas objects that never ran them skip
-   * them (§4). Absent if there are none.
+   * The superseded versions that this peer's object has run. Absent if there are none. These versions stay in this object's upgrade path,
+   * while other objects skip them (§4).
    */
   readonly ran?: readonly number[]
 }
@@ -77,7 +77,7 @@ export interface Lineage {
 // 2 or 3. So a path is computed backwards from its end. Each step leads to the nearest lower version, skipping superseded versions that
 // this object never ran.
 
-/** Returns the version from which an object reaches the given one, or 0 if there is none. */
+/** Returns the version before the given one on an object's upgrade path, or 0 if there is none. */
 export function versionBefore(log: VersionLog, { ran }: Pick<Lineage, 'ran'>, version: number): number {
   let lowest = version
   for (let v = version - 1; v >= 1; v--) {
@@ -87,7 +87,7 @@ export function versionBefore(log: VersionLog, { ran }: Pick<Lineage, 'ran'>, ve
   return 0
 }
 
-/** Returns all versions on the path of an object to the given one, in ascending order. The first and the last version are included. */
+/** Returns all versions on an object's upgrade path to the given version, in ascending order. Both ends are included. */
 export function upgradePathTo(log: VersionLog, lineage: Lineage, version: number): readonly number[] {
   const way: number[] = []
   for (let v = version; v >= lineage.since; v = versionBefore(log, lineage, v)) way.push(v)
@@ -143,8 +143,8 @@ function foundIn(log: VersionLog): Found {
 function searchLineage(log: VersionLog, className: string, version: number): Lineage | undefined {
   for (let v = version; v >= 1; v--) {
     const upgrades = entryOf(log, v).descriptor.classes.filter(each => each.newClass === className)
-    // Prefer the upgrade that has an `oldClass`, because it leads back to the class's first version. The same descriptor may also create
-    // the class from scratch, for peers that skipped the superseded version that added it.
+    // Prefer the upgrade that has an `oldClass`, because it leads back to the class's first version. A descriptor can also have an upgrade
+    // that creates the class from scratch. That one is for peers that skipped the superseded version in which the class first appeared.
     const upgrade = upgrades.find(each => each.oldClass !== undefined) ?? upgrades[0]
     if (upgrade !== undefined) return originOf(log, v, upgrade)
   }
@@ -210,8 +210,8 @@ function classAlong(log: VersionLog, lineage: Lineage, way: readonly number[]): 
 }
 
 /**
- * Returns the class upgrade in this descriptor that creates the class from scratch. The descriptor is the class's first version, or
- * supersedes that version.
+ * Returns the class upgrade in this descriptor that creates the class from scratch. The descriptor must either define the class's first
+ * version or supersede that version.
  */
 function broughtBy({ version, classes }: Descriptor, { since, className }: Lineage): ClassUpgrade | undefined {
   const names =

@@ -59,7 +59,7 @@ export class DemoClient {
     for (let i = 0; i < this.#init.lanesPerPeer; i++) this.#lanes.push(this.#runLane(peer, call))
   }
 
-  /** Ends the client: it makes no new calls, and waits for the answers of the calls that it has made. */
+  /** Stops making new calls, and waits for the answers to all open calls. */
   async stop(): Promise<void> {
     this.#stopped = true
     await Promise.all(this.#lanes)

@@ -13,8 +13,8 @@ export type Answer =
   | { readonly ok: false; readonly code: CallErrorCode; readonly message: string }
 
 /**
- * The verdict on an answer. `refused` means that a simulation object refused a call that it cannot answer correctly, which is allowed (R8).
- * `givenUp` means that there was no answer before the deadline.
+ * The verdict on an answer. `refused` means that a simulation object declined a call because it could not answer correctly, which is
+ * allowed (R8). `givenUp` means that there was no answer before the deadline.
  */
 export type Judgement =
   | { readonly verdict: 'right' | 'refused'; readonly after: Colour | undefined }

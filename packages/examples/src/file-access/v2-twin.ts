@@ -17,15 +17,15 @@ class FutureFileAccess extends FileAccess {
   }
 
   /**
-   * Removes the file with all entries of its access control list. If version 1 creates a file with the same name later, that file must not
-   * get the old entries (step B3 of the reference example).
+   * Removes the file and its whole access control list. If version 1 later creates a file with the same name, the new file must not inherit
+   * the old list (step B3 of the reference example).
    */
   async $remove({ args }: Shadowed<typeof filePermissions, 'remove'>) {
     await this.remove(...args)
     return [v2.remove(...args)]
   }
 
-  /** Changes the entries of the owner and of `everyone`, and keeps those of all other users (step B1 of the reference example). */
+  /** Changes the access rights of the owner and of `everyone`. Other users keep their rights (step B1 of the reference example). */
   async $chmod({ args: [file, mode] }: Shadowed<typeof filePermissions, 'chmod'>) {
     const { owner, acl } = await this.getAcl(file)
     const changed = toAcl(owner, mode, acl)

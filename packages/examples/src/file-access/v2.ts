@@ -128,15 +128,15 @@ class FutureFileAccess implements ObjectOf<typeof fileAccess> {
   }
 
   /**
-   * Removes the entries of the file. If version 1 creates a file with the same name later, that file must not get the old entries (step B3
-   * of the reference example).
+   * Removes the file's access control entries. If version 1 later creates a file with the same name, the new file must not inherit them
+   * (step B3 of the reference example).
    */
   async $remove({ args: [file] }: Shadowed<typeof filePermissions, 'remove'>) {
     await this.ctx.state.del(file)
     return [v2.remove(file)]
   }
 
-  /** Changes the entries of the owner and of `everyone`, and keeps those of all other users (step B1 of the reference example). */
+  /** Changes the access rights of the owner and of `everyone`. Other users keep their rights (step B1 of the reference example). */
   async $chmod({ args: [file, mode], after }: Shadowed<typeof filePermissions, 'chmod'>) {
     const { owner } = await after.mode(file)
     return [v2.setAcl(file, toAcl(owner, mode, await this.#named(file)))]
@@ -153,8 +153,8 @@ class FutureFileAccess implements ObjectOf<typeof fileAccess> {
 }
 
 /**
- * Serves version 1 after the upgrade. If permission bits cannot express an access right, it denies the access (steps B2 and B5 of the
- * reference example). It stores nothing, because the object of version 2 has all the data.
+ * Serves version 1 after the upgrade. If permission bits cannot express an access right, this class denies the access (steps B2 and B5 of
+ * the reference example). It stores nothing, because the object of version 2 has all the data.
  */
 class PastFilePermissions implements ObjectOf<typeof filePermissions> {
   constructor(private readonly ctx: SimulationContext<typeof fileAccess>) {}

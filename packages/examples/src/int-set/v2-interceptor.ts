@@ -52,7 +52,7 @@ class IntSetMeanwhile implements ObjectOf<typeof intSet> {
   }
 }
 
-/** Serves version 1 after the upgrade. Its state has the number of elements, which version 2 does not count. */
+/** Serves version 1 after the upgrade. This class stores the number of elements, because version 2 does not count them. */
 class PastIntSet implements ObjectOf<typeof intSet> {
   constructor(private readonly ctx: SimulationContext<typeof colorSet>) {}
 

@@ -2,5 +2,5 @@ import { defineSpecification } from '@instar/simulator-runtime/check'
 import upgrade from './v2-twin.js'
 import { init } from './v2.specification.js'
 
-/** Specifies the upgrade for the variants whose simulation objects must not refuse any call: twin, shadowed and interceptor. */
+/** Specifies the twin, shadowed and interceptor variants of the upgrade. Their simulation objects must not refuse any call. */
 export default defineSpecification(upgrade, init)

@@ -38,7 +38,7 @@ export const typedKeyValue = defineContract('TypedKeyValue', {
   list: query(z.tuple([prefix, limit]), z.array(entry.extend({ key })))
 })
 
-/** The sequence numbers of the writes that a client has read. */
+/** The sequence numbers of the writes whose values a client has read. */
 const context = z.array(z.int().min(0)).max(1000)
 /** One of several values that are in conflict. `value` is null if the key was deleted or the value has expired. */
 const sibling = entry.extend({ version: z.int().min(0), value: value.nullable() })

@@ -6,8 +6,8 @@ const v1 = callsOf(keyValue)
 const v2 = callsOf(typedKeyValue)
 
 /**
- * Serves version 2 while the peer runs version 1. The state of this simulation object has only the entries that version 1 does not support,
- * such as numbers. The object of version 1 has all other entries.
+ * Serves version 2 while the peer runs version 1. This simulation object stores only the entries that version 1 does not support, such as
+ * numbers. The object of version 1 stores all other entries.
  */
 class FutureTypedKeyValue extends TypedKeyValue {
   readonly #delegate: SimulationContext<typeof keyValue>['delegate']

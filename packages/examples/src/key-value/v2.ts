@@ -106,7 +106,7 @@ class FutureTypedKeyValue extends TypedKeyValue {
   }
 
   async $delete({ args: [key], result: wasThere }: Shadowed<typeof keyValue, 'delete'>) {
-    // If version 1 did not see the key, its `delete` did nothing. So keep any value that exists only in version 2.
+    // Version 1's `delete` does nothing if version 1 cannot see the key. In that case, keep any value that exists only in version 2.
     if (!wasThere) return []
     await this.delete(key)
     return [v2.delete(key).answering(true)]

@@ -133,8 +133,8 @@ const v3 = callsOf(causalKeyValue)
 export const versionOfOld = 0
 
 /**
- * Serves version 3 until the upgrade. Version 2 sees only the newest value of a key, and its commands replace only this value. Other values
- * in conflict stay until a client of version 3 ends the conflict. If the newest value is a deletion, the key does not exist for version 2.
+ * Serves version 3 until the upgrade. Version 2 sees only the newest value of a key, and its commands replace only that value. Conflicting
+ * values stay until a client of version 3 ends the conflict. If the newest value is a deletion, the key does not exist for version 2.
  */
 class FutureCausalKeyValue extends CausalKeyValue {
   async $put({ args: [key, value, lifetime] }: Shadowed<typeof typedKeyValue, 'put'>) {

@@ -19,10 +19,10 @@ import {
   type TrustState
 } from '@instar/signer'
 
-/** The fields of an announcement from which this peer decides whether the sender is admitted. */
+/** The announcement fields that this peer uses to decide whether the sender is admitted. */
 export type Announcer = Pick<Announcement, 'peer' | 'epoch' | 'certificate'>
 
-/** How many verified certificates are cached. There is room for two per known peer, because a peer has two during a renewal. */
+/** The maximum number of cached certificates: two per known peer, because a peer has two certificates during a renewal. */
 const verifiedMax = 2 * (admittedMax + strangersMax)
 
 /** Checks a peer against the network's admission documents (R21). Only announcements from admitted peers influence decisions. */

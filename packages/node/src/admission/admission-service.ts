@@ -20,7 +20,7 @@ export interface AdmissionServiceInit extends Omit<OwnCertificatesInit, 'trusted
   readonly trust: Pick<TrustService, 'state' | 'onChange'>
 }
 
-/** What the service needs from the announcements and the sync. Both are created after the service, because they need it too. */
+/** Callbacks into the announcement and sync services. Those services depend on this one, so they are created later. */
 interface AdmissionCallbacks {
   /** Returns the current epoch of this peer, a number that grows with each start. */
   readonly epoch: () => number
@@ -37,9 +37,9 @@ interface SubmittedCertificate {
   /**
    * What happened to the certificate:
    *
-   * - `kept`: it is for this peer, which now uses it.
-   * - `handedOver`: it was sent to the peer that it admits.
-   * - `waits`: it is stored until that peer can be reached.
+   * - `kept`: it belongs to this peer, which now uses it.
+   * - `handedOver`: it belongs to another peer, and was sent there.
+   * - `waits`: it belongs to another peer, and is stored until that peer can be reached.
    */
   readonly outcome: 'kept' | 'handedOver' | 'waits'
 }
@@ -72,7 +72,7 @@ export class AdmissionService {
     this.#mailbox = new Mailbox({ ...init, trusted })
   }
 
-  /** Call it once, before `start`. */
+  /** Call this once, before `start`. */
   connect(callbacks: AdmissionCallbacks): void {
     this.#callbacks = callbacks
   }
@@ -141,7 +141,7 @@ export class AdmissionService {
   }
 
   /**
-   * Accepts a certificate from an operator. If it is for another peer, it is stored and sent to that peer.
+   * Accepts a certificate from an operator. A certificate for another peer is stored and sent to that peer.
    *
    * @throws InstarError BadInput, NotTrusted, WrongNetwork
    */
@@ -177,8 +177,8 @@ export class AdmissionService {
   }
 
   /**
-   * Handles another peer's announcement. Drops the certificate queued for that peer, unless it expires later than the announced
-   * certificate.
+   * Handles another peer's announcement. If the peer announces a certificate that lasts at least as long as the one queued for it, the
+   * queued certificate is dropped.
    */
   heard({ peer, certificate }: Announcement): void {
     if (certificate === undefined || this.#mailbox.of(peer) === undefined) return

@@ -59,7 +59,7 @@ export function isNewcomer(state: Readonly<PeerState>): boolean {
   return log.length === 0 || (lineage === undefined && !synced && !isAlone(state))
 }
 
-/** Whether a peer that the network has declared permanently gone has restarted since that declaration. */
+/** Whether a peer has restarted after the network declared it permanently gone. */
 function hasReturned(
   { peer, upToEpoch = Infinity }: Exclusion,
   { config, epoch, roster }: Readonly<PeerState>
@@ -76,8 +76,8 @@ function reasonOf(admission: Admission, state: Readonly<PeerState>, wallMs: numb
 }
 
 /**
- * Describes why this peer or others are not admitted, or soon will not be. Each problem is one sentence that says what the operator can do
- * (R18).
+ * Lists admission problems: why this peer or other peers are not admitted, or will soon lose their admission. Each problem is one sentence
+ * that says what the operator can do (R18).
  */
 export function admissionProblems(status: AdmissionStatus, state: Readonly<PeerState>, now: Now): readonly string[] {
   if (isNewcomer(state)) return []

@@ -56,7 +56,7 @@ export class Mailbox {
     return found !== undefined && this.#counts(found) ? found.bytes : undefined
   }
 
-  /** Records that a peer has announced a certificate. Deletes the certificate queued for that peer unless it outlasts `expiresMs`. */
+  /** Records that a peer has announced a certificate. Deletes the certificate queued for that peer if it expires by `expiresMs`. */
   seen(peer: string, expiresMs: number): void {
     const found = this.#waiting.get(peer)
     if (found !== undefined && found.certificate.expiresMs <= expiresMs) this.#forget(peer)

@@ -26,8 +26,8 @@ export class OwnCertificates {
   readonly #init: OwnCertificatesInit
   #kept: readonly Uint8Array[] = []
   /**
-   * Certificates that cannot be verified yet. They are not written to disk, where they could displace valid certificates. A restart loses
-   * them, but the sender resends them.
+   * Certificates that cannot be verified yet. They stay in memory, because on disk they could displace valid certificates. After a restart,
+   * the sender sends them again.
    */
   #waiting: readonly Uint8Array[] = []
   #verified: { readonly under: TrustState | undefined; readonly texts: Map<string, boolean> } = {

@@ -21,7 +21,7 @@ export const auditEvents = [
    * stored documents after this change.
    */
   'trusted',
-  /** The peer crashed after it had stored new trust documents and before it wrote them to the log. */
+  /** The peer crashed after storing new trust documents, but before logging them. */
   'recovered',
   /** `refused`: a permanently invalid document was received. `refusedMore`: a count of refusals that the rate limit kept out of the log. */
   'refused',
@@ -33,11 +33,11 @@ export const auditEvents = [
   'halted',
   'resumed',
   'admissionChanged',
-  /** An operator reset this peer, because it had committed a forked version and the network chose the other side of the fork. */
+  /** An operator reset this peer, because the peer had committed a forked version and the network chose the other side of the fork. */
   'reset',
   /**
    * `policyChanged`: an operator changed the policy while the peer was running. `hostKeptDown`: the host process crashed too often and is
-   * not started again. `hostReleased`: an operator allowed it to start again.
+   * not restarted. `hostReleased`: an operator allowed the host process to start again.
    */
   'policyChanged',
   'hostKeptDown',

@@ -57,7 +57,7 @@ async function inspectNewestFile(directory: string, known: AuditHead | undefined
           ? `it ends with line ${head.seq}, although the peer has written line ${known?.seq ?? head.seq + 1}`
           : `line ${other.seq} is not the one that the peer has written`
     const after = missing ? known : head
-    // Continue with a higher line number than any in the damaged file. Files are named by line number, so a lower one could overwrite a
+    // Continue with a line number above all those in the damaged file. Files are named by line number, so reusing one could overwrite a
     // file.
     const beyond = { seq: Math.max(after.seq, file.firstSeq + texts.length), hash: after.hash }
     return { file: undefined, bytes: 0, set, ...damaged(beyond, basename(file.path), text) }
@@ -202,7 +202,7 @@ export class AuditLog {
 
   /**
    * Saves the number and hash of the newest log line in the peer's store. Flush the line to disk first: the store must never refer to a
-   * line that the log lacks.
+   * line that is missing from the log.
    */
   async #remember(): Promise<void> {
     // Ignore errors. After a failed write, the store still points to an older log line, which is harmless.

@@ -3,7 +3,7 @@ import type { AuditEntry } from './audit-line.js'
 /** Refusals are rate-limited to a burst of 16 lines, then one line every 5 minutes. A constant attack adds only about 40 MB a year. */
 const burst = 16
 const refillMs = 5 * 60_000
-/** Within this interval, repeated refusals of the same sender for the same reason are logged only once. */
+/** Within this interval, identical refusals (same sender, same reason) are logged only once. */
 const repeatMs = 3_600_000
 const keysMax = 256
 const codesMax = 16
@@ -26,8 +26,8 @@ export class Refusals {
   }
 
   /**
-   * Returns the entries to log for a refusal, including a count of the refusals that the rate limit suppressed earlier. Empty if this
-   * refusal is suppressed too.
+   * Returns the log entries for a refusal, plus a count of any refusals suppressed before it. Empty if the rate limit suppresses this
+   * refusal too.
    */
   note(from: string, code: string, detail: string): readonly AuditEntry[] {
     const nowMs = this.#now()

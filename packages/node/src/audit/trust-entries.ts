@@ -5,7 +5,7 @@ import type { AuditEntry } from './audit-line.js'
 
 const prefixLength = 16
 
-/** Returns the newest version of the network and a prefix of its chain id (R1). Empty before version 1. */
+/** Returns the network's newest version and a prefix of its chain id, the hash of its history (R1). Empty before version 1. */
 export function newestOf(state: TrustState): { readonly version?: number; readonly chainId?: string } {
   return versionOf(state, trustedUpgrades(state).length)
 }

@@ -11,15 +11,15 @@ export interface AuditCheck {
   readonly head: AuditHead | undefined
   /** The length of an incomplete last line. Such a line is not damage: its write was interrupted by a crash or is still in progress. */
   readonly tornBytes: number
-  /** The first damage that was found. Line 0 stands for the whole file. */
+  /** The first damage that was found. Line 0 means the whole file. */
   readonly flaw: { readonly file: string; readonly line: number; readonly text: string } | undefined
 }
 
 /**
- * Checks all files of a log, and that each line follows the previous one.
+ * Checks all files of a log, and verifies that each line follows the previous one.
  *
  * @param known - the newest line according to the store or the running peer. Without it, the check cannot notice that lines were removed
- * from the end.
+ *   from the end.
  */
 export async function verifyAudit(directory: string, known: AuditHead | undefined): Promise<AuditCheck> {
   const files = await auditFiles(directory)

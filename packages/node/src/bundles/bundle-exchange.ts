@@ -14,7 +14,7 @@ import { ProviderRecord } from './provider-record.js'
 interface FetchOptions {
   /** Returns the ids of peers that may have the bundle. Called before each round of download attempts. */
   readonly providers: () => readonly string[]
-  /** Looks for more peers that may have the bundle. Runs after each download round, once several rounds have brought no data. */
+  /** Looks for more peers that may have the bundle. After several download rounds without data, it runs after every round. */
   readonly search?: () => void
   readonly signal: AbortSignal
   /** Runs whenever the progress changes. If the fetch is stalled, `reason` says why (R18). */

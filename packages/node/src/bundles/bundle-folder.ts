@@ -35,7 +35,7 @@ export function linkText({ path, target }: { readonly path: string; readonly tar
 /** Node has four threads for file operations. Work on a bundle leaves one thread free, so that journal writes are not delayed. */
 const filesAtOnce = 3
 
-/** Works on several files at once. If the work on a file fails, waits for the other work to end and then throws. */
+/** Runs a task on several files at once. If one task fails, waits for the other tasks to end and then throws. */
 export async function forEachFile(
   files: readonly ManifestFile[],
   work: (file: ManifestFile) => Promise<void>
@@ -87,7 +87,7 @@ export function firstFlaw(folder: string, manifest: Manifest): Promise<string | 
   return firstFlawOfFiles(folder, manifest, file => flawOfBytes(folder, file))
 }
 
-/** Verifies the bytes, links and executable bits of a bundle. Skips files that `verified` lists and that have not changed since. */
+/** Verifies the bytes, links and executable bits of a bundle. Skips files in `verified` unless they have changed. */
 export async function firstFlawOfProgram(
   folder: string,
   manifest: Manifest,

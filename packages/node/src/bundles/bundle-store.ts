@@ -74,8 +74,8 @@ export class BundleStore {
   }
 
   /**
-   * Returns the folder with the files of a program. Verifies them like {@link modulePath}, but hashes only those files that
-   * have changed since this process verified them.
+   * Returns the folder with the files of a program. Verifies the files like {@link modulePath}, but skips files that are unchanged since
+   * this process last verified them.
    *
    * @throws InstarError BundleUnavailable if the bundle is missing or damaged
    */
@@ -111,14 +111,14 @@ export class BundleStore {
   }
 
   /**
-   * Starts or continues a download. Verifies the chunks that are already on disk, and keeps the correct ones. A program's files are copied
-   * instead of fetched if `copies` lists them. By default, `copies` lists the files of the stored bundles.
+   * Starts or continues a download. Verifies the chunks that are already on disk, and keeps the correct ones. If `copies` has a local copy
+   * of a program's file, that file is copied instead of downloaded. By default, `copies` lists the files of the stored bundles.
    *
    * @throws InstarError BundleInvalid, DiskFull
    */
   openPartial(manifestBytes: Uint8Array, copies?: LocalCopies): Promise<PartialBundle> {
     const bundle = sha256(manifestBytes)
-    // If a fetch and an import of the same bundle run at the same time, they get the same object, because they write the same files.
+    // A concurrent fetch and import of the same bundle must share one object, because they write the same files.
     const known = this.#opened.get(bundle)
     if (known !== undefined) return known
     const opening = this.#openNew(manifestBytes, copies)

@@ -5,7 +5,7 @@ import { bundleBytes, InstarError, type Manifest, type ManifestFile } from '@ins
 import { errorCodeOf } from '../store/disk-errors.js'
 import { chunksOf, forEachFile, linkText, pathInside, readChunkAt, sha256, type ChunkRef } from './bundle-folder.js'
 
-/** The paths of files on this machine that a new bundle can copy instead of fetching them. The key is the hash of the file. */
+/** Paths of local files, keyed by file hash. A new bundle can copy these files instead of downloading them. */
 export type LocalCopies = ReadonlyMap<string, string>
 
 /** The chunks that a download still needs, by path and chunk number. A complete file has no entry. */
@@ -14,7 +14,7 @@ export type MissingChunks = Map<string, Map<number, ChunkRef>>
 /** The disk space that must stay free for the running service while the peer downloads a program. */
 const spareBytes = 16 * 1024 ** 2
 
-/** Refuses to begin a program's download that would fill the disk. @throws InstarError DiskFull */
+/** Refuses to start downloading a program if the download would fill the disk. @throws InstarError DiskFull */
 export async function assertRoom(folder: string, manifest: Manifest): Promise<void> {
   if (manifest.format === 1 || existsSync(join(folder, 'manifest.json'))) return
   const { bavail, bsize } = await statfs(dirname(folder))
@@ -41,7 +41,7 @@ export async function layOutFiles(folder: string, manifest: Manifest, copies: Lo
     }
     if (missing.get(file.path)?.size === 0) missing.delete(file.path)
   })
-  // Links come last and never replace a folder, so that no file or link is created through another link.
+  // Create symbolic links last and never in place of a folder, so that nothing is written through a link.
   for (const link of links) {
     await rm(pathInside(folder, link.path), { force: true })
     await symlink(linkText(link), pathInside(folder, link.path))
@@ -71,8 +71,8 @@ async function createFile(
 }
 
 /**
- * Copies the file instead of hard-linking it. With a link, a program that changed the file would also damage the older version, which a
- * rollback needs.
+ * Copies the file instead of hard-linking it. With a link, a program that changed the file would also damage the older version's bundle. A
+ * rollback needs that bundle intact.
  */
 async function maybeCopy(from: string, to: string): Promise<boolean> {
   try {

@@ -7,8 +7,8 @@ interface Experience {
 }
 
 /**
- * Ranks peers as download sources for bundles. Peers that recently delivered nothing are asked last, so a peer that only claims to have a
- * bundle cannot crowd out real sources. Peers that sent wrong bytes are skipped for a while.
+ * Ranks peers as download sources for bundles. Peers that recently delivered nothing are asked last, so false offers cannot crowd out real
+ * sources. Peers that sent wrong bytes are skipped for a while.
  */
 export class ProviderRecord {
   readonly #now: () => number

@@ -38,7 +38,7 @@ export class StoredBundle {
     return (await this.#list())?.files.get(path)
   }
 
-  /** Describes the first defect on disk. A program's file is hashed again only if the file system reports a change to it. */
+  /** Describes the first defect in the bundle's files. A program's file is hashed again only if the file system reports a change. */
   async flaw(): Promise<string | undefined> {
     const manifest = (await this.#list())?.manifest
     if (manifest === undefined) return 'its manifest is damaged'

@@ -34,7 +34,7 @@ export interface Cleaning {
   readonly failed: ReadonlyArray<LeftOver & { readonly cause: string }>
 }
 
-/** The bundles and states to keep, according to the core. All others can be removed. */
+/** The bundles and states that the core still needs. All others can be removed. */
 export interface Keep {
   readonly bundles: readonly string[] | 'all'
   readonly states: readonly number[] | 'all'
@@ -57,7 +57,7 @@ export interface CleanerInit {
 const retentionMs = 86_400_000
 /** A temporary file older than this is considered abandoned. Such files are normally renamed within seconds. */
 const asideMsMax = 86_400_000
-/** The minimum age of data removed at an operator's request. A newer bundle may belong to a version that is still being published. */
+/** A cleanup requested by an operator keeps data younger than this. A recent bundle may belong to a publication in progress. */
 const youngMs = 3_600_000
 
 /**
@@ -76,8 +76,8 @@ export class Cleaner {
   }
 
   /**
-   * Removes everything that is old enough and not in `keep`, except bundles passed to {@link wanted} during the cleanup. Never rejects: the
-   * next cleanup retries any failed removal.
+   * Removes all data that is old enough and not in `keep`. Bundles passed to {@link wanted} during the cleanup are kept too. Never rejects:
+   * the next cleanup retries any failed removal.
    */
   async clean(keep: Keep): Promise<Cleaning> {
     const waiters = keep.isAsked ? this.#waiting : []
@@ -178,8 +178,8 @@ export class Cleaner {
   }
 
   /**
-   * Asks the host process to remove old states. @returns a function that gives the reason why a state was not removed, or undefined on
-   * success
+   * Asks the host process to remove old states. @returns a function that, for each state, says why its removal failed (undefined on
+   * success)
    */
   async #removeStates({ states: toKeep }: Keep): Promise<(each: LeftOver) => string | undefined> {
     const states = await this.#init.host.keepStates(toKeep)

@@ -2,8 +2,8 @@ import { readFile } from 'node:fs/promises'
 import { replaceFile } from '../store/durable-file.js'
 
 /**
- * Records in a file when each bundle became unused, so that a restart does not reset the retention period. Losing the file only delays the
- * removal of bundles.
+ * Stores the time at which each bundle became unused, so that a restart does not reset the retention period. Losing this file only delays
+ * the removal of bundles.
  */
 export class UnneededRecord {
   readonly #path: string

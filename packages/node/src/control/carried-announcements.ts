@@ -3,8 +3,8 @@ import type { CarriedAnnouncement, DocumentVerdict } from './control-types.js'
 import type { Announcements } from '../overlay/announcements.js'
 
 /**
- * The maximum number of announcements in an export. A sample is enough: the importing peer treats a version as committed once half of a
- * class's peers report the commit (§14).
+ * The maximum number of announcements in an export. A sample is enough: the importing peer needs commit reports from only half of a class's
+ * peers to treat a version as committed (§14).
  */
 export const carriedAnnouncementsMax = 1000
 

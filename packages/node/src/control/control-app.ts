@@ -12,7 +12,7 @@ import type { Route } from './route.js'
 import { routes } from './routes/table.js'
 import { components } from './schema/components.js'
 
-/** The maximum size of a request body. It fits all root and targets documents at their maximum size, in base64. */
+/** The maximum size of a request body. It is large enough for all root and targets documents at their maximum size, in base64. */
 const bodyBytesMax = 8 * 1024 * 1024
 const readersMax = 64
 

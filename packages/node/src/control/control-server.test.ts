@@ -38,7 +38,7 @@ const serverIn = (dataDirectory: string) =>
 const send = async (method: string, path: string, body?: unknown) =>
   ask(await readControlAccess(directory), method, path, body)
 
-/** A valid request for each route. Contains the path, the body, and the call of `PeerControl` that the request must cause. */
+/** A valid request for each route: its path, its body, and the `PeerControl` call that it must cause. */
 const good: Record<string, [path: string, body: unknown, asked: string]> = {
   status: ['/v1/status', undefined, 'status'],
   peers: ['/v1/peers?after=12D3&limit=5', undefined, 'peers {"after":"12D3","limit":5}'],

@@ -30,7 +30,7 @@ export interface CarriedAnnouncement {
   readonly ageMs: number
 }
 
-/** Whether a submitted document or announcement was accepted. Results are in submission order, except that a descriptor's result comes last. */
+/** Whether a submitted document or announcement was accepted. Results are listed in submission order, but descriptors come last. */
 export type DocumentVerdict = Component<'Verdicts'>['verdicts'][number]
 
 /** The versions and hashes of a connected peer's newest trust documents. */
@@ -48,7 +48,7 @@ export type CertificateAnswer = Component<'CertificateAnswer'>
 export type BundleState = Component<'BundleState'>
 
 export interface CallRequest {
-  /** The peer to call. Default: any reachable peer of `class`, or this peer if `class` is absent too. */
+  /** The peer to call. Default: any reachable peer that runs `class`. If `class` is omitted too, this peer is called. */
   readonly peer?: string | undefined
   /** The class to call. Defaults to the class that the called peer runs. */
   readonly class?: string | undefined

@@ -9,7 +9,7 @@ export interface ListenAddress {
   readonly port: number
 }
 
-/** How messages refer to each server, and its example port. The key is the server's command line option. */
+/** Each HTTP server's name in messages and its example port, keyed by the server's command line option. */
 const servers = {
   metrics: { subject: 'Metrics', object: 'its metrics', port: 9464 },
   http: { subject: 'HTTP', object: 'HTTP', port: 8080 }

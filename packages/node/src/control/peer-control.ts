@@ -82,7 +82,7 @@ export type PeerControl = Pick<PeerController, keyof PeerController>
  * `signal` aborts when the client disconnects.
  */
 export class PeerController {
-  /** The bearer tokens of the HTTP listener. `create` and `revoke` throw InstarError `BadInput` for a name that is taken or unknown. */
+  /** The bearer tokens of the HTTP listener. `create` (name taken) and `revoke` (name unknown) can throw InstarError `BadInput`. */
   readonly tokens: Pick<Tokens, 'list' | 'create' | 'revoke'>
   readonly #init: PeerControllerInit
   readonly #serviceConfig: ConfigControl
@@ -113,8 +113,8 @@ export class PeerController {
   }
 
   /**
-   * Approves this peer's upgrade to a version, as the schedule `manual` requires. With `now`, the peer skips its schedule. All other
-   * conditions still apply: for example, the version must be healthy at other peers (§1).
+   * Approves this peer's upgrade to a version. The schedule `manual` waits for this approval. With `now`, the peer skips its schedule. All
+   * other conditions still apply: for example, the version must be healthy at other peers (§1).
    *
    * @throws InstarError `BadInput` if `now` is set and the version is on hold or above the highest allowed version
    */
@@ -186,7 +186,7 @@ export class PeerController {
   }
 
   /**
-   * Rehearses the upgrade to a version (default: the next) on a copy of the state (R13). The result has the same effect as that of an
+   * Rehearses the upgrade to a version (default: the next) on a copy of the state (R13). The peer treats the result like that of an
    * automatic rehearsal. `signal` cancels the rehearsal, unless the peer itself is waiting for the result.
    *
    * @throws InstarError `BadInput` if no upgrade can be tried now; `Stopped`, `DiskFull`, or the error of the upgrade
@@ -214,7 +214,7 @@ export class PeerController {
 
   /**
    * Fetches missing trust documents from all connected peers now, and returns one entry for each peer. Call it before you create or publish
-   * a proposal, so that the proposal cannot conflict with documents that this peer has missed.
+   * a proposal. Otherwise the proposal could conflict with documents that this peer has missed.
    */
   catchUp(signal: AbortSignal): Promise<readonly NeighbourHeads[]> {
     return catchUp(this.#init, signal)
@@ -285,7 +285,7 @@ export class PeerController {
     return callForOperator(this.#init, request, signal)
   }
 
-  /** Returns the methods of a version at a peer, and which of them that peer refuses (R8). @throws CallError */
+  /** Lists the methods of a version at a peer, and marks those that the peer refuses to run (R8). @throws CallError */
   contract(request: ContractRequest, signal: AbortSignal): Promise<DescribedContract> {
     return describeForOperator(this.#init, request, signal)
   }

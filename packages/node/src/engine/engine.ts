@@ -27,7 +27,7 @@ export interface EngineInit {
    */
   readonly perform: (effect: Effect) => void
   readonly onEntries?: (entries: readonly JournalEntry[]) => void
-  /** Runs after the core has handled each input, so that state changes can be announced to other peers. */
+  /** Runs after each input to the core, so that state changes can be announced to other peers. */
   readonly onChange: () => void
   readonly wallMs: () => number
   /** Returns the monotonic time in milliseconds. */
@@ -127,8 +127,8 @@ export class Engine {
     const entries = result.effects.flatMap(effect => (effect.effect === 'persist' ? effect.entries : []))
     const others = result.effects.filter(effect => effect.effect !== 'persist')
     clearTimeout(this.#wake)
-    // Actions start in the order in which the core requested them. Each action waits until the journal entries from the same input are on
-    // disk (§11).
+    // Actions start in the order in which the core requested them. If an input produces both journal entries and actions, the actions wait
+    // until the entries are on disk (§11).
     this.#last = this.#last.then(async () => {
       if (entries.length > 0) await this.#persist(entries)
       for (const effect of others) this.#start(effect)
@@ -207,7 +207,7 @@ export function toRecord(entry: JournalEntry): { type: string; body: Json } {
   return { type, body: body as unknown as Json }
 }
 
-/** Converts records of the journal file to entries. Skips types that only a later release knows, and reports them to `onUnknown`. */
+/** Converts records of the journal file to entries. Skips record types from later Instar releases, and reports them to `onUnknown`. */
 export function toEntries(
   records: readonly { type: string; body: Json }[],
   onUnknown: (type: string) => void

@@ -41,7 +41,7 @@ export class FaultInjector {
     this.#strike(this.#faults.find(each => each.when === 'after' && concerns(each, effect)))
   }
 
-  /** Returns the input events to handle now, normally just `fact`. An injected delay buffers events and returns them all when it ends. */
+  /** Returns the input events to handle now, normally just `fact`. Events are buffered during an injected delay and returned after it. */
   filter(fact: Fact): readonly Fact[] {
     if (fact.fact === 'switchStage') this.#strike(this.#faults.find(each => each.what === `stage-${fact.stage}`))
     if (this.#held === undefined) return [fact]

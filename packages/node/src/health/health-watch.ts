@@ -122,7 +122,7 @@ export class HealthWatch {
     this.#soon ??= setTimeout(() => this.#report(), ms).unref()
   }
 
-  /** Starts counting calls for another version or trial attempt. After an upgrade, the old version's counts are kept as the baseline. */
+  /** Starts counting calls for another version or trial attempt. After an upgrade, the old version's counts are kept for comparison. */
   #measure(next: Measured): void {
     const isSuccessor = this.#measured !== undefined && next.version > this.#measured.version
     if (next.isTrial && isSuccessor) this.#before = this.#window.figures()

@@ -23,7 +23,7 @@ export interface CallGateInit {
   /** Refused callers are asked to retry after this time. */
   readonly retryAfterMs: number
   readonly onFailed?: (header: HostCallHeader, error: CallError, elapsedMs: number) => void
-  /** Counts results and errors of each version, from which the peer judges whether the version is healthy (§15). */
+  /** Counts the results and errors of each version. The peer uses these counts to judge a version's health (§15). */
   readonly health?: Pick<HealthWatch, 'accountOf' | 'answered'> | undefined
 }
 
@@ -54,8 +54,9 @@ const overrunMax = 64
  *
  * Every call gets a result, or an error that says whether the call may have run.
  *
- * If a host exits or hands a call back without running it, the gate resends the call to the next host. A call is resent only once, in case
- * it crashes every host. A call that may have run is resent only if it belongs to a session, because sessions detect duplicates (§12).
+ * If a host exits, or hands a call back without running it, the gate resends the call to the next host. A call is resent only once, because
+ * it might crash every host. A call that may already have run is resent only if it belongs to a session, because sessions detect duplicates
+ * (§12).
  */
 export class CallGate {
   readonly #init: CallGateInit
@@ -123,8 +124,8 @@ export class CallGate {
   }
 
   /**
-   * Returns the calls that may have been running when `host` exited, one per caller and method. A timed-out call is included only if the
-   * host has answered nothing since the timeout.
+   * Returns the calls that may have been running when `host` exited, one per caller and method. Timed-out calls are included, unless the
+   * host has answered any call since the timeout.
    */
   underWay(host: HostChannel): readonly HostCallHeader[] {
     const { interrupted, overrun } = this.#unsettledOf(host)
@@ -263,7 +264,7 @@ export class CallGate {
     call.reject(new CallError('OutOfContract', { message, executed: 'unknown' }))
   }
 
-  /** Resends or fails a call that a host process returned without running it, or that was unanswered when the host exited. */
+  /** Resends or fails a call that got no answer, because its host process either handed it back unexecuted or exited. */
   #resendOrFail(call: Waiting, from: HostChannel, error: CallError): void {
     const hostEnded = error.code === 'Unreachable'
     if (error.detail.executed === 'unknown') {

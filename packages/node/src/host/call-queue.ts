@@ -59,7 +59,7 @@ export class CallQueue {
   hold(call: PendingCall): boolean {
     if (this.#held.length >= this.#limits.callsMax || this.#bytes + call.body.byteLength > this.#limits.bytesMax)
       return false
-    // Insert in arrival order. A call that a host returned without running it may be older than the calls in the queue.
+    // Insert in arrival order, because a call that a host handed back may be older than the queued calls.
     let at = this.#held.length
     while (at > 0 && (this.#held[at - 1] as PendingCall).order > call.order) at--
     this.#held.splice(at, 0, call)

@@ -99,8 +99,8 @@ async function open(signal: AbortSignal): Promise<StateMeta> {
 }
 
 /**
- * Waits until the simulation objects have built their states, and throws if a build failed. This lets a rehearsal catch a failing build
- * before the peer serves the new version (§2).
+ * Waits until the simulation objects have built their states, and throws if a build failed. A rehearsal thus detects the failure before the
+ * peer serves the new version (§2).
  */
 async function rehearseBuilds(opened: HostRuntime): Promise<void> {
   await opened.built()
@@ -189,7 +189,10 @@ function outgoing({ args, signal, request, ...call }: OutgoingCall): Promise<Uin
   return channel.request({ ...call, seq: 0, doneBelow: 0, ...request }, args, { signal })
 }
 
-/** Resolves when another process can open the state. `released` resolves later, when this process has also freed its memory and files. */
+/**
+ * Closes the state, and resolves when another process can open it. `released` resolves later, when this process has also freed the state's
+ * memory and files.
+ */
 async function close(): Promise<void> {
   watch.serving(false)
   const closing = runtime
@@ -237,7 +240,7 @@ function reportCrash(thrown: unknown): void {
   setTimeout(() => process.exit(crashExitCode), 500)
 }
 
-// Ctrl-C in a terminal sends SIGINT to the host too. Ignore it, because the peer ends the host when the running calls are answered.
+// Ctrl-C in a terminal sends SIGINT to the host too. Ignore it: the peer stops the host after the running calls finish.
 process.on('SIGINT', () => undefined)
 process.on('SIGTERM', () => undefined)
 process.on('uncaughtException', reportCrash)

@@ -7,7 +7,7 @@ import type { HostProcess } from './host-process.js'
 
 /**
  * A timeout is blamed on the service if the call ran for at least this fraction of its time limit. The fraction is below 1 because the
- * caller starts its timer before this peer does, and so gives up earlier.
+ * caller's timer starts, and so expires, before this peer's timer.
  */
 const lateShare = 0.75
 const reportedMax = 100

@@ -49,8 +49,8 @@ export class FullDiskRecovery {
     this.#looking = setTimeout(() => void this.#look(), ms).unref()
   }
 
-  // Whether starting a new host process may succeed. After `DiskFull`, this requires free disk space. After `ProcessNotStarted` (too many
-  // open files), it is always true, because only a retry can tell.
+  // Whether it is worth starting a new host process. After `DiskFull`, the disk must have free space. After `ProcessNotStarted` (too many
+  // open files), always try: there is no other way to find out.
   async #mayHelp(code: ErrorCode | undefined): Promise<boolean> {
     return (
       code === 'ProcessNotStarted' ||

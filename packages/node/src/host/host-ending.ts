@@ -28,11 +28,10 @@ export interface HostEnding {
   /** The caller whose call caused the host's exit. Undefined if the exit was not caused by a call. */
   readonly by: CausedBy | undefined
   /**
-   * The call to ban for crashing the host.
+   * The call that crashed the host and is to be banned.
    *
-   * Undefined if the crash happened while a simulation object was replaying a call made to another version. The peer then stops that
-   * simulation object and bans no call. One exception: a past simulation object must keep running during a trial (P2), so the call is
-   * banned.
+   * Undefined if a simulation object crashed while replaying a call to another version. The peer then stops that simulation object and bans
+   * no call. Exception: during a trial, a past simulation object must keep running (P2), so the call is banned instead.
    */
   readonly refused: ServedCall | undefined
 }
@@ -47,8 +46,8 @@ interface Blame {
 }
 
 /**
- * Determines why a host process exited, preferably from its watchdog's last report. Without a report, the unanswered calls are blamed only
- * if they all went to the same method of the same version.
+ * Determines why a host process exited, preferably from its watchdog's last report. Without a report, the unanswered calls are blamed,
+ * provided that they all went to the same method and version.
  *
  * @param underWay - the calls that the host had not answered
  */
@@ -72,7 +71,7 @@ export function judge(
   const blame = inFacades ?? fromCalls(kind, plan, facades, methodsOf(ran))
   const suspects = reported === undefined && blame !== undefined ? calls.filter(each => isOf(blame, each)) : calls
   const call = reported === undefined ? onlyCall(suspects) : (reported ?? undefined)
-  // Blame no caller if the code was running outside any call, or only for the peer's own health checks.
+  // Blame no caller if the host failed outside any call, or while it was running only the peer's own health checks.
   const isOwn =
     reported === null || (calls.every(each => each.isProbe === true) && (reported === undefined || calls.length > 0))
   return {
@@ -108,7 +107,7 @@ export function didCrashHost({ kind, blame, by, refused }: HostEnding, call: Omi
   return by === 'unknown' && kind !== 'crashed' && blame !== undefined && isOf(blame, call)
 }
 
-/** Whether a call targets the failed method, or a method that called the failed method. */
+/** Whether a call went to the failed method, either directly or through another method. */
 function isOf({ entries }: Blame, call: { revision: number; method: string }): boolean {
   return entries.some(each => each.revision === call.revision && each.method === call.method)
 }
@@ -135,8 +134,8 @@ function onlyCaller([first, ...others]: readonly RunningCall[], { object }: Host
 }
 
 /**
- * Whether the crash happened while a simulation object was replaying a call made to another version. Always false for a past simulation
- * object during a trial; see `HostEnding.refused`.
+ * Whether a simulation object crashed while replaying a call to another version. Always false for a past simulation object during a trial;
+ * see `HostEnding.refused`.
  */
 function ranAsShadow(call: ServedCall, blame: Blame | undefined, plan: HostPlan): boolean {
   if (blame?.role === 'past') return call.revision > blame.revision && plan.rollback === undefined
@@ -162,7 +161,7 @@ function runningName({ className, revision, method }: Running): string {
 function kindOf(exit: ProcessExit): HostEnding['kind'] {
   if (exit.watch?.type === 'stalled') return 'stalled'
   if (exit.watch?.type === 'memory' || isHeapFull(exit)) return 'memory'
-  // Any signal other than the following comes from outside, for example from an operator, and is not the fault of the host's code.
+  // Only these signals, or a plain exit, are blamed on the host's code. Other signals come from outside, such as from an operator.
   return exit.signal === null || exit.signal === 'SIGABRT' || exit.signal === 'SIGSEGV' ? 'crashed' : undefined
 }
 

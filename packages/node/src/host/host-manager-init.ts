@@ -22,14 +22,14 @@ export interface HostManagerInit {
   readonly config?: () => ConfigValues
   /** Checks the table files of the state for damage; see `StateTables.look`. Default: no check. @throws InstarError StateDamaged */
   readonly checkTables?: (signal: AbortSignal, restFactor: number) => Promise<void>
-  /** Sends a call from the service to another peer, at the version that the call names (R2). @throws CallError */
+  /** Sends a call from the service to another peer, using the version specified in the call (R2). @throws CallError */
   readonly outgoing: (call: OutgoingCall) => Promise<Uint8Array>
   readonly log: Logger
   /** Returns monotonic milliseconds. */
   readonly now: () => number
   /**
-   * Runs when the host process exits unexpectedly. The engine, not the host manager, decides whether to restart it. A switch in progress
-   * continues.
+   * Runs when the host process exits unexpectedly. The engine, not the host manager, decides whether to restart the process. The exit does
+   * not cancel a host switch in progress.
    */
   readonly onExit: (exit: HostExit) => void
   readonly onBroken?: (error: InstarError) => void
@@ -46,9 +46,9 @@ export interface HostManagerInit {
   readonly watch?: WatchLimits
   /** Runs when a simulation object has finished building its state and starts serving its version. */
   readonly onBuilt?: (plan: HostPlan, revision: number) => void
-  /** Reports which revisions of the class have pending timers; see `HostRuntimeInit.onTimers`. */
+  /** Reports which revisions (versions of the contract) have pending timers; see `HostRuntimeInit.onTimers`. */
   readonly onTimers?: (revisions: readonly number[]) => void
-  /** Whether a caller is exempt when a method is banned for all callers without a certificate; see `MethodBans`. Default: false. */
+  /** Whether a caller is trusted, and so exempt from bans on all callers without a certificate; see `MethodBans`. Default: false. */
   readonly isVouched?: (caller: string) => boolean
   /** Returns an error if the peer currently refuses calls that can change the state (commands and flows). Queries are always answered. */
   readonly refuseCommands?: () => CallError | undefined
@@ -58,9 +58,7 @@ export interface HostManagerInit {
   readonly retryAfterMs?: number
   /** How long a process is allowed to take to open its state, not counting transforms. Default 30 s. */
   readonly openMs?: number
-  /**
-   * If set, hosts can access only their code and their state, through Node's permission model. Default: all files that the user can access.
-   */
+  /** If set, Node's permission model restricts hosts to their code and state. By default, hosts can access all of the user's files. */
   readonly confined?: { readonly bundles: string; readonly copies: string }
   /** Starts and stops the service if it is a program, that is, an existing HTTP server. */
   readonly programs?: ProgramRunner

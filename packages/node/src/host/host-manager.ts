@@ -44,7 +44,7 @@ export interface HostStats {
   readonly switching: boolean
   readonly uptimeMs?: number
   readonly memory?: HostMemory
-  /** Statistics on the outgoing calls that the service's commands have queued since this host started (§9). */
+  /** Statistics on outgoing calls queued by the service's commands since this host started (§9). */
   readonly outbox?: OutboxStats
   /** The number of the object's timers. */
   readonly timers?: number
@@ -75,7 +75,8 @@ export class HostManager implements HostPort {
   #lastPauseMs: number | undefined
   #dieAfterCommand: number | undefined
   /**
-   * The arguments that limit which files a host can access. They are computed at the first start of a host, because the folders must exist.
+   * The Node arguments that limit a host's file access. They are computed when the first host starts, because the allowed folders must
+   * exist by then.
    */
   #confinementArgs: readonly string[] | undefined
 
@@ -122,7 +123,7 @@ export class HostManager implements HostPort {
     const inAnotherProcess = (): Promise<SwitchResult> =>
       runSwitch({
         plan,
-        // The switch takes the old host by clearing `serving`. From then on, that host's exit is not reported as unexpected.
+        // The switch takes over the old host by clearing `serving`. From then on, that host's exit is not reported as unexpected.
         serving: () => this.#serving,
         take: () => {
           const taken = this.#serving
@@ -181,7 +182,7 @@ export class HostManager implements HostPort {
     return this.#serving.host.copyState(to, options)
   }
 
-  /** Describes the host that serves calls. During a switch or a restart, describes the one that served last. */
+  /** Describes the host process that serves calls. During a switch or a restart, describes the previous host. */
   lastServed(): Pick<HostProcess, 'plan' | 'facades'> | undefined {
     return this.#lastServed
   }
@@ -335,8 +336,7 @@ export class HostManager implements HostPort {
   }
 
   /**
-   * Tries to change the served versions to those of `plan` within the running host process. This changes only the state's metadata, and
-   * starts no new process.
+   * Tries to make the running host process serve the versions in `plan`. This changes only the state's metadata, and starts no new process.
    */
   async #takeOver(plan: HostPlan): Promise<SwitchResult | undefined> {
     const { now, log } = this.#init
@@ -381,8 +381,8 @@ export class HostManager implements HostPort {
   }
 
   /**
-   * Returns the error from `init.refuseCommands`, unless the call is a query. Only a running host knows which methods are queries, so
-   * queries are refused too while no host runs.
+   * Returns the error from `init.refuseCommands`, unless the call is a query. While no host is running, queries are refused too, because
+   * only a host knows which methods are queries.
    */
   #refuseCommand({ revision, method }: HostCallHeader): CallError | undefined {
     const refusal = this.#init.refuseCommands?.()
@@ -394,8 +394,8 @@ export class HostManager implements HostPort {
 }
 
 /**
- * Returns the Node arguments that restrict a host process to the bundles, its state, and state copies for rehearsals. The pattern `state*`
- * also matches the empty state that `warmUp` creates.
+ * Returns the Node arguments that limit a host's file access to the bundles, its state, and rehearsal copies of the state. The pattern
+ * `state*` also matches the empty state that `warmUp` creates.
  */
 function confinedTo(
   { bundles, copies }: NonNullable<HostManagerInit['confined']>,

@@ -3,8 +3,8 @@ import type { CallHeader, Cancellation } from '@instar/rpc'
 /** The part of the host manager that the call router uses (§10). The router reads only call headers and never decodes bodies. */
 export interface HostPort {
   /**
-   * Resolves with the bytes of the result. The call waits if the peer is replacing its host process. The waiting time counts against
-   * `header.remainingMs` (§12). If the host ends, a call with a session can be sent to the next host.
+   * Resolves with the bytes of the result. The call waits if the peer is replacing its host process. The waiting time is deducted from
+   * `header.remainingMs` (§12). If the host exits, a call with a session can be resent to the next host.
    *
    * @throws CallError, and nothing else
    */

@@ -14,7 +14,7 @@ export interface HostProcessInit {
   readonly config?: ConfigValues
   readonly stateDirectory: string
   readonly modulePath: (ref: CodeRef) => string | Promise<string>
-  /** Runs the service's programs, with their data in `stateDirectory`. If absent, the host starts no program and no migration. */
+  /** Runs the service's programs, with their data in `stateDirectory`. Without this runner, no program or migration is started. */
   readonly programs?: ProgramRunner | undefined
   readonly onCall?: CallHandler
   readonly onBroken?: (error: InstarError) => void
@@ -23,7 +23,7 @@ export interface HostProcessInit {
   readonly onTimers?: (revisions: readonly number[]) => void
   readonly onBuilt?: (revision: number) => void
   readonly openMs?: number
-  /** Whether the host runs `warmUp` while it loads. That saves time only if another host still answers the calls. Default: false. */
+  /** Whether the host runs `warmUp` while it loads. This helps only if another host answers calls meanwhile. Default: false. */
   readonly warmsUp?: boolean
   readonly log: Logger
   readonly now: () => number
@@ -34,7 +34,7 @@ export interface HostProcessInit {
    * Default: true if `confined` is set.
    */
   readonly locked?: boolean
-  /** Records the host process on disk, so that a peer restarting after a crash can find and kill the orphaned host. */
+  /** Records the host process on disk, so that the peer can find and kill an orphaned host after a crash. */
   readonly record?: HostRecord
   /** If set, the process is a rehearsal: it has no network and can access only some folders. */
   readonly scratch?: {

@@ -47,8 +47,8 @@ interface RehearsalOptions extends OpenOptions {
 }
 
 /**
- * How long a process is allowed to take to open a state without a transform. LevelDB may have to recover its log, or to wait until the old
- * process releases the lock.
+ * The time limit for opening a state without a transform. LevelDB may have to recover its log, or wait for the old process to release the
+ * lock.
  */
 const openMsDefault = 30_000
 /** Effectively no timeout: the longest delay that a timer accepts. Used for requests that run while the host keeps serving calls. */
@@ -57,13 +57,13 @@ const anyMs = 2 ** 31 - 1
 const cancelMs = 2_000
 /** How long a process may take to close its state or exit before it is killed. */
 const closeMs = 5_000
-/** The timeout for the `settle` request. After a timeout, the host switch still proceeds but takes longer. */
+/** The timeout for the `settle` request, which flushes the state. After a timeout, the host switch proceeds but takes longer. */
 const settleMs = 2_000
 /** How long to wait for the last output of an ended process. */
 const lastOutputMs = 100
-/** The host enforces a deadline on running calls. The peer waits this much longer for the host's answer. */
+/** The host enforces a deadline on running calls. The peer waits for the host's answer until this long after that deadline. */
 const answerMs = 1_000
-/** How long to wait for `keepStates`, which makes one durable write and measures the remaining states. */
+/** How long to wait for `keepStates`, which makes one durable write and measures the size of the remaining states. */
 const keepMs = 30_000
 
 /** Controls one host process, which runs the code of the service. All requests fail when the process ends. */
@@ -217,7 +217,7 @@ export class HostProcess {
   }
 
   /**
-   * Builds the new state for the next host process, while this one answers calls; see `HostRuntime.prepare`.
+   * Builds the new state for the next host process, while the current host keeps answering calls; see `HostRuntime.prepare`.
    *
    * @throws InstarError TransformFailed, HostFailed, Stopped
    */
@@ -366,8 +366,8 @@ export class HostProcess {
       resolve(exit)
       this.#control.ended(describeProcessExit(exit))
     }
-    // Node emits `close` when all output was read. If a child process of the host keeps the output open, `close` may never come. So the
-    // `exit` event is used too.
+    // Node emits `close` once all output has been read. That may never happen if a child of the host keeps the output open, so listen for
+    // `exit` too.
     this.#child.once('close', (code, signal) => ended(code, signal))
     this.#child.once('exit', (code, signal) => setTimeout(ended, lastOutputMs, code, signal))
     this.#child.once('error', error => {

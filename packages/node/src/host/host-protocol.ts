@@ -17,7 +17,7 @@ import type {
 } from '@instar/simulator-runtime/host'
 import type { StageDetail } from './switch-result.js'
 
-// A peer and its host process use two connections: Node's own channel for the requests and events below, and a socket for calls.
+// A peer and its host process use two connections: Node's IPC channel for the requests and events below, and a socket for calls.
 
 /** A request has one argument and one answer. The host can report progress before it answers. */
 interface Request<Argument, Answer, Progress = never> {
@@ -31,13 +31,13 @@ export interface HostRequests {
   /** Imports all modules and native code. None of the service's code runs before this request. */
   load: Request<LoadRequest, readonly FacadeDescription[]>
   /**
-   * Opens the state, runs the transforms that are due, and then answers calls. A cancelled request fails, unless the state already has the
-   * new version.
+   * Opens the state, runs the transforms that are due, and then answers calls. Cancelling makes the request fail, unless the state has
+   * already been upgraded.
    */
   open: Request<void, StateMeta, StageReport>
   /** Changes the served versions without restarting the process. The answer is undefined if the change needs a new process. */
   takeOver: Request<HostPlan, (TakenOver & { readonly facades: readonly FacadeDescription[] }) | undefined>
-  /** Builds the new state for the next host process, while this one answers calls. */
+  /** Builds the new state for the next host process, while the current host keeps answering calls. */
   prepare: Request<HostPlan, void>
   /** Returns a message listing the configuration values that are missing or invalid for the loaded code. */
   checkConfig: Request<ConfigValues, string | undefined>
@@ -66,7 +66,7 @@ export interface HostRequests {
   takeDueTimers: Request<readonly number[], DueTimers>
   listTimers: Request<number, readonly TimerInfo[]>
   clearTimers: Request<TimerSelection, number>
-  /** The peer's reply to a `program` event, with which the host asked it to start, stop or migrate the program. */
+  /** The peer's reply to a `program` event, which asks the peer to start, stop or migrate the program. */
   programDone: Request<ProgramDone, void>
   stats: Request<void, HostMeasures>
   exit: Request<void, void>
@@ -84,7 +84,7 @@ export interface HostEvents {
   simulationFailed: SimulationFailed
   /** The version on trial has written an entry that the old class cannot read (§8). The value identifies the entry. */
   unreadable: string
-  /** The revisions of the class that have pending timers; see `HostRuntimeInit.onTimers`. */
+  /** The revisions (versions of the contract) that have pending timers; see `HostRuntimeInit.onTimers`. */
   timers: readonly number[]
   /** Asks the peer to start, stop or migrate the program. */
   program: ProgramAsked
@@ -111,8 +111,8 @@ export interface LoadRequest {
   readonly modules: Readonly<Record<string, string>>
   readonly stateDirectory: string
   /**
-   * The kind of rehearsal: `true` runs new code on an empty state, without calls to other peers. `copy` runs the transform on a copy of the
-   * real state.
+   * The kind of rehearsal, if any. `true` runs new code on an empty state, without calls to other peers. `copy` runs the transform on a
+   * copy of the real state.
    */
   readonly scratch: boolean | 'copy'
   /** Whether a rehearsal process keeps its network access. It needs that access to send HTTP requests to a program. */
@@ -160,7 +160,7 @@ export const dataDescriptor = 4
 
 /**
  * The limits at both ends of the call socket. They are high because the peer sends all queued calls in one burst after a host switch.
- * Keepalives are off because a process cannot answer them during a long computation.
+ * Keepalive pings are off, because a process cannot answer them during a long computation.
  */
 export const hostChannelLimits: Partial<ChannelLimits> = Object.freeze({
   // Leave room for the headers of an HTTP call, on top of 4 MiB of arguments.

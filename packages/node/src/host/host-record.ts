@@ -37,7 +37,7 @@ export class HostRecord {
       // This needs no fsync. If the machine crashes, its processes end too.
       writeFileSync(join(this.#directory, String(pid)), JSON.stringify(entry), { mode: 0o600 })
     } catch (thrown) {
-      // Continue without the record. It matters only if the peer is killed and the host process fails to exit by itself.
+      // Continue without the record. It is needed only if the peer is killed and the host process keeps running.
       this.#log.warn({ pid }, `could not record the host process: ${messageOf(thrown)}`)
     }
   }

@@ -61,7 +61,7 @@ export class PeerEnd {
     this.#init = init
   }
 
-  /** @throws InstarError - the host's own error, Stopped after a cancellation, or the code given in the option `late` or `ended` */
+  /** @throws InstarError - the host's own error, Stopped if cancelled, or the code in the option `late` (timeout) or `ended` (exit) */
   async ask<N extends Name>(request: N, argument: Argument<N>, options: AskOptions<N>): Promise<Answer<N>> {
     const { name, send } = this.#init
     const { task, timeoutMs, late = 'HostFailed', ended = 'HostFailed', signal, graceMs = 0, onProgress } = options
@@ -96,7 +96,7 @@ export class PeerEnd {
       this.#init.events[message.event](message.value as never)
       return
     }
-    // If the request is no longer known, its answer came too late and is dropped.
+    // An answer to an unknown request has arrived too late, and is dropped.
     const request = this.#pending.get(message.id)
     if ('progress' in message) request?.onProgress?.(message.progress as never)
     else if ('answer' in message) request?.resolve(message.answer)
@@ -113,8 +113,8 @@ export class PeerEnd {
 const codes: ReadonlySet<string> = new Set(errorCodes)
 
 /**
- * Converts a failure reported by the host process to an error. The host may run a later release of Instar, with error codes that are
- * unknown here.
+ * Converts a failure report from the host process to an error. The host may run a later Instar release and use error codes that are unknown
+ * here.
  */
 export function toError({ code, message, detail }: HostFailure): InstarError {
   return new InstarError(codes.has(code) ? (code as ErrorCode) : 'HostFailed', message, { detail })

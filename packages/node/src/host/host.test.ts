@@ -285,7 +285,7 @@ describe('switching hosts', () => {
     })
     if ((await manager.stats()).memory === undefined) await vi.waitFor(() => expect(exits).toHaveLength(1))
     expect(result).toMatchObject({ ok: true, meta: { current: 2 } })
-    // The killed process's last message may still arrive. In that case the switch succeeds but leaves no live host, so switch again.
+    // The killed process's last message may still arrive. The switch then succeeds without a live host, so switch again.
     if (exits.length > 0) await manager.switchHost(upgradePlan('two'))
     expect(await state()).toEqual([3, 2])
   })

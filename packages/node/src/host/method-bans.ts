@@ -11,12 +11,12 @@ export interface MethodBansInit {
 
 const firstMs = 30_000
 /**
- * The maximum duration of a ban on one caller, or on a version served by a simulation object. It can be long, because other callers and
- * versions are unaffected.
+ * The maximum duration of two kinds of ban: a ban on one caller, and a ban on a version that a simulation object serves. These bans can be
+ * long, because other callers and versions are unaffected.
  */
 const longestMs = 6 * 3_600_000
 /**
- * The maximum duration of a ban on a method of the running version for all callers without a certificate. It is short, because these
+ * The maximum time for which all callers without a certificate are banned from a method of the running version. It is short, because these
  * callers have no other version to use.
  */
 const longestForAllMs = 10 * 60_000
@@ -32,7 +32,7 @@ interface Ban {
 
 interface GeneralBan {
   readonly callers: Set<string>
-  /** The ban on all callers without a certificate. Undefined until enough different callers have crashed the host. */
+  /** The ban that covers all callers without a certificate. Undefined until enough different callers have crashed the host. */
   readonly ban: Ban | undefined
 }
 

@@ -5,7 +5,7 @@ export interface ProcessExit {
   readonly code: number | null
   readonly signal: NodeJS.Signals | null
   readonly reported?: string
-  /** Present if the peer ended the host because its program had ended. Says how the program ended. */
+  /** How the host's program ended. Set only if the peer stopped the host because the program had ended. */
   readonly program?: string
   readonly watch?: WatchReport
   readonly lastStderr: string

@@ -9,11 +9,11 @@ import { HostProcess } from './host-process.js'
 
 export interface RehearsalInit extends Pick<HostProcessInit, 'modulePath' | 'network' | 'log' | 'record' | 'locked'> {
   /**
-   * The code and versions to run in each rehearsal step: for example, first with the future simulation object and then after the upgrade.
-   * All steps share one initially empty state.
+   * The code and versions to run in each rehearsal step. For example, step 1 runs the future simulation object, and step 2 runs the
+   * upgraded object. All steps share one state, which starts empty.
    */
   readonly plans: readonly HostPlan[]
-  /** The operator's configuration values. If they do not satisfy the new code, the rehearsal fails with `ConfigNeeded`. */
+  /** The operator's configuration values. If the new code needs other values, the rehearsal fails with `ConfigNeeded`. */
   readonly config?: ConfigValues
   readonly scratch: ScratchFolder
   /** Returns monotonic milliseconds. */

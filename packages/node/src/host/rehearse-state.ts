@@ -43,7 +43,7 @@ export interface StateRehearsalInit extends Pick<
   readonly now: () => number
   readonly signal: AbortSignal
   readonly onProgress: (progress: StateRehearsalProgress) => void
-  /** The rehearsal leaves this many bytes of the disk free for other programs and for the host that answers calls. */
+  /** The rehearsal leaves this many bytes of disk space free for the running service and other programs. */
   readonly leaveFreeBytes?: number
   readonly freeSpace?: FreeSpace
 }
@@ -109,7 +109,7 @@ async function rehearseIn(init: StateRehearsalInit, scratch: string): Promise<St
     const roundTrip = init.roundTrip && (await roundTripIn({ ...init, signal }, init.roundTrip, scratch))
     return withRoundTrip({ ...toReport(copied, runs), copyMs, elapsedMs: now() - begun }, roundTrip)
   } catch (thrown) {
-    // If the disk became too full, report that. The thrown error is only a consequence.
+    // If the disk became too full, report that instead of the thrown error, which is only a consequence.
     isShort.signal.throwIfAborted()
     throw thrown
   } finally {
@@ -159,15 +159,15 @@ async function copy(init: StateRehearsalInit, to: string, signal: AbortSignal): 
 
 async function runAll(init: StateRehearsalInit, scratch: string, copied: CopiedState): Promise<Runs> {
   const whole: RehearsalRun[] = []
-  // An empty state needs no interrupted runs. The transform was already tried on an empty state when its code arrived (§2a).
+  // An empty state needs no interrupted runs. The transform was already tested on an empty state when its bundle arrived (§2a).
   const isNothing = copied.entries + copied.files === 0 || init.plan.steps.every(each => each.transform === 'none')
   // Interrupt a program's migration only once, because it always restarts from a fresh copy.
   const isProgram = init.plan.object.program !== undefined
   const deaths = isNothing ? [] : isProgram ? [1 / 2] : interruptions
   const count = deaths.length + 1
   const before = await sizeOfFolder(scratch)
-  // A transform function also needs disk space for a temporary copy of the old files. Add that size here, because the copy is deleted
-  // before the folder is measured.
+  // A transform function also needs disk space for a temporary copy of the old files. Add the copy's size here: the later measurement of
+  // the folder misses it, because the copy is deleted by then.
   const hasFunction = init.plan.steps.some(each => each.transform === 'whole' && each.program?.migrate === undefined)
   let diskBytes = hasFunction && copied.files > 0 ? copied.bytes : 0
   const started = new Set<HostProcess>()
@@ -307,7 +307,7 @@ function failureOf(thrown: unknown, signal: AbortSignal): StateRehearsalResult {
   return { ok: false, error, transient: !isVerdict }
 }
 
-/** The codes of errors that are the fault of the upgrade. After any other error, the rehearsal can be repeated. */
+/** The error codes that are blamed on the upgrade. After any other error, the rehearsal can be repeated. */
 const verdicts: ReadonlySet<ErrorCode> = new Set([
   'TransformFailed',
   'TransformTimeout',

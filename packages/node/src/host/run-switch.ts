@@ -7,13 +7,14 @@ import { describeProcessExit } from './process-exit.js'
 import type { StageDetail, SwitchResult, SwitchTimings } from './switch-result.js'
 
 /**
- * The maximum number of rounds of flushing the state before a host switch. Without a limit, constant writes would delay the switch forever.
+ * The maximum number of times that the state is flushed before a host switch. Without a limit, constant writes would delay the switch
+ * forever.
  */
 const settleRoundsMax = 20
 /** Flushing stops once a round takes less than this, because little new data can have been written in that time. */
 const briefMs = 50
 
-/** The host that answers calls now. */
+/** The host process that is currently answering calls. */
 export interface Serving {
   readonly host: HostProcess
   readonly meta: StateMeta
@@ -23,14 +24,12 @@ export interface Serving {
 export interface SwitchInit {
   readonly plan: HostPlan
   readonly serving: () => Serving | undefined
-  /**
-   * Hands the serving host process over to the switch. Afterwards, the host manager no longer reports that process's exit as unexpected.
-   */
+  /** Gives the switch control of the serving host process. The host manager then no longer reports that process's exit as unexpected. */
   readonly take: () => Serving | undefined
   readonly start: (plan: HostPlan) => HostProcess
   /** Checks new table files of the state for damage; see `StateTables.look`. @throws InstarError StateDamaged */
   readonly look: (restFactor: number) => Promise<void>
-  /** Whether a call or an external cause killed the process, in which case the new code is not at fault. */
+  /** Whether the process was killed by a call or from outside. If so, the new code is not at fault. */
   readonly endedByCall: (host: HostProcess) => boolean
   readonly gate: CallGate
   readonly now: () => number
@@ -88,8 +87,9 @@ export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
   if (previous === undefined) hold()
 
   /**
-   * Flushes recent changes to table files and checks the new tables before calls are paused, which keeps the pause short. Calls keep
-   * writing meanwhile, so this repeats until a round finishes quickly. Each round is throttled less than the last, to catch up.
+   * Flushes recent changes to table files and checks the new tables. Doing this before calls are paused keeps the pause short. Calls keep
+   * writing meanwhile, so the work repeats until a round finishes quickly. Each round is throttled less than the previous one, so that it
+   * catches up with the writes.
    */
   async function settle(): Promise<void> {
     for (let round = 0; round < settleRoundsMax; round++) {
@@ -156,7 +156,7 @@ export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
     const reachedStage = stage
     const untouched = init.serving()
     const restored = untouched ?? (previous && (await restore(previous)))
-    // The new process upgraded the state, but ended before it answered. The old version cannot run on the new state, so start the new
+    // The new process upgraded the state, but exited before it answered. The old version cannot run on the new state, so start the new
     // version again (R13).
     if (
       restored === undefined &&
@@ -219,7 +219,7 @@ export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
       stateVersion = meta.current
       return { host, meta, since: now() }
     } catch (thrown) {
-      // When a host refuses a state of the wrong version, the error contains the state's actual version.
+      // When a host refuses a state because of its version, the error contains the state's actual version.
       const current = thrown instanceof InstarError ? thrown.detail['current'] : undefined
       if (typeof current === 'number') stateVersion = current
       throw thrown

@@ -5,7 +5,7 @@ export interface ServedCall {
   readonly caller: string
   readonly revision: number
   readonly method: string
-  /** The number of other objects that have passed the call on. 0 if the caller made it directly. */
+  /** The number of other objects that the call has passed through. 0 for a direct call. */
   readonly hops: number
 }
 

@@ -16,7 +16,7 @@ export interface StateRehearsalReport {
   readonly pauseMs: number
   readonly elapsedMs: number
   readonly runs: number
-  /** The states whose entries were counted but not validated, because their class has no decoder for single entries. */
+  /** The states whose entries were counted but not validated, because the class cannot decode individual entries. */
   readonly unread: readonly string[]
   /**
    * The result of rehearsing a rollback with the reverse transform. `differs` counts the entries and files that differ after upgrading and
@@ -62,8 +62,8 @@ function toBack({
 }
 
 /**
- * Adds the result of rehearsing an upgrade followed by a rollback. If that rehearsal failed, the real upgrade must copy the state, which
- * adds time and disk space.
+ * Adds the result of the rollback rehearsal (an upgrade followed by a rollback). If that rehearsal failed, the real upgrade must copy the
+ * state, which takes more time and disk space.
  */
 export function withRoundTrip(report: StateRehearsalReport, roundTrip: RoundTrip | undefined): StateRehearsalReport {
   if (roundTrip === undefined) return report

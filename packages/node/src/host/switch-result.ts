@@ -21,9 +21,9 @@ interface SwitchFailure {
   readonly error: InstarError
   /** The last stage that the switch reached. Absent if no process could be started. */
   readonly stage?: SwitchStage
-  /** Whether the peer is serving the previous versions after the failed switch. */
+  /** Whether the peer still serves the previous versions after the switch has failed. */
   readonly restored: boolean
-  /** The metadata of the state, if the previous versions are served. */
+  /** The metadata of the state. Set only if the peer still serves the previous versions. */
   readonly meta?: StateMeta
   /**
    * The last known version of the state. If the new process upgraded the state and then exited, this is the new version (R13). The old

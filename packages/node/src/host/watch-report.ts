@@ -12,7 +12,7 @@ export interface StackFrame {
 export interface StackSnapshot {
   /** The stack, innermost function first. Empty if the thread could not be paused. */
   readonly frames: readonly StackFrame[]
-  /** The call that the code was serving. Null if the code ran outside any call, and absent if unknown. */
+  /** The call that the code was serving. Null if no call was being served, and absent if this is unknown. */
   readonly call?: ServedCall | null
 }
 
@@ -20,8 +20,8 @@ export interface StackSnapshot {
  * A report that a host process writes before it ends, as one line of JSON. The types are:
  *
  * - `stalled` and `memory`: the process exceeds a limit, and is about to be killed.
- * - `seen`: memory has grown past the limit of the heap, so V8 may end the process soon.
- * - `ending`: the code of the host ends the process itself.
+ * - `seen`: memory use has grown past the heap limit, so V8 may end the process soon.
+ * - `ending`: code running in the host is terminating the process.
  */
 export type WatchReport =
   | (StackSnapshot & { readonly type: 'stalled'; readonly silentMs: number })
@@ -68,7 +68,7 @@ const lineCharactersMax = 16 * 1024
 export const framesMax = 24
 const nameCharactersMax = 120
 
-/** Parses a line that a host process wrote. The code of a bundle can write to the same pipe, so the line can contain anything. */
+/** Parses a report line from a host process. The service's code can write to the same pipe, so the line can contain anything. */
 export function parseReport(line: string): WatchReport | undefined {
   if (line.length > lineCharactersMax) return undefined
   let value: unknown

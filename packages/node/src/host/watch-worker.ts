@@ -89,8 +89,8 @@ function end(waitMs: number, toReport: (snapshot: StackSnapshot) => WatchReport)
 }
 
 /**
- * Reads a class's `name` property, because V8 reports the identifier, which may be minified. The options prevent side effects from the
- * service's code.
+ * Reads a class's `name` property, because the identifier that V8 reports may be minified. The options stop the service's code from causing
+ * side effects.
  */
 const className = {
   expression: 'this?.constructor?.name',

@@ -231,7 +231,7 @@ describe('a host that one of many callers crashes', () => {
 
   it('identifies the caller even if the method fails after its deadline', async () => {
     await start()
-    // One shared timer handles all call deadlines. A crash triggered by that timer must still be attributed to the right caller.
+    // All calls share one deadline timer. If that timer triggers a crash, the crash must still be blamed on the right caller.
     const others = callAll('wait')
     expect(await call('throwWhenTold', [], 300)).toMatchObject({ code: 'DeadlineExceeded' })
     for (const each of others) expect(await each).toMatchObject({ code: 'Upgrading' })

@@ -9,7 +9,7 @@ import {
   type WatchLimits
 } from './watch-report.js'
 
-/** A host is idle after this many checks in a row that found no work. */
+/** A host counts as idle after this many consecutive checks have found no work. */
 const idleAfterChecks = 30
 const idleCheckMsMax = 1000
 
@@ -54,7 +54,7 @@ export class Watch {
     Atomics.store(this.#shared, watchIndex.serving, isServing ? 1 : 0)
   }
 
-  /** Makes the watchdog check at its full rate again. It checks less often while the host is idle, so call this before work begins. */
+  /** Restores the watchdog's full checking rate, which drops while the host is idle. Call this before work begins. */
   wake(): void {
     if (this.#idleBeats >= idleAfterChecks) this.#beatEvery(busyCheckMs)
     this.#idleBeats = 0

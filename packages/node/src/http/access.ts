@@ -20,7 +20,7 @@ export function authenticate(
     if (token === undefined) throw unauthorized('This peer does not know the token, or has revoked it')
     return token
   }
-  // A reverse proxy on this machine connects from loopback, but its callers can be anywhere.
+  // Require a token for forwarded requests: a local reverse proxy connects from loopback, but its callers can be anywhere.
   const isForwarded = (headers.forwarded ?? headers['x-forwarded-for'] ?? headers['x-real-ip']) !== undefined
   if (settings.requireToken === true || !isLoopback(address) || isForwarded)
     throw unauthorized('This request needs the header "Authorization: Bearer <token>"')
@@ -41,8 +41,8 @@ function unauthorized(reason: string): Refusal {
 }
 
 /**
- * Detects requests for an image, script or frame embedded in another site's page. Browsers send no Origin header with these. Following a
- * link is allowed.
+ * Detects requests for an image, script or frame embedded in another site's page. Browsers send no Origin header with these requests.
+ * Following a link from another site is allowed.
  */
 function whyEmbedded(headers: IncomingHttpHeaders): string | undefined {
   const isEmbedded = headers['sec-fetch-site'] === 'cross-site' && headers['sec-fetch-dest'] !== 'document'
@@ -56,17 +56,17 @@ export function allowedOrigin({ origin }: IncomingHttpHeaders, { origins }: Http
 
 /** Matches paths that web frameworks interpret differently: dot segments, encoded separators, control characters and double encoding. */
 const ambiguousPath = /\/(\.|%2e){1,2}(\/|$)|[\\;]|%(2f|5c|3b|[01]|25[\da-f]{2})/i
-/** Headers with which some web frameworks let a caller replace the HTTP method or the path. */
+/** Headers that let a caller override the HTTP method or the path in some web frameworks. */
 const overridingHeader = /^x.((http.)?method(.override)?|(original|rewrite).ur[il])$/
 
-/** Checks that the scope of a token includes a request. @throws Refusal Forbidden */
+/** Checks that a token's scope allows a request. @throws Refusal Forbidden */
 export function assertInScope(token: ShownToken, head: RequestHead, { className, method, contract }: Target): void {
   const { name, methods } = token
   assertClass(token, className)
   if (methods === undefined) return
   if (method === undefined || !methods.includes(method.name))
     throw new Refusal('Forbidden', `The token ${name} can only call ${methods.join(', ')}.`)
-  // Refuse ambiguous requests. The program has its own router, which could send them to a route that the token does not allow.
+  // Refuse ambiguous requests, because the program's own router could send them to a route outside the token's scope.
   const { verb, url, path, headers } = head
   if (
     ambiguousPath.test(path) ||

@@ -53,7 +53,7 @@ const repeatableVerbs = new Set([...safeVerbs, 'PUT', 'DELETE'])
 export class Dispatcher {
   readonly #init: DispatcherInit
   readonly #idempotency: Idempotency
-  /** Closes idle connections sooner than most servers do. This avoids sending a POST on a connection that the program is just closing. */
+  /** Closes idle connections sooner than most servers do, so that a POST is not sent on a connection just as the program closes it. */
   readonly #agent = new Agent({ keepAlive: true, timeout: 1000 })
 
   constructor(init: DispatcherInit) {
@@ -71,8 +71,8 @@ export class Dispatcher {
         openSession: () => this.#openSession(exchange),
         send: keyed => this.#send(exchange, keyed)
       })
-    // Read a small body before forwarding it, so that the request can be resent and a slow caller cannot delay an upgrade. Skip a chunked
-    // POST, which may be a two-way stream.
+    // Buffer a small body before forwarding it. The request can then be resent, and a slow caller cannot delay an upgrade. Do not buffer a
+    // chunked POST, which may be a two-way stream.
     if (exchange.body === undefined && (exchange.announcedBytes !== undefined || repeatableVerbs.has(verb)))
       await exchange.read(this.#init.limits.repeatableBytesMax)
     await this.#send(exchange, undefined)
@@ -82,7 +82,10 @@ export class Dispatcher {
     this.#agent.destroy()
   }
 
-  /** Sends a request, and retries until it is answered. A request that may have run is resent only once, in case it crashes the service. */
+  /**
+   * Sends a request, and retries until it is answered. A request that may already have run is resent only once, because it might be
+   * crashing the service.
+   */
   async #send(exchange: Exchange, keyed: Keyed | undefined): Promise<Answer | undefined> {
     const { now, holdMs, programGate } = this.#init
     const isRepeatable = repeatableVerbs.has(exchange.head.verb) || keyed?.session !== undefined
@@ -109,7 +112,7 @@ export class Dispatcher {
 
   #attempt(exchange: Exchange, keyed: Keyed | undefined): Promise<Answer | undefined> | 'wait' {
     const target = this.#route(exchange)
-    // Always send a request with a session to the host process. Only the host knows whether the request has already run.
+    // If a request has a session, always send it to the host process. Only the host knows whether it has already run.
     if (keyed?.session !== undefined) return this.#callHost(exchange, target, keyed)
     let pipe: Pipe | undefined
     const lease = this.#init.programGate.enter(target.revision, () => pipe?.cut())
@@ -178,8 +181,8 @@ export class Dispatcher {
   }
 
   /**
-   * Opens a session, in which the host stores a command's answer together with its effects (§12). Returns undefined for a program, which
-   * cannot store the two together.
+   * Opens a session, in which the host stores each command's answer atomically with its effects (§12). Returns undefined if the service is
+   * a program, because a program cannot do that.
    */
   async #openSession(exchange: Exchange): Promise<string | undefined> {
     const { rpc, limits, isProgram } = this.#init
@@ -226,7 +229,7 @@ function isTransient(thrown: unknown): thrown is CallError {
   return thrown instanceof CallError && (thrown.code === 'Upgrading' || thrown.code === 'Unreachable')
 }
 
-/** Marks an error as "may have run". Use it when an earlier attempt may have run the request, so that the caller is not told otherwise. */
+/** Marks an error as "may have run". Use it if an earlier attempt may have run the request, so that the caller is not misled. */
 function toUncertain(thrown: unknown): unknown {
   if (thrown instanceof Refusal) return new CallError('Upgrading', { message: thrown.message, executed: 'unknown' })
   if (!(thrown instanceof CallError) || thrown.detail.isStored === true) return thrown

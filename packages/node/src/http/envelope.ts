@@ -7,7 +7,7 @@ import type { HttpExchange } from '@instar/simulator-runtime/host'
 
 const prefix = 'http:'
 
-/** Returns the caller name for an HTTP token's name. A caller without a token is named `(local)`, which is not a valid token name. */
+/** Returns the caller name for an HTTP token. A caller without a token is named `(local)`, which no token can be named. */
 export function httpCaller(token = '(local)'): string {
   return `${prefix}${token}`
 }
@@ -29,7 +29,8 @@ export function fromEnvelope(bytes: Uint8Array): Result {
 
 /**
  * Unwraps an HTTP call in the host process, runs it, and wraps the result. The call may send several requests to the program. The result
- * carries the cookies from all responses. Its status and other headers come from the last request with the caller's HTTP verb.
+ * carries the cookies from all responses. The status and other headers come from the last request that used the same HTTP verb as the
+ * caller.
  */
 export async function answerInEnvelope(
   envelope: Uint8Array,

@@ -1,4 +1,4 @@
-/** Headers that describe one connection (RFC 9110, 7.6.1), or that only the peer may set. They are never passed on. */
+/** Headers that are never forwarded: those that describe one connection (RFC 9110, 7.6.1), and those that only the peer may set. */
 export const ownHeaders: ReadonlySet<string> = new Set([
   ...['connection', 'keep-alive', 'proxy-connection', 'proxy-authorization', 'te', 'trailer', 'transfer-encoding'],
   ...['upgrade', 'http2-settings', 'expect', 'instar-token', 'instar-version', 'instar-caller'],

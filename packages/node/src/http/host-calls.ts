@@ -13,8 +13,8 @@ import type { RequestHead } from './request-head.js'
 
 const never = new AbortController().signal
 /**
- * The headers to drop from queries. Conditional headers are dropped because a simulation object needs the program's data and cannot
- * translate "304 Not Modified".
+ * The headers to drop from queries. They include conditional headers: a simulation object needs the program's data, and cannot translate
+ * "304 Not Modified".
  */
 const droppedFromQueries = new Set([...bodyHeaders, 'if-none-match', 'if-modified-since'])
 const droppedFromRefusals = new Set([...bodyHeaders].filter(name => name !== 'content-type'))
@@ -26,7 +26,7 @@ interface HostResult {
   readonly headers: readonly string[]
 }
 
-/** Calls a method in the host process. A call with a session keeps running if its caller disconnects. @throws CallError */
+/** Calls a method in the host process. If the call has a session, it keeps running after its caller disconnects. @throws CallError */
 export async function callHost(
   router: Router,
   exchange: Exchange,
@@ -87,7 +87,7 @@ export function argumentsOf({ verb, url, path, headers }: RequestHead, method: R
   const isJson = /^application\/([\w.-]+\+)?json\s*(;|$)/i.test(headers['content-type'] ?? '')
   if ((headers['content-encoding'] ?? 'identity') !== 'identity')
     throw new Refusal('NotJson', 'This route takes JSON without compression: remove Content-Encoding.')
-  // Require JSON from web pages, because any site can submit a form. The service cannot refuse the form itself, because a simulation object
+  // Require JSON from web pages, because any site can submit a form. The service cannot detect a form itself, because a simulation object
   // replaces the content type.
   if (!isJson && body.byteLength > 0 && headers.origin !== undefined)
     throw new Refusal('NotJson', 'A web page must send the header "Content-Type: application/json".')

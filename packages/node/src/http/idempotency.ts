@@ -97,7 +97,7 @@ export class Idempotency {
   }
 }
 
-/** Hashes a request. The hash covers the credentials meant for the service, so that one user cannot get another user's stored response. */
+/** Hashes a request. The hash includes any credentials for the service, so that one user cannot get another user's stored response. */
 function fingerprintOf({ head: { verb, url, version, headers } }: Exchange, body: Buffer): string {
   const head = JSON.stringify([verb, url, version, headers.authorization, headers.cookie])
   return createHash('sha256').update(head).update(body).digest('base64url')

@@ -12,11 +12,11 @@ export interface KeyRecord {
   readonly slot: number
   /** The session in which the host ran the request. The host may know the outcome even if the peer does not. */
   readonly session?: string | undefined
-  /** The stored response. `version` is the version that was running, and `backs` is the number of rollbacks at this peer until then. */
+  /** The stored response. `version` is the version that was running then, and `backs` counts this peer's earlier rollbacks. */
   readonly outcome?: { readonly answer: Answer; readonly version: number; readonly backs: number }
 }
 
-/** The running version, and the target version of each rollback at this peer, oldest first. */
+/** `running` is the running version. `backs` lists the versions that this peer has rolled back to, oldest first. */
 interface History {
   readonly running: number
   readonly backs: readonly number[]
@@ -79,7 +79,7 @@ export class KeyStore {
     return record
   }
 
-  /** Stores the response to a request. Pass no response if the request has certainly not run: its key is then freed. */
+  /** Stores the response to a request. If the request definitely did not run, pass no response: this frees its key. */
   async end(caller: string, key: string, record: KeyRecord, answer: Answer | undefined): Promise<void> {
     const slot = `${caller}!slot!${record.slot}`
     if (this.#read(slot) !== key) return
@@ -94,7 +94,7 @@ export class KeyStore {
     if (this.#historyNow() !== this.#savedHistory && !this.#hasFailed) await this.#write([], true)
   }
 
-  /** Whether the peer has since rolled back the version that gave this response. If so, the request's effects may be lost. */
+  /** Whether the version that gave this response was later rolled back. If so, the request's effects may be lost. */
   hasRolledBack({ version, backs }: NonNullable<KeyRecord['outcome']>): boolean {
     return this.#historyNow()
       .backs.slice(backs)

@@ -17,8 +17,8 @@ export const defaultHttpLimits = {
   pipelinedMax: 32,
   headersMs: 10_000,
   /**
-   * A connection is closed after this long without progress: it is idle, stops sending a body, or stops reading. For comparison, load
-   * balancers often wait 60 s.
+   * A connection is closed after this long without progress: the caller is idle, has stopped sending a body, or has stopped reading. For
+   * comparison, load balancers often wait 60 s.
    */
   stallMs: 65_000,
   /** The deadline of a call in the host process. */

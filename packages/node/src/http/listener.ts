@@ -82,7 +82,8 @@ export class Listener {
     const connection = this.#connections.get(socket)
     if (connection === undefined) return
     if (response.socket !== null) return void this.#answer(connection, response, false)
-    // Start a pipelined request only when it gets the socket. Until then, Node would not tell the request that the connection has closed.
+    // Start a pipelined request only once Node assigns it the socket. Before that, Node does not notify the request if the connection
+    // closes.
     if (++connection.pipelined > this.#init.limits.pipelinedMax) socket.destroy()
     response.once('socket', () => {
       connection.pipelined--
@@ -139,7 +140,7 @@ export class Listener {
     else response.on('close', release)
   }
 
-  /** Checks a request's authorization, and returns its `Exchange`. Any other request is answered here. */
+  /** Returns the `Exchange` of an authorized request. Answers all other requests itself, and returns undefined for them. */
   #admit(response: ServerResponse, isWebSocket: boolean): Exchange | undefined {
     const { settings, tokens } = this.#init
     const { req: request } = response

@@ -2,7 +2,7 @@ import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
 import { CallError } from '@instar/core'
 import { tokenPrefix } from './tokens.js'
 
-/** The request line and headers of an HTTP request. The version and the token, which are meant for the peer, are extracted. */
+/** The request line and headers of an HTTP request. The version and the token are separate fields, because only the peer uses them. */
 export interface RequestHead {
   readonly verb: string
   /** The path and query string that the service receives. */

@@ -33,13 +33,13 @@ const retryAfterMs = 250
 /**
  * Chooses the version and the method for a request. The first rule that applies decides the version:
  *
- * 1. the version that the caller names
+ * 1. the version that the caller requests
  * 2. the operator's default version, if it has the route
  * 3. the oldest served version that has the route
  *
- * A route that no version declares goes to the running version.
+ * If no version declares the route, the request goes to the running version.
  *
- * @throws CallError if the named version or the default is not served, and the errors of {@link noRoute}
+ * @throws CallError if the requested or default version is not served, and the errors of {@link noRoute}
  */
 export function routeRequest(head: RequestHead, served: Served, byDefault: number | undefined): Target {
   const { verb, path } = head
@@ -83,7 +83,7 @@ function toTarget(at: ServedVersion, method: RoutedMethod | undefined): Target {
 
 /**
  * Returns one served version for each contract, oldest first. If several versions share a contract, picks the one nearest to the running
- * version, so that the others can be retired.
+ * version, so that the peer can stop serving the others.
  */
 function onePerContract({ routes, running }: Served): number[] {
   const versions: number[] = []

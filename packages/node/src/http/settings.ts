@@ -16,9 +16,7 @@ export const httpSettingsSchema = z.strictObject({
 /** The operator's settings for the HTTP listener. */
 export type HttpSettings = z.infer<typeof httpSettingsSchema>
 
-/**
- * Chooses between the HTTP settings given at startup and the stored settings. `false` disables the listener. @throws InstarError BadConfig
- */
+/** Returns the HTTP settings given at startup, or else the stored settings. `false` disables the listener. @throws InstarError BadConfig */
 export function settleHttp(
   given: HttpSettings | false | undefined,
   stored: HttpSettings | undefined

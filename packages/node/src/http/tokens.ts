@@ -3,7 +3,7 @@ import { InstarError } from '@instar/core'
 import type { NewToken, ShownToken, TokenRequest } from '../control/schema/tokens.js'
 import type { DataDirectory } from '../store/data-directory.js'
 
-/** The prefix of every secret. In `Authorization`, it distinguishes the peer's tokens from the service's own credentials. */
+/** The prefix of every token secret. It distinguishes the peer's tokens from the service's own credentials in `Authorization`. */
 export const tokenPrefix = 'instar_'
 
 const storeKey = 'http-tokens'
@@ -74,7 +74,7 @@ export class Tokens {
     this.#byHash = new Map(entries)
   }
 
-  /** Runs one change at a time, so that creating a token cannot undo the concurrent revocation of another. */
+  /** Runs one change at a time, so that creating a token cannot undo a concurrent revocation of another token. */
   #inTurn<T>(change: () => Promise<T>): Promise<T> {
     const done = this.#lastChange.then(change, change)
     this.#lastChange = done

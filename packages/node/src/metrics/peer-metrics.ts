@@ -17,7 +17,7 @@ export interface MetricsInit {
   readonly outgoing: () => Readonly<RetryCounters>
 }
 
-/** The methods that every service has in addition to its contract, and the `kind` that the metrics show for them. */
+/** The built-in methods that every service has, each with the `kind` that the metrics show for it. */
 const ownKinds: ReadonlyMap<string, string> = new Map([
   [contractMethod, 'describe'],
   [openSessionMethod, 'session']

@@ -6,13 +6,13 @@ import type { CarriedPeer } from './carried-peer.js'
 /** The numbers of documents and bundles that an import sent to a peer. */
 export interface Carried {
   readonly documents: number
-  /** The number of documents that the peer already had, or had a newer version of. */
+  /** The number of documents that were not new: the peer already had the same or a newer version. */
   readonly known: number
   /** The number of documents that the peer ignored because it lacks the documents that authorize them. */
   readonly unused: number
   readonly heard: number
   readonly bundles: readonly string[]
-  /** Bundles that neither the peer nor the source has. */
+  /** The bundles that are missing both at the peer and in the import source. */
   readonly missingBundles: readonly string[]
 }
 

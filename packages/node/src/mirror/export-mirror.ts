@@ -61,8 +61,8 @@ export async function exportMirror(init: ExportMirrorInit): Promise<ExportedMirr
 }
 
 /**
- * Writes a numbered document file. Readers may have cached the file, so it is never overwritten, even if the document's signatures have
- * changed.
+ * Writes a numbered document file. An existing file is never overwritten, because readers may have cached it. This holds even if the
+ * document's signatures have changed.
  */
 async function writeConstant(directory: string, path: string, bytes: Uint8Array, dryRun: boolean): Promise<boolean> {
   const there = signedPartOf(await readFile(join(directory, path)).catch(() => undefined))
@@ -134,7 +134,8 @@ async function exportBundle(from: string, to: string, id: string, dryRun = false
 }
 
 /**
- * Reads the whole repository like a new client, which knows only the first root document. Uses the timestamp that will be written next.
+ * Verifies the whole repository by reading it like a new client, which knows only the first root document. The timestamp is passed in,
+ * because it has not been written yet.
  *
  * @throws InstarError MirrorRefused
  */

@@ -40,8 +40,9 @@ export interface ExportedOffline {
 }
 
 /**
- * Writes an offline file, which brings upgrades to peers without a network connection. It contains all trust documents and announcements of
- * a peer, and the descriptors and bundles of a range of versions. Large files are copied in small parts, so this needs little memory.
+ * Writes an offline file, which carries upgrades to peers without a network connection. The file contains all of a peer's trust documents
+ * and announcements, plus the descriptors and bundles for a range of versions. Large files are copied in small parts, so this needs little
+ * memory.
  *
  * @throws InstarError BadInput if the range contains no version, DiskFull
  */

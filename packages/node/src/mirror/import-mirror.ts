@@ -18,7 +18,7 @@ const rootBytesMax = 64 * 1024
 
 /**
  * Reads a mirror as the TUF standard describes, starting from the newest root document that the peer trusts. Then sends the verified
- * documents to the peer. The peer checks them like documents from a neighbour, so an outdated mirror does no harm.
+ * documents to the peer. The peer checks them as if a neighbour had sent them, so an outdated mirror does no harm.
  *
  * @throws InstarError MirrorRefused, Unreachable, Timeout, or an error of the peer
  */

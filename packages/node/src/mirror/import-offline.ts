@@ -21,7 +21,7 @@ export interface ImportOfflineInit {
  * The order matters:
  *
  * - Trust documents come first, because they can contain a halt (P1).
- * - Descriptors come last, because a descriptor lets the peer start upgrading. By then the peer has the code, and knows which versions
+ * - Descriptors come last, because the peer starts upgrading as soon as it has one. By then the peer has the code, and knows which versions
  *   other peers have committed. It can upgrade through those versions without waiting (§14).
  *
  * @throws InstarError OfflineFileInvalid, WrongNetwork, NotTrusted for a document that can never become valid
@@ -95,8 +95,8 @@ async function carryVersions(carrier: Carrier, file: string, sinceMs: number): P
 }
 
 /**
- * Reads records in order, and exposes the chunks of each file as a stream. The main loop skips any chunks that the stream's consumer leaves
- * unread.
+ * Reads records in order, and exposes the chunks of each file as a stream. If the consumer stops reading, the main loop skips the remaining
+ * chunks.
  */
 class Records {
   readonly #source: AsyncGenerator<OfflineRecord>

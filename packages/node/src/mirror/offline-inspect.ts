@@ -14,8 +14,8 @@ export interface OfflineContents {
 }
 
 /**
- * Checks a whole offline file before it is used. The file must be complete, its records must be in the right order, and every bundle and
- * every part of a file must match its hash. The peer verifies the signatures later.
+ * Checks a whole offline file before it is used. The file must be complete, with its records in the right order. Every bundle and every
+ * chunk must match its hash. The peer verifies the signatures later.
  *
  * @throws InstarError OfflineFileInvalid
  */

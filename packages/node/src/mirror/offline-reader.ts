@@ -12,8 +12,8 @@ import {
 } from './offline-record.js'
 
 /**
- * Yields the records of an offline file in order. The final record, which holds the count and hash of the preceding records, is checked but
- * not yielded.
+ * Yields the records of an offline file in order. The final record holds the count and hash of all other records. It is checked but not
+ * yielded.
  *
  * @throws InstarError OfflineFileInvalid at the first invalid record
  */

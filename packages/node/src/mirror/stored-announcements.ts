@@ -14,7 +14,10 @@ export interface StoredAnnouncementsInit {
   readonly now: () => number
 }
 
-/** Reads and adds announcements in a stopped peer's store, with the same checks as a running peer. The peer loads them at its next start. */
+/**
+ * Reads and adds announcements in a stopped peer's store, with the same checks as a running peer. The peer loads the announcements at its
+ * next start.
+ */
 export class StoredAnnouncements {
   readonly #init: StoredAnnouncementsInit
 

@@ -11,7 +11,7 @@ interface Entry extends KnownPeer {
   /** Whether this peer has ever connected to the listed peer. If not, the addresses are unconfirmed and are evicted first. */
   readonly met: boolean
   readonly failures: number
-  /** When the last connection to the peer ended. Undefined if the peer is connected now, or has never been connected to this process. */
+  /** When the last connection to the peer ended. Undefined if it is connected now, or has not connected since this process started. */
   readonly leftMs?: number | undefined
   readonly notBeforeMs: number
 }
@@ -96,8 +96,8 @@ export class AddressBook {
   }
 
   /**
-   * Returns the peers that seem to be down: their connection has ended, and dialling them has failed since then. The value is the time when
-   * the connection ended.
+   * Returns the peers that seem to be down: they have disconnected, and redialling them has failed. Maps each peer to the time of its
+   * disconnection.
    */
   lost(): ReadonlyMap<string, number> {
     const lost = new Map<string, number>()

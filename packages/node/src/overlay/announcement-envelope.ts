@@ -30,8 +30,8 @@ export async function sealAnnouncement(statement: Announcement, identity: Privat
 }
 
 /**
- * Verifies a signed announcement. An invalid announcement gets the verdict `reject`, not `ignore`, because no newer trust document could
- * make it valid (§13).
+ * Verifies a signed announcement. An invalid announcement gets the verdict `reject` rather than `ignore`, because it can never become
+ * valid, even with newer trust documents (§13).
  */
 export async function openAnnouncement(bytes: Uint8Array, network: string): Promise<Verdict<Announcement>> {
   if (bytes.length > envelopeBytesMax)

@@ -18,7 +18,7 @@ export interface AnnouncementPublisherInit {
   readonly peer: string
   readonly identity: PrivateKey
   readonly bootEpoch: number
-  /** Stores the epoch, the number that orders this peer's runs. After a restart, the peer must use a higher epoch. */
+  /** Stores the epoch, a counter that puts this peer's runs in order. After a restart, the peer must use a higher epoch. */
   readonly keepEpoch: (epoch: number) => Promise<void>
   readonly run: RunRecord
   /**
@@ -46,7 +46,7 @@ export class AnnouncementPublisher {
   #publishedCertificate: string | undefined
   #newest: Uint8Array | undefined
   #epoch: number
-  /** The highest epoch in any announcement that is signed with this peer's key. Another process may have made that announcement. */
+  /** The highest epoch seen in an announcement signed with this peer's key, even if another process sent that announcement. */
   #newestEpoch: number
   #seq = 0
   #refreshAtMs = 0
@@ -66,7 +66,7 @@ export class AnnouncementPublisher {
     return this.#epoch
   }
 
-  /** The newest signed announcement. Undefined if this copy of the peer has stopped announcing because the operator chose another copy. */
+  /** The newest signed announcement. Undefined if the peer was duplicated and the operator has chosen the other copy. */
   get envelope(): Uint8Array | undefined {
     return this.#isSilent() ? undefined : this.#newest
   }
@@ -120,7 +120,7 @@ export class AnnouncementPublisher {
     return ignore('Own', 'another run of this peer made it')
   }
 
-  /** Announces this peer's full state again, with an epoch higher than that of any known announcement signed with its key. */
+  /** Announces this peer's full state again. The new epoch is higher than any epoch seen so far with this peer's key. */
   announceAnew(): void {
     const epoch = this.#newestEpoch + 1
     this.#epoch = epoch

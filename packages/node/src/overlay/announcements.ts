@@ -23,7 +23,7 @@ import { announcementTopicName } from './topics.js'
 interface HeardAnnouncement {
   /** The decoded announcement. Its certificate may have been stripped to save memory. */
   readonly statement: Announcement
-  /** When the announcement was made, by this peer's clock: its arrival time minus the age that the relaying neighbour reported (§13). */
+  /** When the announcement was made, by this peer's clock: its arrival time minus its age, as reported by the relaying neighbour (§13). */
   readonly receivedAtMs: number
   readonly envelope: Uint8Array
   readonly admission: Admission
@@ -53,7 +53,7 @@ export interface AnnouncementsInit extends Pick<
   readonly rates?: Partial<AnnouncementRates>
   readonly now?: () => number
   readonly random?: () => number
-  /** Decides whether the peer of an announcement is admitted, and why (R21). */
+  /** Decides whether the author of an announcement is an admitted peer, and why (R21). */
   readonly judge: (announcer: Announcer) => Admission
   /** The peers in the operator's bootstrap list. They are trusted to relay announcements even without a certificate. */
   readonly namedPeers: ReadonlySet<string>
@@ -68,7 +68,7 @@ const judgedAtOnce = 64
  */
 const acceptedRates: AnnouncementRates = { ...defaultRates, urgentPerMinute: 30 }
 
-/** The data about an announcement that the core does not need. */
+/** Extra data about an announcement. It is kept here because the core does not need it. */
 interface Signed extends Pick<HeardAnnouncement, 'envelope' | 'receivedAtMs'> {
   readonly certificate: string | undefined
   readonly pace: AnnouncementPace
@@ -122,8 +122,8 @@ export class Announcements {
   }
 
   /**
-   * Announces this peer's state. Changes that affect other peers' decisions are sent immediately: the running version, the oldest version
-   * that it can roll back to, and the served versions with their phases. Other changes are batched.
+   * Announces this peer's state. Changes that affect other peers' decisions are sent immediately. These are changes to the running version,
+   * the oldest possible rollback target, or the served versions and their phases. Other changes are batched.
    */
   announce(content: AnnouncementContent): void {
     this.#publisher.announce(content)
@@ -133,7 +133,7 @@ export class Announcements {
     this.#publisher.certificateChanged()
   }
 
-  /** Checks again for each known peer whether it is admitted. Call it when certificates or revocations have changed. */
+  /** Rechecks whether each known peer is admitted. Call it when certificates or revocations have changed. */
   async rejudge(): Promise<void> {
     const peers = Array.from(this.#roster.values(), ({ announcement }) => announcement.peer)
     for (let from = 0; from < peers.length; from += judgedAtOnce) {
@@ -142,8 +142,8 @@ export class Announcements {
       const known = peers.slice(from, from + judgedAtOnce).flatMap(peer => this.heardOf(peer) ?? [])
       const admissions = new Map(known.map(({ statement: { peer } }) => [peer, this.#judge(peer)]))
       this.#init.engine.input({ fact: 'admissions', admissions })
-      // A new peer receives announcements before it knows the admission rules, and does not store them yet. Store each one once its sender
-      // turns out to be admitted.
+      // A new peer cannot store announcements until it knows the admission rules. Store them now if their senders have turned out to be
+      // admitted.
       for (const { statement, admission } of known) if (admission.by === 'nothing') await this.#keep(statement.peer)
     }
   }
@@ -154,8 +154,8 @@ export class Announcements {
   }
 
   /**
-   * Returns the epoch of this peer's announcements, a number that grows with each start. It also grows if another process with the same key
-   * was found.
+   * Returns the epoch of this peer's announcements. This number increases at each start, and whenever the peer detects another process with
+   * the same key.
    */
   ownEpoch(): number {
     return this.#publisher.currentEpoch
@@ -173,7 +173,7 @@ export class Announcements {
     return this.#roster.newestFirst().flatMap(entry => this.#withEnvelope(entry) ?? [])
   }
 
-  /** Returns the announcements that this peer relays: those of admitted peers that have been heard from recently enough. */
+  /** Returns the announcements that this peer relays: the sufficiently recent announcements of admitted peers. */
   passedOn(): readonly HeardAnnouncement[] {
     return this.#roster
       .newestFirst()
@@ -229,7 +229,7 @@ export class Announcements {
     const signed = this.#signedOf(statement.peer)
     if ((signed?.pace.waitMs(true, nowMs) ?? 0) > 0) return ignore('TooOften', 'its peer announces too often')
     const admission = this.#init.judge(statement)
-    // The relaying neighbour can lie about the age. So never date a peer's new announcement earlier than its previous one.
+    // The relaying neighbour can lie about the age. So never date a peer's new announcement earlier than that peer's previous one.
     const receivedAtMs = Math.min(nowMs, Math.max(nowMs - ageMs, signed?.receivedAtMs ?? -Infinity))
     const entry = this.#remember({ statement, receivedAtMs, envelope, admission })
     if (entry === undefined && admission.by !== 'nothing') return ignore('Full', `${admittedMax} peers are known`)
@@ -244,7 +244,7 @@ export class Announcements {
    * relaying is restricted:
    *
    * - Only admitted neighbours may relay other peers' announcements.
-   * - To relay an announcement from one of the `namedPeers`, a neighbour must be in that list too or have a certificate.
+   * - Announcements of bootstrap peers (`namedPeers`) may be relayed only by bootstrap peers or by neighbours with a certificate.
    */
   async hearFrom(neighbour: string, envelope: Uint8Array, ageMs: number): Promise<Verdict<Announcement>> {
     const { namedPeers, overlay } = this.#init
@@ -261,8 +261,8 @@ export class Announcements {
   }
 
   /**
-   * Gossips an announcement that a neighbour sent about itself during a sync (decision 102). When the neighbour's own gossip arrives later,
-   * this peer treats it as a duplicate and does not relay it.
+   * Gossips an announcement that a neighbour sent about itself during a sync (decision 102). This is needed because the neighbour's own
+   * gossip arrives later, and this peer drops it as a duplicate without relaying it.
    */
   async #relay(envelope: Uint8Array): Promise<void> {
     await this.#topic.publish(envelope).catch((thrown: unknown) => {
@@ -311,14 +311,14 @@ export class Announcements {
 
   async #keep(peer: string): Promise<void> {
     const heard = this.heardOf(peer)
-    // Store only announcements from admitted peers. Others could fill the disk, and their senders repeat them anyway.
+    // Store only announcements from admitted peers. Unadmitted peers could fill the disk, and they repeat their announcements anyway.
     if (heard === undefined || heard.admission.by === 'nothing') return
     const { statement, receivedAtMs, envelope } = heard
     const { version, chainId } = statement.running
     try {
       await this.#init.store.writeAnnouncement({ peer, envelope, version, chainId, receivedAtMs })
     } catch (thrown) {
-      // A failed write is harmless: the announcement is in memory, and its peer will repeat it.
+      // A failed write is harmless: the announcement is in memory, and its sender will repeat it.
       this.#init.log.warn({ cause: messageOf(thrown) }, 'could not store an announcement')
     }
   }

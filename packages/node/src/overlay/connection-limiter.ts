@@ -9,7 +9,7 @@ import type { Refusals } from './refusals.js'
 import { TokenBuckets } from './token-bucket.js'
 
 export interface ConnectionLimiterInit {
-  /** Whether all peers run on one machine, where per-host limits would treat them as a single source. */
+  /** Whether all peers run on one machine. In that case, the per-host limits would treat them all as a single source. */
   readonly sameHost: boolean
   readonly limits?: Partial<typeof connectionLimits>
   readonly isNeighbour: (peer: string) => boolean
@@ -55,7 +55,7 @@ export class ConnectionLimiter {
     }
   }
 
-  /** Counts a new connection. If there are now too many, closes this one or others. */
+  /** Counts a new connection. If that exceeds a limit, closes either the new connection or other connections. */
   opened(connection: Connection): void {
     this.#open.set(connection.id, connection)
     connection.addEventListener('close', () => void this.#open.delete(connection.id))

@@ -20,7 +20,8 @@ export interface ExcessConnection {
  * Selects the connections to close when the limit is exceeded. Attacks usually come from a few hosts, so the host with the most connections
  * loses its newest connection first.
  *
- * Outbound connections and those of the longest-connected neighbours are protected, because they are unlikely to belong to an attacker.
+ * Two kinds of connection are protected, because they are unlikely to belong to an attacker: outbound connections, and connections to the
+ * longest-connected neighbours.
  *
  * If all peers run on one machine, they count as one host, and the newest connection is closed.
  */

@@ -29,8 +29,8 @@ export interface GossipInit {
 }
 
 /**
- * Publishes and receives messages on the gossip topics. A received message first has its size checked. It then waits in a queue for the
- * neighbour that sent it, until the topic's `validate` checks it (§5, §13).
+ * Publishes and receives messages on the gossip topics. The size of a received message is checked first. The message then waits in a
+ * per-neighbour queue until the topic's `validate` function checks it (§5, §13).
  */
 export class Gossip {
   readonly #init: GossipInit

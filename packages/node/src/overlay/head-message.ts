@@ -15,8 +15,8 @@ export const headMessageBytesMax = 16 * 1024
 const urgentBytesMax = 4 * 1024
 
 /**
- * A gossip message about new trust documents. It lists the versions and hashes of the sender's newest documents, and includes the most
- * important documents that fit.
+ * A gossip message about new trust documents. It lists the versions and hashes of the sender's newest documents. It also includes the most
+ * important documents themselves, as far as space allows.
  */
 export interface HeadMessage {
   readonly heads: Heads

@@ -11,9 +11,7 @@ import { HeadTopic } from './head-topic.js'
 
 afterEach(stopPeers)
 
-/**
- * Starts peers that know version 1. When they are connected, they stop comparing their documents, so that documents spread only by gossip.
- */
+/** Starts peers that know version 1. Once connected, they stop syncing, so that documents spread only by gossip. */
 async function startGossiping(count: number, network: TestNetwork): Promise<TestPeer[]> {
   const init = {
     network: network.network,
@@ -42,7 +40,7 @@ test('every peer that receives a halt obeys it, even with expired metadata and w
   const network = await makeNetwork()
   const peers = await startGossiping(5, network)
   const next = await network.next()
-  // Deliver version 2 without its snapshot and timestamp, so that the peers cannot confirm that their trust documents are current.
+  // Deliver version 2 without its snapshot and timestamp, so that the peers cannot confirm that their documents are current.
   for (const peer of peers) for (const document of [next[0]!, next.at(-1)!]) await peer.trust.submit(document, 'x')
   await until(() => peers.every(each => each.versions().length === 2), 'everyone knows version 2')
   for (const peer of peers) expect(peer.trust.freshUntilMs()).toBe(0)

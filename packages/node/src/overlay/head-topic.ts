@@ -20,7 +20,7 @@ const { heldMax, heldPerPeerMax, heldBytesMax, heldMs } = gossipLimits
 /** A message is published once no new document has arrived for `batchMs`, or after `batchMaxMs` at the latest. */
 const batchMs = 25
 const batchMaxMs = 250
-/** The minimum interval between syncs that this peer starts because a neighbour has outdated documents. */
+/** The minimum interval between syncs that this peer starts in order to update an outdated neighbour. */
 const nudgeMs = 5000
 
 /** Joins the gossip topic on which peers tell each other about new trust documents. Call it before the overlay starts. */
@@ -116,8 +116,8 @@ export class HeadTopic {
   }
 
   /**
-   * Whether there is room to hold another message until its missing documents arrive. A per-neighbour limit stops one sender from taking
-   * all the room.
+   * Whether there is room to hold another message while its missing documents are fetched. A per-neighbour limit stops one sender from
+   * using all the room.
    */
   #hasRoom(bytes: number, from: string): boolean {
     const bytesHeld = this.#held.reduce((sum, each) => sum + each.bytes, 0)

@@ -46,8 +46,8 @@ const topicScore = createTopicScoreParams({
 })
 
 /**
- * How far libp2p's own connection limit lies above `openMax`. The margin lets `ConnectionLimiter` choose which connection to close. Without
- * it, libp2p would always refuse the newest.
+ * The margin between `openMax` and libp2p's own, higher connection limit. The margin lets `ConnectionLimiter` choose which connection to
+ * close. Without it, libp2p would always refuse the newest connection.
  */
 const spareConnections = 64
 

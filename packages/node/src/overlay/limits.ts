@@ -6,7 +6,7 @@
  */
 const mebibyte = 1024 * 1024
 
-/** Makes the limits read-only, but keeps the type `number`. Otherwise tests could not use other values. */
+/** Makes the limits read-only, but keeps the type `number` instead of literal types, so that tests can use other values. */
 function limits<T extends object>(numbers: T): Readonly<T> {
   return Object.freeze(numbers)
 }
@@ -53,7 +53,7 @@ export const gossipLimits = limits({
    */
   bytesPerSecond: mebibyte / 4,
   bytesAtOnce: 4 * mebibyte,
-  /** The maximum number of bytes that this peer buffers from a neighbour whose stream is paused by the rate limit. */
+  /** The maximum number of bytes buffered from a neighbour while the rate limit pauses its stream. */
   windowBytesMax: mebibyte / 2,
   /** The maximum size of one gossipsub frame. A frame can carry several gossip messages that a peer requested together. */
   rpcBytesMax: mebibyte,
@@ -127,11 +127,11 @@ export const bundleLimits = limits({
   servingPerPeerMax: 8,
   servingMax: 64,
   /**
-   * The maximum bytes sent but not yet read: per peer, and in total. A peer over its own limit loses its stream. If the total is exceeded,
-   * the peer with the most unread bytes loses its stream.
+   * The maximum bytes that were sent but not yet read by the receiver: per peer, and in total. A peer over its own limit loses its stream.
+   * If the total is exceeded, the peer with the most unread bytes loses its stream.
    */
   waitingBytesPerPeerMax: 8 * mebibyte,
   waitingBytesMax: 64 * mebibyte,
-  /** How long a peer that sent wrong bytes is excluded as a source of bundles. */
+  /** If a peer sends wrong bytes, no bundles are requested from it for this long. */
   liarMs: 10 * 60_000
 })

@@ -6,7 +6,7 @@ import { peerOf, type AddressBook } from './address-book.js'
 const neighboursWanted = 8
 const dialsAtOnce = 4
 const maintainMs = 2000
-/** How often a peer dials a random known peer even though it has enough neighbours. These dials reconnect a partitioned network. */
+/** How often a peer dials a random known peer even when it has enough neighbours. These dials reconnect a partitioned network. */
 const exploreMs = 60_000
 /** The maximum number of extra connections that `search` may open. */
 const searchedMax = 12

@@ -25,7 +25,7 @@ export interface OverlayInit {
   readonly announce?: readonly string[]
   /** Multiaddrs with `/p2p/<peer id>` to dial at startup. The peer redials them with backoff while it has too few neighbours. */
   readonly bootstrap: readonly string[]
-  /** A protocol that only peers of this network support. A connected program that supports it is a neighbour. All others are clients. */
+  /** A protocol that only peers of this network support. Connected programs count as neighbours if they support it, or else as clients. */
   readonly peerProtocol: string
   /** Lifts the connection limits for peers that share one IP address. Default: true if the peer listens only on loopback. */
   readonly sameHost?: boolean
@@ -74,7 +74,7 @@ export class Overlay {
   readonly #dialler: Neighbours
   readonly #listeners = new Map<keyof OverlayEvents, Set<(peer: string) => void>>()
   #saveTimer: NodeJS.Timeout | undefined
-  /** The start of the current period without neighbours: either startup or the last neighbour's disconnection. */
+  /** The time since which this peer has had no neighbours: either startup, or the last neighbour's disconnection. */
   #aloneSinceMs: number
 
   private constructor(
@@ -230,8 +230,8 @@ export class Overlay {
   }
 
   /**
-   * Opens a stream on every open connection to a peer id. There can be several processes with that id if a peer's data directory was copied
-   * (§13). @throws InstarError Unreachable
+   * Opens a stream on every open connection to a peer id. Several processes can share that id if a peer's data directory was copied (§13).
+   * @throws InstarError Unreachable
    */
   async openStreams(
     peer: string,
@@ -322,8 +322,8 @@ export class Overlay {
   }
 
   /**
-   * Deletes libp2p's records of a disconnected peer. libp2p would keep them forever, which would let an attacker fill the memory by
-   * connecting with new peer ids.
+   * Deletes libp2p's records of a disconnected peer. libp2p would keep them forever, so an attacker could fill the memory by connecting
+   * with new peer ids.
    */
   #forgetLater(peer: PeerId): void {
     setTimeout(() => {
@@ -355,7 +355,7 @@ export class Overlay {
     try {
       await this.#init.store?.writeKnownPeers(this.#book.all())
     } catch (thrown) {
-      // Continue. Without stored addresses, the next start only takes longer to find neighbours.
+      // Ignore the error. Without stored addresses, the peer merely needs longer to find neighbours at its next start.
       this.#init.log.warn({ cause: messageOf(thrown) }, 'could not store the addresses of peers')
     }
   }

@@ -29,8 +29,8 @@ const retryAfterMs = 10_000
 type Kept = Pick<OwnRun, 'chosen' | 'standing'>
 
 /**
- * Handles several processes that share one identity because a data directory was copied. Only one copy accepts commands, and that choice
- * survives restarts.
+ * Handles duplicates of this peer: processes that share its identity because its data directory was copied. Only one copy accepts commands,
+ * and that choice survives restarts.
  */
 export class RunRecord {
   readonly #init: RunRecordInit
@@ -87,8 +87,8 @@ export class RunRecord {
   }
 
   /**
-   * Lets this copy of a duplicated peer accept commands, because the operator has chosen it. The choice is stored before the promise
-   * resolves. @returns false if no other copy is known
+   * Records the operator's choice: among the copies of a duplicated peer, this one accepts commands. The choice is stored before the
+   * promise resolves. @returns false if no other copy is known
    */
   async choose(): Promise<boolean> {
     if (this.#own.standing === 'alone') return false
@@ -99,7 +99,7 @@ export class RunRecord {
     return true
   }
 
-  /** Returns the error for commands if this process does not accept them. */
+  /** Returns the error with which this process refuses commands, or undefined if it accepts them. */
   refusal(): CallError | undefined {
     if (!refusesCommands(this.#own)) return undefined
     const message =
@@ -120,8 +120,8 @@ export class RunRecord {
   #keep(): Promise<void> {
     const write = (): Promise<void> => {
       const { chosen, standing } = this.#own
-      // Only a refusal of commands must survive a restart. A copy that accepts commands is stored as `alone`, and looks for other copies
-      // again after a restart.
+      // Only a copy that refuses commands must remember its status across a restart. A copy that accepts commands is stored as `alone`, and
+      // looks for other copies again after a restart.
       const kept: Kept = { chosen, standing: refusesCommands(this.#own) ? standing : 'alone' }
       return this.#init.store.writeValue(key, Buffer.from(JSON.stringify(kept)))
     }

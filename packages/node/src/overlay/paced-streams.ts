@@ -9,8 +9,8 @@ const readBufferBytes = 5 * 1024 * 1024
 type Registrar = GossipSubComponents['registrar']
 
 /**
- * Limits how fast gossipsub reads the messages of each peer. gossipsub itself reads without a limit, so this wraps the registrar from which
- * it gets its streams.
+ * Limits how fast gossipsub reads the messages of each peer. gossipsub has no such limit itself, so this function wraps the registrar that
+ * supplies gossipsub's streams.
  *
  * Above the limit, the stream is paused. The sender then has to wait, and nothing is lost. Dropping messages would be unsafe: gossipsub
  * would remember the id of a dropped message, and ignore later copies from correct peers.
@@ -33,7 +33,7 @@ function pacedBy(handler: StreamHandler, waitMsAfter: (peer: string, bytes: numb
     const peer = connection.remotePeer.toString()
     limitWindow(stream)
     await handler(stream, connection)
-    // Delay adding our listener until gossipsub has added its own, because data that has already arrived goes to the first listener.
+    // Add our listener only after gossipsub has added its own, because buffered data goes to the first listener.
     setImmediate(() => {
       stream.addEventListener('message', ({ data }) => {
         const waitMs = waitMsAfter(peer, data.byteLength)

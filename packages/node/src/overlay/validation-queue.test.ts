@@ -3,7 +3,7 @@ import { ValidationQueue } from './validation-queue.js'
 
 const limits = { judgingPerPeerMax: 2, judgingMax: 3, waitingPerPeerMax: 4, waitingBytesPerPeerMax: 100 }
 
-/** Starts checks of messages that end only when the test calls `endFirst`. */
+/** Starts message validations that finish only when the test calls `endFirst`. */
 function controlled() {
   const queue = new ValidationQueue(limits)
   const begun: string[] = []

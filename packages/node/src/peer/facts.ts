@@ -14,7 +14,7 @@ export function coreConfig(peer: string, config: PeerConfiguration, isFirst: boo
     groups: config.groups,
     labels: config.labels,
     instar: instarVersion,
-    // Two kinds of peers need not wait to hear from others: the first peer of a network, and a peer without bootstrap addresses.
+    // Two kinds of peers start without waiting for other peers: the first peer of a network, and a peer without bootstrap addresses.
     alone: isFirst || config.bootstrap.length === 0,
     namedPeers: new Set(config.bootstrap.flatMap(address => peerOf(address) ?? [])),
     timing: config.timing,

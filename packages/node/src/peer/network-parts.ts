@@ -38,7 +38,7 @@ export async function createNetworkParts(foundation: Foundation) {
     wallMs,
     monoMs,
     counts: peer => {
-      // Ignore the certificate's validity dates. Checking them would rely on the local clock, and this component exists to test that clock.
+      // Ignore the certificate's validity dates. Checking them would rely on the local clock, which is the clock being checked here.
       const admission = engine.state.roster.get(peer)?.admission
       return admission !== undefined && admission.by !== 'nothing'
     }
@@ -101,8 +101,8 @@ export async function createNetworkParts(foundation: Foundation) {
     refusals,
     log
   })
-  // This is a true cycle. The admission service filters announcements, and announcements and syncs carry the certificates that the service
-  // checks.
+  // This circular dependency is unavoidable. The admission service filters announcements, but announcements and syncs also deliver the
+  // certificates that the service checks.
   admission.connect({
     epoch: () => announcements.ownEpoch(),
     onChange: () => announcements.rejudge(),

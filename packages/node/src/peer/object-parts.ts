@@ -112,7 +112,7 @@ function createHostParts(foundation: Foundation, { run }: NetworkParts) {
     dieAfterCommand: faults?.hostDiesAfterCommand
   })
   events.on('stateDamaged', plan => {
-    // The host failed while building a future version's state, and can no longer write to the database. Replace the host immediately,
+    // The host failed while building the state for a newer version, and can no longer write to the database. Replace the host immediately,
     // because the running version uses the same database.
     if (host.broken() !== undefined) input({ fact: 'hostSpent', plan })
   })
@@ -148,7 +148,7 @@ function createCallParts(foundation: Foundation, parts: NetworkParts, { host, ou
     hello: () => helloOf(engine, overlay, network),
     routes: () => engine.routes(),
     host,
-    // A caller that uses a version unknown to this peer must have that version's descriptor. Fetch the descriptor from the caller (R3).
+    // If a call uses a version that this peer does not know, the caller must have its descriptor. Fetch it from the caller (R3).
     onHigherVersion: pullInBackground,
     onHello: (peer, { role, versions }) => {
       if (role === 'peer')
@@ -185,7 +185,7 @@ function createCallParts(foundation: Foundation, parts: NetworkParts, { host, ou
   return { callers, rpc, load, metrics }
 }
 
-// Actions that the core has decided on
+// The parts that carry out the core's decisions
 function createEffectParts(foundation: Foundation, { announcements }: NetworkParts, hostParts: HostParts) {
   const { config, serviceConfig, directory, log, signal, events, overlay, engine, input } = foundation
   const { bundles, exchange, modulePath, stateSize, scratch, hostRecord, programs, host } = hostParts

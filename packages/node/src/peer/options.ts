@@ -28,7 +28,9 @@ import { replaceFile } from '../store/durable-file.js'
 import { toPathError } from '../store/path-errors.js'
 import type { OnlineKeysOptions } from '../trust/online-signer.js'
 
-/** The options for starting a peer. Most are saved in `config.json`. An omitted option keeps its saved value, or else takes its default. */
+/**
+ * The options for starting a peer. Most are saved in `config.json`. An omitted option keeps its saved value, if any, or uses its default.
+ */
 export interface PeerOptions {
   /** The directory for all data of the peer. It is created if needed. Only one process at a time can use it. */
   readonly dataDirectory: string
@@ -42,7 +44,7 @@ export interface PeerOptions {
    */
   readonly bootstrap?: readonly string[]
   /**
-   * The join ticket, which names the network and lists addresses of its peers. Needed at the first start, unless this peer created the
+   * The join ticket, which identifies the network and lists addresses of its peers. Needed at the first start, unless this peer created the
    * network.
    */
   readonly ticket?: string
@@ -51,7 +53,7 @@ export interface PeerOptions {
   readonly groups?: readonly string[]
   /** Labels that schedules can read, for example `{ region: 'eu' }`. They replace any previously saved labels. */
   readonly labels?: Labels
-  /** Online keys with which this peer renews trust documents (§5). Give them at each start, because they are never stored. */
+  /** Online keys with which this peer renews trust documents (§5). Pass them at each start, because they are never stored. */
   readonly onlineKeys?: OnlineKeysOptions
   /** Whether the service's code can access only its own files and its state. Default: false. */
   readonly confineHosts?: boolean

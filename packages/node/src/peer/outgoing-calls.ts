@@ -2,8 +2,8 @@ import { invariant } from '@instar/core'
 import type { Rpc } from '../rpc/rpc.js'
 
 /**
- * Passes the calls that the service makes to other peers from the host to `Rpc`. This is a true cycle: `Rpc` is created after the host,
- * because it passes incoming calls to the host.
+ * Forwards the service's outgoing calls from the host process to `Rpc`. The dependency is unavoidably circular: `Rpc` passes incoming calls
+ * to the host, so it has to be created after the host.
  */
 export class OutgoingCalls {
   #rpc: Pick<Rpc, 'call'> | undefined

@@ -10,8 +10,8 @@ export type Parts = Awaited<ReturnType<typeof createParts>>
  * events to the core and carry out its decisions. The operator components expose its state.
  */
 export async function createParts(init: PartsInit) {
-  // Each part uses only the parts above it. It reaches a later part through an event (peer-events.ts), or through `connect` if it needs an
-  // answer.
+  // Each part depends only on the parts created before it. To reach a later part, it emits an event (peer-events.ts), or uses `connect` if
+  // it needs an answer.
   const foundation = await createFoundation(init)
   const network = await createNetworkParts(foundation)
   const object = createObjectParts(foundation, network)

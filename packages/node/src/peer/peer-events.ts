@@ -11,7 +11,7 @@ interface Events {
   /** The core has decided on an action (an effect), which is carried out now. */
   readonly effect: [effect: Effect]
   readonly stateChanged: []
-  /** Something shown in the status has changed outside the core's state. */
+  /** The status has changed for a reason other than a change in the core's state. */
   readonly statusChanged: []
   /** A new problem needs the operator's attention. The event describes the problem in one sentence. */
   readonly problem: [sentence: string]

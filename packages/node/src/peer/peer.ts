@@ -16,7 +16,7 @@ import { settleConfig, type PeerOptions } from './options.js'
 import type { RunningHttp } from './http-parts.js'
 import { createParts, type Parts } from './parts.js'
 
-/** If the process is still alive this long after the peer has stopped, clients waiting for its exit get their response anyway. */
+/** Clients can wait for the process to exit. If it is still alive this long after the peer has stopped, they are answered anyway. */
 const releaseMs = 10_000
 
 /**
@@ -138,8 +138,8 @@ export class Peer {
     await rpc.start()
     await this.#startCore()
     sync.onSynced(peer => {
-      // A new peer picks its initial version from what its neighbours announce. So it must first check their certificates against the new
-      // trust documents (R21).
+      // A new peer picks its initial version from its neighbours' announcements. Before that, it must check their certificates against the
+      // new trust documents (R21).
       void admission.settled().then(() => engine.input({ fact: 'synced', peer }))
       renewal?.caughtUp()
     })
@@ -148,7 +148,7 @@ export class Peer {
     this.#assertNotStopped()
     await overlay.start()
     renewal?.start()
-    // The first peer of a network has no neighbour to catch up with, so it can sign new trust documents immediately.
+    // The first peer of a network has no neighbour to fetch documents from, so it can sign new trust documents immediately.
     if (config.bootstrap.length === 0 && overlay.knownPeers(1).length === 0) renewal?.caughtUp()
     await parts.tokens.start()
     this.#http = await parts.startHttp()

@@ -215,15 +215,15 @@ export class Performer {
     this.#sandbox.decide(await readFile(await this.#init.bundles.modulePath(code), 'utf8'), inputs)
 }
 
-/** If the error names the version whose transform failed, returns that version. */
+/** Returns the version whose transform failed, if the error specifies it. */
 function stepOf({ detail }: InstarError): { readonly step?: number } {
   const { step } = detail
   return typeof step === 'number' ? { step } : {}
 }
 
 /**
- * Errors that are not the new version's fault, so other peers are not warned. Some go away by themselves: damaged bundles are fetched
- * again, and disk space may free up. This peer's operator must fix the rest.
+ * Errors that are not the new version's fault, so this peer does not warn other peers. Some errors go away by themselves: damaged bundles
+ * are fetched again, and disk space may free up. This peer's operator must fix the rest.
  */
 const transient: ReadonlySet<ErrorCode> = new Set([
   'DiskFull',

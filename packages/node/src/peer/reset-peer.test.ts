@@ -47,7 +47,7 @@ it('moves state and journal to another folder, keeps the identity, and lets the 
   const journal = await Journal.open(join(dataDirectory, 'journal'))
   expect(journal.records).toEqual([{ type: 'reset', body: { atMs: now() } }])
   await journal.close()
-  // The first reset leaves only a new journal, so the second reset has nothing else to move.
+  // The first reset leaves only a new journal, so the second reset has only that journal to move.
   expect((await resetPeer({ dataDirectory, now: () => now() + 1000 })).moved).toEqual(['journal'])
 })
 

@@ -47,7 +47,7 @@ export async function resetPeer({ dataDirectory, now = Date.now }: ResetInit): P
     const moved: string[] = []
     await onDisk(aside, async () => {
       await mkdir(aside, { recursive: true, mode: 0o700 })
-      // Move the state before the journal. A crash in between then leaves a journal without a state, which is safe because the peer refuses
+      // Move the state before the journal. A crash in between leaves a journal without a state. That is safe, because the peer then refuses
       // to start.
       for (const path of [paths.state, paths.httpKeys, paths.journal])
         if (await moveInto(aside, path)) moved.push(basename(path))

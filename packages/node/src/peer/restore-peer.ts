@@ -44,12 +44,12 @@ export interface RestoreInit {
 /**
  * Restores a stopped peer to the state of an earlier version (§8). The current state is kept, so a second restore can undo the first.
  *
- * The restore writes a journal entry and then switches the state database atomically. After a crash in between, the peer starts with either
- * the old or the new state.
+ * The restore first writes a journal entry, and then switches the state database atomically. After a crash between these steps, the peer
+ * starts with either the old or the new state.
  *
  * @returns the preview, and whether the restore was carried out
  * @throws InstarError BadInput if there is no such state or it cannot be restored now; DataDirectoryInUse, DataDirectoryDamaged,
- * JournalDamaged, StateDamaged, DiskFull
+ *   JournalDamaged, StateDamaged, DiskFull
  */
 export async function restorePeer(
   init: RestoreInit

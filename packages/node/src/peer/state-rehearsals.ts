@@ -130,7 +130,7 @@ export async function rehearseForOperator(
   return { version, ...result.report }
 }
 
-/** Whether this peer is not allowed to run the code of a version, for example because the version is halted (§4, R20). */
+/** Whether this peer is forbidden to run a version's code, for example because the version is halted (§4, R20). */
 export function isStopped(state: Readonly<PeerState>, version: number): boolean {
   return haltOrForkOf(state, version) !== undefined || state.versions.get(version)?.phase === 'superseded'
 }

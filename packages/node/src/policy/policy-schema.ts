@@ -49,7 +49,7 @@ const fields = {
 /** The field `policy` of `config.json`. */
 export const policyFileSchema = z.strictObject(fields).partial()
 
-/** Changes of the policy while the peer is running. `null` removes the value of a rule, even if the configuration file has one. */
+/** Policy changes made while the peer is running. `null` unsets a rule, even if the configuration file sets it. */
 export const policyOverridesSchema = z
   .strictObject({
     hold: fields.hold.nullable(),

@@ -30,7 +30,7 @@ export interface ProgramJob extends ProgramPlace {
   readonly program: ProgramPlan
   readonly version: number
   readonly config: ConfigValues
-  /** Aborting it kills a migration, or a program that is not ready yet. */
+  /** Aborting this signal kills a running migration, or a program that is not ready yet. */
   readonly signal: AbortSignal
 }
 
@@ -43,8 +43,8 @@ export const readyMsDefault = 60_000
 export const stopMsDefault = 10_000
 
 /**
- * Starts a program and waits until it is ready. Returns undefined if this is a rehearsal and the author forbids starting the program in
- * rehearsals. A failure leaves no process behind.
+ * Starts a program and waits until it is ready. In a rehearsal, returns undefined if the author forbids starting the program. A failure
+ * leaves no process behind.
  *
  * @throws InstarError HostFailed, ProcessNotStarted, DiskFull, Stopped
  */

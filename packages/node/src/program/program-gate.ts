@@ -2,7 +2,7 @@
 export interface ProgramLease {
   /** The program listens on this port of 127.0.0.1. */
   readonly port: number
-  /** Marks the request as an open-ended stream. When the program is replaced, streams are aborted instead of awaited. */
+  /** Marks the request as an open-ended stream. When the program is replaced, the peer aborts streams instead of waiting for them. */
   streaming(): void
   /** Ends the lease. Further calls have no effect. */
   release(): void
@@ -27,8 +27,9 @@ export class ProgramGate {
   #onIdle: (() => void) | undefined
 
   /**
-   * Returns permission (a lease) to send one request to the running program, if that program implements `revision`. Returns undefined if
-   * the request must go to the host process instead. If the result is `wait`, await {@link opened} and route the request again.
+   * Returns a lease: permission to send one request directly to the running program. The program must implement the contract `revision`.
+   * Returns undefined if the request must go to the host process instead. If the result is `wait`, await {@link opened} and route the
+   * request again.
    *
    * @param onCut called if the program must stop before the lease is released
    */

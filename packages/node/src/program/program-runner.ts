@@ -1,8 +1,8 @@
-// The host process decides which program must run on which state, and this runner carries out that decision. The peer owns the program's
-// process, so the program keeps running when the host is replaced at the same version.
+// The host process decides which program must run on which state, and this runner carries out that decision. The program's process belongs
+// to the peer, so it keeps running when a new host takes over with the same version.
 //
 // The runner handles one request at a time. When a host exits, its unfinished request is aborted. The next host's request waits until all
-// processes of the aborted migration or start have exited.
+// processes of the aborted request have exited.
 
 import { InstarError, programsOfPlan, type HostPlan, type ProgramPlan } from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
@@ -41,7 +41,7 @@ interface Current extends ReadyProgram {
   readonly drainMs: number
   /** The host process that is serving calls through this program. */
   host?: ServingHost
-  /** Describes how the program ended, if it exited without being stopped. */
+  /** Describes how the program ended, if it exited on its own. */
   ending?: string
 }
 
@@ -49,7 +49,7 @@ interface Current extends ReadyProgram {
 export class ProgramRunner {
   readonly gate = new ProgramGate()
   readonly #place: ProgramPlace
-  /** The bundle folders that `prepare` has verified. Verifying them again during a switch would keep calls waiting longer. */
+  /** The bundle folders that `prepare` has verified. They are not verified again during a switch, which would keep calls waiting. */
   readonly #folders = new Map<string, string>()
   #current: Current | undefined
   #queue: Promise<unknown> = Promise.resolve()
@@ -73,7 +73,7 @@ export class ProgramRunner {
     return true
   }
 
-  /** Returns how much longer a host may need to open its state, because programs must be stopped, copied and started. */
+  /** Returns the extra time that a host may need to open its state, because programs must be stopped, copied and started. */
   timeLimitMs(plan: HostPlan): number {
     const { drainMs, transformMs } = plan.limits
     return [...programsOfPlan(plan), ...(this.#current ? [this.#current.job.program] : [])]
@@ -98,14 +98,15 @@ export class ProgramRunner {
   }
 
   /**
-   * Starts sending requests to the program, once its state has become the current state. If the program exits unexpectedly, the runner also
-   * ends `host`. The rules for crashed hosts then apply: restarts with backoff, the restart limit, and rollback during a trial.
+   * Starts sending requests to the program. Call it once the program's state has become the current state. If the program exits
+   * unexpectedly, the runner also ends `host`. The rules for crashed hosts then apply: restarts with backoff, the restart limit, and
+   * rollback during a trial.
    */
   serve(host: ServingHost): void {
     const current = this.#current
     if (current === undefined) return this.gate.open()
-    // The host serves no program, so stop this one. That happens if an upgrade from a class to a program fails after the program has become
-    // ready.
+    // Stop the running program, because this host does not use one. That happens if an upgrade from a class to a program fails after the
+    // program has started up.
     if (host.plan.object.program === undefined) return void this.close()
     current.host = host
     if (current.ending !== undefined) return host.endWithProgram(current.ending)

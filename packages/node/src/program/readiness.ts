@@ -9,7 +9,7 @@ const host = '127.0.0.1'
 const checkMs = 5000
 
 /**
- * Returns a free port. A fixed port is also checked to be free, so that another server's response cannot be mistaken for the program's.
+ * Returns a free port. If the port is fixed, checks that it is free, so that another server cannot be mistaken for the program.
  *
  * @throws InstarError ProcessNotStarted
  */

@@ -14,8 +14,8 @@ export interface Comparison {
 /**
  * Compares a query's answer from before the upgrade with its answer after the rollback.
  *
- * @param control - a second answer from before the upgrade. Any part that already differs between `before` and `control`, such as a time,
- *   is ignored.
+ * @param control - a second answer from before the upgrade. Parts that already differ between `before` and `control`, such as times, are
+ *   ignored.
  */
 export function compare(before: unknown, control: unknown, after: unknown, path = ''): Comparison {
   if (isContainer(before) && hasSameKeys(before, control)) {

@@ -12,9 +12,7 @@ export interface Sample extends QueryCall {
 
 export type Ask = (call: QueryCall) => Promise<Answer>
 
-/**
- * How many items of each returned list are tried as arguments for other queries. The items are picked evenly from the first to the last.
- */
+/** Items of returned lists are tried as arguments for other queries. This many items are picked from each list, evenly spaced. */
 const itemsMax = 20
 const argumentsMax = 200
 /** The maximum total size of the collected answers, which are kept in memory. No further calls are made once it is reached. */

@@ -1,8 +1,8 @@
 import { effectiveBack, needsRoundTrip, upgradeAt, type PeerState, type VersionProgress } from '@instar/core'
 
 /**
- * Explains why this peer would roll back to a copy of the old state (`back: copy`), although the descriptor says `exact`. Undefined if the
- * peer uses `exact`, or has not rehearsed the upgrade yet.
+ * Explains why a rollback at this peer would use a copy of the old state (`back: copy`), although the descriptor says `back: exact`.
+ * Undefined if the peer uses `exact`, or has not rehearsed the upgrade yet.
  */
 export function fallbackReason(state: Readonly<PeerState>, progress: VersionProgress): string | undefined {
   const { version, phase, rehearsal } = progress

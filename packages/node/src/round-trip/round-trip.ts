@@ -27,7 +27,7 @@ export type WithHost = <T>(plan: HostPlan, work: (host: HostProcess) => Promise<
 const queryMs = 30_000
 const failuresMax = 5
 
-/** Errors that are caused by the machine and not by either version. The peer repeats the rehearsal later. */
+/** Errors caused by the machine rather than by the old or new version. The peer repeats the rehearsal later. */
 const machineErrors: ReadonlySet<ErrorCode> = new Set(['DiskFull', 'ProcessNotStarted', 'Stopped'])
 
 /** Returns a failed test result if the author forbids starting the old or the new program in a rehearsal. */

@@ -4,8 +4,8 @@ interface VersionCounts {
   readonly calls: number
   readonly disallowed: number
   /**
-   * The number of calls that failed through the service's fault. Excludes caller mistakes, errors declared in the contract, and retryable
-   * errors.
+   * The number of calls that failed because of a fault in the service. Excludes caller mistakes, errors declared in the contract, and
+   * retryable errors.
    */
   readonly errors: number
 }

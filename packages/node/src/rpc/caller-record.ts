@@ -22,7 +22,7 @@ export class CallerRecord {
     this.#last.known.calls++
   }
 
-  /** Returns the callers of a version since the start of this peer. The most recent one comes first. */
+  /** Returns the callers that have used a version since this peer started, most recent first. */
   of(version: number): ReadonlyArray<{ readonly peer: string; readonly lastMs: number; readonly calls: number }> {
     return [...(this.#versions.get(version) ?? [])].reverse().map(([peer, uses]) => ({ peer, ...uses }))
   }

@@ -43,8 +43,8 @@ export class Outgoing {
   }
 
   /**
-   * Makes a call, and retries until its deadline (§12). A call that already has a request id is sent only once, because the id's creator
-   * handles retries. A call to this peer itself bypasses the network.
+   * Makes a call, and retries until its deadline (§12). If the call already has a request id, it is sent only once, because the code that
+   * assigned the id handles retries. A call to this peer itself bypasses the network.
    *
    * @throws CallError
    */

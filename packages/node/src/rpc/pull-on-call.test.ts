@@ -54,7 +54,7 @@ test('a peer that is called at an unknown version pulls the descriptors from its
   // Stop gossip about new versions, so that the called peer can learn of this version only from the call.
   caller.heads.stop()
   called.heads.stop()
-  // The peers may sync once more just after startup, so keep publishing versions until the called peer has missed the newest version.
+  // The peers may sync once more just after startup. So keep publishing versions until the called peer misses one.
   do for (const document of await next()) await caller.trust.submit(document, 'the operator')
   while (called.trust.newest().version === caller.trust.newest().version)
   const { version } = caller.trust.newest()

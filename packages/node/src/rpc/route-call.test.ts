@@ -36,7 +36,7 @@ function answer(version: number, fields: { className?: string; chainId?: string 
   )
   if ('revision' in routing) return `revision ${routing.revision}`
   const { code, detail } = routing.refusal
-  // No code has run in any of these cases, and the error names the served versions (R3).
+  // In all these cases the call is refused before any code runs, and the error lists the served versions (R3).
   expect(detail).toMatchObject({ executed: 'no', newest: table.newest })
   expect(detail.served).toEqual(table.served)
   const retry = detail.retryAfterMs === undefined ? '' : ` after ${detail.retryAfterMs}`

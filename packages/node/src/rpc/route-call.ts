@@ -39,7 +39,7 @@ function byState(route: Route, routes: Routes, retryAfterMs: number): Routing {
   const { version, className } = route
   switch (route.state) {
     case 'served':
-      // A served version should always have a revision. If not, the routing table is wrong, and the caller can retry once it has been
+      // A served version always has a revision, unless the routing table is wrong. In that case the caller can retry after the table is
       // updated.
       if (route.revision !== undefined) return { revision: route.revision }
       return {
@@ -87,7 +87,7 @@ function unknown(version: number, routes: Routes, retryAfterMs: number): Routing
     const message = `version ${version} is not known here yet; the newest known is ${routes.newest}`
     return { refusal: notYet(message, routes, retryAfterMs), news: version > routes.newest }
   }
-  // A version older than every entry in the routing table was retired before this peer joined.
+  // A version older than every entry in the routing table went out of service before this peer joined.
   const message = `version ${version} is not served here: ${servedText(routes)}`
   const code = version < (routes.entries[0] as Route).version ? 'Retired' : 'UnknownVersion'
   return { refusal: new CallError(code, describe(routes, message)), news: false }
@@ -97,7 +97,7 @@ function notYet(message: string, routes: Routes, retryAfterMs: number): CallErro
   return new CallError('NotYet', { ...describe(routes, `${message}: ${servedText(routes)}`), retryAfterMs })
 }
 
-/** The detail of every refusal. It names the served versions, so that the caller can choose one of them or upgrade (§14). */
+/** The detail that every refusal includes. It lists the served versions, so that the caller can choose one or upgrade (§14). */
 function describe(routes: Routes, message: string): Omit<CallErrorDetail, 'executed'> {
   return { message, newest: routes.newest, ...defined({ served: routes.served }) }
 }

@@ -15,8 +15,8 @@ export interface RouterInit {
   /** Runs with the result of every call, even if the router has refused the call. */
   readonly onOutcome?: (header: CallHeader, outcome: CallOutcome) => void
   /**
-   * Runs if the caller knows a version or a descriptor that this peer does not have. This peer can then fetch it from the caller (R3, R20).
-   * Runs at most once a second for each caller.
+   * Runs if the caller knows a version or a descriptor that this peer lacks, so that this peer can fetch it from the caller (R3, R20). Runs
+   * at most once a second for each caller.
    */
   readonly onHigherVersion?: (peer: string, version: number) => void
   /** Runs after a call to the given version was executed (§14), at most once a second per version. */
@@ -40,15 +40,15 @@ export type Router = (caller: string, header: CallHeader, body: Uint8Array, call
 const hopsMax = 32
 
 /**
- * Error codes that prove that the method ran. Only calls that ran count as use of a version, so refused calls cannot keep an old version in
- * service (§14).
+ * Error codes that prove that the method ran. A version counts as used only by calls that ran, so refused calls cannot keep an old version
+ * in service (§14).
  */
 const answers: ReadonlySet<CallErrorCode> = new Set(['Failed', 'OutOfContract', 'OutgoingCallInCommand', 'TooManyHops'])
 
 const retryAfterMsDefault = 200
 const spanMs = 1_000
 
-/** Counts a call for the metrics, and as use of its version. */
+/** Counts a call in the metrics, and records that its version was used. */
 export type CountCall = (caller: string, header: CallHeader, outcome: CallOutcome) => void
 
 export function createCountCall(init: RouterInit): CountCall {

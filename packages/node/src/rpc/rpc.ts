@@ -26,11 +26,11 @@ export interface RpcInit extends Pick<
   'onOutcome' | 'onHigherVersion' | 'onUse' | 'onCaller' | 'notYetRetryAfterMs'
 > {
   readonly overlay: Pick<Overlay, 'peerId' | 'openStream' | 'handle'>
-  /** Returns this peer's current hello, the first message on each connection. The remote hello must name the same network. */
+  /** Returns this peer's current hello, the first message on each connection. The remote hello must have the same network id. */
   readonly hello: () => Hello
   readonly routes: () => Routes
   readonly host: Pick<HostPort, 'call'>
-  /** Runs when another peer or client has sent its hello, after connecting and after changes. */
+  /** Runs when another peer or client sends its hello: once after connecting, and again after each change. */
   readonly onHello?: (peer: string, hello: Hello) => void
   readonly onOtherHistory?: (peer: string) => void
   readonly limits?: Partial<ChannelLimits>
@@ -41,7 +41,7 @@ export interface RpcInit extends Pick<
   readonly log: Pick<Logger, 'debug' | 'info'>
 }
 
-/** Two peers need only one stream. There can be more if both connect at the same time, or if a broken connection was not noticed yet. */
+/** Two peers need only one stream. There can be more if both connect at the same time, or if a broken connection is still undetected. */
 const streamsPerConnectionMax = 8
 const channelsMax = 4096
 const helloSpanMs = 100
@@ -51,7 +51,7 @@ export class Rpc {
   readonly received = new CallCounters()
   /** Counts a call that does not pass through the router. */
   readonly countCall: CountCall
-  /** Handles a call that has arrived in another way, such as over HTTP. */
+  /** Handles a call that did not arrive over a libp2p stream, such as an HTTP call. */
   readonly router: Router
   readonly counters: Readonly<RetryCounters>
   readonly #init: RpcInit
@@ -106,7 +106,7 @@ export class Rpc {
     this.#helloTimer ??= setTimeout(() => this.#sendToAll(), helloSpanMs).unref()
   }
 
-  /** Resends the hello to all connected peers. Call it when the hello lists a new address of another peer. */
+  /** Resends the hello to all connected peers. Call it when the hello's list of other peers' addresses has a new entry. */
   addressesChanged(): void {
     this.#sentHello = ''
     this.helloChanged()
@@ -181,7 +181,7 @@ export class Rpc {
   }
 }
 
-/** Leaves out the addresses, because they are a new random selection each time. */
+/** Leaves out the addresses, because every hello contains a new random selection of them. */
 function withoutAddresses({ addresses: _, ...rest }: Hello): string {
   return JSON.stringify(rest)
 }

@@ -12,8 +12,8 @@ import { evaluate, wait } from '@instar/scheduler'
 const unanswered = wait('the scheduling function has not answered')
 
 /**
- * Evaluates an upgrade's strategy to decide whether this peer should upgrade now (R15). If a custom scheduling function fails, its decision
- * is taken to be "wait". Its error is returned unless the strategy allows the upgrade anyway. Never rejects.
+ * Evaluates an upgrade's strategy to decide whether this peer should upgrade now (R15). A custom scheduling function that fails is treated
+ * as if it had returned "wait". Its error is returned, unless the strategy allows the upgrade anyway. Never rejects.
  *
  * @param decide runs a custom scheduling function
  */

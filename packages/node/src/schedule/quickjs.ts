@@ -22,7 +22,7 @@ export type RunResult = { readonly answer: string } | { readonly failure: string
 declare const WebAssembly: { compile(bytes: Uint8Array): Promise<object> }
 
 const memoryMiB = 32
-/** The stack limit of QuickJS. It is low enough that infinite recursion hits this limit before overflowing the thread's own stack. */
+/** The stack limit of QuickJS. It is low, so that infinite recursion hits this limit before it overflows the thread's own stack. */
 const stackBytes = 256 * 1024
 /** The maximum number of calls and jumps in one run. Unlike a timeout, this limit stops a loop at the same point on every machine. */
 const stepsMax = 5_000_000
@@ -128,7 +128,7 @@ function localTimeJson(zone: string, nowMs: number): string {
   try {
     return JSON.stringify(timeIn(zone, nowMs))
   } catch {
-    // An empty string means that the time zone is unknown. The error is thrown inside the sandbox, so that it shows the line number in the
+    // Return an empty string for an unknown time zone. The sandbox then throws the error, so that it points to the right line of the
     // author's code.
     return ''
   }

@@ -4,7 +4,7 @@ import { Worker } from 'node:worker_threads'
 import { parseScheduleDecision, toOneLine, type ScheduleDecision, type ScheduleInputs } from '@instar/core'
 import type { Run, RunResult } from './quickjs.js'
 
-/** How long an idle thread is kept. It outlasts the longest retry delay, so retries of a failing function reuse the thread. */
+/** How long an idle thread is kept. This exceeds the longest retry delay, so retries of a failing function reuse the thread. */
 const idleMs = 10 * 60_000
 const startTimeoutMs = 60_000
 

@@ -15,8 +15,8 @@ export interface GenesisSeed {
   readonly descriptor: Uint8Array
   readonly bundles: readonly SeedBundle[]
   /**
-   * Certificates for the first peer, one for each class of version 1. The key is the name of the class. The peer uses only the one for the
-   * class that it runs.
+   * Certificates for the first peer, one for each class of version 1, keyed by class name. The peer uses only the certificate for its own
+   * class.
    */
   readonly certificates: ReadonlyMap<string, Uint8Array>
 }

@@ -39,7 +39,7 @@ export class ConfigControl {
 
   async change(change: ConfigChange): Promise<ConfigReport> {
     const stored = this.#lastChange.then(() => this.#store(change))
-    // Keep the queue of changes going after a failure. The error still reaches this change's caller below.
+    // Keep the queue of changes going after a failure. The caller of the failed change still gets the error below.
     this.#lastChange = stored.catch(() => undefined)
     const unread = await stored
     await this.#waitForSwitch()
@@ -77,7 +77,10 @@ export class ConfigControl {
   }
 }
 
-/** Returns configuration problems for the status: versions blocked by missing values, and values that the running host has not applied. */
+/**
+ * Returns configuration problems for the status: versions that are blocked because values are missing, and values that the running host has
+ * not applied.
+ */
 export function configProblems(state: Readonly<PeerState>): string[] {
   const problems = [...state.versions.values()].flatMap(({ version, neededConfig }) =>
     neededConfig === undefined ? [] : [`Version ${version} waits for its configuration: ${neededConfig}`]

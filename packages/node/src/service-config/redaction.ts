@@ -2,7 +2,7 @@ import type { ConfigValues } from '@instar/simulator-runtime'
 
 /** The minimum length of a value to redact. Shorter values, such as `true` or `8080`, would also match unrelated text. */
 const lengthMin = 8
-/** A prefix of a value is also redacted if it is at least this long, because a message may be truncated in the middle of a secret. */
+/** A message may be truncated in the middle of a secret. So a prefix of a value is redacted too, if it is at least this long. */
 const prefixLength = 16
 
 /** Replaces configuration values with `[NAME]`, in a string or in all strings nested in plain objects and arrays. */

@@ -6,7 +6,7 @@ import { isThere } from '../store/path-errors.js'
 import { ConfigFile } from './config-file.js'
 
 /**
- * Lists the configuration values of a peer that is not running, after an optional change. The peer validates the values at its next start.
+ * Applies an optional change to a stopped peer's configuration, and then lists the values. The peer validates them at its next start.
  *
  * @throws InstarError BadInput, BadConfig, DataDirectoryInUse, DiskFull, AccessDenied
  */

@@ -4,13 +4,13 @@ import type { NeighbourStatus, PeerStatus } from '../control/schema/status.js'
 
 /** All changes within this interval are combined into one status event. */
 const statusEveryMs = 100
-/** The extra delay between status events per known peer, because the status takes longer to build in a large network. */
+/** Each known peer adds this much delay between status events, because the status takes longer to build in a large network. */
 const msForEachPeer = 1
 /**
- * The minimum interval between events that only update the explanation of a version's phase. That text can change with every announcement.
+ * The minimum interval between events in which only the explanation of a phase has changed. That text can change with every announcement.
  */
 const reasonsEveryMs = 5000
-/** The maximum number of peers whose last event the feed remembers in order to suppress duplicates. */
+/** To suppress duplicates, the feed remembers the last event about each peer, for at most this many peers. */
 const rememberedMax = 1000
 
 export interface EventFeedInit {
@@ -40,7 +40,7 @@ export class EventFeed {
 
   subscribe(listener: (event: ControlEvent) => void): () => void {
     this.#listeners.add(listener)
-    // Send a new status soon. The status that this client read before it subscribed may already be outdated.
+    // Send a new status soon. The client may have read the status before it subscribed, and that status may be outdated.
     this.#shape = ''
     return () => this.#listeners.delete(listener)
   }
@@ -108,7 +108,7 @@ export class EventFeed {
   }
 }
 
-/** Serializes the fields of another peer whose changes trigger an event. Explanatory texts are left out, because they change too often. */
+/** Serializes another peer's fields for change detection. Explanatory texts are left out, because they change too often. */
 function newsOf({ running, versions, reachable, admitted }: NeighbourStatus): string {
   return JSON.stringify([running, versions.map(({ version, phase }) => [version, phase]), reachable, admitted])
 }

@@ -12,12 +12,10 @@ import {
 import { toIsoTime } from '../clock.js'
 import { revokeCommand } from './silent-peers.js'
 
-/** How long before an upgrade's deadline the status may start warning that the upgrade is still pending. */
+/** The status may start warning about a pending upgrade this long before the upgrade's deadline. */
 const warningMs = 86_400_000
 
-/**
- * Describes what keeps this peer from upgrading, if the operator or the authors have to do something about it. One sentence for each cause.
- */
+/** Describes the obstacles to this peer's upgrade that need action from the operator or the authors, one sentence each. */
 export function heldBackProblems(state: Readonly<PeerState>, now: Now): string[] {
   const versions = [...state.versions.values()]
   return [
@@ -31,20 +29,20 @@ export function heldBackProblems(state: Readonly<PeerState>, now: Now): string[]
   ]
 }
 
-/** Reports a version that this peer does not upgrade to, because it failed at too many other peers (§1). */
+/** Reports a version that is blocked at this peer because it failed at too many other peers (§1). */
 function stoppedByPeers(state: Readonly<PeerState>, { version, phase }: VersionProgress, now: Now): string[] {
   const isPending = version > state.running ? !isFailurePhase(phase) && !isStopped(phase) : phase === 'trial'
   const gate = isPending ? healthGate(state, version, now) : undefined
   if (gate === undefined || gate.open) return []
   const problem = `Version ${version} is blocked at this peer: ${gate.reason}.`
-  // Peers that report local failures may be an attacker's victims, so do not suggest revoking them.
+  // Do not suggest revoking peers whose failures may have been caused by untrusted callers. They may be an attacker's victims.
   if (gate.cause.kind !== 'failures') return [problem]
   return [`${problem} ${revokeCommand(version, [...gate.waitsFor])} excludes all of them.`]
 }
 
 /**
- * Warns that the schedule has paused an upgrade because it failed at a few other peers. There are too few failures to block the upgrade
- * permanently, so the pause ends at the deadline.
+ * Warns that the schedule has paused an upgrade because the version failed at a few other peers. So few failures do not block the upgrade
+ * permanently: the pause ends at the deadline.
  */
 function pausedByPeers(state: Readonly<PeerState>, progress: VersionProgress, now: Now): string[] {
   const { version, phase, schedule } = progress
@@ -69,7 +67,7 @@ function deadlineNear(state: Readonly<PeerState>, progress: VersionProgress, now
       `Version ${version} is due here by ${toIsoTime(atMs)}, and needs your approval: \`instar upgrade approve ${version}\` lets this peer upgrade. The deadline does not replace your approval.`
     ]
   const { phase, readyMs = now.wallMs } = progress
-  // Warn only once half of the time to the deadline has passed, so that a short deadline does not cause an immediate warning.
+  // Warn only after half of the time until the deadline has passed, so that a short deadline does not cause an immediate warning.
   if (phase !== 'waiting' || now.wallMs - readyMs < leftMs) return []
   const gate = firstClosed(state, progress, now)
   // The deadline overrides only the schedule, so warn only if the schedule would block the upgrade past the deadline.

@@ -20,7 +20,7 @@ import type { NeighbourStatus, PeerCounts, PeerPage, VersionStatus } from '../co
 
 /** The maximum number of peers listed in the status. The rest are only counted, to keep the status small. */
 const namedMax = 40
-/** The number of slots in the status reserved for each category of peer, so that a flood of fake failing peers cannot hide silent peers. */
+/** The number of status entries reserved for each category of peer, so that many fake failing peers cannot hide the silent peers. */
 const namedOfEach = 5
 /** The maximum total length of the explanations (`reason`) shown for one peer. An announcement can contain up to 16 KiB of such text. */
 const reasonCharactersMax = 300
@@ -34,14 +34,15 @@ type Spread = VersionStatus['spread']
 export interface PeerSurvey {
   readonly peerCounts: PeerCounts
   readonly peers: NeighbourStatus[]
-  /** How many peers have each version. Versions that this peer has retired are left out. */
+  /** The number of peers for each version. Old versions that this peer no longer serves are left out. */
   readonly spread: ReadonlyMap<number, Spread>
 }
 
 /**
- * Counts all known peers, and selects the peers to list in the status. Makes only a few passes, because there can be thousands of peers.
+ * Counts all known peers, and selects the peers to list in the status. Loops over the peers only a few times, because there can be
+ * thousands.
  *
- * @param awaited - the peers that this peer is waiting for, before it upgrades (§1) or retires an old version (§14)
+ * @param awaited - the peers that this peer must wait for before it can upgrade (§1) or stop serving an old version (§14)
  */
 export function surveyPeers(
   state: Readonly<PeerState>,

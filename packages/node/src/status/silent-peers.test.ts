@@ -30,7 +30,7 @@ function stateOf(others: number, admission = certificate): PeerState {
 
 const nameOf = (i: number): string => `peer${String(i).padStart(4, '0')}`
 
-/** Returns a peer's `Contacts` after it has lost its connections to the first `count` other peers. */
+/** Returns the `Contacts` of a peer that has lost its connections to the first `count` other peers. */
 const lost = (count: number, agoMs: number): Contacts => ({
   connected: new Set(),
   lost: new Map(Array.from({ length: count }, (_, i) => [nameOf(i + 1), now.wallMs - agoMs]))

@@ -12,17 +12,16 @@ import type { Contacts } from '../overlay/contacts.js'
 
 // Another peer counts as silent in two cases:
 //
-// - It has announced nothing for `unreachableAfterMs`. All peers eventually detect this case. It is the only case that influences
-//   decisions.
+// - It has announced nothing for `unreachableAfterMs`. All peers eventually detect this, and only this case influences decisions.
 // - It has disconnected and cannot be redialled. Its neighbours detect this within `lostAfterMs`.
 //
 // The status reports a silent peer if this peer is waiting for it. Other silent peers are reported only if there are many, because some
 // machines are always down in a large network (decision 70).
 
-/** Silent peers that delay nothing are reported only if they make up at least this fraction of the admitted peers. */
+/** Silent peers that block nothing are reported only if they make up at least this fraction of the admitted peers. */
 const silentShare = 0.01
 
-/** An announcement that arrives this soon after its peer disconnected is assumed to have been sent before the disconnection. */
+/** If an announcement arrives within this time after its sender disconnected, it is assumed to predate the disconnection. */
 const lastAnnouncementMs = 1000
 
 /** Returns the wall-clock time at which another peer fell silent. Undefined if that peer is considered reachable. */
@@ -100,7 +99,7 @@ function needProblem(needs: readonly Need[], silent: Silent): Awaited[] {
   const held = needs.filter(({ reason, peers }) => reason !== undefined && peers.some(({ peer }) => silent.has(peer)))
   const [first, last] = [held[0], held.at(-1)]
   if (first === undefined || last === undefined) return []
-  // Use the peers that still need the newest of these old versions. That list includes every peer that needs an older one.
+  // Check only the newest of these old versions. Its list of peers includes every peer that needs an older version.
   const behind = last.peers.filter(({ peer }) => silent.has(peer))
   const peers = behind.map(({ peer }) => peer)
   const untilMs = Math.min(last.notAfterMs ?? Infinity, Math.max(...behind.map(each => each.countsUntilMs)))
@@ -146,7 +145,7 @@ function admissionCommand(command: 'gone' | 'revoke', peers: readonly string[]):
 }
 
 /**
- * Formats the command line that revokes the peers at which a version failed. Lists `peers` if there are few, and otherwise uses `--failed`.
+ * Formats a command line that revokes the peers where a version failed. It lists `peers` if there are few, and otherwise uses `--failed`.
  */
 export function revokeCommand(version: number, peers?: readonly string[]): string {
   return peers !== undefined && peers.length <= commandPeersMax

@@ -49,7 +49,7 @@ import { neededVersions } from './needed-versions.js'
 import { stopProblems } from './stops-shown.js'
 import { fallbackProblems } from '../round-trip/round-trip-words.js'
 
-/** The data for the status that the core does not have. */
+/** The status data that comes from outside the core. */
 export interface StatusSources {
   readonly network: string
   readonly addresses: readonly string[]
@@ -248,8 +248,8 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
 }
 
 /**
- * Says who must renew the expired documents. Peers with signing keys renew the snapshot and timestamp automatically. People sign all other
- * documents.
+ * Says who must renew the expired documents. Peers with signing keys renew the snapshot and timestamp automatically. All other documents
+ * must be signed by hand.
  */
 function whoRenews({ expired }: TrustStatus): string {
   const byPeople = expired.filter(role => role !== 'snapshot' && role !== 'timestamp')

@@ -11,7 +11,7 @@ import { stopProblems } from './stops-shown.js'
 
 const network = '0'.repeat(64)
 
-/** Creates the history of one class. Each argument lists the versions that one version supersedes. */
+/** Creates the version history of one class. Each argument stands for one version, and lists the versions that it supersedes. */
 function historyOf(...superseded: ReadonlyArray<readonly number[]>): VersionLog {
   return superseded.reduce<VersionLog>((log, supersedes, i) => {
     const version = i + 1

@@ -5,8 +5,8 @@ import type { TrustStatus } from '../control/schema/status.js'
 type Stops = Pick<TrustStatus, 'forks' | 'forkSides' | 'halts' | 'decisions'>
 
 /**
- * Lists the halted and forked versions and the decisions about them, with the keys that signed. Used for the status and for `instar network
- * show`.
+ * Lists the halted versions, the forked versions and the fork decisions, each with its signing keys. Used for the status and for `instar
+ * network show`.
  */
 export function stopsOf(trust: TrustState): Stops {
   const forks = forksOf(trust)
@@ -35,8 +35,8 @@ export function stopProblems(state: Readonly<PeerState>, stops: Stops): string[]
 }
 
 /**
- * Reports a version that replaces a faulty one but leaves some peers without an upgrade path (§4). Instar never signs such a version, but
- * other tools might.
+ * Reports a version that supersedes a faulty version but leaves some peers without an upgrade path (§4). Instar never signs such a version,
+ * but other tools might.
  */
 function flawedRepairs({ log }: Readonly<PeerState>): string[] {
   return log.flatMap(({ version, descriptor }) => {

@@ -7,7 +7,7 @@ const chainMax = 5
 const latestMs = 8.64e15
 
 /**
- * Works out from announcements who is waiting for whom to upgrade to a version. This peer waits for a second peer, which may wait for a
+ * Uses announcements to build the chain of peers that are holding up an upgrade. This peer waits for a second peer, which may wait for a
  * third, and so on (R18).
  *
  * @param first the peer that this peer is waiting for, if any

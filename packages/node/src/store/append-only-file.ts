@@ -73,8 +73,8 @@ export class AppendOnlyFile {
     try {
       await handle.truncate(this.bytes)
       await handle.sync()
-      // After an I/O error, refuse further writes until a restart. The file's content is now unknown, because the kernel may report lost
-      // data as written.
+      // After an I/O error, refuse further writes until a restart. The file's content is unknown, because the kernel may report lost data
+      // as written.
       if (errorCodeOf(thrown) === 'EIO') this.#broken = unknownContent(this.path, thrown)
     } catch {
       // The partial write could not be removed. The peer truncates it at the next startup.

@@ -32,8 +32,8 @@ const bootEpochKey = 'boot-epoch'
 /**
  * Locks and opens the data directory of a peer. Creates the directory (mode 0700) and the identity key (0600) if they are missing.
  *
- * The lock is an operating system lock on `store/LOCK`, so it is released when the process is killed. The pid file only serves to name the
- * process in error messages.
+ * The lock is an operating system lock on `store/LOCK`, so it is released when the process is killed. The pid file is used only to identify
+ * the process in error messages.
  *
  * @throws InstarError DataDirectoryInUse, DataDirectoryDamaged, KeyUnsafe, DiskFull, AccessDenied
  */

@@ -15,10 +15,7 @@ export interface FreeSpaceInit {
 const checkEveryMs = 500
 const mebibyte = 1024 * 1024
 
-/**
- * Monitors free disk space during an optional task, such as a rehearsal, so that the task can be stopped before it fills the service's
- * disk.
- */
+/** Monitors free disk space during an optional task, such as a rehearsal, so that the task can be stopped before the disk is full. */
 export class FreeSpaceWatch {
   readonly #init: FreeSpaceInit
   readonly #timer: NodeJS.Timeout

@@ -39,8 +39,8 @@ export async function readOrMakeIdentity(identityKey: string): Promise<PrivateKe
 }
 
 /**
- * Whether the public key matches the private key. Without this check, a damaged key file would go unnoticed while all other peers refused
- * this peer's signatures.
+ * Whether the public key matches the private key. Without this check, a damaged key file would go unnoticed, and all other peers would
+ * refuse this peer's signatures.
  */
 async function isPair(identity: PrivateKey): Promise<boolean> {
   const message = new Uint8Array(1)

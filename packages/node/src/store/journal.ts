@@ -33,7 +33,7 @@ export class Journal {
   }
 
   /**
-   * Opens or creates the journal. An incomplete last record is safely discarded, because the peer acts only on finished writes.
+   * Opens or creates the journal. An incomplete last record is discarded. That is safe, because the peer acts only on finished writes.
    *
    * @throws InstarError JournalDamaged if a complete record is corrupt; the file is left unchanged
    */

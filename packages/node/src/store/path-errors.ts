@@ -43,7 +43,7 @@ export function assertNotRootIn(root: string, identityKey: string): void {
   )
 }
 
-/** Whether a path exists. @throws InstarError AccessDenied, BadInput if this process is not allowed to find out */
+/** Whether a path exists. @throws InstarError AccessDenied, BadInput if this process may not check the path */
 export async function isThere(path: string): Promise<boolean> {
   try {
     await access(path)
@@ -74,7 +74,7 @@ function notAllowed(path: string): string {
     : `The user ${user} may not use ${at}, which belongs to ${owner}: run the command as ${owner}, or change the owner.`
 }
 
-/** Returns the owner of a path or, if the path is inaccessible, of its nearest accessible ancestor. */
+/** Returns the owner of a path. If the path is inaccessible, returns the owner of its nearest accessible ancestor. */
 function ownerOf(path: string): { readonly at: string; readonly owner: string } {
   try {
     return { at: path, owner: userName(statSync(path).uid) }

@@ -5,8 +5,8 @@ import { removeDirectory } from '@instar/simulator-runtime/host'
 import { onDisk } from './disk-errors.js'
 
 /**
- * Manages the temporary folders of rehearsals. A folder is in use until its rehearsal removes it, regardless of age. Any other folder is a
- * leftover that the cleanup may delete.
+ * Manages the temporary folders of rehearsals. A folder counts as in use until its rehearsal removes it, however old it is. The cleanup may
+ * delete all other folders.
  */
 export class ScratchFolder {
   readonly #inUse = new Set<string>()

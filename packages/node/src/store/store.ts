@@ -19,8 +19,8 @@ export interface StoredTrust {
   /** The verified documents, in the order in which they were stored. */
   readonly documents: readonly StoredDocument[]
   /**
-   * The newest version of the network according to these documents, and its chain id (R1). Before version 1, these are 0 and the network
-   * id.
+   * The network's newest version according to these documents, and its chain id, the hash of its history (R1). Before version 1, these are
+   * 0 and the network id.
    */
   readonly version: number
   readonly chainId: string
@@ -31,7 +31,7 @@ export interface StoredTrust {
 export interface StoredAnnouncement {
   readonly peer: string
   readonly envelope: Uint8Array
-  /** The peer's announced running version, and a prefix of that version's chain id (R1). */
+  /** The version that the peer says it runs, and a prefix of that version's chain id, the hash of its history (R1). */
   readonly version: number
   readonly chainId: string
   /** When the announcement arrived, by the clock of this peer (§13). */

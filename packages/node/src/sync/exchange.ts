@@ -23,7 +23,7 @@ export interface ExchangeInit {
   /** The most bytes to receive in one exchange. Default: the value in `syncLimits`. */
   readonly pulledBytesMax?: number
   readonly now?: () => number
-  /** Provides the certificates for the other peer, and accepts those that it sends. */
+  /** Provides the certificates to send to the other peer, and accepts certificates from that peer. */
   readonly certificates?: {
     waitingFor(peer: string): readonly Uint8Array[]
     offer(bytes: Uint8Array): Promise<Verdict<unknown>>
@@ -36,8 +36,8 @@ export interface ExchangeInit {
 export interface Pulled {
   readonly heads: Heads
   /**
-   * How the exchange ended. `more`: another exchange is needed for the rest. `nothing`: the peer claimed to have new documents, but sent
-   * none.
+   * How the exchange ended. `more`: another exchange must fetch the remaining documents. `nothing`: the other peer claimed to have new
+   * documents, but sent none.
    */
   readonly outcome: 'all' | 'more' | 'nothing'
 }
@@ -48,7 +48,7 @@ export async function pull(init: ExchangeInit, frames: Frames, peer: string): Pr
   const hello = expectType(await frames.receive(), 'hello')
   greet(init, hello, peer)
   const pulled = await pullDocuments(init, frames, hello, peer)
-  // Process announcements last, because checking their senders' admission needs the trust documents just received.
+  // Process announcements last. The new trust documents are needed to check whether the senders are admitted.
   await hear(init, hello, peer)
   return pulled
 }
@@ -139,7 +139,7 @@ async function hear(init: ExchangeInit, hello: Hello, peer: string): Promise<voi
 }
 
 /**
- * If two copies of `peer` are known to be running, returns the newest announcement with that id. Sending it to `peer` lets each copy
+ * If two copies of `peer` are known to be running, returns the newest announcement with that peer id. Sending it to `peer` lets each copy
  * discover the other (§13).
  */
 function announcedByCopy({ announcements }: ExchangeInit, peer: string): PassedOn {
@@ -155,8 +155,8 @@ function stampsOf({ announcements }: ExchangeInit): readonly Stamp[] {
 }
 
 /**
- * Returns the announcements that the other peer lacks, newest first, up to the message size limit. That peer's own announcement comes
- * first. If the peer was restored from a backup, it needs that announcement to give its next one a higher number.
+ * Returns the announcements that the other peer lacks, newest first, up to the message size limit. The other peer's own last announcement
+ * is placed before the rest. A peer restored from a backup needs it to number its next announcement correctly.
  */
 function unknownTo({ announcements }: ExchangeInit, known: readonly Stamp[], asking: string): PassedOn {
   const own = announcements.heardOf(asking)

@@ -11,7 +11,7 @@ export interface HistoryWatchInit {
 
 const spanMs = 10_000
 
-/** Detects peers whose descriptor for a version number differs from this peer's (§6). */
+/** Detects peers that have a different descriptor than this peer for the same version number (§6). */
 export class HistoryWatch {
   readonly #init: HistoryWatchInit
   readonly #isPullDue: (peer: string) => boolean
@@ -25,14 +25,14 @@ export class HistoryWatch {
     this.#isPullDue = createThrottle<string>({ spanMs, now: init.now })
   }
 
-  /** Checks the versions that a peer has sent in its first message or in an announcement. */
+  /** Checks the versions listed in another peer's hello or announcement. */
   check(peer: string, versions: readonly VersionRef[]): void {
     const known = this.#init.log()
     const isOther = versions.some(({ version, chainId }) => known[version - 1]?.chainId.startsWith(chainId) === false)
     if (isOther) this.refused(peer)
   }
 
-  /** Call it when a peer has refused a call because its version history differs from this peer's. */
+  /** Call it when another peer has refused a call because the two peers' version histories differ. */
   refused(peer: string): void {
     if (this.#isPullDue(peer)) this.#init.pullFrom(peer)
   }

@@ -18,7 +18,7 @@ test('a peer that was off for a year gets all rotated keys, versions and halts f
   const later: Uint8Array[] = []
   for (let i = 0; i < 3; i++) later.push(...(await network.next()))
   later.push(await haltOf(network, 4, { expiresMs: Date.now() + 10 * year }))
-  // Replace all keys, even the root keys. All documents that the absent peer has are then signed with keys that are no longer valid.
+  // Replace all keys, even the root keys. This invalidates the signatures on all of the absent peer's documents.
   const first = await rotationOf(network, ['root', 'timestamp'])
   const second = await rotationOf(network, ['targets', 'snapshot'], [first.signers.get('root')!])
   later.push(first.root, second.root)

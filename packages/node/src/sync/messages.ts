@@ -1,5 +1,5 @@
 // The messages of the protocol `/instar/sync/1`, in which two peers compare trust documents. Each exchange has its own stream. One peer
-// sends requests, and the other answers. Both start with the same kind of message (hello), so that both learn whether they lack documents.
+// sends requests, and the other answers. Each peer first sends a hello, so that both learn whether they lack documents.
 
 import { accept, certificateBytesMax, reject, type Json, type Verdict } from '@instar/core'
 import { parseHeads, type Heads } from '@instar/signer'
@@ -26,7 +26,7 @@ export type Stamp = readonly [peer: string, epoch: number, seq: number]
 export interface Hello {
   readonly type: 'hello'
   readonly network: string
-  /** The newest version that the sender knows, and its chain id (R1, §6). */
+  /** The newest version that the sender knows, and its chain id, the hash of its history (R1, §6). */
   readonly version: number
   readonly chainId: string
   /** The sender's wall clock, in milliseconds since 1970. Peers compare it with their own, in order to detect a wrong clock. */
@@ -42,7 +42,7 @@ export interface Hello {
   readonly certificates: readonly Uint8Array[]
 }
 
-/** A request for the documents that come after `heads`, the newest documents that the sender already has. */
+/** A request for newer documents. `heads` identifies the newest documents that the sender already has. */
 interface Pull {
   readonly type: 'pull'
   readonly heads: Heads
@@ -138,7 +138,7 @@ export function firstPage(documents: readonly Uint8Array[]): readonly Uint8Array
   return documents.slice(0, Math.min(end === -1 ? documents.length : end, 1000))
 }
 
-/** Converts a value that contains only JSON, although its type does not say so. */
+/** Converts a value that is pure JSON at run time, although its TypeScript type does not guarantee that. */
 function toJson(value: unknown): Json {
   return JSON.parse(JSON.stringify(value)) as Json
 }

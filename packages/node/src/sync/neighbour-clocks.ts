@@ -2,14 +2,14 @@ import { durationWords } from '@instar/core'
 
 /** The difference between this peer's wall clock and the clocks of its neighbours. */
 export interface ClockDifference {
-  /** How far this clock is ahead, in milliseconds. Negative if it is behind. This is the median of the neighbours that disagree. */
+  /** How far this peer's clock is ahead, in milliseconds; negative if it is behind. It is the median over the neighbours that disagree. */
   readonly aheadMs: number
   /** How many of the `asked` neighbours disagree with this clock. */
   readonly disagree: number
   readonly asked: number
 }
 
-/** A larger difference between two clocks means that one is wrong. Sync delays explain a few seconds, and NTP drift less than a second. */
+/** If two clocks differ by more than this, one is wrong. Sync delays explain only a few seconds, and NTP drift less than a second. */
 const toleranceMs = 5 * 60_000
 /** The maximum number of neighbours whose clocks are compared. The most recently synced neighbours are kept. */
 const neighboursMax = 64
@@ -44,7 +44,7 @@ export class NeighbourClocks {
     this.#origins.delete(peers.find(each => !this.#init.counts(each)) ?? peers[0] ?? peer)
   }
 
-  /** Returns the difference if this clock is ahead of most neighbours, or behind most of them. */
+  /** Returns the clock difference if this peer's clock is ahead of most neighbours' clocks, or behind most of them. */
   difference(): ClockDifference | undefined {
     const own = this.#init.wallMs() - this.#init.monoMs()
     const ahead = [...this.#origins].filter(([peer]) => this.#init.counts(peer)).map(([, theirs]) => own - theirs)

@@ -8,9 +8,9 @@ export interface ServingInit {
   readonly now: () => number
 }
 
-/** An exchange that another peer has started and this peer answers. */
+/** A sync exchange that another peer has started and that this peer is answering. */
 export interface Served {
-  /** Counts sent bytes. @throws Error if the other peer has reached its limit on received bytes */
+  /** Counts the bytes sent to the other peer. @throws Error if they exceed the rate limit for that peer */
   sent(bytes: number): void
   end(): void
 }
@@ -22,10 +22,11 @@ interface Slot {
 }
 
 /**
- * Limits incoming sync exchanges, per peer and in total. When all slots are taken, a new exchange evicts the oldest one, provided that it
+ * Limits incoming sync exchanges, per peer and in total. When all slots are taken, a new exchange evicts the oldest exchange if that one
  * has run for several seconds. Slow readers therefore cannot block other peers.
  *
- * Some slots are reserved for outbound connections, because an attacker cannot make this peer dial it.
+ * Some slots are reserved for connections that this peer dialled. An attacker cannot use these slots, because it cannot make this peer dial
+ * it.
  */
 export class Serving {
   readonly #init: ServingInit

@@ -78,8 +78,8 @@ export class Sync {
     announcements.onHeard((statement, from, admission) => {
       // Sync if the announcement names a newer version than this peer knows (R3).
       if (statement.newest > trust.newest().version) this.#pullSoon(from)
-      // The certificate in the announcement is signed with keys that this peer does not know. The neighbour that sent it may have the
-      // documents with these keys (§13).
+      // The announcement's certificate is signed with keys that this peer does not know. The relaying neighbour may have the trust
+      // documents that list these keys (§13).
       else if (admission.by === 'nothing' && admission.code === 'NeedsNewerTrust') this.#askAgain(from)
       if (statement.run?.other !== undefined && overlay.neighbours().has(statement.peer))
         this.#exchangeWithCopies(statement.peer)
@@ -98,7 +98,8 @@ export class Sync {
    * Fetches missing documents from a peer, and resolves with the versions and hashes of that peer's newest documents. If an exchange with
    * the peer is already running, queues a second exchange.
    *
-   * If the exchange fails, rejects and tries another neighbour. A peer that sent invalid data or was too slow is banned.
+   * If the exchange fails, the promise rejects, and this peer tries another neighbour. A peer that sent invalid data or was too slow is
+   * banned.
    */
   pullFrom(peer: string): Promise<Heads> {
     const now = this.#pulling.get(peer)
@@ -137,7 +138,7 @@ export class Sync {
     })
   }
 
-  /** Syncs on every connection to a neighbour. If two copies of that neighbour are running, they learn of each other this way (§13). */
+  /** Syncs over each open connection to a neighbour, so that two running copies of that neighbour discover each other (§13). */
   #exchangeWithCopies(peer: string): void {
     const limit = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(this.#limits.exchangeMs)])
     const exchange = async (stream: Stream): Promise<void> => {
@@ -155,7 +156,7 @@ export class Sync {
   }
 
   /**
-   * Fetches documents from a neighbour that sent a certificate with unknown keys. Does so at most once in ten seconds, because anyone can
+   * Fetches documents from a neighbour that sent a certificate signed by unknown keys. Runs at most once in ten seconds, because anyone can
    * invent such keys.
    */
   #askAgain(from: string): void {
@@ -234,7 +235,7 @@ export class Sync {
       frames.close()
     } catch (thrown) {
       stream.abort(thrown as Error)
-      // Ban only for invalid data. A slow peer does little harm here, because its number of streams is limited.
+      // Ban only for invalid data. A slow peer does little harm here, because it can open only a few streams.
       if (thrown instanceof PeerLied) this.#judge(peer, thrown)
     } finally {
       served.end()

@@ -17,7 +17,7 @@ export interface TimerRunnerInit {
 }
 
 /**
- * The maximum interval between polls for due timers. Polling notices clock jumps, and timers that can run again because their version is
+ * The maximum interval between polls for due timers. Polling detects clock jumps. It also finds blocked timers whose version is being
  * served again.
  */
 const pollEveryMs = 1000
@@ -25,8 +25,8 @@ const pollEveryMs = 1000
 const commandMsMax = 10_000
 
 /**
- * Runs the commands of due timers, one at a time. They are treated like client calls: they wait during a host switch, count towards a
- * version's health, and are temporarily banned if they crash the host.
+ * Runs the commands of due timers, one at a time. These commands are treated like client calls. They wait during a host switch, count in a
+ * version's health statistics, and are temporarily banned if they crash the host.
  */
 export class TimerRunner {
   readonly #init: TimerRunnerInit
@@ -39,7 +39,7 @@ export class TimerRunner {
     this.#init = init
   }
 
-  /** Handles the host's report of the revisions that have timers. */
+  /** Handles the host's report of which revisions (versions of the contract) have timers. */
   changed(reported: readonly number[]): void {
     if (this.#init.signal.aborted) return
     if (reported.join() !== this.#revisions.join()) this.#init.engine.input({ fact: 'timers', revisions: reported })

@@ -86,7 +86,7 @@ test('after a kill at any moment, a peer trusts all acknowledged documents and a
   const kills = runsEverything ? 100 : 4
   let acknowledged = 0
   for (let i = 1; i <= kills; i++) {
-    // Each process resubmits all documents from the start, so it may be killed before it gets as far as an earlier process.
+    // Each process resubmits all documents from the start, so it may be killed with less progress than an earlier process.
     const done = await feedAndKill(root, file, Math.floor((i * all.length) / kills), (i % 5) * 0.4)
     acknowledged = Math.max(acknowledged, done)
     const found = await startOn(root, network)

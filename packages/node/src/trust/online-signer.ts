@@ -15,8 +15,8 @@ export interface OnlineKeysOptions {
   /** Asks for the passphrase of the keys, once while the peer starts. */
   readonly passphrase?: PassphraseSource
   /**
-   * This signer's index, from 0 to `signers` − 1. It signs only documents whose number modulo `signers` equals `index`, so two signers
-   * never sign the same number (§5). Default: 0, with one signer.
+   * This signer's index, from 0 to `signers` − 1. The signer uses only document numbers where `number % signers === index`, so two signers
+   * never use the same number (§5). Default: 0, with one signer.
    */
   readonly index?: number
   readonly signers?: number

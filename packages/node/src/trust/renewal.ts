@@ -10,7 +10,7 @@ export interface RenewalInit {
   readonly trust: Pick<TrustService, 'state' | 'submit' | 'onChange'>
   readonly signer: OnlineSigner
   readonly audit: Pick<AuditLog, 'append'>
-  /** Returns the clock difference if the neighbours disagree with this peer's clock. Nothing is signed while they disagree. */
+  /** Returns the clock difference if the neighbours' clocks disagree with this peer's clock. The peer signs nothing while they do. */
   readonly clockDifference?: () => ClockDifference | undefined
   /** How long new documents are valid. Default: the values of the signer package. */
   readonly expiry?: Partial<Expiry>
@@ -36,7 +36,7 @@ export interface RenewalStatus {
  * unnecessary.
  */
 const settleMs = 300
-/** The additional delay per signer index, so that normally only the first signer renews a document. */
+/** Each signer waits this much longer than the previous signer, so that normally only the first signer renews a document. */
 const turnMs = 2000
 /**
  * The maximum random delay of a renewal, as a fraction of the document's lifetime. Renewal is due at half the lifetime. The delay keeps
@@ -47,8 +47,8 @@ const jitterShare = 0.1
 const checkEveryDefaultMs = 60_000
 const catchUpMs = 60_000
 /**
- * A wall-clock jump of this size means that the clock was changed or the machine slept. Signing then pauses for `clockSettleMs`, to give a
- * wrong clock time to be corrected.
+ * A wall-clock jump of this size means that the clock was changed or the machine slept. Signing then pauses for `clockSettleMs`, so that a
+ * wrong clock can be corrected first.
  */
 const clockJumpMs = 10 * 60_000
 const clockSettleMs = 2 * 60_000
@@ -87,8 +87,8 @@ export class Renewal {
   }
 
   /**
-   * Starts the renewal. It signs nothing until {@link caughtUp} is called or a minute has passed, because a peer that was offline must
-   * first fetch the newest documents.
+   * Starts the renewal. Nothing is signed until {@link caughtUp} is called or a minute has passed. This gives a peer that was offline time
+   * to fetch the newest documents.
    */
   start(): void {
     if (!this.#isCaughtUp) this.#waitUntilMonoMs = this.#init.monoMs() + catchUpMs
@@ -96,7 +96,7 @@ export class Renewal {
     this.#checkIn(this.#turnMs())
   }
 
-  /** Call it when this peer has got all newer documents from a neighbour, or if there is no neighbour. */
+  /** Call it when this peer has fetched all newer documents from a neighbour, or if there is no neighbour. */
   caughtUp(): void {
     if (this.#isCaughtUp) return
     this.#isCaughtUp = true

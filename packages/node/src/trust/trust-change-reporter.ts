@@ -10,7 +10,7 @@ import {
 import type { Logger } from 'pino'
 
 /**
- * A change in trust that is reported to the engine. Each version is reported once per run of the peer, in order from version 1. If a fork
+ * A change in trust, as reported to the engine. After the peer starts, each version is reported once, in order from version 1. If a fork
  * decision replaces a descriptor, that version and all later versions are reported again.
  */
 export type TrustFact =
@@ -122,8 +122,8 @@ export class TrustChangeReporter {
   #reportVersions(state: TrustState): void {
     const { run, decisions } = state.named
     const firstChanged = this.#reported.findIndex(({ chainId }, i) => run[i]?.chainId !== chainId)
-    // After a key rotation, versions can temporarily drop out of the trusted list. Keep them marked as reported, because they may return.
-    // Only versions that a fork decision has rejected never return.
+    // After a key rotation, versions can temporarily drop out of the trusted list. Keep them marked as reported, because they may return. A
+    // version is gone for good only if a fork decision has rejected it.
     if (firstChanged >= 0 && (run[firstChanged] !== undefined || decisions.has(firstChanged + 1)))
       this.#reported = this.#reported.slice(0, firstChanged)
     for (const named of run.slice(this.#reported.length)) {
@@ -164,8 +164,8 @@ export class TrustChangeReporter {
 }
 
 /**
- * Returns a stable id for the end of a halt. The id is the time of the signed `resume` order. Without such an order, it is the version
- * numbers of the documents that invalidated the halt.
+ * Returns a stable id for the end of a halt. If a signed `resume` order ended the halt, the id is that order's time. Otherwise the id
+ * consists of the numbers of the documents that invalidated the halt.
  */
 function endOfHalt(state: TrustState, version: number): string {
   const { roots, targets, halt } = state

@@ -117,7 +117,7 @@ test('writes each change of trust to the audit log before it reports the change'
     ['rotated', undefined, undefined, undefined],
     ['refused', undefined, undefined, 'a stranger']
   ])
-  // Each listener was called only when the line for its document was in the audit log.
+  // Each listener was called only after its document had been written to the audit log.
   const sets = after.filter(({ event }) => event === 'trusted').map(({ seq }) => seq)
   expect(heard).toHaveLength(sets.length)
   for (const [i, seq] of heard.entries()) expect(seq).toBeGreaterThanOrEqual(sets[i] as number)

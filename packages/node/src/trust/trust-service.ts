@@ -78,10 +78,7 @@ export class TrustService {
     return this.#trusted
   }
 
-  /**
-   * Returns the newest version n for which this peer has the descriptors of all versions from 1 to n. Before version 1, returns 0 and the
-   * network id.
-   */
+  /** Returns the newest version n such that this peer has all descriptors from 1 to n. Before version 1, returns 0 and the network id. */
   newest(): { version: number; chainId: string } {
     return this.#news.newest()
   }
@@ -111,7 +108,7 @@ export class TrustService {
     return headsOf(this.#trusted)
   }
 
-  /** Whether another peer may have a document that is missing here. `theirs` names the newest documents of that peer. */
+  /** Whether another peer may have a document that this peer lacks. `theirs` identifies the other peer's newest documents. */
   isBehind(theirs: Heads): boolean {
     return isBehind(this.#trusted, theirs, this.#now())
   }
@@ -128,8 +125,8 @@ export class TrustService {
   }
 
   /**
-   * Refuses to start if the stored trust documents are older than ones that this peer had before (R19). That can happen when a damaged
-   * LevelDB silently loses records. Compares the documents' sequence number (`set`) with the highest number in the audit log.
+   * Refuses to start if the stored trust documents are older than this peer's earlier documents (R19). That can happen when a damaged
+   * LevelDB silently loses records. The check compares the documents' sequence number (`set`) with the highest number in the audit log.
    */
   #assertNewest(set: number): void {
     const { setAtStart } = this.#init.audit

@@ -236,7 +236,7 @@ test('a peer without a certificate can announce only itself, and an admitted pee
   const key = await generateKeyPair('Ed25519')
   const member = peerIdFromPrivateKey(key).toString()
   const statement = await statementOf(network.network, key, await network.admit(member))
-  // This unadmitted peer relays the member's announcement as a day old, to make the member look offline. The victim must ignore it.
+  // This unadmitted peer claims that the member's announcement is a day old, so the member looks offline. The victim must ignore this.
   const teller = await startPeer({ network: network.network, documents: network.documents })
   teller.announcements.announce(contentAt(1))
   await teller.announcements.submit(statement, 'x', day)

@@ -153,7 +153,7 @@ test('a flood of announcements leaves room for an honest one', async () => {
   }
   friend.announcements.announce(contentAt(1, { groups: ['honest'] }))
   await until(() => victim.statements.get(friend.id)?.groups[0] === 'honest', 'the honest statement is heard')
-  // A peer accepts only a limited number of announcements per minute from any one peer, whichever neighbour relays them (§13).
+  // A peer accepts only a limited number of announcements per minute from each author, whichever neighbour relays them (§13).
   await until(() => (victim.statements.get(peer)?.seq ?? 0) > 0, 'some of the flood is heard, too')
   expect(victim.statements.get(peer)!.seq).toBeLessThanOrEqual(31)
 })

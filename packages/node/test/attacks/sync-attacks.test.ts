@@ -80,7 +80,7 @@ test('a peer that claims documents that it does not have is asked once, and not 
   for (let i = 0; i < 50 && passedOver() < 10; i++) await claim(attacker, helloOf(network, victim))
   expect(passedOver()).toBe(10)
   expect(pulls()).toBeGreaterThan(0)
-  // Allow for an extra sync, because a claim that arrives during a running sync queues another.
+  // Allow for an extra sync, because a claim that arrives during a running sync queues another sync.
   expect(pulls()).toBeLessThanOrEqual(3)
   // A false claim is no reason for a ban, and the victim still reacts to the claims of correct peers.
   expect(victim.overlay.banned()).toEqual([])
@@ -119,7 +119,7 @@ test('a sync peer that sends gigabytes is disconnected after a few megabytes', a
   await until(() => streams > 0 && cut === streams, 'every flood is cut')
   await until(() => victim.versions().length === 1, 'an honest peer is asked meanwhile')
   expect(bytes).toBeLessThan(64 * 1024 * 1024)
-  // Which of the two errors is detected first depends on the size of the first message. Either error causes a ban.
+  // The size of the first message determines which of the two errors is detected first. Either error causes a ban.
   expect(victim.overlay.banned()[0]?.reason).toMatch(/^(it sent more than was asked for|NotJson: .*)$/)
 })
 

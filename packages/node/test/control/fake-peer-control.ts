@@ -99,7 +99,7 @@ const someRehearsal: RehearsalReport = {
 }
 
 export interface FakePeerControl extends PeerControl {
-  /** The descriptions of all requests in their order, such as `approve 2`. */
+  /** A description of each request so far, in order, such as `approve 2`. */
   readonly asked: string[]
   readonly emit: (event: ControlEvent) => void
   /** Resolves when a client has subscribed to events. */

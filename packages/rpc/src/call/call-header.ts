@@ -22,7 +22,7 @@ export interface CallHeader {
   readonly session?: string | undefined
   /** The sequence number of the request in its session, starting at 1. It is 0 without a session. */
   readonly seq: number
-  /** The caller has received the answers to all requests with a sequence number below this value, and will not retry them. */
+  /** All requests with a lower sequence number are done: the caller has their answers and will not retry them. */
   readonly doneBelow: number
   /** Whether an earlier attempt of this request may have run (§12). Set only if the call has a session. */
   readonly isRepeat?: boolean | undefined
@@ -125,7 +125,8 @@ export function writeCallHeader(target: Buffer, start: number, header: CallHeade
 /**
  * Decodes a call header, which must take up all of `source`. Never throws.
  *
- * @param isLocal whether the bytes travelled between a peer and its own host process. Any other sender could forge the `caller` field
+ * @param isLocal whether the bytes travelled between a peer and its own host process. Only then is the `caller` field allowed, because any
+ *   other sender could forge it
  */
 export function decodeCallHeader(source: Uint8Array, isLocal: boolean): Verdict<CallHeader> {
   if (source.byteLength > callHeaderBytesMax) return malformed('longer than allowed')

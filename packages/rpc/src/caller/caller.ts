@@ -86,8 +86,8 @@ export class Caller {
   #numberingAt(peer: string, call: Call): Numbering {
     return {
       session: this.#sessions.of(peer, call.kind),
-      // Open the session at the call's version. If the peer does not serve that version, the caller gets the same error that the call
-      // itself would have produced.
+      // Open the session with the same version as the call. If the peer does not serve that version, opening fails with the error that the
+      // call would have got.
       open: remainingMs =>
         this.#init.openSession((method, args) => this.#send(peer, { ...call, method, args }, Math.max(1, remainingMs)))
     }

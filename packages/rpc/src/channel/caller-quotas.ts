@@ -3,8 +3,8 @@ export interface CallerLimits {
   /** Maximum concurrent calls per caller, across all of the caller's channels. Further calls fail with `Busy`. */
   readonly servingMax: number
   /**
-   * Limit on concurrent calls across all callers. At the limit, a caller may start a call only if it uses less than its fair share (this
-   * limit divided by the number of callers).
+   * Limit on concurrent calls across all callers. Once it is reached, only callers below their fair share may start calls. The fair share
+   * is this limit divided by the number of callers.
    */
   readonly servingAllMax: number
   /**
@@ -12,7 +12,7 @@ export interface CallerLimits {
    * not reading its answers, its channels are closed.
    */
   readonly bytesMax: number
-  /** Maximum bytes held for all callers together. Above this limit, the channels of the caller that uses the most are closed. */
+  /** Maximum bytes held for all callers together. Above this limit, the caller that uses the most bytes loses its channels. */
   readonly bytesAllMax: number
 }
 

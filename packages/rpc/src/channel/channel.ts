@@ -22,8 +22,8 @@ export interface ChannelInit {
   /** Limits shared by all channels of the same caller, identified by `name`. If absent, only this channel's own limits apply. */
   readonly quotas?: CallerQuotas
   /**
-   * Whether the channel connects a peer to its own host process. On any other channel, a call header with a `caller` or `peer` field ends
-   * the channel.
+   * Whether the channel connects a peer to its own host process. Only such a channel allows `caller` or `peer` in a call header. Any other
+   * channel ends if it receives these fields.
    */
   readonly isLocal?: boolean
   /** Name of the other end, for messages and quotas. */
@@ -119,7 +119,7 @@ export class Channel {
     })
   }
 
-  /** False once the channel has ended, is closing or has received a goodbye. While it is false, new requests fail immediately. */
+  /** Becomes false when the channel has ended, is closing or has received a goodbye frame. New requests then fail immediately. */
   get open(): boolean {
     return this.#end === undefined && this.#closing === undefined && this.#receivedGoodbye === undefined
   }
@@ -153,7 +153,7 @@ export class Channel {
     }
   }
 
-  /** Sends a goodbye, waits at most `limits.closeMs` for running calls in both directions, and closes. Idempotent. */
+  /** Sends a goodbye frame, waits at most `limits.closeMs` for running calls in both directions, and closes. Idempotent. */
   close(goodbye: Goodbye = { code: 'Closing', message: 'the connection is no longer needed' }): Promise<void> {
     this.#closing ??= this.#closeNow(goodbye, this.#limits.closeMs)
     return this.#closing
@@ -221,10 +221,10 @@ export class Channel {
     if (this.#onQuiet !== undefined && this.#outgoing.size === 0 && this.#incoming.size === 0) this.#onQuiet()
   }
 
-  /** Pauses reading when unsent answers or the arguments of running calls exceed their byte limits. Resumes at half of each limit. */
+  /** Pauses reading if unsent answers, or the arguments of running calls, use too many bytes. Resumes at half of each limit. */
   #adjustReading(): void {
     this.#share?.holds(this.#outbox.bytes + this.#incoming.bytes + this.#decoder.buffered)
-    // Check again, because `holds` ends this channel if its caller is over the quota.
+    // Check again whether the channel has ended. `holds` ends it if the caller is over its quota.
     if (this.#end !== undefined) return
     const { queuedBytesMax, servingBytesMax } = this.#limits
     const part = this.#paused ? 0.5 : 1

@@ -19,7 +19,7 @@ export class IncomingCalls {
   readonly #init: IncomingCallsInit
   readonly #running = new InFlightMap<number, RunningCall>()
   readonly #deadlines: Deadlines<RunningCall>
-  /** The number of calls whose caller has given up, but whose handler is still running. They count towards `servingMax`. */
+  /** The number of abandoned calls whose handlers are still running. They count towards `servingMax`. */
   #abandoned = 0
   #bytes = 0
   #refusal: string | undefined

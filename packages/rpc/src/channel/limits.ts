@@ -22,7 +22,7 @@ export interface ChannelLimits {
   readonly keepaliveMs: number
   /** End the channel after this time without an incoming frame. 0 disables the check. */
   readonly silenceMs: number
-  /** End the channel if the other end accepts none of the queued bytes for this long. 0 disables the check. */
+  /** End the channel if the other end reads none of the queued bytes for this long. 0 disables the check. */
   readonly stallMs: number
   /** How long `close` waits for running calls. */
   readonly closeMs: number

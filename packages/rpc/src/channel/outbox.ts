@@ -4,7 +4,7 @@ import type { FrameTransport } from '../transport/frame-transport.js'
 export interface OutgoingFrame {
   head: Uint8Array
   body: Uint8Array | undefined
-  /** `queued` means that no byte of the frame has been sent, so that it can still be dropped. */
+  /** `queued` means that no byte of the frame has been sent yet. Such a frame can still be dropped. */
   state: 'queued' | 'sent' | 'dropped'
 }
 
@@ -23,7 +23,7 @@ export interface OutboxInit {
  */
 export class Outbox {
   bytes = 0
-  /** The time at which the transport became full. Undefined if it accepts bytes. */
+  /** The time at which the transport became full. Undefined while the transport accepts bytes. */
   fullSince: number | undefined
   sends = 0
   frames = 0
@@ -49,7 +49,7 @@ export class Outbox {
     return frame
   }
 
-  /** Like `push`, but writes the head of the frame. */
+  /** Like `push`, but builds the frame's head (length, kind and id) itself. */
   pushFrame(kind: FrameKind, id: number, payload?: Uint8Array): void {
     const head = new Uint8Array(frameHeadBytes)
     writeFrameHead(head, 0, kind, id, payload?.byteLength ?? 0)

@@ -11,8 +11,8 @@ interface InnerStream extends Stream {
 }
 
 /**
- * Limits the bytes that the other end can send on a stream that has no protocol yet or uses one of libp2p's built-in protocols. libp2p
- * buffers up to 4 MiB for each such stream, which could exhaust the memory over many connections.
+ * Limits how many bytes the other end can send on two kinds of stream: streams without a protocol yet, and streams of libp2p's built-in
+ * protocols. libp2p buffers up to 4 MiB for each such stream, so many connections could exhaust the memory.
  *
  * The function wraps `onRemoteStream` and `onData`, which are not part of libp2p's public interface. If an update of libp2p removes them,
  * the limit is not applied and a test fails.

@@ -25,8 +25,8 @@ export function guardFrames(connection: MessageStream, now: () => number = () =>
 }
 
 /**
- * Creates a function that takes the received bytes in order and returns a description of the first fault, or undefined. Do not call it again after a
- * fault.
+ * Creates a function that checks the received bytes in order. It returns a description of the first fault, or undefined. Do not call it
+ * again after a fault.
  */
 export function createFrameInspector(
   now: () => number

@@ -15,7 +15,7 @@ export const connectionLimits = Object.freeze({
   /** Maximum unread bytes that a stream buffers. Exceeding this limit resets the stream. */
   unreadBytesMax: 1024 * 1024,
   /**
-   * Maximum unsent bytes before the connection is ended. Only pings and resets can exceed this limit, because streams stop writing when the
+   * The connection ends if more bytes than this are unsent. Only pings and resets can cause that, because streams stop writing when the
    * socket is full.
    */
   unsentBytesMax: 16 * 1024 * 1024,

@@ -52,8 +52,8 @@ interface PacketReader {
 }
 
 /**
- * Gives a Noise connection a faster packet decoder. The original throws and catches an error whenever it runs out of bytes, which doubles
- * the cost of a short packet. If Noise's private decoder field is missing, this function does nothing.
+ * Gives a Noise connection a faster packet decoder. The original decoder throws and catches an error whenever it runs out of bytes, which
+ * doubles the cost of a short packet. If Noise's private decoder field is missing, this function does nothing.
  */
 export function readByPackets(secured: MessageStream): MessageStream {
   const { decoder } = secured as { readonly decoder?: Partial<PacketReader> }
@@ -62,7 +62,7 @@ export function readByPackets(secured: MessageStream): MessageStream {
   const { buffer } = decoder
   let begun = false
   decoder.decode = function* (pieces) {
-    // The original decoder may already have buffered the start of a packet that arrived with the end of the handshake.
+    // The start of a packet may have arrived together with the handshake. The original decoder has then buffered those bytes.
     if (!begun && buffer.byteLength > 0) yield* decode(buffer.subarray())
     begun = true
     yield* decode(pieces)

@@ -6,7 +6,7 @@ import { readUint32, writeUint32 } from '../frame/frame.js'
  * Delays Yamux window updates until the next outgoing frame. By default, Yamux sends an update after every read, which costs two extra
  * packets per short call.
  *
- * The delay never blocks the other end, because updates are flushed at {@link heldBytesMax}, which is half of the smallest window.
+ * The delay never blocks the other end: an update is sent as soon as it reaches {@link heldBytesMax}, half of the smallest window.
  */
 export function holdWindowUpdates(connection: MessageStream): MessageStream {
   const send = connection.send.bind(connection)

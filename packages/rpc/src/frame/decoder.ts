@@ -120,5 +120,5 @@ export class FrameDecoder {
 }
 
 const nothing = new Uint8Array(0)
-/** Maximum bytes allocated for a frame based on its declared length, before its payload arrives. */
+/** The maximum bytes allocated for a frame before its payload arrives, whatever length the frame declares. */
 const reservedBytesMax = 128 * 1024

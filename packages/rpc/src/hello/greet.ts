@@ -70,7 +70,8 @@ export async function greet(init: GreetInit): Promise<Greeted> {
   try {
     return await greeting.promise
   } catch (thrown) {
-    // Abort the channel, unless we rejected the other end's handshake. In that case the channel is already closing with a `goodbye` frame.
+    // Abort the channel, unless we rejected the other end's handshake. After a rejection, the channel is already closing with a `goodbye`
+    // frame.
     if (!(thrown instanceof InstarError && refusals.has(thrown.code))) channel.abort('the greeting failed')
     throw thrown
   } finally {

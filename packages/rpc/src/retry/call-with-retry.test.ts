@@ -19,7 +19,7 @@ interface Step {
   retryAfterMs?: number
 }
 
-/** Runs one call against a peer that gives the answers of `steps` in order. Returns all attempts with their times. */
+/** Runs one call against a fake peer, which answers with the entries of `steps` in order. Returns all attempts with their times. */
 async function run(
   steps: readonly Step[],
   init: Partial<RetryInit> = {}

@@ -63,10 +63,10 @@ const errorsOfOnePeer: ReadonlySet<CallErrorCode> = new Set([
 
 /**
  * Retries a call until it succeeds, fails permanently, or reaches its deadline. Each round tries the peers in order. After a temporary
- * error (`NotYet`, `Upgrading`, `Busy`, `HostDown`, `Copied`, `Unreachable`), another round follows after a delay.
+ * error (`NotYet`, `Upgrading`, `Busy`, `HostDown`, `Copied`, `Unreachable`), the call waits and then starts another round.
  *
  * A command must not run twice. Once it may have run, all retries go to the same peer with the same sequence number. A command that has
- * certainly not run releases its sequence number between attempts, so that it does not delay other commands. Queries can always go to any
+ * definitely not run releases its sequence number between attempts, so that it does not delay other commands. Queries can always go to any
  * peer.
  *
  * @throws CallError the last error, with `executed: unknown` if any attempt may have run

@@ -4,7 +4,7 @@ import { CallError, messageOf } from '@instar/core'
 export interface RequestId {
   readonly session: string
   readonly seq: number
-  /** The caller has received the answers to all requests with a sequence number below this value. */
+  /** All requests with a lower sequence number are done: the caller has their answers. */
   readonly doneBelow: number
   /** Whether an earlier attempt may have run. */
   readonly isRepeat: boolean
@@ -34,7 +34,7 @@ export const sessionInFlightMax = 256
 export class Session {
   readonly #waitingMax: number
   /**
-   * Callbacks that wake the queued requests. A callback receives a reserved sequence number, or undefined if the request must open the
+   * Callbacks that wake the queued requests. Each callback receives a reserved sequence number. Undefined tells the request to open the
    * session first.
    */
   readonly #waiting = new Set<(request?: SessionRequest) => void>()
@@ -154,8 +154,8 @@ class Numbers {
   }
 
   /**
-   * Whether another request can start. The limit is a sliding window of sequence numbers that begins at `doneBelow`, because the peer must
-   * store every answer in that window.
+   * Whether another request can start. Its sequence number must fit in a sliding window that begins at `doneBelow`. The window is limited
+   * because the peer must store every answer in it.
    */
   get hasRoom(): boolean {
     return this.#next - this.doneBelow < sessionInFlightMax

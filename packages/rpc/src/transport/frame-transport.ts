@@ -5,7 +5,7 @@ export interface TransportEvents {
   data(chunk: Chunk): void
   /** Called when the transport accepts bytes again, after `send` returned false. */
   drain(): void
-  /** Called when the transport ends, as its last event. `error` is set if the connection failed. */
+  /** The transport's last event, called when it ends. `error` is set if the connection failed. */
   end(error?: Error): void
 }
 
@@ -14,8 +14,8 @@ export interface FrameTransport {
   /** Registers the event handlers, which also receive any data that has already arrived. Call it once, before all other methods. */
   listen(events: TransportEvents): void
   /**
-   * Sends the pieces in order. Do not change them afterwards. If it returns false, the pieces are accepted, but the caller should wait for
-   * `drain` before it sends more. Never throws: a broken transport reports `end`.
+   * Sends the pieces in order. Do not change them afterwards. A result of false means that the pieces were accepted, but the caller should
+   * wait for `drain` before sending more. Never throws: a broken transport reports `end`.
    */
   send(pieces: readonly Uint8Array[]): boolean
   /** Stops `data` events until `resume`. Flow control then stops the other end as well. */

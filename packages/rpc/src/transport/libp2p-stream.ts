@@ -23,7 +23,7 @@ export class Libp2pTransport implements FrameTransport {
     this.#stream.maxReadBufferLength = Math.max(this.#stream.maxReadBufferLength, windowBytesMax)
     this.#stream.addEventListener('message', event => this.#events?.data(event.data))
     this.#stream.addEventListener('drain', () => this.#onDrain())
-    // The other end has closed its direction. End the transport, because a channel needs both directions.
+    // The other end has closed its sending side. End the transport, because a channel needs both directions.
     this.#stream.addEventListener('end', () => this.#end())
     this.#stream.addEventListener('close', event => this.#end(event.error))
     if (this.#stream.status !== 'open' || this.#stream.readableEnded) queueMicrotask(() => this.#end())

@@ -28,8 +28,8 @@ export function any(...schedules: readonly ScheduleFunction[]): ScheduleFunction
 export function firstThen(peers: Stage, first: ScheduleFunction, others: ScheduleFunction): ScheduleFunction {
   const stages = [peers]
   const decide: ScheduleFunction = facts => {
-    // If the first stage has no trusted peer, fake peers may have displaced this peer from that stage. In that case apply both schedules,
-    // so that an attacker cannot make this peer bypass the first schedule.
+    // If the first stage has no trusted peer, fake peers may have pushed this peer out of that stage. Apply both schedules in that case, so
+    // that an attacker cannot make this peer bypass the first schedule.
     const mayBeFirst = 'percent' in peers && facts.peers.only(peer => isInStage(peers, peer)).vouched() === 0
     const own = isInStage(peers, facts.self) ? first : mayBeFirst ? all(first, others) : others
     return waitForStage('firstThen', stages, facts) ?? own({ ...facts, stages })
@@ -54,7 +54,7 @@ function joined(waits: readonly Wait[], word: 'and' | 'or'): ScheduleDecision {
   const untilMs = word === 'and' ? Math.max(...moments) : Math.min(...moments)
   const named = [...new Set(waits.flatMap(each => each.waitsFor ?? []))]
   // A peer listed in `waitsFor` is skipped if it does not act before a timeout. With `and`, list a peer only if every waiting schedule
-  // lists it. Otherwise its timeout could expire while another schedule, such as a closed time window, blocks it.
+  // lists it. Otherwise the peer could time out while it is blocked by another schedule, such as a closed time window.
   const waitsFor = word === 'or' ? named : named.filter(peer => waits.every(each => each.waitsFor?.includes(peer)))
   return wait(waits.map(each => each.reason).join(`, ${word} `), {
     kind: first.kind,

@@ -1,7 +1,7 @@
 import { go, wait } from '../decision.js'
 import type { ScheduleFunction } from '../facts.js'
 
-/** Safety margin: this share of peers can falsely claim to have upgraded without making other peers upgrade earlier. */
+/** Safety margin: up to this share of peers can falsely claim to have upgraded, and no other peer upgrades earlier as a result. */
 const falseShare = 0.05
 /** The roll-out is considered complete when this share of peers has upgraded. The rest may be offline or newly joined. */
 const overShare = 0.95

@@ -6,8 +6,8 @@ import { comesBefore } from '../stages.js'
 import { standingOf } from '../standing.js'
 
 /**
- * A schedule for upgrades after which a peer must recover its state from the other members of its groups. A peer upgrades only while all
- * those members are reachable and none is upgrading. Members take turns in id order.
+ * A schedule for upgrades that lose a peer's state, so that the peer must recover it from the other members of its groups. A peer upgrades
+ * only while all those members are reachable and none is upgrading. Members take turns in id order.
  */
 export function minimizeStateLoss(): ScheduleFunction {
   return facts => {

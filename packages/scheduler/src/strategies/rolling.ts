@@ -5,12 +5,12 @@ import type { ScheduleFunction } from '../facts.js'
 import { comesBefore, inOrderOfTurns } from '../stages.js'
 import { standingOf } from '../standing.js'
 
-/** Peers that are stuck in their upgrade delay other peers only if they make up at least this share of the group. */
+/** Peers that are stuck in their upgrade are ignored, unless they make up at least this share of the group. */
 const stuckShare = 0.05
 
 /**
- * Lets at most `maxUnavailable` members of a group upgrade at the same time, in the order of their peer ids. A peer upgrades when fewer
- * than `maxUnavailable` members are upgrading or are ahead of it in the queue.
+ * Lets at most `maxUnavailable` members of a group upgrade at the same time, in the order of their peer ids. Each peer counts the members
+ * that are upgrading or ahead of it in the queue, and upgrades when that count is below `maxUnavailable`.
  *
  * - A peer that goes silent during its upgrade still counts as upgrading, not as failed (R18).
  * - A queued peer is skipped if it is unreachable or does not start in time.
@@ -52,7 +52,7 @@ export function rolling({
     const away = upgrading.length - inTime.length < stuckShare * count ? inTime : upgrading
     const taken = away.length + before.length
     if (taken < maxUnavailable) return go(`rolling: ${taken} of ${maxUnavailable} places are taken`)
-    // List only the peers that may start now as awaited. Peers further back in the queue cannot start yet, so they must not be timed out.
+    // Put only the peers that may start now into `waitsFor`. Peers further back in the queue cannot start yet, so they must not time out.
     const next = inOrderOfTurns(before, facts).slice(0, Math.max(0, maxUnavailable - away.length))
     const [named, words] = away.length > 0 ? [away, 'upgrading now'] : [before, 'before this peer']
     return wait(`rolling: ${maxUnavailable} at a time; ${words}: ${namePeers(named.map(each => each.peer))}`, {

@@ -6,7 +6,7 @@ import type { ScheduleFunction } from '../facts.js'
 /** Check every minute instead of computing when the window opens, because the clock may change. */
 const lookAgainMs = 60_000
 
-/** Upgrades only on certain days of the week between two times, by the local time of a zone. */
+/** Upgrades only within a daily time window, on the given days of the week. Uses the local time of the given zone. */
 export function window(open: MaintenanceWindow): ScheduleFunction {
   return ({ timeIn }) => {
     const local = timeIn(open.zone)

@@ -19,7 +19,7 @@ const issuedSchema = z.strictObject({
 export type Issued = Readonly<Omit<z.infer<typeof issuedSchema>, 'format'>>
 
 /**
- * Records every certificate and invitation signed with a keystore's admission keys. Operators use the ledger to find the ones to revoke,
+ * Records every certificate and invitation signed with a keystore's admission keys. Operators search this ledger for documents to revoke,
  * including certificates that no peer has presented yet.
  */
 export interface AdmissionLedger {

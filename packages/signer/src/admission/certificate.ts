@@ -106,7 +106,7 @@ function verifyByBearer(certificate: AdmissionEnvelope, envelope: AdmissionEnvel
   return verifies(key, certificate.body, signature.sig) ? accept(undefined) : badSignature(signature)
 }
 
-/** Whether this certificate, or the invitation that it was made with, has been revoked. */
+/** Whether this certificate has been revoked, either directly or through the invitation that it came from. */
 export function isRevoked(trusted: TrustState, { serial, invitation }: Certificate): boolean {
   const { revoked } = admissionOf(trusted)
   return revoked.has(serial) || (invitation !== undefined && revoked.has(invitation))

@@ -3,8 +3,8 @@ import { canonicalBytes, field, flawOfValues, isObject, type JsonObject } from '
 import { parseSignatures, type Signature } from '../metadata/document.js'
 
 /**
- * The document types that admission keys sign in addition to TUF metadata. The signature covers the type, so an invitation cannot pass as a
- * certificate or vice versa.
+ * The types of document, other than TUF metadata, that admission keys sign. The signature covers the type, so an invitation cannot pass as
+ * a certificate or vice versa.
  */
 export type AdmissionType = 'certificate' | 'invitation'
 

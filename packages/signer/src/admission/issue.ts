@@ -11,7 +11,7 @@ import { parseBoundedCertificate } from './shape.js'
 import { verifyByRole } from './signatures.js'
 import { termsBody, type TermsInit } from './terms.js'
 
-/** The peer that a certificate admits, and on what terms. */
+/** The peer that a certificate admits, and the terms of its admission. */
 export interface CertificateInit extends TermsInit {
   readonly peer: string
 }
@@ -43,7 +43,7 @@ export function parseCertificate(bytes: Uint8Array, network: string): Certificat
 }
 
 /**
- * Adds a signature to a certificate that has not reached its threshold yet.
+ * Adds a signature to a certificate that does not have enough signatures yet.
  *
  * @throws InstarError BadInput, WrongNetwork, KeyNotAuthorized
  */
@@ -97,7 +97,7 @@ export async function acceptInvitation(
   const signer = bearerOf(bearer)
   if (signer.key.keyId !== parsed.value.key.keyId) throw badInvitation('its private key does not belong to it')
   const base = termsBody('certificate', { network, class: className, groups, nowMs, lifeMs: expiresMs - nowMs })
-  // The certificate must not start before the invitation, which may appear to start in the future because of clock skew.
+  // The certificate must not start before the invitation does. With clock skew, the invitation's start may lie in the future.
   const notBefore = toExpires(Math.max(notBeforeMs, Date.parse(base.notBefore)))
   const signed = { ...base, peer, notBefore }
   const signatures = [await signBody(canonicalBytes(signed), signer)]

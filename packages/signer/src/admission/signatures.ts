@@ -8,8 +8,8 @@ import type { AdmissionEnvelope } from './envelope.js'
 /**
  * Checks the signatures of a certificate or invitation against the admission keys and their threshold. Returns the valid signatures.
  *
- * An invalid signature by a known key yields `reject`, because it can never become valid. Too few signatures by known keys yield `ignore`,
- * because this peer may learn of more keys later.
+ * If a known key's signature is invalid, the result is `reject`, because the document can never become valid. If too few known keys have
+ * signed, the result is `ignore`, because this peer may learn of more keys later.
  */
 export function verifyByRole(trusted: TrustState, envelope: AdmissionEnvelope): Verdict<readonly Signature[]> {
   const holders = authorizedKeys(trusted, 'admission')

@@ -10,7 +10,8 @@ import { quorumsOf, type Quorum } from './signatures.js'
 import { listOf, plural, short } from './descriptions/text.js'
 
 /**
- * Describes in words what a signature on this proposal approves. Each string is one line, even if an author's text contains line breaks.
+ * Describes in words what a signer approves by signing this proposal. Each string is one line, even if an author's text contains line
+ * breaks.
  */
 export function describeProposal(proposal: Proposal, trusted: TrustState): readonly string[] {
   const quorums = quorumsOf(proposal, trusted)
@@ -37,8 +38,8 @@ function describeFrame(proposal: Proposal, trusted: TrustState): string {
   const role = roleOf(proposal)
   const what = role === 'targets' ? 'targets revision' : role
   const { base } = proposal
-  // Show `none` if the document has no predecessor, in which case `base.hash` is the network id. Roots are exempt, because the network id
-  // is also the hash of root 1.
+  // Show `none` if the document has no predecessor, which is indicated by `base.hash` being the network id. This test does not work for
+  // roots, because the network id is also the hash of root 1.
   const from = role !== 'root' && base.hash === trusted.network ? 'none' : String(base.version)
   const until = textOf(field(proposal.body, 'expires'))
   const before = registerOf(trusted, role)
@@ -53,8 +54,8 @@ function baseRemark(proposal: Proposal, trusted: TrustState): string {
 }
 
 /**
- * Adds a warning to the description if the proposal cannot be signed. For example, a tampered file could claim one change while its
- * document makes a different change.
+ * Adds a warning to the description if the proposal cannot be signed. For example, a tampered proposal could declare one change but contain
+ * a different one.
  */
 function describeMisfit(proposal: Proposal, trusted: TrustState): readonly string[] {
   try {

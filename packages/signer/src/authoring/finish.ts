@@ -24,11 +24,11 @@ export interface FinishedProposals {
  * Turns sufficiently signed proposals into publishable documents. A proposal may build on the previous proposal: for example, a key
  * rotation can be followed by documents that the new keys sign.
  *
- * Repeating the call is safe, even after publication: only the timestamp changes. Without online keys, the result has no snapshot or
- * timestamp, and a peer with online keys signs both later.
+ * Repeating the call is safe, even after publication: only the timestamp changes. If no online keys are given, the result has no snapshot
+ * or timestamp. A peer that has these keys signs both later.
  *
  * @throws InstarError ProposalOutdated if a proposal is not based on the newest document, NotTrusted if signatures are missing,
- * KeyNotAuthorized if the root does not list the online keys
+ *   KeyNotAuthorized if the root does not list the online keys
  */
 export async function finishProposals(
   proposals: readonly Proposal[],
@@ -66,7 +66,7 @@ function finishedDocument(proposal: Proposal, trusted: TrustState): Uint8Array {
   assertFits(proposal, trusted)
   const role = roleOf(proposal)
   const held = registerOf(trusted, role)
-  // Return an already published document without verifying it again. Verifying a root would require the previous root's keys.
+  // If the document is already published, return it without verifying it again. Verifying a root would need the previous root's keys.
   if (held !== undefined && isPublished(proposal, trusted)) return held.bytes
   const unmet = quorumsOf(proposal, trusted).find(({ signed, threshold }) => signed.length < threshold)
   if (unmet !== undefined) {

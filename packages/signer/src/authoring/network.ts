@@ -27,8 +27,8 @@ export interface NetworkInit {
   readonly nowMs: number
   readonly expiry?: Partial<Expiry>
   /**
-   * How many keys of each role must sign. Root and targets default to the lowest threshold that tolerates one dishonest key holder. With
-   * fewer than four keys, they default to a simple majority. The other roles default to 1.
+   * How many keys of each role must sign. For root and targets, the default is the lowest threshold that tolerates one dishonest key
+   * holder. If such a role has fewer than four keys, the default is a simple majority. The other roles default to 1.
    */
   readonly thresholds?: Partial<Record<MetadataRole, number>>
   /** The admission policy: whether peers need a certificate. The default is `certificate`. */

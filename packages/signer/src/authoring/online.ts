@@ -108,8 +108,8 @@ export function assertAuthorized(trusted: TrustState, onlineKeys: OnlineKeys): v
 }
 
 /**
- * Returns the number of the next snapshot or timestamp. After a key rotation, it skips all numbers that the old keys could have signed. A
- * lower number would look like a rollback attack to clients of a mirror.
+ * Returns the number of the next snapshot or timestamp. After a key rotation, skips all numbers that the old keys could have signed.
+ * Otherwise a mirror's clients could see the number decrease, and report a rollback attack.
  */
 function numberAfter(trusted: TrustState, role: 'snapshot' | 'timestamp', onlineKeys: OnlineKeys): number {
   const { roots, snapshot, timestamp, timestampAhead } = trusted
@@ -136,7 +136,7 @@ function holdersSince(roots: TrustState['roots'], role: 'snapshot' | 'timestamp'
   return holders.findLastIndex((each, i) => each !== holders[i - 1]) + 1
 }
 
-/** Accepts a document that this process has just signed. The document must pass the same checks as one from another peer. */
+/** Accepts a document that this process has just signed. It must pass the same checks as a document from another peer. */
 export function adopt(state: TrustState, document: Uint8Array, nowMs: number): TrustState {
   const { verdict, state: next } = trust(state, document, nowMs)
   invariant(verdict.verdict === 'accept', `our own document was refused: ${JSON.stringify(verdict)}`)

@@ -71,7 +71,7 @@ function readSignatures(value: Json | undefined): readonly Signature[] {
   return accepted(parseSignatures(value))
 }
 
-/** Maximum number of discarded proposals that a proposal file lists. A longer list would bury the important entries. */
+/** The maximum number of discarded proposals listed in a proposal file. A longer list would bury the important entries. */
 const discardedMax = 16
 
 function readDiscarded(value: Json | undefined): Pick<Proposal, 'discarded'> {

@@ -34,7 +34,7 @@ export interface ProposalOf<Kind extends ProposalKind> {
   /** The content of the next document. The signatures cover it. */
   readonly body: JsonObject
   readonly signatures: readonly Signature[]
-  /** Other proposals for the same version that earlier signers have discarded. The list is unverified and for information only. */
+  /** Other proposals for the same version, which earlier signers have discarded. The list is unverified and for information only. */
   readonly discarded?: readonly DiscardedProposal[]
 }
 

@@ -15,7 +15,7 @@ export interface ProposeInit {
   readonly trusted: TrustState
   readonly nowMs: number
   readonly expiry?: Partial<Expiry>
-  /** Overrides the document number, to skip a number that was already used for another signed document. Roots cannot skip numbers. */
+  /** Overrides the document number, to skip a number that another signed document already has. Root documents cannot skip numbers. */
   readonly number?: number
 }
 
@@ -97,7 +97,7 @@ export function numberOf({ body }: Proposal): number {
 const signaturesBytesMax = 4096
 
 /**
- * Refuses a malformed or oversized document before it is signed. After signing, it could not be corrected, because a key never signs two
+ * Refuses a malformed or oversized document before it is signed. A signed document cannot be corrected, because a key never signs two
  * documents with the same number.
  */
 export function assertReadable(role: ProposedRole, body: JsonObject): void {
@@ -116,7 +116,7 @@ export function assertReadable(role: ProposedRole, body: JsonObject): void {
   )
 }
 
-/** Returns the next unused document number. Numbers of documents that were signed by former keys are not reused. */
+/** Returns the next unused document number. Numbers that earlier keys have signed are not reused. */
 function nextNumber(trusted: TrustState, role: ProposedRole): number {
   const next = (isDelegated(role) ? lastNumberOf(trusted, role) : (baseOf(trusted, role)?.version ?? 0)) + 1
   if (registerOf(trusted, role) !== undefined) return next

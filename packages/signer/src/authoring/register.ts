@@ -25,8 +25,8 @@ export function registerOf(trusted: TrustState, role: ProposedRole): Register | 
 }
 
 /**
- * Returns the role's newest document, which the next document builds on. It is returned even if a key rotation has invalidated it.
- * Undefined if this peer joined after the rotation and never received the document.
+ * Returns the role's newest document, which the next document builds on. The document is returned even if a key rotation has invalidated
+ * it. Undefined if this peer joined after the rotation and never received the document.
  */
 export function baseOf(trusted: TrustState, role: ProposedRole): Register | undefined {
   const { targets, halts, admissions } = trusted.lapsed
@@ -34,10 +34,7 @@ export function baseOf(trusted: TrustState, role: ProposedRole): Register | unde
   return registerOf(trusted, role) ?? lapsed
 }
 
-/**
- * Returns the highest number of a halt or admission document that clients may have seen. Clients refuse a lower number as a rollback
- * attack.
- */
+/** Returns the highest halt or admission document number that clients may have seen. Clients treat a lower number as a rollback attack. */
 export function lastNumberOf(trusted: TrustState, role: DelegatedRole): number {
   const named = trusted.snapshot?.model[role].version ?? 0
   // Ignore a document number beyond the role's limit. An attacker with a stolen snapshot key could have put it into the snapshot.

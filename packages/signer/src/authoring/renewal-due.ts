@@ -16,8 +16,8 @@ export interface RenewalDue {
 }
 
 /**
- * Returns when {@link refreshTimestamp} must be called next (§5). Returns undefined if this peer is too far behind to sign a snapshot:
- * either a required document is missing, or the current snapshot lists a newer targets document than the peer has.
+ * Returns the time at which {@link refreshTimestamp} must be called next (§5). Returns undefined if this peer is too far behind to sign a
+ * snapshot. That is the case if a required document is missing, or if the peer lacks the targets document listed in the current snapshot.
  */
 export function renewalDue(state: TrustState, nowMs: number, expiry: Partial<Expiry> = {}): RenewalDue | undefined {
   const { timestampMs, snapshotMs } = { ...defaultExpiry, ...expiry }
@@ -26,7 +26,7 @@ export function renewalDue(state: TrustState, nowMs: number, expiry: Partial<Exp
   const absent = snapshot === undefined ? [] : rolesBehindSnapshot(snapshot, state)
   if (absent.includes('targets')) return undefined
   if (snapshot === undefined || timestamp === undefined) return { why: 'join', atMs: 0 }
-  // Renew a timestamp or snapshot whose lifetime exceeds the maximum. The peer may have accepted such a document with a wrong clock or an
+  // Renew a timestamp or snapshot whose lifetime exceeds the maximum. The peer may have accepted it while its clock was wrong, or under an
   // older Instar release.
   if (livesTooLong(timestamp, nowMs) || livesTooLong(snapshot, nowMs)) return { why: 'join', atMs: 0 }
   if (isDominated(snapshot, state) || (absent.length === 0 && !matchesSnapshot(snapshot, state)))

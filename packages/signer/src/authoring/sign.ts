@@ -19,12 +19,12 @@ export interface SignInit {
 }
 
 /**
- * Adds one signature to a proposal, after two safety steps. First, it rebuilds and compares the body, so that people sign only what
- * `describeProposal` showed them. Second, it records the body in the ledger, so that the key never signs two documents with the same
- * number.
+ * Adds one signature to a proposal, after two safety steps. First, it rebuilds the body and compares it with the proposal's body, so that
+ * people sign only what `describeProposal` showed them. Second, it records the body in the ledger, so that the key never signs two
+ * documents with the same number.
  *
  * @throws InstarError KeyNotAuthorized if the key may not sign the proposal, ProposalOutdated if the proposal is not based on the newest
- * document, ProposalConflict if the key has signed different content for the same document or version number
+ *   document, ProposalConflict if the key has signed different content for the same document or version number
  */
 export async function signProposal<P extends Proposal>(
   proposal: P,
@@ -57,8 +57,8 @@ export async function signProposal<P extends Proposal>(
 }
 
 /**
- * Returns two ledger entries for an upgrade: one for the targets document and one for the version. The version needs its own entry, because
- * signing two descriptors for it causes a fork even in targets documents with different numbers.
+ * Returns two ledger entries for an upgrade: one for the targets document and one for the version. The version needs its own entry: two
+ * descriptors for one version cause a fork, even if their targets documents have different numbers.
  */
 function upgradeEntries(
   { change: { descriptor } }: ProposalOf<'upgrade'>,
@@ -77,7 +77,7 @@ export function isPublished(proposal: Proposal, trusted: TrustState): boolean {
   return registerOf(trusted, roleOf(proposal))?.bodyHash === bodyHashOf(proposal)
 }
 
-/** Checks that a proposal follows the newest trusted document and changes only what it states. @throws InstarError */
+/** Checks that a proposal builds on the newest trusted document and makes only the change that it declares. @throws InstarError */
 export function assertFits(proposal: Proposal, trusted: TrustState): void {
   if (proposal.network !== trusted.network)
     throw new InstarError('WrongNetwork', 'The proposal belongs to another network.')

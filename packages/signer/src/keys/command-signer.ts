@@ -3,7 +3,7 @@ import { InstarError, messageOf } from '@instar/core'
 import { verifies, type PublicKey } from './public-key.js'
 import type { Signer } from './signer.js'
 
-/** An external program that holds a key, such as an agent, the tool of a hardware token, or a script that calls another machine. */
+/** An external program that holds a key: for example an agent, a hardware token's tool, or a script that calls another machine. */
 export interface SigningCommand {
   /** The program and its arguments, run without a shell. A relative path is resolved against the keystore directory. */
   readonly command: readonly string[]

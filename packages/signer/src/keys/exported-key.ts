@@ -3,7 +3,7 @@ import * as z from 'zod'
 import { metadataRoles, type MetadataRole } from '../metadata/document.js'
 import { readKeyJson, toKeyJson, type PublicKey } from './public-key.js'
 
-/** A public key and the role that it was created for. Its owner sends it to the people who add it to the network's trust documents. */
+/** A public key and the role that it was created for. The owner sends both to the people who add keys to the trust documents. */
 export interface ExportedKey {
   readonly role: MetadataRole
   readonly key: PublicKey

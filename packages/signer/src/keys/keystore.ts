@@ -25,7 +25,7 @@ export type KeyCounts = Readonly<Partial<Record<MetadataRole, number>>>
 /** How new private keys are stored. `unencrypted`: anyone who can read the file has the key. Use that only for experiments. */
 export type NewProtection = 'unencrypted' | { readonly passphrase: string; readonly logN?: number }
 
-/** A key to add: a key pair in memory, a key that an external program holds, or only the public key of another person. */
+/** A key to add. It is a key pair in memory, a key held by an external program, or another person's public key. */
 export type NewKey =
   | { readonly pair: KeyPair }
   | { readonly key: PublicKey; readonly command: readonly string[]; readonly timeoutMs?: number }

@@ -105,7 +105,10 @@ export function openLedger(file: string): Ledger {
   }
 }
 
-/** Returns the ledger entries that still apply. For each number, this is the first entry recorded since that number was last discarded. */
+/**
+ * Returns the ledger entries that still apply. For each number, the first entry wins. If that entry is discarded, the next one recorded
+ * wins.
+ */
 function standing(entries: readonly LedgerEntry[]): readonly LedgerEntry[] {
   const found = new Map<string, LedgerEntry>()
   for (const entry of entries) {
@@ -131,7 +134,7 @@ function isRecorded(known: readonly LedgerEntry[], entry: LedgerEntry): boolean 
   if (before.hash === hash) return true
   const version = kind === 'upgrade' ? number : before.adds === entry.adds ? entry.adds : undefined
   const what = version === undefined ? `${kind} revision ${number}` : `version ${version}`
-  // Suggest the next number only for ordinary documents. An upgrade cannot skip a version number.
+  // Suggest using the next number only if the document is not an upgrade. An upgrade cannot skip a version number.
   const wayOut =
     version === undefined
       ? 'Use the next number, or publish what was signed'

@@ -21,7 +21,7 @@ export async function readLineFile(file: string): Promise<string> {
   }
 }
 
-/** Parses all complete lines. Text after the last line end was cut off by a crash and is ignored. `read` throws if a line is damaged. */
+/** Parses all complete lines. Text after the last newline is ignored, because a crash cut it off. `read` throws if a line is damaged. */
 export function parseLines<T>(
   text: string,
   read: (json: unknown) => T,

@@ -19,7 +19,7 @@ export async function assertPrivate(path: string): Promise<void> {
 /** Creates a directory (mode 0700) and its parents. A directory that exists already has to be private. */
 export async function makePrivateDirectory(path: string): Promise<void> {
   const made = await mkdir(path, { recursive: true, mode: 0o700 })
-  // `mkdir` applies the umask to the mode, so set the mode of a new directory again.
+  // `mkdir` applies the umask to the mode, so set the new directory's mode explicitly.
   if (made === undefined) await assertPrivate(path)
   else await chmod(path, 0o700)
 }

@@ -48,7 +48,7 @@ export function readKeyJson(keyId: string, json: Json): PublicKey | undefined {
   // The id must be the key's hash. Otherwise one key could be listed under two ids and count twice towards a threshold.
   if (!isObject(json) || canonicalHash(json) !== keyId) throw new TypeError('a key id is not the hash of its key')
   const scheme = schemes.find(each => each === field(json, 'scheme'))
-  // A supported scheme with the wrong key type is treated like an unsupported scheme.
+  // A key with a supported scheme but the wrong key type is treated as unsupported.
   if (scheme === undefined || field(json, 'keytype') !== keyTypes[scheme]) return undefined
   const value = field(json, 'keyval')
   const text = isObject(value) ? field(value, 'public') : undefined
@@ -104,7 +104,7 @@ const signatureText: Readonly<Record<Scheme, RegExp>> = {
   'ecdsa-sha2-nistp256': /^(?:[0-9a-f]{2}){8,72}$/
 }
 
-/** Whether this key made the signature (lower-case hexadecimal) over these bytes. Never throws. */
+/** Whether the signature (lower-case hexadecimal) is this key's valid signature of these bytes. Never throws. */
 export function verifies(key: PublicKey, bytes: Uint8Array, sig: string): boolean {
   // Check the format first. Node's hex decoder stops at the first invalid digit, so it would accept a signature with trailing garbage.
   if (!signatureText[key.scheme].test(sig)) return false

@@ -3,8 +3,8 @@ import * as z from 'zod'
 
 /**
  * A private key encrypted with AES-256-GCM. The encryption key is derived from a passphrase by scrypt. GCM also authenticates the other
- * fields of the key file, so a key cannot be passed off as the key of another role. The file contains the scrypt parameters, so later
- * releases can choose stronger ones.
+ * fields of the key file, so an attacker cannot change the key's role. The file contains the scrypt parameters, so later releases can
+ * choose stronger ones.
  */
 export const sealedSchema = z.strictObject({
   protection: z.literal('passphrase'),

@@ -19,8 +19,8 @@ export type Unlock = (sealed: SealedKey, label: Uint8Array, file: string) => Pro
 const attemptsMax = 3
 
 /**
- * Creates the function that decrypts the keys of one keystore. It handles one key at a time and first tries the passphrases that opened
- * other keys. So a person who uses one passphrase for all keys is asked once.
+ * Creates the function that decrypts the keys of one keystore. That function handles one key at a time, and first tries the passphrases
+ * that opened other keys. So a person who uses one passphrase for all keys is asked only once.
  */
 export function createUnlock(source: PassphraseSource): Unlock {
   const known: string[] = []
@@ -43,7 +43,7 @@ export function createUnlock(source: PassphraseSource): Unlock {
     let before: string | undefined
     for (let wrong = 0; wrong < attemptsMax; wrong++) {
       const passphrase = await source({ file, wrong })
-      // Give up when the source returns the same wrong passphrase twice in a row. After a single mistake, a person may try again.
+      // Give up if the source repeats the wrong passphrase that it just returned. A different passphrase gets another attempt.
       if (passphrase === before) break
       before = passphrase
       const opened = await tryWith(passphrase)

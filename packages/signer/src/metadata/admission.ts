@@ -12,10 +12,7 @@ const revokedValue = z.strictObject({
 })
 export const exclusionSchema = z.strictObject({
   peer: peerIdText,
-  /**
-   * The peer stays excluded until its epoch (the number of times that it has started) exceeds this value. If omitted, it is excluded for
-   * good.
-   */
+  /** The peer stays excluded until its epoch (its number of starts) exceeds this value. Without a value, the exclusion is permanent. */
   upToEpoch: z.int().min(1).max(epochMax).optional()
 })
 const excludedValue = z.strictObject({
@@ -101,7 +98,7 @@ function readGroups(values: ReadonlyMap<string, JsonObject>): ReadonlyMap<string
   return groups
 }
 
-/** Checks that the list is in strictly ascending order. This rules out duplicates, and gives each set exactly one form. */
+/** Checks that the list is in strictly ascending order. This rules out duplicates, so equal sets are always written identically. */
 function isAscending(list: readonly string[]): boolean {
   return list.every((each, i) => i === 0 || (list[i - 1] as string) < each)
 }

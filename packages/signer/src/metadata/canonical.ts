@@ -25,11 +25,11 @@ export function hashOf(bytes: Uint8Array): string {
 }
 
 /**
- * Returns why a value has no safe canonical form. Undefined if it has one. The caller must limit the depth of the value first. These values
- * are refused:
+ * Returns why a value has no safe canonical form, or undefined if it has one. The caller must limit the depth of the value first. These
+ * values are refused:
  * - Numbers that are not safe integers, because other tools would read them differently.
- * - Control characters, because the canonical form does not escape them. Only public keys can contain line breaks. Pass `allowed` for
- *   metadata of other TUF repositories, because the specification does not forbid control characters.
+ * - Control characters, because the canonical form does not escape them. Line breaks in public keys are the only exception. For other TUF
+ *   repositories, pass `allowed`, because TUF itself permits control characters.
  * - Lone surrogates, because they are encoded like U+FFFD. Two different bodies would then have the same signature.
  */
 export function flawOfValues(value: Json, controlCharacters: 'refused' | 'allowed' = 'refused'): string | undefined {

@@ -122,7 +122,7 @@ export function canonicalise(envelope: Envelope): Verdict<Document> {
 
 /**
  * Reads the role from the signed body. Halt and admission documents share the TUF type `targets`, so their bodies also state the role name.
- * The file name cannot be used, because it is not signed: an attacker could rename a halt document to an admission document.
+ * The role cannot come from the unsigned file name: an attacker could rename a halt document to pass it off as an admission document.
  */
 function readRole(signed: JsonObject): MetadataRole | undefined {
   const type = topLevelRoles.find(each => each === field(signed, '_type'))

@@ -15,9 +15,11 @@ export interface Expiry {
 /**
  * The default lifetime of each role's documents.
  *
- * The timestamp has the shortest lifetime, because its expiry warns a peer that an attacker may be withholding newer documents. A shorter
- * lifetime reveals such an attack sooner, but requires more frequent renewal (at half the lifetime). The other documents last longer,
- * because they are signed by hand or with keys that should rarely be used.
+ * The timestamp has the shortest lifetime, because an expired timestamp warns a peer that an attacker may be withholding newer documents. A
+ * shorter lifetime would reveal such an attack sooner, but would require more frequent renewals. A timestamp is renewed halfway through its
+ * lifetime.
+ *
+ * The other documents last longer, because they are signed by hand or with keys that should rarely be used.
  */
 export const defaultExpiry: Expiry = Object.freeze({
   rootMs: 5 * 365 * dayMs,

@@ -6,7 +6,7 @@ import { readPathVersion } from './target-entry.js'
 export const haltOrderSchema = z.strictObject({
   format: z.literal(1),
   version: z.int().min(1),
-  /** The hash of all upgrades up to this version. It tells two versions apart if authors have signed both under the same number (§6). */
+  /** The hash of all upgrades up to this version. It distinguishes two different upgrades that were signed with the same number (§6). */
   chainId: digest,
   order: z.enum(['halt', 'resume']),
   /** Whether peers should also stop serving the halted version through simulation objects. Calls to that version are then refused (§4). */

@@ -4,8 +4,8 @@ import type { JsonObject } from './canonical.js'
 import type { Document } from './document.js'
 
 /**
- * Parses the content of a document. `read` throws if it is malformed. Call this only after the signatures were verified: some parsers use
- * `@tufjs/models`, which takes more than linear time, and any peer can send unsigned data (R19).
+ * Parses the content of a document with `read`, which throws for malformed content. Verify the signatures first: some parsers
+ * (`@tufjs/models`) take more than linear time, so any peer could waste CPU time by sending unsigned data (R19).
  */
 export function readModel<Model>(document: Document, read: (signed: JsonObject) => Model): Verdict<Model> {
   try {

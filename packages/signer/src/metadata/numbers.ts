@@ -1,8 +1,8 @@
 import type { MetadataRole } from './document.js'
 
 /**
- * How much the limit on each role's document numbers rises with each new root or targets document; see {@link numberLimit}. Snapshots and
- * timestamps need more numbers, because they are signed often and by several signers.
+ * The step by which each role's highest allowed document number rises; see {@link numberLimit}. Snapshots and timestamps have a larger
+ * step, because they are signed often and by several signers.
  */
 const numbersPerDelegator: Readonly<Record<MetadataRole, number>> = {
   // Root numbers need no limit, because they must be consecutive.
@@ -15,8 +15,8 @@ const numbersPerDelegator: Readonly<Record<MetadataRole, number>> = {
 }
 
 /**
- * Returns the upper limit for a role's document numbers. The limit rises with each new version of the document that lists the role's keys
- * (root or targets).
+ * Returns the highest document number that a role may use. A root or targets document lists the role's keys, and each new version of that
+ * document raises the limit.
  *
  * An attacker with a stolen key can use up all numbers below the limit (a fast-forward attack). Replacing the stolen key also raises the
  * limit, so the new keys always have numbers available.
@@ -25,7 +25,7 @@ export function numberLimit(role: MetadataRole, delegatorVersion: number): numbe
   return Math.min((delegatorVersion + 1) * numbersPerDelegator[role], Number.MAX_SAFE_INTEGER)
 }
 
-/** Returns the first document number for new keys of a role. It is above every number that the earlier keys could sign. */
+/** Returns the first document number to use after a role's keys were replaced. It exceeds every number that the old keys could sign. */
 export function firstNumber(role: MetadataRole, delegatorVersion: number): number {
   return delegatorVersion <= 1 ? 1 : numberLimit(role, delegatorVersion - 1)
 }

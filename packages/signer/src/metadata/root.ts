@@ -7,7 +7,7 @@ import { readKeyTable, readRoleKeys, type Delegator, type RoleKeys } from './rol
 
 export interface RootMetadata extends Delegator {
   readonly roles: Readonly<Record<TopLevelRole, RoleKeys>>
-  /** The root key holders' decision for each forked version (one with two signed descriptors), by version number (§6). */
+  /** For each version with two conflicting descriptors, the root key holders' decision on which descriptor is valid (§6). */
   readonly decisions: ReadonlyMap<number, Decision>
 }
 
@@ -25,8 +25,8 @@ export function readRoot(signed: JsonObject): RootMetadata {
 }
 
 /**
- * Reads a root's keys and fork decisions in linear time. It runs on unverified data, because verifying a new root requires that root's own
- * keys.
+ * Reads a root's keys and its decisions between conflicting descriptors, in linear time. The input is still unverified, because verifying a
+ * new root requires that root's own keys.
  */
 export function readRootKeys(signed: JsonObject): RootMetadata {
   const listed = field(signed, 'keys')

@@ -48,8 +48,8 @@ function readUpgradeVersion(path: string, entry: JsonObject, { byteLength }: Tar
 
 /**
  * Reads the delegations, which must be exactly the halt and admission roles with their fixed path patterns. An extra delegation is refused,
- * because Instar would ignore it while other TUF clients would follow it (§5). A missing role would make it impossible to halt versions or
- * admit peers.
+ * because Instar would ignore it while other TUF clients would follow it (§5). Both roles are required, because they are needed to halt
+ * versions and to admit peers.
  */
 function readDelegations(json: Json | undefined): Delegations {
   const listed = isObject(json) ? field(json, 'keys') : undefined

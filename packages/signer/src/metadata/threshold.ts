@@ -6,8 +6,8 @@ import type { Delegator } from './role-keys.js'
 /**
  * Checks a document's signatures against the keys and threshold that `delegator` lists for a role. Returns the valid signatures.
  *
- * An invalid signature by a known key yields `reject`: a key id always means the same key, so the signature can never become valid. Too few
- * signatures by known keys yield `ignore`, because a newer root may list more keys.
+ * The verdict is `reject` if a known key's signature is invalid, because that signature can never become valid. The verdict is `ignore` if
+ * too few known keys have signed, because a newer root may list more keys.
  */
 export function verifyThreshold(
   document: Document,

@@ -5,7 +5,7 @@ export interface Quorum {
   readonly threshold: number
 }
 
-/** How many dishonest or absent key holders a role can tolerate while it remains secure and able to sign. */
+/** How many of a role's key holders can be dishonest or absent before the role becomes insecure or unable to sign. */
 export interface Tolerance {
   /** How many dishonest key holders the role tolerates. A dishonest holder may sign conflicting documents or refuse to sign. */
   readonly dishonest: number
@@ -32,7 +32,7 @@ function isHarmedByTwoBodies(role: MetadataRole): boolean {
   return role === 'root' || role === 'targets'
 }
 
-/** The lowest number of root or targets keys that can withstand one dishonest holder. */
+/** The smallest number of keys with which the root or targets role tolerates one dishonest key holder. */
 const keysMin = 4
 
 /**

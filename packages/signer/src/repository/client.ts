@@ -102,8 +102,7 @@ export class RepositoryClient {
       if (next === undefined) return undefined
       if (visited.has(next.name)) continue
       visited.add(next.name)
-      // Several parent roles may delegate to the same role with different keys. Use only the keys from the parent on the current search
-      // path.
+      // Several parent roles may delegate to this role, each with different keys. Use only the keys of the parent that led here.
       const { model } = await this.#loadTargets(root, snapshot, next.name, next.delegator)
       const facts = model.targets.get(path)
       if (facts !== undefined) return { path, facts }
@@ -126,7 +125,7 @@ export class RepositoryClient {
     const { delegations, keys } = targets.model
     const loaded: TrustedTargets[] = []
     for (const role of delegations.slice(0, delegationsMax)) {
-      // The role has signed nothing yet, so it has no document.
+      // Skip a role that the snapshot does not list: it has not signed a document yet.
       if (!snapshot.model.meta.has(`${role.name}.json`)) continue
       loaded.push(await this.#loadTargets(roots.at(-1) as TrustedRoot, snapshot, role.name, { role, keys }))
     }
@@ -183,8 +182,8 @@ export class RepositoryClient {
   async #loadTimestamp(root: TrustedRoot): Promise<TrustedTimestamp> {
     const { store, nowMs } = this.#init
     const file = 'timestamp.json'
-    // Ignore a stored timestamp unless the keys in the newest root signed it. Otherwise a very high number, signed with a stolen key, would
-    // block all later timestamps (TUF 5.3.11).
+    // Use the stored timestamp only if it is valid under the newest root. After a key theft, the thief's timestamp could have a very high
+    // number, which would block all later timestamps (TUF 5.3.11).
     const before = await this.#stored(file, bytes => judgeTimestamp(root, bytes))
     const bytes = await this.#fetchMetadata(file, repositoryBytesMax.timestamp)
     if (bytes === undefined) throw missing(file)

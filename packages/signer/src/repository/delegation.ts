@@ -41,8 +41,8 @@ export function readRoleKeys(name: string, role: JsonObject): RoleKeys {
 }
 
 /**
- * Whether enough distinct keys of the role have signed a repository document. Invalid signatures are ignored. Peers are stricter with each
- * other: they reject a document with an invalid signature, because the sender should have verified it.
+ * Whether enough distinct keys of the role have signed a repository document. Invalid signatures are ignored here. In contrast, a document
+ * from another peer is rejected if any signature is invalid, because that peer should have verified it.
  */
 export function meetsThreshold(
   document: RepositoryDocument,

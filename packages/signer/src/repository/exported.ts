@@ -59,8 +59,8 @@ function flawOf(state: TrustState, nowMs: number): string | undefined {
   if (fork !== undefined) {
     return `version ${fork.version} is forked, and the root has to decide first (instar network resolve ${fork.version})`
   }
-  // Standard TUF clients do not read the root's decisions between conflicting descriptors. So export only if the targets document already
-  // lists the winning descriptors.
+  // Export only if the targets document lists the winner of every conflict between descriptors. The root document also names the winners,
+  // but standard TUF clients do not read that field.
   for (const [version, { hash }] of targets.model.upgrades) {
     if (state.named.run[version - 1]?.hash !== hash) {
       return `the newest targets document lists a descriptor for version ${version} that is not the valid one, and has to be signed again (instar network renew --role targets)`
@@ -71,8 +71,7 @@ function flawOf(state: TrustState, nowMs: number): string | undefined {
 }
 
 /**
- * Returns halt orders and admission rules as files. Instar reads them inside the trust documents, but other TUF clients fetch them as
- * files.
+ * Returns halt orders and admission rules as separate files for other TUF clients. Instar reads the same values from the trust documents.
  */
 function valuesOf(signed: JsonObject | undefined): readonly (readonly [string, Uint8Array])[] {
   const targets = signed && field(signed, 'targets')

@@ -5,7 +5,7 @@ import { field, isObject, type JsonObject } from '../metadata/canonical.js'
 
 /** A key in a repository. The repository chooses the ids of its keys freely, so compare keys by `identity`. */
 export interface RepositoryKey {
-  /** The key in canonical form, used to ensure that a key listed under two ids counts only once towards a threshold. */
+  /** The key in canonical form. It ensures that a key with two ids counts only once towards a threshold. */
   readonly identity: string
   /** Whether the signature is valid. Never throws. */
   verifies(bytes: Uint8Array, sig: string): boolean

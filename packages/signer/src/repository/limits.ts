@@ -5,8 +5,8 @@ export const topLevelRoles = ['root', 'timestamp', 'snapshot', 'targets'] as con
 export type TopLevelRole = (typeof topLevelRoles)[number]
 
 /**
- * The maximum size of a repository document for each role, in bytes, as in the reference clients. Documents that peers exchange have much
- * lower limits (§5), because any peer can send them unasked.
+ * The maximum size of a repository document for each role, in bytes, as in TUF's reference clients. Documents from peers have much lower
+ * limits (§5), because any peer can send them without being asked.
  */
 export const repositoryBytesMax: Readonly<Record<TopLevelRole, number>> = {
   root: 512_000,
@@ -17,7 +17,7 @@ export const repositoryBytesMax: Readonly<Record<TopLevelRole, number>> = {
 
 /** How many roots one refresh fetches. Without a limit, an endless chain of roots would keep a client busy forever. */
 export const rootsPerRefreshMax = 256
-/** How many delegated roles one search visits, as in the reference clients. */
+/** The maximum number of delegated roles that one search visits, as in TUF's reference clients. */
 export const delegationsMax = 32
 export const signaturesMax = 256
 export const keysMax = 1024

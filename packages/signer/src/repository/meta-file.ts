@@ -5,7 +5,7 @@ import { field, isObject, positiveInteger, type JsonObject } from '../metadata/c
 /** The length and hashes of a file, if the metadata state them. */
 export interface FileFacts {
   readonly byteLength: number | undefined
-  /** Hashes by algorithm, without unsupported algorithms. Undefined if the metadata state no hashes. */
+  /** The file's hashes, by algorithm. Unsupported algorithms are omitted. Undefined if the metadata list no hashes. */
   readonly hashes: ReadonlyMap<HashAlgorithm, string> | undefined
 }
 

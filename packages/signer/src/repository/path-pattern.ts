@@ -9,8 +9,9 @@ export function isTrustedWith({ paths, pathHashPrefixes }: Delegation, targetPat
 }
 
 /**
- * Matches a path pattern. `*` stands for any characters and `?` for one, but neither matches a slash. All other characters stand for
- * themselves, and case matters. Other shell syntax is not supported: a pattern that matches too much would give the role too much power.
+ * Matches a path pattern. `*` matches any run of characters and `?` matches one character, but neither matches a slash. All other
+ * characters match literally and case-sensitively. Other shell syntax is not supported, because a pattern that matches too much would let
+ * the role sign too many paths.
  */
 function matchesPattern(pattern: string, path: string): boolean {
   const patterns = pattern.split('/')

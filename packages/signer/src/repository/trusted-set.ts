@@ -41,8 +41,8 @@ export function judgeFirstRoot(bytes: Uint8Array): Verdict<TrustedRoot> {
 }
 
 /**
- * Verifies the successor of a trusted root. The successor needs the next number and must meet the signature thresholds of both roots. The
- * caller checks expiry, because intermediate roots may have expired.
+ * Verifies the successor of a trusted root. The successor must have the next number and meet the signature thresholds of both roots. Expiry
+ * is left to the caller, because only the last root in the chain must be unexpired.
  */
 export function judgeNextRoot({ model, version }: TrustedRoot, bytes: Uint8Array): Verdict<TrustedRoot> {
   const document = readRepositoryDocument(bytes, 'root')

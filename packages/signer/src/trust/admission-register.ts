@@ -11,7 +11,7 @@ export interface AdmissionRegister {
    * attack. The list has at most one entry.
    */
   readonly admissionEvidence: readonly Admission[]
-  /** The newest admission document, if a key rotation invalidated it and no replacement has been signed. Otherwise empty. */
+  /** Holds the newest admission document while it is invalid after a key rotation. Empty at all other times. */
   readonly lapsedAdmissions: readonly Admission[]
 }
 

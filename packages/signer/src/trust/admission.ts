@@ -10,8 +10,9 @@ const emptyAdmission: AdmissionMetadata = Object.freeze({
 })
 
 /**
- * Returns the current admission rules (§5). If there is no valid admission document, peers need a certificate. An attacker therefore cannot
- * open the network by withholding the document. Revocations stay in force even if a key rotation has invalidated their document.
+ * Returns the current admission rules (§5). Without a valid admission document, peers need a certificate. So an attacker cannot open the
+ * network to all peers by withholding that document. Revocations stay in force even if a key rotation has invalidated the document that
+ * lists them.
  */
 export function admissionOf(state: TrustState): AdmissionMetadata {
   return state.admission?.model ?? { ...latestAdmission(state), policy: 'certificate' }

@@ -41,8 +41,8 @@ function keepDescriptor(state: TrustState, held: HeldDescriptor): TrustState {
 }
 
 /**
- * Restores an upgrade descriptor from the peer's store, even if no trusted targets document lists it. An unlisted descriptor has no effect.
- * After a rotation of the authors' keys, the next targets document may list it again.
+ * Restores an upgrade descriptor from the peer's store, even if no trusted targets document lists it. Such a descriptor has no effect, but
+ * is worth keeping: after the authors' keys are rotated, the next targets document may list it again.
  */
 export function restoreDescriptor(state: TrustState, bytes: Uint8Array): TrustState {
   const parsed = parseDescriptor(bytes)

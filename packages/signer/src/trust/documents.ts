@@ -38,8 +38,8 @@ export function documentsOf(state: TrustState): readonly TrustedDocument[] {
 }
 
 /**
- * Sorts the targets documents for storage. If a version has two conflicting descriptors, a peer follows the one that it sees first. So the
- * documents that list the peer's current descriptor come first, and a restart does not change its choice.
+ * Sorts the targets documents for storage. Documents that list the descriptors in use come first. A peer uses the first of two conflicting
+ * descriptors that it sees, so this order makes it choose the same descriptor after a restart.
  */
 function revisionsInOrder({ targets, targetsEvidence, named }: TrustState): readonly Held<TargetsMetadata>[] {
   if (targets === undefined) return []
@@ -66,7 +66,7 @@ export function restoreTrust(network: string, documents: Iterable<Uint8Array>): 
     const result = trust(state, document, Infinity)
     state = result.state
     if (result.verdict.verdict === 'accept') continue
-    // A key rotation may have invalidated the stored document. Restore it as `lapsed`, because the role's next document builds on it.
+    // A key rotation may have invalidated the stored document. Keep it as `lapsed`, because its successor will be based on its content.
     const lapsed = result.verdict.code === 'NeedsNewerTrust' ? restoreLapsed(state, document) : undefined
     if (lapsed === undefined) refused.push(document)
     else state = lapsed

@@ -6,8 +6,8 @@ import { freshUntilMs, trustedUpgrades } from './reading.js'
 import type { TrustFact, TrustState } from './state.js'
 
 /**
- * Lists the changes between two trust states. Forks (conflicting descriptors) and halts come before new versions in the list. So a peer
- * never starts a version that is already forked (R20) or halted.
+ * Lists the changes between two trust states. Forks (conflicting descriptors) and halts come before new versions in the list. This order
+ * keeps a peer from starting a version that is already forked (R20) or halted.
  */
 export function factsBetween(before: TrustState, after: TrustState): readonly TrustFact[] {
   return [

@@ -16,7 +16,7 @@ export interface ForkSide {
   readonly signedBy: readonly string[]
 }
 
-/** Returns, in ascending order, the versions with two conflicting descriptors between which the root key holders have not decided yet. */
+/** Returns, in ascending order, the versions that have two conflicting descriptors and await a decision by the root key holders. */
 export function forksOf(state: TrustState): readonly ForkEvidence[] {
   return state.named.forks.map(({ version, hashes }) => ({
     version,

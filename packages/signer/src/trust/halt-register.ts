@@ -17,10 +17,10 @@ export interface HaltRegister {
 const evidenceMax = 8
 
 /**
- * Picks the halt documents to keep (§5). For each version, the newest document with an order for that version wins. Only a `resume` order
- * ends a halt: omitting the halt from a later document or rotating the halt keys does not.
+ * Picks the halt documents to keep (§5). For each version, the newest halt or resume order applies. Only a `resume` order ends a halt. The
+ * halt stays in force if a later document omits it, or if the halt keys are rotated.
  *
- * A conflicting document with the same number as the newest document is kept as evidence (R20).
+ * If another document has the same number as the newest one, it is kept as evidence of the conflict (R20).
  */
 export function settleHalts(verified: readonly Halts[], lapsed: readonly Halts[]): HaltRegister {
   const sorted = [...verified, ...lapsed].sort((a, b) => compareDocuments(b, a))

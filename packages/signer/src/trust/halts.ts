@@ -6,8 +6,8 @@ import type { TrustState } from './state.js'
  * Returns the halt or resume order in force for each version, sorted by version (§4). These orders apply even if the trust documents have
  * expired.
  *
- * An order must match the version's chain id (the hash of its history). If this peer does not know the chain id, or the version has two
- * conflicting descriptors, the strictest order applies.
+ * An order applies only if it names the version's chain id (the hash of its history). The exception is a version with an unknown chain id
+ * or with two conflicting descriptors. For such a version, the strictest order applies.
  */
 export function haltsOf({ halt, haltEvidence, lapsed, named }: TrustState): ReadonlyMap<number, HaltOrder> {
   const documents = [...(halt === undefined ? [] : [halt]), ...haltEvidence, ...lapsed.halts]

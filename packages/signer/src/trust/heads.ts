@@ -21,7 +21,7 @@ const headsSchema = z.object({
   network: digest,
   root: head.optional(),
   targets: head.optional(),
-  /** `halt` and `admission` are omitted if the peer has no targets document, because that document lists the keys that verify them. */
+  /** `halt` and `admission` are omitted if the peer has no targets document, which holds the keys for verifying those two documents. */
   halt: head.optional(),
   admission: head.optional(),
   snapshot: head.optional(),
@@ -106,7 +106,7 @@ export function documentsMissingFrom(state: TrustState, heads: Heads, nowMs: num
   }
   if (evidenceHead(state).evidence !== heads.evidence) ahead.push(...evidenceToShare(state))
   const { snapshot, timestamp, timestampAhead } = state
-  // The other peer may hold a timestamp that expires too far in the future. If so, send our snapshot and timestamp as replacements, even if
+  // If the other peer's timestamp expires too far in the future, send this peer's snapshot and timestamp to replace it. Send them even if
   // their numbers are lower.
   const isMistaken = credible(heads.freshUntilMs, nowMs) !== heads.freshUntilMs
   if (snapshot !== undefined && isAhead(snapshot, rotates || isMistaken ? undefined : heads.snapshot))
@@ -121,15 +121,15 @@ export function documentsMissingFrom(state: TrustState, heads: Heads, nowMs: num
 }
 
 /**
- * Whether the other peer needs this document. It does if its own document is older, or has the same number but different content.
- * Exchanging conflicting documents lets all peers pick the same winner or keep both as evidence.
+ * Whether the other peer needs this document: its own document is older, or has the same number but different content. Conflicting
+ * documents are exchanged so that all peers pick the same winner, or keep both as evidence.
  */
 function isAhead(document: Document, known: Head | undefined): boolean {
   if (known === undefined || document.version > known.version) return true
   return document.version === known.version && document.bodyHash !== known.hash
 }
 
-/** Returns the expiry time that a peer reports (`freshUntilMs`), or 0 if no valid timestamp could expire that late. */
+/** Returns the expiry time that a peer reports (`freshUntilMs`), or 0 if that time is too far ahead to come from a valid timestamp. */
 function credible(freshUntilMs: number, nowMs: number): number {
   return freshUntilMs > latestExpiryMs('timestamp', nowMs) ? 0 : freshUntilMs
 }

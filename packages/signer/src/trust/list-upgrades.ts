@@ -52,8 +52,8 @@ function choose(revisions: readonly Revision[], version: number, hash: string | 
   for (const revision of revisions) {
     const entry = revision.model.upgrades.get(version)
     first ??= entry
-    // Take the descriptor's length from the oldest targets document that lists its hash. Otherwise a later document with a wrong length
-    // would make the version unusable for new peers.
+    // Take the descriptor's length from the oldest targets document that lists the descriptor. A later document could state a wrong length,
+    // and new peers would then reject the descriptor.
     if (entry?.hash === (hash ?? first?.hash)) chosen = entry ?? chosen
   }
   return chosen ?? first

@@ -27,8 +27,8 @@ export interface NamedRegisters {
 /**
  * Picks the active snapshot and timestamps (§5).
  *
- * A snapshot is outdated ("dominated") if this peer has a newer document than the snapshot lists. An outdated snapshot is kept only so that
- * its number is not reused. Any up-to-date snapshot replaces it.
+ * A snapshot is outdated ("dominated") if it lists a document that this peer has already replaced with a newer one. An outdated snapshot is
+ * kept only so that its number is not reused. Any up-to-date snapshot replaces it.
  */
 export function settleOnline(
   registers: NamedRegisters,
@@ -52,7 +52,7 @@ export function settleOnline(
   )
   return {
     snapshot,
-    // Prefer the timestamp with the latest expiry over the highest number, because it keeps the trust documents valid for longest.
+    // Prefer the timestamp that expires last, even if its number is lower, because it keeps the trust documents valid the longest.
     timestamp: highest(vouching, (a, b) => a.expiresMs - b.expiresMs || compareDocuments(a, b)),
     timestampAhead: highest(
       ahead,
@@ -61,12 +61,12 @@ export function settleOnline(
   }
 }
 
-/** Whether the snapshot is outdated: this peer has a newer document than the snapshot lists. */
+/** Whether the snapshot is outdated, meaning that this peer has already replaced one of the listed documents with a newer one. */
 export function isDominated({ model }: Snapshot, registers: NamedRegisters): boolean {
   return registerRoles.some(role => model[role].version < (activeOf(registers, role)?.version ?? 0))
 }
 
-/** Returns the roles for which the snapshot lists a newer document than this peer has. */
+/** Returns the roles for which this peer still lacks the newer document that the snapshot lists. */
 export function rolesBehindSnapshot({ model }: Snapshot, registers: NamedRegisters): readonly RegisterRole[] {
   return registerRoles.filter(role => model[role].version > (activeOf(registers, role)?.version ?? 0))
 }
@@ -83,7 +83,7 @@ export function matchesSnapshot({ model }: Snapshot, registers: NamedRegisters):
 export const registerRoles = ['targets', ...delegatedRoles] as const
 type RegisterRole = (typeof registerRoles)[number]
 
-/** Returns a role's active document. The halt and admission roles have none without a targets document, because it lists their keys. */
+/** Returns a role's active document. Halt and admission documents are active only while a targets document lists their keys. */
 export function activeOf(
   registers: NamedRegisters,
   role: RegisterRole

@@ -48,8 +48,9 @@ function holds(state: TrustState, { role, bodyHash }: Document): boolean {
 }
 
 /**
- * Lets a valid snapshot or timestamp replace a stored one whose lifetime exceeds the maximum. A peer may have accepted such a document
- * while its clock was wrong, or with an older Instar release. Its high number or late expiry would otherwise block all valid successors.
+ * Replaces a stored snapshot or timestamp that expires too far in the future with a valid one. A peer may have accepted the bad document
+ * while its clock was wrong, or with an older Instar release. If that document stayed, its high number or late expiry would block all valid
+ * successors.
  */
 function insteadOfOverlong(
   state: TrustState,

@@ -24,8 +24,7 @@ export interface TrustState {
   /** The newest halt document that is validly signed by the current halt keys. */
   readonly halt: Held<HaltMetadata> | undefined
   /**
-   * Halt documents other than `halt`. Each contains a halt or resume order that is still in force, or has the same number as `halt` and so
-   * conflicts with it.
+   * The halt documents kept besides `halt`. Each either contains an order still in force, or conflicts with `halt` by having its number.
    */
   readonly haltEvidence: readonly Held<HaltMetadata>[]
   /** The newest admission document that is validly signed by the current admission keys. */
@@ -48,8 +47,8 @@ export interface TrustState {
 }
 
 /**
- * Lapsed documents, which have too few valid signatures left after a key rotation. The role's next document builds on the lapsed one. An
- * older document never takes its place (R19).
+ * Lapsed documents: those that have too few valid signatures left after a key rotation. The role's next document is based on the lapsed
+ * one. The peer never falls back to an older document (R19).
  *
  * Until the next document is signed:
  * - Halts in a lapsed document stay in force (P1).
@@ -91,7 +90,7 @@ export interface NamedUpgrade {
   readonly chainId: string
 }
 
-/** Two descriptors that authors signed for the same version. The root has not yet decided which descriptor is valid (R20). */
+/** Two descriptors that authors signed for the same version. The root key holders have not yet decided which one is valid (R20). */
 export interface Fork {
   readonly version: number
   /** The sha-256 hashes of the two descriptors, in ascending order. */

@@ -8,7 +8,7 @@ type Revision = Held<TargetsMetadata>
 export interface TargetsRegister {
   readonly targets: Revision | undefined
   readonly targetsEvidence: readonly Revision[]
-  /** The newest targets document and any conflicting ones, if a key rotation invalidated them and no replacement has been signed. */
+  /** The newest targets document and its conflicting documents, while they are invalid after a key rotation and await a replacement. */
   readonly lapsedTargets: readonly Revision[]
 }
 
@@ -22,8 +22,8 @@ const evidenceMax = 8
  * Picks the active targets document (§5), regardless of arrival order. The highest number wins. If a key rotation invalidated the winner,
  * no targets document is active.
  *
- * A losing document is kept as evidence if it has the winner's number, or lists an upgrade that the winner lacks (R20). If there is too
- * much evidence, documents have priority if they list a descriptor that the root key holders chose.
+ * A losing document is kept as evidence if it has the winner's number, or lists an upgrade that the winner lacks (R20). Only a few such
+ * documents are kept. Documents that list a descriptor chosen by the root key holders are kept first.
  */
 export function settleTargets(
   verified: readonly Revision[],
@@ -62,8 +62,9 @@ function rank(
 }
 
 /**
- * Finds upgrades that other targets documents list, but that `winner` omits or lists differently. Returns one descriptor hash per version,
- * with the newest document that lists it. Descriptors that the root key holders chose come first. The rest are sorted by version.
+ * Finds upgrades that `winner` omits or lists differently, compared with the other targets documents. For each such version, returns one
+ * descriptor hash and the newest document that lists this hash. Descriptors chosen by the root key holders come first. The rest are sorted
+ * by version.
  */
 function contradictions(
   winner: Revision,

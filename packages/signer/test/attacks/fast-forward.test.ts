@@ -45,7 +45,7 @@ const delegate = (revision: number, keys: Parameters<typeof delegationsOf>[0]) =
 /** Returns the highest document number that an attacker with a stolen key can use in a new network. */
 const highest = (role: MetadataRole) => numberLimit(role, 1) - 1
 
-/** Checks that a peer that holds the attacker's documents recovers after a single sync response. */
+/** Checks that a peer with the attacker's documents recovers after a single sync response. */
 function expectRecovery(attacked: TrustState, recovered: TrustState): void {
   expect(freshUntilMs(recovered)).toBe(nowMs + 7 * dayMs)
   expect(headsOf(feed(attacked, documentsMissingFrom(recovered, headsOf(attacked), nowMs)))).toEqual(headsOf(recovered))

@@ -114,7 +114,7 @@ describe('a halt hidden behind a concurrent snapshot', () => {
         later(dayMs * 99),
         delegations
       ),
-      // Two signers write a snapshot each. One has seen only the new halt document, and the other only the new targets document.
+      // Two signers write a snapshot each. One signer has seen only the new halt document, the other only the new targets document.
       await signHalt(2, [orderAt(governed.state, 1)], keysOf(governed).halt),
       ...[await signSnapshot(2, { halt: 2 }, one!.s), await signTimestamp(2, 2, one!.t)],
       ...[await signSnapshot(3, 2, other!.s), await signTimestamp(3, 3, other!.t)]

@@ -106,7 +106,7 @@ describe('arbitrary software', () => {
   })
 
   it('does not confuse two delegated roles, although both use TUF targets', async () => {
-    // The same key signs for halt and for admission, so only the signed body tells their documents apart.
+    // Use one key for both roles, so that halt and admission documents differ only in their signed bodies.
     const keys = [createKeyPair()]
     const delegations = delegationsOf({ halt: keys, admission: keys })
     const state = feed(net.state, [await signTargets(2, [genesis()], [net.key('targets')], later(dayMs), delegations)])

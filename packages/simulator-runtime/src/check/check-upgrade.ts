@@ -21,8 +21,8 @@ export interface CheckBudget {
 
 const defaultBudget = { histories: 400, timeMs: 60_000 } as const
 /**
- * The number of generated tests that check only the specification, without the upgrade's code. These tests are fast, and 80 of them find
- * most mistakes.
+ * The number of generated tests that check only the specification, without the upgrade's code. These tests are fast, and 80 are enough to
+ * find most mistakes.
  */
 const rehearsals = 80
 /**

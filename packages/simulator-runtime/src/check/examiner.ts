@@ -35,8 +35,8 @@ export interface Examined {
 export interface Examiner {
   examine(unit: Unit): Promise<Examined>
   /**
-   * Runs a failed test again, and returns the shortest sequence of calls and events that fails in the same way. Returns `undefined` if it
-   * does not fail again.
+   * Reruns a failed test, and returns the shortest sequence of calls and events with the same failure. Returns `undefined` if the rerun
+   * passes.
    */
   explain(unit: Unit): Promise<CheckFailure | undefined>
   /**
@@ -65,7 +65,7 @@ export interface ExaminerInit {
 const shrinkMs = 10_000
 /** One in this many generated tests runs twice, to check that both runs give the same answers. */
 const twiceEvery = 8
-/** One in this many generated tests reloads the modules when the object restarts. Reloading is rare because old copies stay in memory. */
+/** One in this many generated tests reloads the modules at each restart. Reloads are rare, because old copies stay in memory. */
 const reloadedEvery = 10
 
 export function pathOf({ kind, number }: Unit): string {
@@ -152,8 +152,8 @@ export class LocalExaminer implements Examiner {
 }
 
 /**
- * Compares two runs of the same generated test. If they differ, the code remembers something outside of its state, or does not get its
- * random numbers from `ctx.random`.
+ * Compares two runs of the same generated test. A difference means that the code keeps data outside its state, or uses random numbers that
+ * are not from `ctx.random`.
  */
 function compareRuns(first: HistoryResult, second: HistoryResult): HistoryResult {
   const [calls, events] = [first.calls + second.calls, first.events + second.events]

@@ -5,8 +5,8 @@ import { join } from 'node:path'
 const prefix = 'instar-check-'
 
 /**
- * Creates a folder for the states of a check. The caller must remove it. The folder is in memory if the system supports this and TMPDIR is
- * not set. On a disk, a check would need ten times as long, because LevelDB waits for the disk whenever it opens a database.
+ * Creates a folder for the states of a check. The caller must remove the folder. If TMPDIR is not set, the folder is in memory where the
+ * system supports that. On a disk, a check would take ten times as long, because LevelDB syncs whenever it opens a database.
  */
 export async function createScratchFolder(): Promise<string> {
   const inTmpdir = (): Promise<string> => mkdtemp(join(tmpdir(), prefix))

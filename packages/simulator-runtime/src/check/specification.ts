@@ -99,8 +99,8 @@ export interface SpecificationInit<From extends Contract, To extends Contract, O
    */
   readonly arguments?: SpecifiedArguments<From, To>
   /**
-   * Excludes calls that are valid but that no real caller makes. Use it to skip unrealistic edge cases. Stricter validators are not an
-   * option, because a published version cannot change.
+   * Excludes calls that are valid but that no real caller makes, such as unrealistic edge cases. Authors cannot exclude them with stricter
+   * validators, because a published version cannot change.
    */
   readonly assume?: { readonly old?: SpecifiedAssumptions<From>; readonly new?: SpecifiedAssumptions<To> }
 }
@@ -127,7 +127,7 @@ export function defineSpecification<From extends Contract, To extends Contract, 
     format: 1,
     from: upgrade.from,
     to: upgrade.to.contract,
-    // The cast is safe, because the checker passes to each view only values that the same view has read.
+    // The cast is safe, because each view only gets back values that it has produced itself.
     init: init as unknown as SpecificationInit<Contract, Contract, unknown, unknown>
   }
 }

@@ -20,7 +20,7 @@ export interface Lineage {
   readonly classes: ReadonlyMap<number, ClassDefinition>
   /** The specifications of the upgrades, keyed by the version that each upgrade leads to. */
   readonly specifications: ReadonlyMap<number, Specification>
-  /** Versions that change the contract and whose upgrade has no specification. */
+  /** The versions that change the contract but have no specification. */
   readonly unspecified: readonly number[]
 }
 
@@ -95,8 +95,8 @@ export function classOf(lineage: Lineage, revision: number): ClassDefinition {
 }
 
 /**
- * Returns whether the contract version `revision` has a complete state of its own while `current` runs. Only the running object and the
- * simulation objects of twin upgrades have one.
+ * Returns whether the contract version `revision` has a complete state of its own while version `current` runs. Only the running object and
+ * the simulation objects of twin upgrades have such a state.
  */
 export function hasCompleteState(lineage: Lineage, revision: number, current: number): boolean {
   if (revision === current) return true

@@ -1,7 +1,8 @@
 /**
- * Checks MessagePack from an untrusted sender without decoding it, and returns a description of the first problem. A decoder trusts the
- * lengths in the data. So five bytes could make it create an array of four billion items, and some hundred kilobytes could overflow its
- * stack. This check accepts a length only if there are enough bytes left for that many items.
+ * Checks MessagePack from an untrusted sender without decoding it, and describes the first problem found.
+ *
+ * A decoder trusts the lengths in the data. Five bytes could make it allocate an array of four billion items, and a few hundred kilobytes
+ * could overflow its stack. This check accepts a length only if enough bytes are left for that many items.
  */
 export function shapeFlaw(bytes: Uint8Array, depthMax: number, itemsMax: number): string | undefined {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
@@ -56,7 +57,7 @@ const fixedSizes = new Map<number, Size>([
 ])
 const one = fixed(1)
 const timestamp = 0xff
-/** Extension type 0 with one byte stands for `undefined`. This is the answer of a method without a result. */
+/** Extension type 0 with one byte encodes `undefined`, which is the answer of a method that returns nothing. */
 const nothing = 0
 
 function sizeOf(token: number, view: DataView, at: number): Size | undefined {

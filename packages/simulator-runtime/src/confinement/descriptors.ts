@@ -3,16 +3,15 @@ import { devNull } from 'node:os'
 
 /**
  * Returns extra `stdio` entries that stop a child process from inheriting this process's open files. Node does not check permissions for
- * files that are already open. So the child could otherwise read, for example, the passphrase in `instar … --passphrase-file <(pass show
- * x)`.
+ * files that are already open. Without these entries, the child could read the passphrase in `instar … --passphrase-file <(pass show x)`,
+ * for example.
  *
  * @param from the index in `stdio` of the first returned entry
  */
 export function hideDescriptors(from: number): ReadonlyArray<'ignore' | number> {
   // On systems other than Linux, a child process inherits no open files.
   const open = process.platform === 'linux' ? readdirSync('/proc/self/fd').map(Number) : []
-  // Node opens its own files with close-on-exec, but LevelDB does not, and it opens new files all the time. So check regular files again on
-  // every call.
+  // Check regular files again on every call. LevelDB keeps opening new files and, unlike Node, does not set close-on-exec on them.
   inheritedAtStart ??= open.filter(isInherited)
   const inherited = new Set([...inheritedAtStart, ...open.filter(each => isFile(each) && isInherited(each))])
   if (inherited.size > 0) nothing ??= openSync(devNull, 'r')
@@ -29,7 +28,7 @@ function isFile(descriptor: number): boolean {
   try {
     return fstatSync(descriptor).isFile()
   } catch {
-    // The file descriptor has been closed since `/proc/self/fd` was listed.
+    // Ignore a file descriptor that was closed after `/proc/self/fd` was listed.
     return false
   }
 }
@@ -41,7 +40,7 @@ function isInherited(descriptor: number): boolean {
     const flags = /^flags:\s+([0-7]+)/m.exec(readFileSync(`/proc/self/fdinfo/${descriptor}`, 'latin1'))?.[1]
     return (parseInt(flags ?? '0', 8) & closeOnExec) === 0
   } catch {
-    // The file descriptor has been closed since `/proc/self/fd` was listed.
+    // Ignore a file descriptor that was closed after `/proc/self/fd` was listed.
     return false
   }
 }

@@ -30,9 +30,9 @@ const node = ['--permission', '--disable-sigusr1']
 const stderrCharactersMax = 2000
 
 /**
- * Starts a restricted process for an author's code. It can only read and write the listed files, and cannot start programs. It gets no
- * environment variables and no open files. This uses Node's permission model, which does not restrict everything. So the started file must
- * call {@link lockDown}.
+ * Starts a restricted process for an author's code. The process can use only the listed files, and cannot start programs. It inherits no
+ * environment variables and no open files. These restrictions use Node's permission model, which has gaps. The started file must call
+ * {@link lockDown} to close those gaps.
  */
 export function forkConfined(init: ConfinedInit): ConfinedProcess {
   const { heapMiB } = init

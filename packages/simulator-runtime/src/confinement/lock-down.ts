@@ -16,9 +16,9 @@ interface LockDownOptions {
 }
 
 /**
- * Disables the dangerous features that Node's permission model does not cover: the network, signals to other processes, native code, and
- * functions that can write any file in Node 24. They stay disabled until the process exits. Call this function after loading all of
- * Instar's modules, including LevelDB, and before loading the author's code.
+ * Disables dangerous features until the process exits. Node's permission model does not cover these features: the network, signals to other
+ * processes, native code, and some Node 24 functions that can write any file. Call this function after loading all of Instar's modules,
+ * including LevelDB, and before loading the author's code.
  *
  * @returns a live list of up to 20 forbidden actions that the code has attempted. Pass it to {@link describeAttempts}.
  */
@@ -55,8 +55,8 @@ export function lockDown({ network = 'refused' }: LockDownOptions = {}): readonl
 }
 
 /**
- * Allows the process to send signals only to itself. It replaces `_kill`, the internal function behind `process.kill`, which returns error
- * codes of the system.
+ * Stops the process from sending signals to other processes. Replaces `_kill`, the internal function behind `process.kill`. `_kill` reports
+ * a failure by returning a system error code.
  */
 function refuseSignals(onAttempt: () => void): void {
   const { pid: own, _kill: kill } = process as unknown as {

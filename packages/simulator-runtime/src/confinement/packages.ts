@@ -33,7 +33,7 @@ const packagesByRoot = new Map<string, readonly string[]>()
 interface Dependencies {
   readonly dependencies?: Readonly<Record<string, string>>
   readonly optionalDependencies?: Readonly<Record<string, string>>
-  /** If this Instar package is bundled in another one, its dependencies are listed here (decision 90). */
+  /** The dependencies of an Instar package that is bundled inside another package (decision 90). */
   readonly hoistedDependencies?: Readonly<Record<string, string>>
 }
 

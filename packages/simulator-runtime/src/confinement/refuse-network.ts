@@ -12,9 +12,8 @@ export type OnAttempt = (attempt: string) => void
  * Disables the network until this process ends: connections, servers, datagrams, Unix sockets and name lookups. HTTP, TLS and `fetch` then
  * fail with EACCES, as if the system did not allow them.
  *
- * The permission model of Node 24 does not cover the network; `--permission` does so only from Node 25 on. So this function replaces the
- * internal methods through which Node uses the network. Code could only reach the original methods in a process without `--permission` or
- * in a new thread.
+ * Node's permission model covers the network only from Node 25 on. So this function replaces the internal methods through which Node uses
+ * the network. The original methods remain reachable only from a new thread, or if the process runs without `--permission`.
  */
 export function refuseNetwork(onAttempt: OnAttempt = () => undefined): void {
   const { tcp, pipe, udp, resolver } = handles()
@@ -57,7 +56,7 @@ function handles(): Handles {
 /**
  * Returns the internal object of a socket.
  *
- * @param wrong invalid options. Node creates the internal object first, and only then refuses the options. So nothing is connected.
+ * @param wrong deliberately invalid options. Node rejects them after creating the internal object, but before connecting.
  */
 function socketHandle(wrong: SocketConnectOpts): object | undefined {
   const socket = new Socket()

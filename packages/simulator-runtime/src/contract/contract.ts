@@ -72,8 +72,8 @@ export function command(input: ArgumentsSchema, output: ResultSchema, options?: 
 }
 
 /**
- * Defines a method with several steps. Each step is a command or query of its own object, or any method of another peer. The flow as a
- * whole is not atomic. If its host ends in the middle, the flow does not run again, and the caller learns that the outcome is unknown
+ * Defines a method with several steps. Each step calls a command or query of the same object, or any method of another peer. The flow as a
+ * whole is not atomic. If the host process ends during a flow, the flow is not rerun, and the caller is told that the outcome is unknown
  * (§12).
  */
 export function flow<Input extends ArgumentsSchema, Output extends ResultSchema>(
@@ -158,7 +158,7 @@ export type AnyPeerOf<C extends Contract> = Contract<
   }
 >
 
-/** The methods of `ctx.after` and `ctx.setTimer`: commands that run later, and so return no answer. */
+/** The methods that `ctx.after` and `ctx.setTimer` offer. They are commands that run later, so they return no answer. */
 export type SendsOf<C extends Contract> = {
   readonly [M in keyof CommandsOf<C>['methods']]: (
     ...args: ArgumentsOf<StandardSchemaV1.InferInput<C['methods'][M]['input']>>

@@ -6,8 +6,8 @@ import type { HttpRoute, HttpVerb, Query } from './route-url.js'
 /** The last argument of {@link get}, {@link post} and the other route functions. */
 export interface RouteOptions<Q extends StandardSchemaV1 = StandardSchemaV1> {
   /**
-   * The HTTP status of a successful response, such as 201. It applies to answers from classes and from `translate` functions, and appears
-   * in the OpenAPI document.
+   * The HTTP status of a successful response, such as 201. It is used when a class or a `translate` function answers the call. It also
+   * appears in the OpenAPI document.
    */
   readonly status?: number
   /** Validates the query parameters. They arrive as strings, or as an array of strings if a name is repeated. */
@@ -75,11 +75,11 @@ export function json<T>(): StandardSchemaV1<T> {
 /** Defines a GET route, which is a query: `get('/notes/{id}', json<Note>())`. */
 export const get: RouteWithoutBody<'query'> = (path, output, options) => route('GET', path, undefined, output, options)
 
-/** Defines a DELETE route, which is a command. The peer may retry the request if a switch between program versions interrupts it. */
+/** Defines a DELETE route, which is a command. If a change of the program's version interrupts the request, the peer may retry it. */
 export const del: RouteWithoutBody<'command'> = (path, output, options) =>
   route('DELETE', path, undefined, output, options)
 
-/** Defines a PUT route, which is a command. The peer may retry the request if a switch between program versions interrupts it. */
+/** Defines a PUT route, which is a command. If a change of the program's version interrupts the request, the peer may retry it. */
 export const put: RouteWithBody = (path, body, output, options) => route('PUT', path, body, output, options)
 
 /** Defines a POST route, which is a command that runs at most once. */

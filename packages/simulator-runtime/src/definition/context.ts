@@ -11,7 +11,9 @@ export interface ObjectContext<Config = unknown> {
   readonly config: Config
   /** The state of this object or simulation object. Flows cannot use it. They read and change the state through {@link self}. */
   readonly state: StateView
-  /** Aborted when the request is cancelled. If the request waits for other peers, it is also aborted when the host is about to stop. */
+  /**
+   * Aborted when the request is cancelled. While the request waits for other peers, the signal also aborts if the host is about to stop.
+   */
   readonly signal: AbortSignal
   /** The id of the peer or client that makes the call, or `timerCaller` if a timer makes it. */
   readonly caller: string
@@ -36,7 +38,7 @@ export interface ObjectContext<Config = unknown> {
    * call once, in the order in which this object made them (§9, §12). The command cannot see the answers. Refused calls are logged and
    * counted.
    *
-   * @throws CallError `Busy` if too many calls are waiting to be sent. Let this error propagate, so that the caller retries.
+   * @throws CallError `Busy` if too many calls are waiting to be sent. Do not catch this error, so that the caller retries.
    */
   after<C extends Contract>(peer: string, contract: C): SendsOf<C>
   /**
@@ -73,7 +75,8 @@ export interface DirectoryContext<Config = unknown> extends Omit<ObjectContext<C
 
 /**
  * The context of a simulation object, which serves a version that the peer does not run. A simulation object has its own state and can call
- * its delegate: the object, or the next simulation object toward the object. `config` is the configuration of the upgrade's new class.
+ * its delegate. The delegate serves the neighbouring version that is closer to the running object, or is that object itself. `config` is
+ * the configuration of the upgrade's new class.
  */
 export interface SimulationContext<Delegate extends Contract, Config = unknown> extends ObjectContext<Config> {
   readonly delegate: DelegateOf<Delegate>

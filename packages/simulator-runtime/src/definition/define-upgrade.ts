@@ -36,9 +36,9 @@ export interface DirectInit<Delegate extends Contract, Serves extends Contract, 
 }
 
 /**
- * A simulation object that mirrors the commands of its delegate (the next version toward the object) in its own state (R11, §7). For every
- * command `m` of the delegate, the simulation class needs a method `$m`, called a shadow. The shadow runs after the command, in the same
- * atomic step.
+ * A simulation object that mirrors its delegate's commands in its own state (R11, §7). The delegate serves the next version toward the
+ * running object. For every command `m` of the delegate, the simulation class needs a method `$m`, called a shadow. The shadow runs after
+ * the command, in the same atomic step.
  */
 export interface ShadowedInit<
   Delegate extends Contract,
@@ -54,9 +54,9 @@ export interface ShadowedInit<
 }
 
 /**
- * A simulation object that also intercepts all calls to its delegate, the next version toward the object (R11). It has one class for each
- * of the two versions, and both classes share one state. It must serve all of the delegate's methods, so `disallow` applies only to the
- * simulated version.
+ * A simulation object that also intercepts all calls to its delegate, which serves the next version toward the running object (R11). An
+ * interceptor has one class for each of the two versions, and both classes share one state. It cannot refuse any of the delegate's methods,
+ * so `disallow` applies only to the simulated version.
  */
 export interface InterceptorInit<Delegate extends Contract, Serves extends Contract, Refused> extends SimulationOptions<
   Serves,
@@ -78,8 +78,8 @@ export type SimulationInit<Delegate extends Contract, Serves extends Contract, R
  * Builds the new state for an upgrade from the old one. It reads the states of the old object and of the future simulation object. It
  * writes the states of the new object and of the past simulation object.
  *
- * The host can stop it at any point and start it again. Its input never changes, and its output is used only after it has finished (R13).
- * It must not call other peers (R14).
+ * The host can stop the transform at any point and start it again. The input never changes, and the output is used only after the transform
+ * has finished (R13). A transform must not call other peers (R14).
  */
 export type Transform = (states: TransformStates) => void | Promise<void>
 
@@ -104,15 +104,12 @@ export interface TransformStates {
 }
 
 /**
- * Checks the new state, and throws if it is wrong, for example if entries are missing or sums differ. Each peer runs it on a copy of its
- * real state before it upgrades (R13). It has the same time limit as the transform, and cannot change anything.
+ * Checks the new state, and throws if that state is wrong, for example if entries are missing or sums differ. Before upgrading, each peer
+ * runs this function on a copy of its real state (R13). The function has the same time limit as the transform, and cannot change anything.
  */
 export type Verify = (states: VerifiedStates) => void | Promise<void>
 
-/**
- * The states before and after an upgrade. For a class that keeps its state in files, use the directory field, because the state field
- * throws.
- */
+/** The states before and after an upgrade. If a class keeps its state in files, use its `…Directory` field: its `…State` field throws. */
 export interface VerifiedStates {
   readonly oldState: ReadOnlyStateView
   readonly oldDirectory: string

@@ -27,17 +27,15 @@ export interface HealthInit<To extends Contract> {
    */
   readonly onFailure?: 'back' | 'hold'
   /**
-   * The minimum number of answered calls before the peer judges the error rate. If the version is in use, the trial also needs this many
-   * calls to succeed. Default: 20.
+   * The minimum number of answered calls before the peer judges the error rate. If the version has callers, the trial cannot succeed with
+   * fewer calls. Default: 20.
    */
   readonly minCalls?: number
-  /**
-   * How many percentage points the error rate can rise above the rate before the upgrade. If it rises further, the trial fails. Default: 5.
-   */
+  /** The trial fails if the error rate is more than this many percentage points higher than before the upgrade. Default: 5. */
   readonly errorPercent?: number
   /**
-   * After this time, the trial can succeed even with fewer than `minCalls` calls. Default: 0, so that a version without callers needs no
-   * extra time.
+   * After this time, the trial can succeed even with fewer than `minCalls` calls. Default: 0, so that the peer does not wait for callers
+   * that may never come.
    */
   readonly idleCommitMs?: number
   /** A query that the peer regularly calls to test the new object. Default: none. */
@@ -53,8 +51,7 @@ export interface HealthInit<To extends Contract> {
     readonly missesMax?: number
   }
   /**
-   * Peers stop upgrading once the version has failed at this percentage of the peers that tried it. At least two peers must have failed.
-   * Default: 20.
+   * Peers stop upgrading once this percentage of the peers that tried the version have failed. At least two must have failed. Default: 20.
    */
   readonly abortPercent?: number
 }

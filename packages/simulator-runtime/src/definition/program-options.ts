@@ -4,7 +4,7 @@
  * value that `config` lists.
  */
 export interface ProgramOptions {
-  /** The folder with the program's files, relative to the module that is built. Or one folder for each platform, such as `linux-x64`. */
+  /** The folder with the program's files, relative to the module being built. Can also be one folder per platform (`linux-x64`, …). */
   readonly files: string | Readonly<Record<string, string>>
   /** The command that starts the program. The program must stay in the foreground, and listen on `127.0.0.1:{port}`. */
   readonly run: readonly string[]
@@ -15,14 +15,14 @@ export interface ProgramOptions {
   /** The port of a program that always listens on the same port. Default: the peer chooses a free port at each start. */
   readonly port?: number
   /**
-   * Whether a rehearsal (a dry run of the upgrade) starts the program on a copy of the data, while the real program keeps running. To start
-   * the copy with a command other than `run`, pass that command. Default: false if `config` or `port` is set, because the copy could
-   * disturb real systems. Otherwise true.
+   * Whether a rehearsal (a dry run of the upgrade) starts the program on a copy of the data, while the real program keeps running. Pass a
+   * command to start the copy with that command instead of `run`. The default is true, unless `config` or `port` is set: the copy could
+   * then disturb real systems.
    */
   readonly rehearse?: boolean | readonly string[]
   /**
-   * Set this for a member of a cluster, such as etcd, which must never forget what it has acknowledged to other members. All versions then
-   * use one directory, and no rehearsal starts the program. See docs/replicated-programs.md.
+   * Set this if the program is a cluster member, such as an etcd node, that must never lose writes it has acknowledged. All versions then
+   * share one data directory, and no rehearsal (dry run of the upgrade) starts the program. See docs/replicated-programs.md.
    */
   readonly replicated?: boolean
   /** How long the program may take to end after SIGTERM, before the peer kills it. Default: 10 seconds. */

@@ -3,8 +3,9 @@ import type { Initialize } from './define-class.js'
 import type { MappedEntry, MappingReads, MappingWrites } from './twin.js'
 
 /**
- * A reverse transform, which restores the old state if the trial fails (§8). As with any transform, its input never changes, its output is
- * used only after it has finished (R13), and it must not call other peers (R14). Twins need no reverse transform.
+ * A reverse transform, which restores the old state if the trial fails (§8). The rules for all transforms apply: the input never changes,
+ * and the output is used only after the transform has finished (R13). It must not call other peers (R14). Twin upgrades need no reverse
+ * transform.
  */
 export interface ReverseInit {
   /** Pass a function to convert the whole state in one step while calls are paused, or an object to convert entry by entry. */

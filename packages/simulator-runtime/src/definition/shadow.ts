@@ -19,8 +19,8 @@ export interface Shadowed<Delegate extends Contract, M extends CommandNames<Dele
 }
 
 /**
- * A call that a shadow method (`$m`) returns, to describe its change in terms of its own version. The call is never executed. It is only
- * passed to the shadow methods of the next version. Create it with {@link callsOf}.
+ * A call that a shadow method (`$m`) returns to describe the change it made, in terms of its own version. The call is never executed. It
+ * only serves as the input for the next version's shadow methods. Create it with {@link callsOf}.
  */
 export interface EquivalentCall<C extends Contract = Contract> {
   readonly contract: C
@@ -30,8 +30,8 @@ export interface EquivalentCall<C extends Contract = Contract> {
 }
 
 /**
- * A shadow method returns `opaque` if it cannot express a change as calls to its own version. The peer then stops serving any later
- * versions that need to see every command.
+ * A shadow method returns `opaque` if it cannot express a change as calls to its own version. Versions further from the running object then
+ * miss the change. If such a version has its own state, the peer stops serving it.
  */
 export const opaque = 'opaque' as const
 
@@ -62,14 +62,14 @@ export type CallsOf<C extends Contract> = {
   ) => undefined extends ResultOf<C, M>
     ? EquivalentCall<C>
     : {
-        /** Adds the result that the call would have had. */
+        /** Adds the result that the call would return if it were executed. */
         answering(result: ResultOf<C, M>): EquivalentCall<C>
       }
 }
 
 /**
- * Returns functions that build the calls that a shadow method returns. Example: `calls.insertColor(1, 'blue')`. If the command has a
- * result, add it: `calls.take(1).answering('apple')`.
+ * Returns builders for the calls that a shadow method (`$m`) returns. Example: `calls.insertColor(1, 'blue')`. If the command has a result,
+ * add it: `calls.take(1).answering('apple')`.
  */
 export function callsOf<C extends Contract>(contract: C): CallsOf<C> {
   const calls: Record<string, unknown> = {}

@@ -10,8 +10,8 @@ export interface TimerOptions {
   /** Repeats the command at this interval (at least 100 ms). After several missed runs, the command runs only once to catch up. */
   readonly everyMs?: number
   /**
-   * If true, the timer calls whichever version the peer is running when it fires, instead of the version that set it. Every version must
-   * then have this command, with the same arguments.
+   * If true, the timer calls the version that the peer runs when the timer fires. By default, it calls the version that set it. With this
+   * option, every version must have the command, with the same arguments.
    */
   readonly anyVersion?: boolean
 }

@@ -36,8 +36,8 @@ export interface TwinInit<From extends Contract, To extends Contract, FutureRefu
  * Writes the new entries for one entry of the old state. The function must be deterministic and must not call other peers (R14). It cannot
  * read the new state.
  *
- * The function runs again if its entry, or another entry that it read, changes during the build. Its earlier output is deleted first. No
- * two entries may map to the same key.
+ * The function runs again if the old entry changes during the build, or if any other entry that it has read changes. The earlier output is
+ * deleted first. No two entries may map to the same key.
  */
 export type Mapping = (entry: MappedEntry, states: MappingStates) => void | Promise<void>
 

@@ -112,9 +112,8 @@ export class HostRuntime {
   }
 
   /**
-   * Opens the state and upgrades it to the version in the plan. If the process is killed, the next call continues from the state that it
-   * finds (R13). If another process still has the state open, this waits some seconds for it. That process can be the previous host, or the
-   * host of a killed peer.
+   * Opens the state and upgrades it to the version in the plan. If the process is killed midway, the next `open` continues from the stored
+   * state (R13). Waits a few seconds if another process still has the state open, such as the previous host or the host of a killed peer.
    *
    * @throws InstarError StateDamaged, WrongNetwork, DataDirectoryInUse, DiskFull, TransformFailed, TransformTimeout, Stopped
    */
@@ -155,15 +154,15 @@ export class HostRuntime {
   }
 
   /**
-   * Switches to another plan within this process, pausing commands for one disk write. The switch must need no new code and no new state.
-   * That is the case for a twin upgrade and its rollback, and at the end of a trial (§8). Returns `undefined` if the plan needs a new
+   * Switches to another plan without starting a new process. Commands pause for one disk write. This works only if the plan needs no new
+   * code and no new state: for a twin upgrade, its rollback, or the end of a trial (§8). Returns `undefined` if the plan needs a new
    * process (§10).
    */
   async takeOver(next: HostPlan): Promise<TakenOver | undefined> {
     const serving = this.#accepting()
     if (serving === undefined || !codeOfPlan(next).every(ref => this.#modules.has(ref))) return undefined
     const { simulations, store, leftOvers, builds } = serving
-    // This process can no longer write the state, so a new process has to open it.
+    // Require a new process if this one can no longer write the state.
     if (store.broken) return undefined
     // A configuration change needs a new process, because modules may hold connections that were opened with the old configuration.
     if (next.configChanges !== this.#plan.configChanges) return undefined
@@ -174,8 +173,8 @@ export class HostRuntime {
       // Give up if the host began to shut down while this job was queued. The peer may have stopped waiting and started another host
       // process.
       if (this.#draining) return undefined
-      // Require a new process if the plan drops a version whose state is still being built. Otherwise the background build would keep
-      // running the dropped version's code (P1).
+      // Require a new process if the plan drops a version whose state is still being built. In this process, the background build would
+      // keep running the dropped version's code (P1).
       if (builds.underWay.some(revision => !next.future.some(each => each.revision === revision))) return undefined
       const moved = takenOver(next, simulations.meta, simulations.chain.building, this.#init.now())
       if (moved === undefined) return undefined
@@ -195,8 +194,8 @@ export class HostRuntime {
   }
 
   /**
-   * Deletes the retained states of earlier versions in the background, except those whose generation numbers are in `stay`. Returns the
-   * remaining states, or `undefined` if the database is not open.
+   * Deletes the retained states of earlier versions in the background, except those whose ids (generation numbers) are in `stay`. Returns
+   * the remaining states, or `undefined` if the database is not open.
    */
   async keepStates(stay: readonly number[] | 'all'): Promise<readonly OldState[] | undefined> {
     const serving = this.#accepting()
@@ -222,8 +221,8 @@ export class HostRuntime {
   }
 
   /**
-   * Resolves when the host serves all twins in the plan, or when one has failed. A twin is a simulation object with a complete state of its
-   * own.
+   * Resolves when the host serves all twins in the plan, or when one twin has failed. A twin is a simulation object with its own complete
+   * state.
    */
   built(): Promise<void> {
     return this.#serving?.builds.settled ?? Promise.resolve()
@@ -311,7 +310,7 @@ export class HostRuntime {
   async drain(deadlineMs: number): Promise<{ readonly cut: number }> {
     this.#draining = true
     for (const copy of this.#copies) copy.stop()
-    // The next host sends the calls that are still in the outbox.
+    // Stop sending. The next host sends the calls that are left in the outbox.
     this.#serving?.outbox.stop()
     this.#calls.notifyStop()
     const built = this.#serving?.builds.stop()
@@ -328,8 +327,8 @@ export class HostRuntime {
   /**
    * Aborts all running calls and closes the state.
    *
-   * @param onWritten called after the last write. The next process can then start trying to open the database, without waiting for the
-   * close to finish (0.1 seconds per gigabyte).
+   * @param onWritten called after the last write, so that the next process can start opening the database early. Closing takes another 0.1
+   *   seconds per gigabyte.
    */
   async close(onWritten?: () => void): Promise<void> {
     if (this.#closed) return
@@ -414,9 +413,7 @@ export class HostRuntime {
     leftOvers.clean()
   }
 
-  /**
-   * During the trial of a patch (an upgrade that keeps the contract), checks that the old class can read what the new class writes (§8).
-   */
+  /** During the trial of a patch (an upgrade that keeps the contract), checks that the old class can read the new class's writes (§8). */
   #checkOldClassCanRead({ store, simulations: { meta } }: OpenState, { readByOld }: LoadedCode): void {
     this.#stopReading?.()
     this.#stopReading = undefined

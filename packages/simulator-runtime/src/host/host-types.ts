@@ -9,7 +9,7 @@ import type { Database } from './state/merged-entries.js'
 /** Everything that a host runtime gets from the process that contains it. */
 export interface HostRuntimeInit {
   readonly plan: HostPlan
-  /** The id of the network. The state of another network is refused. */
+  /** The id of the network. The host refuses a state that belongs to another network. */
   readonly network: string
   /** The operator's configuration values. Default: none. */
   readonly config?: ConfigValues
@@ -19,13 +19,13 @@ export interface HostRuntimeInit {
   readonly stateDirectory: string
   /** Replaces the function that opens the database. Tests use it to simulate disk failures. */
   readonly openState?: (directory: string) => Promise<Database>
-  /** Starts and stops programs. Without it, the host runs no program and no migration. */
+  /** Starts and stops programs. If this field is absent, the host runs no programs and no migrations. */
   readonly programs?: ProgramControl | undefined
   /** Calls another peer and returns the encoded result, or throws a CallError. */
   readonly outgoing: (call: OutgoingCall) => Promise<Uint8Array>
   /** The system time, in milliseconds since 1970. */
   readonly now: () => number
-  /** Returns a random number from 0 to 1. It is the seed for `ctx.random()`, and part of the names of new states. */
+  /** Returns a random number from 0 to 1. The host uses it to seed `ctx.random()` and to name new states. */
   readonly random: () => number
   readonly log: HostLog
   /** Called at every step of opening the state, in order. */
@@ -36,8 +36,8 @@ export interface HostRuntimeInit {
    */
   readonly onBroken?: (error: InstarError) => void
   /**
-   * Called when the host stops using a simulation object that has failed (§7). If that object serves the old version during a trial, the
-   * peer must roll back instead. The host reports these failures again each time it starts.
+   * Called when a simulation object has failed (§7). Normally the host has then stopped using it. But if it serves the old version during a
+   * trial, the peer must roll back instead. The host reports these failures again at each start.
    */
   readonly onSimulationFailed?: (failed: SimulationFailed) => void
   /**
@@ -103,7 +103,7 @@ export interface HostRuntimeLimits {
    * used session.
    */
   readonly outcomesMax: number
-  /** The maximum gap in sequence numbers between a session's oldest unconfirmed request and its newest request. */
+  /** How far a session's newest request may be ahead of its oldest unconfirmed request, in sequence numbers. */
   readonly sessionWindow: number
   /** The maximum size of a stored answer. Retrying a call whose answer was larger fails with `AnswerTooOld` (§12). */
   readonly keptAnswerBytesMax: number
@@ -152,11 +152,11 @@ export interface OutgoingCall {
   readonly method: string
   readonly args: Uint8Array
   /**
-   * The method's kind, according to the caller's contract. Commands need a session sequence number, and queries do not (§12). If a command
-   * has no `request` field, the sender must assign that number.
+   * The method's kind, according to the caller's contract. Commands need a session sequence number, and queries do not (§12). If `request`
+   * is absent for a command, the code that sends the call must assign that number.
    */
   readonly kind: MethodKind
-  /** Present if the call already has a session sequence number. Such a call must be sent exactly once, without retries. */
+  /** Present if the call already has a session sequence number. The code that sends such a call must make one attempt and never retry. */
   readonly request?: {
     readonly session: string
     readonly seq: number
@@ -186,7 +186,7 @@ interface CallerSignal {
 
 /** A call for this host. */
 export interface CallRequest {
-  /** The version in which the called contract last changed (§6). It is derived from `version`. */
+  /** The version that last changed the called contract (§6). It is derived from `version`. */
   readonly revision: number
   /** The version that the caller requested. Used in error messages. */
   readonly version: number
@@ -224,7 +224,7 @@ export interface FacadeDescription {
   >
 }
 
-/** The counters of one host since its start. The exceptions are `running`, `waiting` and `sessions`, which are current values. */
+/** The counters of one host. `running`, `waiting` and `sessions` are current values. All others are totals since the host started. */
 export interface HostStats {
   readonly commands: number
   readonly queries: number

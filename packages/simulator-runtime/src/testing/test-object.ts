@@ -36,8 +36,8 @@ export interface TestObjectInit {
   readonly durability?: 'os' | 'disk'
   readonly transformMs?: number
   /**
-   * Keeps a copy of the old state until an upgrade is committed, so that `rollBack` can restore it. Twin upgrades need no copy. With
-   * `ifNeeded`, patches (upgrades that keep the contract) get no copy either.
+   * Keeps a copy of the old state until an upgrade is committed, so that `rollBack` can restore it. Twin upgrades get no copy, because they
+   * need none. With `ifNeeded`, patches (upgrades that keep the contract) get no copy either.
    */
   readonly keepBefore?: boolean | 'ifNeeded'
   readonly overrides?: Partial<
@@ -237,7 +237,7 @@ export class TestObject {
     return this.#served(Promise.resolve(this.#meta))
   }
 
-  /** Simulates SIGKILL: leaves the host as it is, and starts a new one on a copy of the current files. */
+  /** Simulates SIGKILL: abandons the host without closing it, and starts a new host on a copy of the current files. */
   async crash(): Promise<StateMeta> {
     this.#dropped.push(this.#host)
     const copy = join(this.#init.directory, `state-${this.#dropped.length + 1}`)

@@ -110,7 +110,7 @@ export class TestPlans {
     return this.#init.versions[version - 1]
   }
 
-  /** Returns the next version that changes the contract. Its module contains the past simulation object for the given contract version. */
+  /** Returns the next version that changes the contract. That version's module holds the simulation object for `revision`. */
   #nextRevision(revision: number): number {
     return this.#revisions.find(each => each > revision) ?? revision
   }
@@ -175,8 +175,8 @@ function ref(version: number): CodeRef {
 }
 
 /**
- * Derives a version's chain id (normally the hash of its history) from its number. That is enough, because these tests never have two
- * versions with the same number.
+ * Derives a version's chain id (normally the hash of its history) from the version number. The number is enough, because it is unique in
+ * these tests.
  */
 function chainIdOf(version: number): string {
   return version.toString(16).padStart(16, '0')

@@ -11,7 +11,7 @@ export interface Checked {
 /** An upgrade with a mistake, and the same upgrade without it. */
 export interface Mistake {
   readonly planted: string
-  /** What a generated test must include to reveal the mistake, if ordinary calls and events are not enough. */
+  /** What a generated test must contain to reveal the mistake. Absent if ordinary calls and events are enough. */
   readonly needs?:
     'edge cases' | 'earlier results' | 'another clock' | 'several callers' | 'a long history' | 'a large state'
   /** The expected report: its text must match `naming`, and its kind must be `kind`. List several kinds if any of them may be found first. */

@@ -13,7 +13,7 @@ async function load(file: string): Promise<Mistake> {
   return mistake
 }
 
-/** The normal CI job checks only one mistake of each kind, and skips mistakes that only a long generated test reveals. */
+/** The main CI job checks only one mistake of each kind. It also skips mistakes that show only in long generated tests. */
 const selected = runsEverything
   ? mistakes
   : mistakes.filter(

@@ -19,7 +19,7 @@ function createNode(parts: Parts, listen: readonly string[]) {
   })
 }
 
-/** Starts a libp2p node and calls `onStream` for each incoming stream of the protocol. @returns the address of the node */
+/** Starts a libp2p node that calls `onStream` for each incoming stream of the protocol. @returns the address of the node */
 export async function listenFor(parts: Parts, protocol: string, onStream: (stream: Stream) => void): Promise<string> {
   const node = await createNode(parts, ['/ip4/127.0.0.1/tcp/0'])
   await node.handle(protocol, onStream)

@@ -35,10 +35,7 @@ export async function connectRaw(address: string): Promise<Echo> {
     })
 }
 
-/**
- * Returns a function that sends frames. With `more`, the function waits until the end of the event-loop tick, and sends all frames of this
- * tick together.
- */
+/** Returns a function that sends a frame. If `more` is true, frames are collected and sent together at the end of the event-loop tick. */
 function createSender(stream: Stream): (id: number, bytes: Uint8Array, more: boolean) => void {
   let queue: Uint8Array[] = []
   let scheduled = false

@@ -1,7 +1,7 @@
 import { generateKeyPairSync, randomBytes, sign } from 'node:crypto'
 
 export interface SelfSigned {
-  /** The certificate in PEM format. The private key has this format too. */
+  /** The certificate. Like the private key, it is in PEM format. */
   readonly certificate: string
   readonly privateKey: string
 }

@@ -53,7 +53,7 @@ export function desiredGoal(state: PeerState): Goal | undefined {
   return { ...goalAt(state, object), high, rollBack: object < state.running }
 }
 
-/** Returns the versions for a host to serve if its object runs this version: the version itself, and as many older ones as possible. */
+/** Returns the versions that a host serves while its object runs this version: this one, and as many older ones as possible. */
 export function goalAt(state: PeerState, object: number): Goal {
   const low =
     state.lineage === undefined ? object : Math.max(state.lowest, lowestServable(state, state.lineage, object))
@@ -100,8 +100,8 @@ export function nextVersion(state: PeerState): number | undefined {
 
 /**
  * Whether the peer can serve this version while its object still runs an older one. Each contract change between the two versions needs a
- * suitable future simulation object (§7). If that conflicts with a past simulation object, the past one wins: the peer never drops an old
- * version to serve a new one (P2).
+ * suitable future simulation object (§7). Past simulation objects take priority in a conflict, because the peer never drops an old version
+ * to serve a new one (P2).
  */
 export function isServableBefore(
   state: PeerState,
@@ -112,10 +112,7 @@ export function isServableBefore(
   return futureUpgrades(state, lineage, object, version).endsBefore === undefined
 }
 
-/**
- * Returns the lowest version that an object can serve. Each contract change between the two versions needs a suitable past simulation
- * object.
- */
+/** Returns the lowest version that an object can serve. Each contract change since that version needs a suitable past simulation object. */
 function lowestServable(state: PeerState, lineage: Lineage, object: number): number {
   const models: SimulationModel[] = []
   for (const v of upgradePathTo(state.log, lineage, object).toReversed()) {
@@ -244,7 +241,7 @@ interface Simulated<Side extends 'past' | 'future'> {
   readonly upgrade: ClassUpgrade & { readonly [S in Side]: SimulationModel }
 }
 
-/** Returns the class upgrades whose past simulation objects serve the versions down to `low`. The newest comes first. */
+/** Returns the class upgrades that provide the past simulation objects for the versions down to `low`, newest first. */
 function pastUpgrades(state: PeerState, lineage: Lineage, object: number, low: number): Array<Simulated<'past'>> {
   const found: Array<Simulated<'past'>> = []
   for (const version of upgradePathTo(state.log, lineage, object).toReversed()) {
@@ -258,7 +255,7 @@ function pastUpgrades(state: PeerState, lineage: Lineage, object: number, low: n
 }
 
 /**
- * Returns the class upgrades whose future simulation objects serve the versions up to `high`. The oldest comes first. `endsBefore` is the
+ * Returns the class upgrades that provide the future simulation objects for the versions up to `high`, oldest first. `endsBefore` is the
  * first version that cannot be served.
  */
 function futureUpgrades(

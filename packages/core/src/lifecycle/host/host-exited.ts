@@ -24,8 +24,8 @@ export function hostExited(turn: Turn, fact: Extract<Fact, { fact: 'hostExited' 
     host.committedCrashes = 0
   }
   host.failures++
-  // Count the crash towards the restart limit only if no known caller caused it. A call that crashes the host is refused from now on, so
-  // the same code can keep running.
+  // A crash caused by a known caller does not count towards the restart limit. The peer refuses that call from now on, so the code can
+  // stay.
   const caller = by === undefined || by === 'unknown' ? undefined : by.caller
   if (caller === undefined) countCrash(turn, cause, suspect)
   // If the cause of the crash is known, restart after a short pause at most. The crash should not recur, because the peer removes the
@@ -47,8 +47,8 @@ export function hostExited(turn: Turn, fact: Extract<Fact, { fact: 'hostExited' 
 }
 
 /**
- * Decides which version to blame for a crash of unknown cause. A version that was just loaded and is still on probation is blamed
- * immediately, unless the crash may be a caller's doing. Any other new version is blamed after two consecutive crashes.
+ * Decides which version to blame for a crash of unknown cause. A newly loaded version that is still on probation is blamed immediately,
+ * unless a caller may have caused the crash. Any other new version is blamed after two consecutive crashes.
  */
 function suspectNewest(turn: Turn, cause: string, by: CausedBy | undefined): void {
   const { state } = turn
@@ -62,7 +62,7 @@ function suspectNewest(turn: Turn, cause: string, by: CausedBy | undefined): voi
   else leaveOut(turn, version, cause)
 }
 
-/** After this many consecutive host failures, the peer suspects the newest version in the host of causing them. */
+/** After this many consecutive host failures, the peer blames the newest version that the host has loaded. */
 const suspectAfter = 2
 
 /**
@@ -77,7 +77,7 @@ export function withdrawSuspect(turn: Turn, cause: string, mayBeByStrangers = fa
   progressOf(state, version).isSuspected = true
 }
 
-/** Returns the newest version in a host that keeps failing, or undefined if there is no version to suspect. */
+/** Returns the version to blame if the host keeps failing: the newest one that it has loaded. Undefined if there is no suspect. */
 function suspectedVersion(turn: Turn): number | undefined {
   const goal = goalNow(turn)
   if (turn.state.host.failures < suspectAfter || goal === undefined || goal.high <= goal.object) return undefined

@@ -30,7 +30,7 @@ export interface HostState {
   isSpent: boolean
   /** How many times the service's configuration has changed. The next host plan copies this value. */
   configChanges: number | undefined
-  /** The contract revisions that the object's timers will call. The list is incomplete until a host has started. */
+  /** The contract revisions that the object's timers will call. The list is complete only after a host has started. */
   timerRevisions: readonly number[]
   /** The number of the newest plan. */
   lastPlan: number

@@ -23,8 +23,8 @@ import { nextEffectId, progressOf, setPhase, wakeAtMono, type Turn } from '../tu
 import { isWalkStopped, walkFailed, walkTo } from '../upgrade/multi-version-upgrade.js'
 
 /**
- * Starts or replaces the host process, so that it serves the versions that their phases require. Only one `switchHost` effect runs at a
- * time (§10). The running process is kept if it can already serve those versions, for example after an upgrade that does not change the
+ * Starts or replaces the host process whenever a phase change alters the versions that it must serve. Only one `switchHost` effect runs at
+ * a time (§10). The running process is kept if it can already serve those versions, for example after an upgrade that does not change the
  * class.
  */
 export function driveHost(turn: Turn): void {
@@ -59,8 +59,7 @@ function isUpgrading({ versions, running }: PeerState): boolean {
 }
 
 /**
- * Returns the versions that the host must serve. Leaves out a new version that the trust or health check blocks, because its code must not
- * run (P1).
+ * Returns the versions that the host must serve. A new version is left out while the trust or health check forbids running its code (P1).
  */
 function gatedGoal(turn: Turn): Goal | undefined {
   const { state, now } = turn
@@ -94,8 +93,8 @@ function purposeOf(state: PeerState, goal: Goal): { purpose: SwitchPurpose; vers
 }
 
 /**
- * Cancels a running host switch if its version has been stopped since, for example by a halt. A switch that loads a new version is also
- * cancelled when the peer must roll back. The switch ends at its next safe point (§10, P1).
+ * Cancels a running host switch if its version has been stopped in the meantime, for example by a halt. A rollback also cancels a switch
+ * that loads a new version. The switch ends at its next safe point (§10, P1).
  */
 function cancelIfUnwanted(turn: Turn): void {
   const { state } = turn
@@ -157,8 +156,7 @@ export function switched(turn: Turn, outcome: SwitchOutcome): void {
   const { switching } = host
   if (switching === undefined) return
   host.switching = undefined
-  // Clear the flag that marks the host as unable to write. If the switch failed and the read-only process still runs, that process reports
-  // `hostSpent` again.
+  // Assume that the host can write again. If the switch failed and the old read-only process still runs, it reports `hostSpent` again.
   host.isSpent = false
   if (outcome.ok) {
     host.status = 'up'
@@ -195,7 +193,7 @@ function switchFailed(
   const { host } = state
   const { purpose, version } = switching
   const isResourceShortage = outcome.transient === true && !switching.isCancelled
-  // An external program starts once the host has opened its state. If it fails then, the cause may be data that a caller stored, and not
+  // An external program starts after the host has opened the state. If the start fails, a caller's stored data may be at fault rather than
   // the version (decision 103).
   const isProgramStart = switching.plan.object.program !== undefined && switching.stage === 'opened'
   if (purpose === 'upgrade' && version !== undefined) {
@@ -258,8 +256,8 @@ function upgradeFailed(turn: Turn, version: number, cause: string, isResourceSho
     const isProgram = lineage !== undefined && classAt(log, lineage, version).upgrade.program !== undefined
     return setPhase(turn, version, 'failed', {
       cause,
-      // Do not let this failure stop other peers if this peer's data may be the cause. A caller may have written data that breaks the
-      // transform or the start of the new program.
+      // Do not stop other peers if this peer's data may have caused the failure. A caller may have written data that breaks the transform
+      // or keeps the new program from starting.
       isLocal: isProgram || needsRehearsal(turn.state, version),
       reason: `${progress.attempt} attempts failed, the last one: ${cause}`
     })

@@ -6,9 +6,7 @@ import type { PeerConfig } from '../config.js'
 import { isStopped } from '../phase.js'
 import type { PeerState } from '../state.js'
 
-/**
- * Returns the code of a class upgrade for a host plan. Leaves out the external program if this peer is not allowed or not able to run it.
- */
+/** Returns the code of a class upgrade for a host plan. Omits the external program if this peer may not or cannot run it. */
 export function codeOf(
   { programs }: PeerConfig,
   { bundle, entry, program }: ClassUpgrade
@@ -45,7 +43,7 @@ export function needsRefusedProgram({ config, log, lineage }: Readonly<PeerState
   return versions.some(version => programRefusal(config, classAt(log, lineage, version).upgrade) !== undefined)
 }
 
-/** Returns the first current or future version whose external program this peer refuses to run. `words` is a sentence for the operator. */
+/** Finds the first running or newer version whose external program this peer refuses to run. `words` tells the operator why. */
 export function refusedProgram(
   state: Readonly<PeerState>
 ): { readonly version: number; readonly words: string } | undefined {

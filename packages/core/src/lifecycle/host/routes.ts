@@ -27,8 +27,7 @@ export interface Routes {
   readonly served: readonly [low: number, high: number] | undefined
   readonly newest: number
   /**
-   * The peer refuses calls to this version and later ones. It committed a descriptor for this version that the root key holders later
-   * rejected (§6).
+   * The peer refuses calls to this version and later ones. The peer committed the version, but the root key holders later rejected it (§6).
    */
   readonly divergedAt?: number
 }
@@ -42,7 +41,7 @@ export function servedRange(state: PeerState): readonly [number, number] | undef
     const progress = state.versions.get(version)
     const phase = progress?.phase
     if (phase === 'superseded') continue
-    // Until the version is introduced, its calls are answered with `NotYet` (§2d).
+    // Calls to a new version get the error `NotYet` until the version reaches the phase `introduced` (§2d).
     if (progress === undefined || phase === undefined || comparePhases(phase, 'introduced') < 0) break
     // Stop accepting calls to a failed or stopped version at once, even if the host process still has its code loaded.
     if (
@@ -60,7 +59,7 @@ export function servedRange(state: PeerState): readonly [number, number] | undef
   return low <= high ? [low, high] : undefined
 }
 
-/** Creates the routing table for calls, after each step that changed the state. */
+/** Creates the routing table for calls. Runs after each step that changed the state. */
 export function routesOf(state: PeerState): Routes {
   const { lineage, log } = state
   const served = servedRange(state)

@@ -21,8 +21,8 @@ export function configChanged(turn: Turn): void {
 const inHost: ReadonlySet<Phase> = new Set<Phase>(['introducing', 'probation', 'introduced', 'waiting'])
 
 /**
- * Handles a host process that failed to start because its configuration is invalid. The fault may lie with a pending version, which must
- * not keep the running version from starting (P2). So pending versions that are not served yet are dropped from the host and rehearsed
+ * Handles a host process that failed to start because its configuration is invalid. A new version may be at fault, and it must not keep the
+ * running version from starting (P2). So the peer removes from the host all new versions that it does not serve yet, and rehearses them
  * again.
  */
 export function rehearsePendingAgain(turn: Turn): void {

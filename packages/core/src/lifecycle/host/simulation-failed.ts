@@ -13,9 +13,10 @@ import { newProgress, setPhase, type Turn } from '../turn.js'
 /**
  * Handles a failed simulation object (§7, P2) and announces the cause.
  *
- * - The host removes a failed *future* simulation object. If callers triggered the failure, the host loads it again after a pause.
- * - If a *past* simulation object fails during a trial, the peer rolls back if it can. Otherwise the peer retires the versions that the
- * simulation object served.
+ * - The host removes a failed *future* simulation object. If callers triggered the failure, the host loads the simulation object again
+ *   after a pause.
+ * - If a *past* simulation object fails during a trial, the peer rolls back if it can. In all other cases, the peer retires the versions
+ *   that the simulation object served.
  */
 export function simulationFailed(turn: Turn, fact: Extract<Fact, { fact: 'simulationFailed' }>): void {
   const { state } = turn
@@ -36,7 +37,8 @@ const blamedAfter = 2
 /**
  * Handles a host crash caused by the code of a known version.
  *
- * - If a *future* simulation object crashed, the peer removes it immediately, unless the peer can refuse the calls that trigger the crash.
+ * - If a *future* simulation object crashed, the peer refuses the calls that trigger the crash. If that is not possible, the peer removes
+ *   the simulation object immediately.
  * - If a *past* simulation object crashed during a trial, the peer rolls back (P2). Outside a trial, the peer retires the old versions
  *   after the second crash.
  * - If an object on trial crashed, the health policy decides (§15).
@@ -68,8 +70,8 @@ function futureFailed(turn: Turn, version: number, cause: string, by: CausedBy |
 }
 
 /**
- * Whether to leave this failure to the trial's health check. True if only one caller caused the failure, because a single caller must not
- * be able to make a peer roll back (§15).
+ * Whether the trial's health check should judge this failure, instead of an immediate rollback. True if only one caller caused the failure,
+ * because a single caller must not be able to make a peer roll back (§15).
  */
 function isForTrial(turn: Turn, cause: string, by: CausedBy | undefined): boolean {
   const { versions, running } = turn.state
@@ -79,7 +81,7 @@ function isForTrial(turn: Turn, cause: string, by: CausedBy | undefined): boolea
   return true
 }
 
-/** Stops serving a future simulation object. The next introduction builds its state again. */
+/** Removes a future simulation object from the host. If it is loaded again later, its state is rebuilt. */
 function withdraw(turn: Turn, version: number, cause: string): void {
   const phase = turn.state.versions.get(version)?.phase
   // Do nothing if the host is already switching to this version, because the new object replaces the simulation object anyway.
@@ -88,8 +90,8 @@ function withdraw(turn: Turn, version: number, cause: string): void {
 }
 
 /**
- * Handles a simulation object whose own state (a twin) could not be built for lack of resources, such as disk space. The version is not at
- * fault (§1). The peer runs without the simulation object, and retries after a pause once the machine has enough resources.
+ * Handles a twin (a simulation object with a full state) that lacked the resources to build its state, such as disk space. The version is
+ * not at fault (§1). The peer runs without the twin, and retries after a pause once the machine has enough resources.
  */
 function postpone(turn: Turn, version: number, cause: string): void {
   const { state, now } = turn

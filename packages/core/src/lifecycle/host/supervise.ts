@@ -15,7 +15,7 @@ const loopFrom = 5
 export interface CrashLoop {
   readonly crashes: number
   readonly cause: string
-  /** If true, the peer does not restart the host until an operator resumes it. */
+  /** If true, the peer restarts the host only at an operator's request. */
   readonly staysDown: boolean
 }
 
@@ -38,14 +38,14 @@ export function crashLoopOf({ host, config }: Readonly<PeerState>, monoMs: numbe
 
 /**
  * Whether the host keeps crashing although it runs only committed code, so that only an upgrade can help. In such a crash loop, the peer
- * does not load a new version ahead of its upgrade, because that version could be blamed for the crashes. The peer upgrades directly
- * instead, since the host answers no calls anyway (decision 51).
+ * does not load a new version in advance, because the new version could be blamed for the crashes. The peer upgrades directly instead. That
+ * disturbs no caller, because the host answers no calls anyway (decision 51).
  */
 export function isLooping({ state, now }: Turn): boolean {
   return crashLoopOf(state, now.monoMs) !== undefined
 }
 
-/** Returns what the host must serve now. During a crash loop, it serves no version above the running one. */
+/** Returns the versions that the host must serve now. During a crash loop, versions above the running one are left out. */
 export function goalNow(turn: Turn): Goal | undefined {
   const goal = desiredGoal(turn.state)
   return goal === undefined || !isLooping(turn) ? goal : { ...goal, high: Math.max(goal.object, turn.state.running) }
@@ -63,8 +63,8 @@ function lastCrashIsOver(host: PeerState['host'], runsWellAfterMs: number, monoM
 }
 
 /**
- * Counts a crash of the host, or a failed start, if only committed code can have caused it. At the `restartLimit` of the local policy, the
- * host stays down. Crashes of code that is not committed do not count here, because the peer can remove that code or roll back.
+ * Counts a crash or a failed start of the host towards the `restartLimit` of the local policy. At that limit, the host is no longer
+ * restarted. A crash is ignored if uncommitted code may have caused it, because the peer can remove such code or roll back.
  *
  * @param suspect the contract revision whose code caused the crash, if known
  */
@@ -85,10 +85,7 @@ export function countCrash(turn: Turn, cause: string, suspect?: number): void {
   turn.entries.push({ type: 'hostKeptDown', crashes: host.committedCrashes, cause, atMs: now.wallMs })
 }
 
-/**
- * Gives another try to the versions that were removed on suspicion of crashing the host. The host also crashes without them, so they were
- * not the cause.
- */
+/** Retries the versions that were unloaded because they seemed to crash the host. The host still crashes, so they were not the cause. */
 function releaseSuspects(turn: Turn): void {
   for (const { version, phase, isSuspected } of turn.state.versions.values())
     if (phase === 'introduceFailed' && isSuspected) setPhase(turn, version, 'known')

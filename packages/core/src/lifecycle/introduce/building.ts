@@ -21,8 +21,8 @@ export function isBuilding(state: PeerState, { version, phase }: VersionProgress
 }
 
 /**
- * Marks a version as `introduceFailed` after its code failed in the host. A failure while a twin builds its state does not stop other
- * peers, because any caller may have written the entry that caused it.
+ * Marks a version as `introduceFailed` after its code failed in the host. If a twin failed while building its state, other peers are not
+ * stopped, because any caller may have written the entry that caused the failure.
  */
 export function failIntroduction(turn: Turn, version: number, cause: string, mayBeByStrangers = false): void {
   const { state } = turn

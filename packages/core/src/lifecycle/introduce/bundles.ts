@@ -40,7 +40,7 @@ export function ensureFunctions(turn: Turn, { strategy }: Schedule): readonly Bu
   return functionsOf(strategy).map(({ bundle }) => ensureBundle(turn, bundle))
 }
 
-/** On an archive peer, fetches each program's files for all platforms, so that they stay available when the author's peer is gone. */
+/** If this peer is an archive, fetches each program's files for all platforms, so that they outlive the author's peer. */
 export function fillArchive(turn: Turn): void {
   if (!turn.state.config.archive) return
   for (const { upgrade } of currentAndPendingUpgrades(turn.state))

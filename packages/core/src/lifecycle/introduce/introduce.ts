@@ -22,8 +22,8 @@ import { nextEffectId, setPhase, wakeAtMono, type Turn } from '../turn.js'
 
 /**
  * Moves each pending version from `known` to `introduced`, so that the peer serves it before upgrading (§2). The peer fetches the code,
- * tries it in a scratch process, and waits for its place in the roll-out. It then loads the code into its host, and monitors it for a
- * probation period. Each version depends on its predecessor, so a failed version blocks all later versions (R4).
+ * tests it in a scratch process, and waits for its turn in the roll-out. The peer then loads the code into its host, and monitors the code
+ * for a probation period. Each version depends on its predecessor, so a failed version blocks all later versions (R4).
  */
 export function introduceVersions(turn: Turn): void {
   const { state } = turn
@@ -86,8 +86,8 @@ function introduce(turn: Turn, progress: VersionProgress): void {
     if (missing === undefined) setPhase(turn, version, 'rehearsing', { reason: 'loading its bundle in a test process' })
   }
   if (progress.phase === 'rehearsing' && progress.effect === undefined) {
-    // Wait if this peer refuses to run the program of this or an earlier version. The rehearsal needs those programs, and its failure would
-    // be blamed on this version.
+    // Wait if this peer refuses to run the external program of this or an earlier version. Without that program, the rehearsal would fail,
+    // and the version would be wrongly blamed.
     const refused = refusedProgram(state)
     if (refused !== undefined && refused.version <= version)
       progress.reason = `this peer does not run the program of version ${refused.version}`
@@ -122,7 +122,7 @@ function introduce(turn: Turn, progress: VersionProgress): void {
 function maybeBegin(turn: Turn, progress: VersionProgress, upgrade: ClassUpgrade | undefined): void {
   if (turn.now.monoMs < progress.retryMonoMs) return wakeAtMono(turn, progress.retryMonoMs)
   const gate = closedGate(turn, progress.version)
-  // Restart the wait for the peers ahead in the queue. The closed gate probably blocks them too, so they must not time out meanwhile.
+  // Reset the timeout for the peers ahead in the queue. The closed gate probably blocks them too, so their delay is not their fault.
   if (gate !== undefined) progress.ramp = undefined
   const wait = gate ?? (upgrade === undefined ? undefined : waitForTurn(turn, progress, upgrade))
   if (wait !== undefined) progress.reason = `its rehearsal passed: ${wait}`
@@ -142,8 +142,8 @@ function isClear(turn: Turn, progress: VersionProgress, step: PreflightStep): bo
 }
 
 /**
- * Whether the peer is still cancelling a host switch to a superseded version. That switch may yet succeed, so the starting version of the
- * next upgrade is unknown until it ends (§4).
+ * Whether the peer is still cancelling a host switch to a superseded version. That switch may yet succeed. Until it ends, the peer does not
+ * know from which version the next upgrade starts (§4).
  */
 function isUndecided({ versions, running, log }: PeerState, version: number): boolean {
   const between = [...versions.values()].filter(each => each.version > running && each.version < version)

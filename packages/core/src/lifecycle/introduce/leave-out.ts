@@ -7,7 +7,7 @@ import { setPhase, wakeAtMono, type Turn } from '../turn.js'
 // evidence.ts).
 //
 // After a pause, the host rebuilds the simulation object. After the third failure, the simulation object stays unloaded until the upgrade.
-// As a result, callers cannot stop the upgrade this way, and they can disturb the old version at most three times.
+// So callers who trigger such failures cannot stop the upgrade, and can disturb the old version at most three times.
 
 const firstPauseMs = 60_000
 const timesMax = 3
@@ -21,7 +21,7 @@ export function leaveOut(turn: Turn, version: number, cause: string): void {
   progress.leftOut = { times, cause, untilMonoMs: turn.now.monoMs + pauseMs }
 }
 
-/** Adds the simulation object to the host again after its pause. Its state is built again, because it has missed calls. */
+/** Reloads a failed simulation object once its pause is over. Its state is rebuilt, because it missed calls during the pause. */
 export function maybeServeAgain(turn: Turn, progress: VersionProgress): void {
   const { leftOut, version } = progress
   if (leftOut?.untilMonoMs === undefined || isSwitching(progress.phase)) return
@@ -52,7 +52,7 @@ export function isLeftOut({ leftOut }: Pick<VersionProgress, 'leftOut'>): boolea
   return leftOut?.untilMonoMs !== undefined
 }
 
-/** Whether the version cannot be served before the upgrade, because a simulation object that it needs has failed too often. */
+/** Whether a simulation object that this version needs has failed too often. The peer then serves the version only after the upgrade. */
 export function isLeftOutPermanently({ running, versions }: Readonly<PeerState>, version: number): boolean {
   const below = [...versions.values()].filter(each => each.version > running && each.version <= version)
   return below.some(({ leftOut }) => leftOut?.untilMonoMs === Infinity)

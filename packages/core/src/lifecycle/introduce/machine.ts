@@ -9,7 +9,7 @@ export interface MachineFacts {
   readonly node: string
   /** Bytes that this process can still write to the disk of the data directory. */
   readonly freeDiskBytes?: number
-  /** Bytes that the stored states use on the disk, including kept states and states that are being built. */
+  /** Bytes that the stored states use on the disk, including backups and states that are being built. */
   readonly stateBytes?: number
   /** Bytes of memory that another process could use. */
   readonly freeMemoryBytes?: number

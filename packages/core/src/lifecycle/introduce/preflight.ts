@@ -34,7 +34,7 @@ const hostMemoryBytes = 64 * 1024 * 1024
 /** Checks whether this machine has enough resources for the next step of a version, and records what is missing. */
 export function preflight(turn: Turn, progress: VersionProgress, step: PreflightStep): Preflight {
   const answer = judge(turn, progress, step)
-  // Passing the check clears an earlier shortage only if that shortage was recorded for the same step.
+  // A passed check clears a recorded resource shortage only if the shortage blocked this same step.
   if (answer === 'clear' && progress.lack?.step === step) progress.lack = undefined
   return answer
 }
@@ -125,8 +125,8 @@ function lacksOf(
 }
 
 /**
- * Returns the free disk space that a step needs: the size of the new state plus some spare space, or more if the author requires it. The
- * rehearsal measures the size of the new state. Without a rehearsal, the size of the current state is used. An upgrade through several
+ * Returns the free disk space that a step needs: the size of the new state plus a margin, or the author's requirement if that is higher.
+ * The rehearsal measures the size of the new state. Without a rehearsal, the size of the current state is used. An upgrade through several
  * versions can need space for two new states.
  */
 function diskNeed(
@@ -153,8 +153,8 @@ function statesAtOnce({ walk, log, lineage }: PeerState, version: number): numbe
 }
 
 /**
- * Whether a step builds a new state on the disk. The state of a twin is built at its introduction, and any other state at the upgrade. With
- * `back: 'copy'`, and for most programs, the upgrade also needs a copy of the old state (§8).
+ * Whether a step builds a new state on the disk. A twin builds its state when the version is first loaded; any other state is built during
+ * the upgrade. With `back: 'copy'`, and for most programs, the upgrade also needs a copy of the old state (§8).
  */
 function buildsState({ transform, back, program }: ClassUpgrade, step: PreflightStep): boolean {
   if (transform === 'mapping') return step === 'introduce'

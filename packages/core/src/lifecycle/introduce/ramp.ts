@@ -29,34 +29,36 @@ import { wakeAtMono, type Turn } from '../turn.js'
 /** The default for `introduceOverMs`, the period over which all peers introduce a version (§2b). */
 export const introduceOverMsDefault = 600_000
 
-/** The share of trusted peers that introduce a version first. This first group has at least one peer. */
+/** The share of trusted peers that load a new version first. This first group has at least one peer. */
 const firstShare = 0.01
 
 /**
- * The other peers of the class in the queue for loading a new version. The queue leaves out silent peers, peers at which the version failed
- * or was stopped, and untrusted peers that claim success.
+ * The other peers of the class that are in the queue for loading a new version. The queue leaves out:
+ * - silent peers
+ * - peers at which the version failed or was stopped
+ * - untrusted peers that claim success
  */
 export interface Line {
   /** How many trusted peers have committed the version. */
   readonly committed: number
   /** How many trusted peers have passed probation but not committed yet. */
   readonly passed: number
-  /** The peers that are currently introducing the version. */
+  /** The peers that are loading the version or have it on probation. */
   readonly trying: Sequence<string>
-  /** The peers ahead of this peer in the queue that have not begun their introduction, in queue order. */
+  /** The peers ahead of this peer in the queue that have not started to load the version, in queue order. */
   readonly inFront: Sequence<{ readonly peer: string }>
 }
 
-/** Whether a peer is allowed to introduce the version now. If not, it waits for other peers. */
+/** Whether a peer may load the new version now, or must wait for other peers. */
 export type Place =
   | { readonly may: 'goNow' | 'goSpread' }
   /** `ahead` lists the peers that may go first. This peer may begin after `periods` waiting periods, even if no other peer succeeds. */
   | { readonly may: 'wait'; readonly ahead: Sequence<string>; readonly first: number; readonly periods: number }
 
 /**
- * Determines whether a peer is allowed to introduce a version now (§2b).
+ * Determines whether a peer may load a new version now (§2b).
  *
- * @param first the size of the first group, see `firstGroupSize`
+ * @param first how many peers load the version first, see `firstGroupSize`
  * @param periods how many periods this peer has waited. A period is `introduceOverMs` plus the probation
  */
 export function placeInLine(line: Line, first: number, periods: number): Place {
@@ -67,7 +69,7 @@ export function placeInLine(line: Line, first: number, periods: number): Place {
   const before = passed + trying.length + inFront.length
   const places = first * 2 ** periods
   if (before < first) return { may: 'goNow' }
-  // Many peers can become eligible in the same period, so stagger their introductions.
+  // Many peers can become eligible in the same period, so stagger their starts.
   if (before < places) return { may: 'goSpread' }
   const length = places - passed
   const ahead = { length, [Symbol.iterator]: () => firstInLine(line, length) }
@@ -105,8 +107,8 @@ export function waitForTurn(turn: Turn, progress: VersionProgress, upgrade: Clas
     placeInLine(line, first, Math.floor((now.monoMs - monoMs) / periodMs))
   const [all, vouched] = [lineOf(state, progress.version, now), lineOf(state, progress.version, now, true)]
   const amongAll = placeSince(all, ramp.sinceMonoMs)
-  // Start the timeout for trusted peers ahead in the queue only once no untrusted peer is in the way. Until then, the trusted peers may be
-  // waiting for the same untrusted peers.
+  // Start the timeout for the trusted peers ahead only when no untrusted peer delays this peer. Until then, those trusted peers may
+  // themselves be waiting for the untrusted ones.
   const isBehindUnvouched = amongAll.may === 'wait' && lengthOf(all) > lengthOf(vouched)
   ramp.vouchedSinceMonoMs = isBehindUnvouched ? undefined : (ramp.vouchedSinceMonoMs ?? now.monoMs)
   const sinceMonoMs = ramp.vouchedSinceMonoMs ?? ramp.sinceMonoMs
@@ -171,7 +173,7 @@ export function lineOf(state: Readonly<PeerState>, version: number, now: Now, on
   }
 }
 
-/** How far another peer says that it has come in loading the version. `gone` means that the peer is ignored. */
+/** Another peer's announced progress in loading the version. `gone` means that the peer is ignored. */
 export type Standing = 'committed' | 'passed' | 'trying' | 'inLine' | 'gone'
 
 function standing({ announcement, isOwnClass, isReachable }: CountedPeer, version: number): Standing {

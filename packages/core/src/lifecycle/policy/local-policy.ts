@@ -1,9 +1,9 @@
 import type { MaintenanceWindow } from '../../gates/maintenance-window.js'
 
 /**
- * What the operator allows a peer to do, set in the configuration file or at run time. The policy overrides schedules and their deadlines,
- * but cannot override a halt, the health check or the availability limit (§1). It does not stop an upgrade that has already begun, and
- * never prevents a rollback.
+ * The operator's limits on what a peer may do, set in the configuration file or at run time. The policy overrides schedules and their
+ * deadlines, but cannot override a halt, the health check or the availability limit (§1). It does not stop an upgrade that has already
+ * begun, and never prevents a rollback.
  */
 export interface LocalPolicy {
   /** If true, the peer starts no upgrades. */
@@ -15,8 +15,8 @@ export interface LocalPolicy {
   /** The highest version that the peer is allowed to upgrade to. Default: no limit. */
   readonly highestVersion?: number
   /**
-   * If true, the peer loads no code of versions that `hold` or `highestVersion` block. If false, it still rehearses those versions and
-   * serves them with simulation objects.
+   * Applies to versions that `hold` or `highestVersion` block. If true, the peer loads none of their code. If false, the peer still
+   * rehearses them and serves them with simulation objects.
    */
   readonly keepOut: boolean
   /** The maintenance windows in which upgrades can begin. If omitted, upgrades can begin at any time. */

@@ -40,7 +40,8 @@ export function applyOperatorOrder(turn: Turn, word: OperatorCommand, version: n
 }
 
 /**
- * Stores an operator's command for a version that may not be tracked yet. Used before the peer joins the network and during journal replay.
+ * Stores an operator's command for a version, even if the peer does not know the version yet. Used before the peer joins the network and
+ * during journal replay.
  */
 export function foldOrder({ versions }: PeerState, version: number, word: OperatorCommand, wallMs: number): void {
   const progress = versions.get(version) ?? newProgress(version, 'known', wallMs)
@@ -56,8 +57,8 @@ function applyOrder(progress: VersionProgress, word: OperatorCommand): void {
 }
 
 /**
- * Returns the version number with its history hash (chain id). The hash keeps an operator's command from affecting a different version that
- * has the same number after a fork (§6).
+ * Returns the version number with its history hash (chain id). After a fork, two versions can share a number, and the hash ties an
+ * operator's command to the right one (§6).
  */
 function ofVersion({ state }: Turn, version: number): { version: number; chainId?: string } {
   const chainId = chainIdPrefix(state.log, version)

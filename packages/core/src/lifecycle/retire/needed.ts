@@ -22,8 +22,8 @@ export interface NeededBundles {
  * - the versions that this peer runs, serves, can roll back to or can restore
  * - the lowest version that each admitted peer can still run (`floor`). Silent peers are included, because they may return.
  *
- * Bundles of superseded versions in this range are kept too. Another peer may still run them, and the root key holders can reverse a
- * decision.
+ * Bundles of superseded versions in this range are kept too. Another peer may still run such a version, and the root key holders can
+ * reverse their decision on a fork.
  */
 export function neededBundles(state: Readonly<PeerState>, now: Now): NeededBundles {
   const { lineage, log, trusted, host } = state
@@ -56,9 +56,9 @@ function whyUnsure(state: Readonly<PeerState>, now: Now): string | undefined {
 const unansweredMs = 86_400_000
 
 /**
- * Returns how long a peer that reaches no other peer keeps all bundles. After that time, it decides from stored announcements. This is
- * safe: a peer's lowest needed version never decreases, so old announcements can only make it keep too much. The wait is shorter if no
- * other peers are known.
+ * Returns how long an isolated peer keeps all bundles. Afterwards, the peer uses its stored announcements to decide which bundles to
+ * remove. This is safe, because a peer's lowest needed version never decreases: with old announcements, this peer can only keep too many
+ * bundles. The wait is shorter if no other peers are known.
  */
 function patienceMs(state: Readonly<PeerState>, now: Now): number {
   const knowsNobody = isAlone(state) && admittedPeers(state, now).length === 0

@@ -4,7 +4,7 @@ export interface OldState {
   /** The version of the code that wrote the state (`ObjectPlan.version`). */
   readonly version: number
   readonly chainId: string
-  /** The wall clock time at which the object stopped using this state. Later changes are missing from it. */
+  /** The wall clock time at which the object stopped using this state. The backup lacks all later changes. */
   readonly sinceMs: number
   /** The approximate size on disk. */
   readonly bytes: number

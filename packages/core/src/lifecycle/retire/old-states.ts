@@ -63,8 +63,8 @@ export function notRestored({ state, entries }: Turn): void {
 }
 
 /**
- * Returns the version to run after a restore. Several versions can share the backup's code, so this picks the newest one that the object
- * had reached.
+ * Returns the version to run after a restore. Several versions can have the code that wrote the backup. This function picks the newest of
+ * them that the object has run.
  */
 function versionOf({ log, running, versions }: PeerState, lineage: Lineage, code: number): number {
   let version = code

@@ -91,8 +91,8 @@ function needOf(
   now: Now
 ): Omit<Need, 'peers'> & { readonly peers: Sequence<string> } {
   const next = successor(state, version)
-  // Keep serving the version if no later version changes the class. The object answers its calls anyway, so retiring it would only harm
-  // callers.
+  // Keep serving the version if no later version changes the class. The object answers such calls directly, so retirement would gain
+  // nothing.
   if (next === undefined)
     return { version, reason: 'no later version changes this class, so its calls go to the object itself', peers: [] }
   const rule = next.retirement
@@ -117,7 +117,7 @@ function needOf(
       reason: `${peers} may still run it (${names}): it is served until they have upgraded`
     }
   }
-  // After a compatible upgrade, timers do not keep the old version alive: the contract is the same, so the next version can run them.
+  // After a compatible upgrade, timers do not delay the retirement. The contract is unchanged, so the next version can run the timers.
   const timers = next.compatible ? undefined : timerReason(state, version)
   if (timers !== undefined) return { ...known, quietLeftMs, reason: timers }
   if (quietLeftMs === 0) return { ...known, reason: undefined }
@@ -151,8 +151,8 @@ function spanWords(ms: number): string {
 }
 
 /**
- * Returns the date at which a version is retired at the latest. Its calls pass through the later versions, so an earlier retirement date of
- * one of those applies too.
+ * Returns the latest date for retiring a version. Calls to the version pass through the later versions, so the result is the earliest
+ * retirement date among all of them.
  */
 function dateOf(state: PeerState, version: number): number | undefined {
   const dates: number[] = []

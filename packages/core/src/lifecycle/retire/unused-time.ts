@@ -22,7 +22,7 @@ export function servingMs({ downtime }: Readonly<PeerState>, { monoMs }: Now): n
   return monoMs - downtime.ms
 }
 
-/** If no host was running, adds the time since the last call of `step` to the downtime. */
+/** Adds the time since the last call of `step` to the downtime, unless a host was running. */
 export function countDowntime({ state, now }: Turn): void {
   const { downtime, host } = state
   if (host.status !== 'up') downtime.ms += now.monoMs - downtime.lookMonoMs

@@ -63,7 +63,7 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
     entries.push({ type: 'hostKeptDown', crashes, cause, atMs: sinceWallMs })
   }
   for (const [version, quiet] of state.quiet) {
-    // Copy only the idle time of a version that the old journal already records. The next regular write adds the time since then.
+    // Copy only the idle time that the old journal already records. Later idle time is added by the next regular write.
     if (quiet.writtenMs > quiet.writtenFromMs) entries.push(unusedTimeEntry(state, version, quiet))
   }
   return [...entries, ...policy, { type: 'served', low: state.lowest }]

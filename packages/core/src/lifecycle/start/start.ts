@@ -25,7 +25,7 @@ import { endWalk, newProgress, newRehearsal, setPhase, type Turn } from '../turn
  * | preparing, draining, transforming, activating    | waiting: the upgrade starts again | trial: the upgrade succeeded |
  * | the same, with some of several steps done (§14)  | continue with the next step       | trial: the upgrade succeeded |
  * | trial, committed                                 | damaged: the state is too old     | continue                     |
- * | rollingBack                                        | rolledBack: the rollback succeeded  | continue to roll back        |
+ * | rollingBack                                      | rolledBack: the rollback is done  | continue to roll back        |
  * | any other                                        | continue                          | damaged: the state is newer  |
  *
  * An upgrade through several versions has several steps. Until the last step is done, `meta` holds the version at which the upgrade began.
@@ -97,8 +97,7 @@ function fold(state: PeerState, entry: JournalEntry, { wallMs, monoMs }: Now): v
     case 'running': {
       state.running = entry.version
       state.restoring = undefined
-      // The new phase normally follows in its own journal entry, as part of the same write. Set the phase here too, in case that write was
-      // interrupted.
+      // A separate `phase` entry normally follows in the same write. Set the phase here too, in case that write was interrupted.
       const arrived = state.versions.get(entry.version)
       if (arrived !== undefined && isSwitching(arrived.phase) && arrived.phase !== 'rollingBack')
         arrived.phase = 'trial'
@@ -181,7 +180,7 @@ function reconcile(turn: Turn, lineage: Lineage, found: FoundState | undefined):
     else if (underWay !== undefined)
       setPhase(turn, underWay.version, 'waiting', { reason: 'interrupted before it began' })
   } else if (found.chainId !== chainIdPrefix(state.log, found.version)) {
-    // The stored state was written by a different version with the same number, from another fork (R20).
+    // The stored state has the right version number, but was written on another fork of the version history (R20).
     state.damage = `the state directory holds version ${found.version} of another history (chain id ${found.chainId}): restore the one that belongs to this journal`
   } else if (state.restoring?.version === found.version) {
     restored(turn, lineage, found.version)
@@ -209,7 +208,7 @@ function interrupted(turn: Turn, { version }: VersionProgress, { walkedTo }: Fou
   else if (walkedTo === undefined || isWalkStopped(state, walk)) setPhase(turn, version, 'known')
 }
 
-/** After a restart, probation and unfinished introductions start again. */
+/** After a restart, the peer repeats any unfinished loading or probation of a new version. */
 function resumeIntroductions(turn: Turn): void {
   for (const progress of turn.state.versions.values()) {
     if (progress.phase === 'probation') progress.phase = 'introducing'

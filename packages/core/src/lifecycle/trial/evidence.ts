@@ -32,8 +32,8 @@ export function isEvidence({ state, now }: Turn, { witnesses }: VersionProgress,
 }
 
 /**
- * Whether a failure during the trial can be blamed on the version. This needs a crash while no call was running, a missed probe, or
- * failures for several trusted callers.
+ * Whether a failure during the trial can be blamed on the version. Any one of these is enough: a crash while no call was running, a missed
+ * probe, or failed calls of several trusted callers.
  */
 export function hasTrialEvidence({ state, now }: Turn, { crashes, probes, figures }: TrialWatch): boolean {
   if (crashes.isOutsideCalls || probes.missed > 0) return true
@@ -42,8 +42,8 @@ export function hasTrialEvidence({ state, now }: Turn, { crashes, probes, figure
 }
 
 /**
- * Whether the call was addressed to the failed version or to a version that depends on it. If so, the peer refuses such calls from now on.
- * If not, the failed code merely observed a call to another version, and that call must still be answered (P2).
+ * Whether the call was addressed to the failed version, or to a version that depends on the failed one. If so, the peer refuses such calls
+ * from now on. If not, the failed code merely observed a call to another version, and that call must still be answered (P2).
  *
  * @param failed the contract revision whose code failed
  * @param object the contract revision of the object

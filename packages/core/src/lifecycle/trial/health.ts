@@ -49,7 +49,7 @@ export interface TrialWatch {
   readonly beganAtMs: number
   /** The monotonic time at which the trial's duration was last written to the journal. */
   writtenMonoMs: number
-  /** The call statistics from before the upgrade. Until this baseline arrives, it is undefined and the error rate is not judged. */
+  /** The call statistics from before the upgrade. The error rate is judged only after this baseline has arrived. */
   before: Before | undefined
   /**
    * Whether the host crashed repeatedly even before the upgrade. If so, the trial ignores crashes. Likewise, the trial ignores missed
@@ -61,13 +61,15 @@ export interface TrialWatch {
   /** The number of successful calls of all callers since the trial began. */
   answered: number
   /**
-   * Counts how often the object crashed its host or failed to serve an older version. `callers` lists the callers that triggered a failure,
-   * and `own` counts the failures without a known caller. `isOutsideCalls` is true if one failure happened while no call was running.
+   * Counts how often the object crashed its host or failed to serve an older version.
+   * - `callers` lists the callers that triggered a failure.
+   * - `own` counts the failures without a known caller.
+   * - `isOutsideCalls` is true if any failure happened while no call was running.
    */
   readonly crashes: { own: number; isOutsideCalls: boolean; readonly callers: Set<string>; cause: string | undefined }
   /** The number of probes missed in a row, the number of all answered probes, and the last error. */
   readonly probes: { missed: number; answered: number; cause: string | undefined }
-  /** Why the trial failed. Used when the peer keeps running the failed version. */
+  /** Why the trial failed. Used if the peer keeps running the failed version instead of rolling back. */
   failure: string | undefined
   /** Describes a state entry that the previous version cannot read. While this is set, the peer does not roll back automatically (§8). */
   unreadable: string | undefined
@@ -79,7 +81,7 @@ export interface TrialWatch {
 
 export type Judgement =
   | { readonly is: 'healthy' }
-  /** `byOne` is set if only one caller's errors keep the trial undecided. The trial then does not time out. */
+  /** `byOne` is set if the trial is undecided only because of a single caller's errors. Such a trial does not time out. */
   | { readonly is: 'undecided'; readonly missing: string; readonly byOne?: true }
   | { readonly is: 'unhealthy'; readonly cause: string }
 
@@ -105,7 +107,7 @@ export function createTrialWatch(
   }
 }
 
-/** At most this many callers that caused crashes are recorded. More callers would not change the judgement. */
+/** The maximum number of crash-causing callers that a trial records. More would not change its verdict. */
 const crashCallersMax = 8
 
 /** Counts a crash. Several crashes by the same caller count as one. */
@@ -130,7 +132,7 @@ export function crashesExceptOneCaller({ own, callers }: Pick<TrialWatch['crashe
 /** A version is unhealthy after this many crashes. A single crash might be unrelated to the version. */
 export const crashesMax = 2
 
-/** Judges a version on trial by what has happened so far. The calling code checks whether the trial has lasted long enough. */
+/** Judges the health of a version on trial from the results so far. The calling code checks the trial's minimum duration. */
 export function judgeTrial(watch: TrialWatch, policy: HealthPolicy, elapsedMs: number): Judgement {
   if (watch.approved) return { is: 'healthy' }
   const cause = crashCause(watch) ?? probeCause(watch, policy) ?? errorCause(watch, policy, policy.minCalls)
@@ -174,8 +176,8 @@ function allowedShare({ before }: TrialWatch, policy: HealthPolicy, minCalls: nu
 }
 
 /**
- * Returns a reason to wait if nearly all calls come from one caller that gets errors. The fault could lie with the version or with that
- * caller, so the trial stays undecided.
+ * Returns a reason to wait if one caller gets many errors and the other callers have made too few calls. The fault could lie with the
+ * version or with that caller, so the trial stays undecided.
  */
 function unvouched(watch: TrialWatch, policy: HealthPolicy): string | undefined {
   const { figures } = watch

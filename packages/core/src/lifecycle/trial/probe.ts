@@ -10,8 +10,7 @@ import { nextEffectId, wakeAtMono, type Turn } from '../turn.js'
 /**
  * Sends the health probe that the descriptor defines (§15). The probe's target depends on the phase:
  *
- * - During probation, the probe calls the new version's simulation object. If that crashes the host, the version is at fault, not a caller
- *   (§2c).
+ * - During probation, the probe calls the new version's simulation object. If that call crashes the host, the version is blamed (§2c).
  * - After probation, the probe calls the running version, so that existing problems are not blamed on the new version.
  * - During the trial, the probe calls the new version.
  */
@@ -57,9 +56,7 @@ function probed({ state }: Turn): VersionProgress | undefined {
 
 /** These errors come from the peer rather than the object, so they do not count as missed probes. */
 const saysNothing: ReadonlySet<CallErrorCode> = new Set(['Upgrading', 'Busy', 'NotYet', 'Unreachable'])
-/**
- * These errors from the old version do not show that it is unhealthy. It may simply lack the probe's method or expect different arguments.
- */
+/** These errors do not show that the old version is unhealthy. That version may just lack the probe's method or expect other arguments. */
 const notComparable: ReadonlySet<CallErrorCode> = new Set(['UnknownMethod', 'InvalidInput', 'Disallowed'])
 
 export function probeAnswered(turn: Turn, progress: VersionProgress, outcome: ProbeOutcome): void {

@@ -39,7 +39,7 @@ export function endTrials(turn: Turn): void {
     if (atMs > now.monoMs) wakeAtMono(turn, atMs)
 }
 
-/** Explains why the version cannot be committed yet. Returns undefined if it can be committed, or an empty string if the trial is over. */
+/** Explains why the version cannot be committed yet. Returns undefined if it is ready, or an empty string if the trial is over. */
 function missingForCommit(turn: Turn, progress: VersionProgress, watch: TrialWatch): string | undefined {
   const { state, now } = turn
   const { version } = progress
@@ -78,7 +78,7 @@ function missingHere(turn: Turn, progress: VersionProgress, stableMs: number): s
   return gate.open ? undefined : `not committed yet: ${gate.reason}`
 }
 
-/** Returns why the trust gate prevents the commit. Stale trust metadata are not the version's fault, so this wait has no time limit. */
+/** Returns why the trust gate blocks the commit. Expired trust metadata are not the version's fault, so this wait has no timeout. */
 function missingTrust({ state, now }: Turn, version: number): string | undefined {
   const gate = trustGate(state, version, now)
   return gate.open ? undefined : `not committed yet: ${gate.reason}`
@@ -184,8 +184,8 @@ export function recordCallFigures(turn: Turn, fact: Extract<Fact, { fact: 'healt
 }
 
 /**
- * Records that the object on trial crashed its host or failed to serve an older version (§15). The failure restarts the `stableMs` period.
- * A failure that a caller triggered does not, because that caller could otherwise delay the commit forever.
+ * Records that the object on trial crashed its host or failed to serve an older version (§15). The `stableMs` period restarts only if no
+ * known caller triggered the failure. Otherwise a caller could delay the commit forever.
  */
 export function failedOnTrial({ now }: Turn, progress: VersionProgress, cause: string, by: CausedBy | undefined): void {
   const caller = by === 'unknown' ? undefined : by?.caller

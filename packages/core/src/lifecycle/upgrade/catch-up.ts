@@ -21,17 +21,15 @@ import { maybeEvaluateSchedule } from './upgrade.js'
 import { needsRoundTrip } from './round-trip.js'
 
 // A peer that has fallen behind upgrades through several versions in one host switch, which the code calls a *walk* (§14). A walk has one
-// rehearsal, and only its last version gets a trial. This is safe because other peers have already committed all of its versions.
+// rehearsal, and only its last version gets a trial. This is safe because other peers have already committed all of these versions.
 //
-// A walk is only an optimization. It ends before the first blocked version. If a walk fails, the peer does not repeat it, but upgrades one
-// version at a time.
+// A walk is only an optimization. It ends before the first blocked version. After a failed walk, the peer upgrades one version at a time.
 
 /** The highest number of versions in one upgrade. It is limited because the host plan lists the code of every step. */
 const stepsMax = 64
 
 /**
- * Upgrades through several versions in one host switch if possible. While it returns true, the peer must not load those versions one by
- * one.
+ * Upgrades through several versions in one host switch if possible. If it returns true, the peer must not load those versions one by one.
  */
 export function catchUp(turn: Turn): boolean {
   const { state } = turn
@@ -59,7 +57,7 @@ export function catchUp(turn: Turn): boolean {
   return true
 }
 
-/** Prepares a multi-version upgrade. Returns in words what is still missing before its switch, or undefined if the switch can begin. */
+/** Prepares a multi-version upgrade. Returns a description of what is still missing, or undefined if the host switch can begin. */
 function prepareWalk(turn: Turn, walk: Walk): string | undefined {
   const { state, now } = turn
   const steps = stepsTo(state, walk.to)
@@ -136,8 +134,8 @@ function walkDestination(turn: Turn): number | undefined {
 }
 
 /**
- * Whether these upgrades can be combined without a rollback losing more data than the last one's `back` mode promises (R22). A rollback
- * undoes every step, so the step with the weakest `back` mode determines the loss.
+ * Whether these upgrades can be combined and still keep the rollback guarantee (`back`) of the last upgrade (R22). A rollback undoes every
+ * step, so the step with the weakest guarantee determines how much data is lost.
  */
 function keepsPromise(upgrades: readonly ClassUpgrade[]): boolean {
   const backs = upgrades.map(each => each.back)
@@ -147,7 +145,7 @@ function keepsPromise(upgrades: readonly ClassUpgrade[]): boolean {
     case 'copy':
       return !backs.includes('none')
     case 'exact':
-      // A combined upgrade is not rehearsed on the real state. So it cannot include an upgrade whose `exact` rollback must be tested first.
+      // Exclude upgrades whose lossless rollback must first be tested on the real state. A combined upgrade does not run that test.
       return upgrades.every(each => each.back === 'exact' && !needsRoundTrip(each))
     default:
       return false
@@ -174,15 +172,15 @@ function canBeWalked(turn: Turn, progress: VersionProgress): boolean {
   const bundles = bundlesToRun(state.config, upgrade).flatMap(id => state.bundles.get(id) ?? [])
   if (bundles.some(each => each.status !== 'ready' && each.attempt > 0)) return false
   maybeEvaluateSchedule(turn, progress)
-  // Include the version if only a `rolling` schedule delays it, because that delay ends by itself. Exclude it if it still waits for an
+  // Include a version that waits only for a `rolling` schedule, because that wait ends by itself. Exclude a version that waits for an
   // approval or a date.
   const isRow = upgrade.schedule.strategy.type === 'rolling'
   return isRow || progress.schedule?.decision !== 'wait' || timeGate(state, progress, upgrade, now).open
 }
 
 /**
- * Whether more than half of the trusted peers have committed the version. This peer then skips its own trial of the version, so claims of
- * untrusted peers are ignored.
+ * Whether more than half of the trusted peers of this class have committed the version. If so, this peer may skip its own trial of the
+ * version. That is why untrusted peers are not counted.
  */
 export function isCommittedElsewhere(state: PeerState, version: number, now: Now): boolean {
   const committed = peersWhere(
@@ -244,8 +242,8 @@ function rehearse(turn: Turn, walk: Walk): void {
     effect: 'rehearse',
     id: walk.effect,
     version: walk.to,
-    // Both plans run on the same state, which is empty at the beginning. The first plan runs the old version, and the second one all
-    // upgrade steps.
+    // Both plans run on the same state, which is initially empty. The first plan runs the old version. The second plan runs all upgrade
+    // steps.
     plans: [
       planOf(state, { object: walk.from, high: walk.from, low: walk.from, rollBack: false }, 0),
       planOf(state, goalAt(state, walk.to), 0)

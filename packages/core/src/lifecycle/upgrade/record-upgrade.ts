@@ -12,8 +12,8 @@ import { progressOf, setPhase, type Turn } from '../turn.js'
 /** Records that the object now runs this version, and begins its trial. */
 export function recordUpgradeTo(turn: Turn, version: number): void {
   const { state } = turn
-  // A fix can replace a version that is still on trial or cannot roll back (§4). Mark that version as committed, because a rollback from
-  // the fix returns to it.
+  // A fix can replace a version that is still on trial or stuck in its rollback (§4). Mark the replaced version as committed, because it is
+  // now the target of any rollback from the fix.
   const left = state.versions.get(state.running)?.phase
   if (left === 'trial' || left === 'rollingBack') setPhase(turn, state.running, 'committed')
   state.running = version
@@ -31,7 +31,7 @@ export function recordUpgradeTo(turn: Turn, version: number): void {
 }
 
 /**
- * Records that the object runs the old version again. The failed version is tried again only after a `resume`, or if its health policy
+ * Records that the object runs the old version again. The peer retries the failed version only after a `resume`, or if the health policy
  * allows a retry (§4).
  */
 export function leave(turn: Turn, version: number): void {

@@ -38,8 +38,8 @@ export function rehearseBeforeUpgrade(turn: Turn, progress: VersionProgress): st
   const { state, now } = turn
   const { version, rehearsal } = progress
   if (!needsRehearsal(state, version) || rehearsalOf(state, progress) !== undefined) return undefined
-  // A rehearsal needs a running host to copy the state. If the host keeps crashing, the peer skips the rehearsal: it serves no calls that
-  // the upgrade could disturb.
+  // Skip the rehearsal if the host keeps crashing. Only a running host can copy the state, and a failed upgrade would disturb no calls
+  // anyway.
   if (state.host.status === 'down' && isLooping(turn)) return undefined
   if (rehearsal.effect !== undefined) return 'testing its transform on a copy of the state (R13)'
   const tried =
@@ -146,8 +146,8 @@ export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: R
   rehearsal.effect = undefined
   if (outcome.ok) {
     if (outcome.rehearsed.stateVersion !== state.host.stateVersion) return
-    // Ignore a result that arrives after the upgrade has begun. The result determines whether the upgrade keeps a copy of the old state,
-    // and that choice is already made.
+    // Ignore a result that arrives after the upgrade has begun. By then, the peer has already decided whether to keep a copy of the old
+    // state.
     if (isSwitching(progress.phase)) return
     Object.assign(rehearsal, { attempt: 0, retryMonoMs: 0, cause: undefined, passed: outcome.rehearsed })
     const chainId = chainIdPrefix(state.log, version) ?? ''

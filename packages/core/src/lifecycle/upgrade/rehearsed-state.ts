@@ -7,7 +7,7 @@ export interface RehearsedState {
   readonly atMs: number
   /** The estimated time in milliseconds for which calls must wait during the upgrade. */
   readonly pauseMs: number
-  /** The duration of the transform in milliseconds. If the transform works entry by entry, a part of it runs before calls have to wait. */
+  /** The duration of the transform in milliseconds. An entry-by-entry transform does part of its work before calls are paused. */
   readonly transformMs: number
   /** The size of the copied state. */
   readonly entries: number
@@ -31,7 +31,7 @@ export interface RoundTrip {
   readonly calls: number
   /** The queries that returned no data to compare. */
   readonly unchecked: readonly string[]
-  /** Why the old version cannot continue with the files that the new version left. Empty if the test has passed. */
+  /** Why the old version cannot use the files after the new version has opened them. Empty if the test has passed. */
   readonly failures: readonly string[]
 }
 
@@ -40,6 +40,6 @@ export interface RoundTripPlans {
   readonly before: HostPlan
   readonly upgraded: HostPlan
   readonly back: HostPlan
-  /** The upgrade's health probe. The test compares its answers too, like those of any other query. `args` is a JSON array. */
+  /** The upgrade's health probe. The rollback test treats it as one more query whose answers must match. `args` is a JSON array. */
   readonly probe?: { readonly method: string; readonly args: string }
 }

@@ -12,8 +12,8 @@ import { rollbackTargetOf } from '../versions/history.js'
 
 /** Whether a rehearsal must show that the old version can still read its files after the new version has opened them. */
 export function needsRoundTrip({ back, state, program }: Pick<ClassUpgrade, 'back' | 'state' | 'program'>): boolean {
-  // Replicated programs skip the test, because a failed test would mean rolling back to a copy. A cluster member would then forget its
-  // votes and acknowledged entries.
+  // Replicated programs skip the test. A failed test makes the peer roll back from an old copy of the state, and a cluster member would
+  // then forget its votes and acknowledged entries.
   return back === 'exact' && state === 'directory' && program?.replicated !== true
 }
 

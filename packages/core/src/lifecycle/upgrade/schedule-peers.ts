@@ -18,8 +18,8 @@ import { occupiesLimit, type Phase } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { turnMs, waitedMs } from './wait-times.js'
 
-// Builds a schedule's `members` and `counts` inputs from the cached lists of known peers. Two facts are not in any announcement and are
-// added for each evaluation: which peer of each class is first in the roll-out order, and which peers are taking too long.
+// Builds a schedule's `members` and `counts` inputs from the cached lists of known peers. Each evaluation adds two things that
+// announcements do not contain: the first peer of each class in the roll-out order, and the peers that are taking too long.
 
 type Placed = Pick<PeerFacts, 'peer' | 'place'>
 /** The attributes shared by all peers in one `PeerCount` row. */
@@ -90,7 +90,7 @@ interface Questions {
   /** The reachable peers of each class, in the order of the roll-out. */
   readonly order: (isVouched: boolean) => RosterQuery<Placed>
   readonly members: RosterQuery<PeerFacts>
-  /** All peers that the schedule's `members` input omits, grouped by their attributes. The key is those attributes as JSON. */
+  /** All peers that are not in the schedule's `members` input, grouped by their attributes. The map's keys are the attributes as JSON. */
   readonly rows: RosterQuery<string>
 }
 
@@ -164,7 +164,7 @@ function rowOf(
   ]
 }
 
-// The next two functions write out all fields. Objects that are built by spreading are larger and several times slower.
+// The next two functions list every field explicitly. Spread syntax would create objects that are larger and several times slower.
 
 function toMember(row: Row, { announcement: { peer, load = 0 } }: CountedPeer, overstays: boolean): PeerFacts {
   const [name, groups, labels, running, reachable, vouched, place, phase] = row

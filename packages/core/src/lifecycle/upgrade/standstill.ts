@@ -6,9 +6,9 @@ import type { Now } from '../input.js'
 import type { VersionProgress } from '../state.js'
 import type { Turn } from '../turn.js'
 
-// Schedules such as `gradual` give each peer a delay, counted from when it became ready. Time in which the whole roll-out is paused, for
-// example by a halt, is left out. If it counted, all delays would expire during the halt, and all peers would upgrade at once afterwards
-// (decision 91).
+// Schedules such as `gradual` give each peer a delay, counted from the time when the peer became ready. The delay stops running while the
+// whole roll-out is paused, for example by a halt. Otherwise all delays would expire during the halt, and all peers would upgrade at once
+// afterwards (decision 91).
 
 /** Adds up the time for which the whole roll-out is paused, for example by a halt, after this peer has become ready to upgrade. */
 export function countStandstill({ state, now }: Turn): void {

@@ -42,7 +42,7 @@ export function decideUpgrade(turn: Turn): void {
     })
     return
   }
-  // During a rollback, the peer may upgrade to a version with a fix only after a rollback attempt has failed.
+  // During a rollback, upgrade only to a version that fixes the running one, and only after a rollback attempt has failed.
   if (runs === 'rollingBack' && !(isRepair && isStuckRollingBack(state))) {
     setPhase(turn, version, 'waiting', {
       reason: `it waits until version ${state.running}, which failed its trial, is rolled back`
@@ -123,8 +123,8 @@ export function maybeEvaluateSchedule(turn: Turn, progress: VersionProgress): vo
 }
 
 /**
- * The pause between schedule evaluations for every 100 known peers, which adds up to one second for 10,000 peers. An evaluation can read
- * every peer, so it should not run after each announcement. The pause is safe, because an outdated decision never starts an upgrade.
+ * The pause between schedule evaluations, per 100 known peers. With 10,000 peers, the pause is one second. An evaluation can read every
+ * peer, so it should not run after each announcement. The pause is safe, because an outdated decision never starts an upgrade.
  */
 const restMsPer100Peers = 10
 
@@ -169,13 +169,12 @@ export function scheduleEvaluated(turn: Turn, progress: VersionProgress, outcome
     const keptUntilMonoMs = monoMs + (hasFunction ? keptMs(turn.state, decision) : 0)
     const times = { lookAgainAtMs, lookAgainMonoMs, keptUntilMonoMs }
     progress.schedule = { decision, reason, ...times, failuresCount: 0, rosterRevision, waitsFor, cause }
-    // Track waiting times only if the schedule's `members` input can list peers. The tracking is costly, and its only use is to time out
-    // slow members.
+    // Waiting times are costly to track, and serve only to time out slow `members`. So skip them if the schedule has no `members` input.
     const isCounted =
       waitsFor.length > 0 && canHaveMembers(turn.state, progress.version) && waitsOnlyForStrategy(turn, progress)
     noteWaits(turn.state, progress.waited, isCounted ? waitsFor : [], monoMs)
   } else {
-    // Stop counting the wait for other peers, so that they do not time out. The scheduling function is probably failing for them too.
+    // Pause the timeouts for other peers. The scheduling function is probably failing there too, so the delay is not their fault.
     noteWaits(turn.state, progress.waited, [], monoMs)
     const failuresCount = (progress.schedule?.failuresCount ?? 0) + 1
     const pauseMs = backoffMs(turn.state.config.timing, failuresCount)
@@ -194,11 +193,11 @@ export function scheduleEvaluated(turn: Turn, progress: VersionProgress, outcome
 }
 
 /**
- * Whether the strategy is the only thing delaying this peer. Any other obstacle, such as a halt, probably also delays the peers ahead in
- * the queue. Those peers must not time out meanwhile, or all peers would upgrade at once when the obstacle is gone.
+ * Whether only the schedule's strategy delays this peer. Any other obstacle, such as a halt, probably also delays the peers ahead in the
+ * queue. If those peers timed out meanwhile, all peers would upgrade at once when the obstacle is gone.
  */
 function waitsOnlyForStrategy({ state, now }: Turn, progress: VersionProgress): boolean {
-  // An upgrade through several versions (`walk`) is planned only while the other checks pass, so only the strategy can delay it.
+  // A planned multi-version upgrade (`walk`) has already passed the other checks, so only the strategy can delay it.
   return state.walk !== undefined || firstClosed(state, progress, now)?.rule === 'R15'
 }
 
@@ -227,8 +226,8 @@ const lookAgainMsDefault = 60_000
 const lookAgainMsMin = 1000
 
 /**
- * Returns how long a custom scheduling function's decision stays cached. A `wait` is cached longer in a larger network, because the
- * function takes about 0.05 ms for each peer with unique labels.
+ * Returns how long a custom scheduling function's decision stays cached. A `wait` decision is cached longer in a larger network, where
+ * evaluations cost more: about 0.05 ms for each peer with unique labels.
  */
 function keptMs({ roster }: PeerState, decision: ScheduleDecision['decision']): number {
   return Math.max(lookAgainMsMin, decision === 'wait' ? Math.min(3 * roster.size, 30_000) : 0)

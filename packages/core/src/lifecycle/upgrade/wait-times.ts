@@ -33,8 +33,8 @@ export function waitedMs({ endedMs, sinceMonoMs }: Waited, peer: string, monoMs:
 const beginMs = 10 * 60_000
 
 /**
- * Returns how long a peer may keep other peers waiting. The limit is `beginMs` until the peer begins its upgrade, and then also includes
- * time for the upgrade and the trial.
+ * Returns how long a peer may keep other peers waiting. Before that peer begins its upgrade, the limit is `beginMs`. Afterwards, the limit
+ * also includes time for the upgrade and the trial.
  */
 export function turnMs(state: Readonly<PeerState>, version: number, phase: Phase | undefined): number {
   const upgrade = state.lineage === undefined ? undefined : upgradeAt(state.log, state.lineage, version)

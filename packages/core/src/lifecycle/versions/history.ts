@@ -61,7 +61,7 @@ export function conflictAt({ log, trusted, decided }: Readonly<PeerState>): numb
   if (log === trusted) return undefined
   const common = Math.min(log.length, trusted.length)
   for (let i = 0; i < common; i++) if (log[i]?.descriptorHash !== trusted[i]?.descriptorHash) return i + 1
-  // The local history can be longer than the network's. That is a conflict only if the root key holders have rejected its first extra
+  // The local history can be longer than the network's. That is a conflict only if the root key holders have rejected the first extra
   // version.
   const next = log[trusted.length]
   const kept = next === undefined ? undefined : decided.get(next.version)
@@ -127,17 +127,17 @@ function setNumberBack({ state, entries }: Turn, at: number): void {
 }
 
 /**
- * Whether the host runs no code of version `at` or later. The peer must wait for this before it changes histories. A simulation object's
- * state is labelled only with a version number, so the new history could mistake it for its own.
+ * Whether the host has unloaded all code of version `at` and later. Only then may the peer switch to another version history. A simulation
+ * object's state is labelled only with a version number, so code from the new history could open the wrong state.
  */
 function isClearOf({ running, host }: PeerState, at: number): boolean {
   return running < at && (host.goal?.high ?? 0) < at && (host.switching?.goal.high ?? 0) < at
 }
 
 /**
- * Returns the history that the journal belongs to: the network's, or an older one that this peer has followed.
+ * Returns the version history under which the journal was written: the network's current history, or one that this peer followed earlier.
  *
- * @param others descriptors that the peer has stored, but that the network does not accept
+ * @param others stored descriptors that the network does not accept
  */
 export function historyOfJournal(
   trusted: VersionLog,

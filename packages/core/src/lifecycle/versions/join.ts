@@ -12,8 +12,8 @@ import { haltOrForkOf } from './stop.js'
 import type { Turn } from '../turn.js'
 
 /**
- * Joins the network at the first start. The peer begins at the newest version that more than half of its trusted neighbours have committed,
- * or at a lower version if its operator's policy requires it (§14). A peer that runs alone begins at the first version of its class.
+ * Joins the network at the first start (§14). The peer begins at the newest version that more than half of its trusted neighbours have
+ * committed. The operator's policy can require a lower version. A peer that runs alone begins at the first version of its class.
  */
 export function maybeJoin(turn: Turn): void {
   const { state } = turn
@@ -58,8 +58,8 @@ function isGuide({ isVouched, isReachable }: CountedPeer): boolean {
 
 /**
  * Whether this peer has synced with a trusted neighbour (see {@link guides}). A sync should deliver every announcement that the neighbour
- * knows. An untrusted neighbour could send only those of the most advanced peers. This peer would then start at a version that few peers
- * have committed.
+ * knows. An untrusted neighbour could send only the announcements of the few peers that have already upgraded. This peer would then start
+ * at a version that most peers have not committed.
  */
 export function hasSyncedWithTrustedPeer(state: Readonly<PeerState>, now: Now): boolean {
   const ids = guideIds(state, now)
@@ -76,7 +76,7 @@ export function recordSyncedPeer({ lineage, asked }: PeerState, peer: string): v
   asked.add(peer)
 }
 
-/** Discards operator commands that were given before this peer joined, if they target its initial version or an earlier version. */
+/** Discards the operator's earlier commands for versions up to the one at which this peer joins. */
 export function discardOrdersBeforeJoin({ versions, running }: PeerState): void {
   for (const version of [...versions.keys()]) if (version <= running) versions.delete(version)
 }
@@ -106,8 +106,8 @@ export function committedByMost(state: Readonly<PeerState>, now: Now): number {
  * Returns the newest version up to `committed` at which this peer can begin, or undefined if there is none. Halted, forked and superseded
  * versions are never allowed (P1, §4).
  *
- * The operator's policy can lower the result. If all upgrades are on hold, only the first version of the class is allowed. If not, the
- * result is lower than every version on hold, and at most `highestVersion`.
+ * The operator's policy can lower the result. The result is at most `highestVersion`, and lower than every version that is on hold. If all
+ * upgrades are on hold, only the first version of the class is allowed.
  */
 function newestAllowed(state: Readonly<PeerState>, since: number, committed: number): number | undefined {
   const { hold, highestVersion = Infinity } = effectivePolicy(state)

@@ -11,8 +11,8 @@ export interface Stop {
 }
 
 /**
- * Returns why this peer must stop working on a version, or undefined if nothing stops it. Being superseded takes priority over other
- * reasons, because the peer skips such a version anyway (R4).
+ * Returns why this peer must stop working on a version, or undefined if there is no reason. `superseded` takes priority over other reasons,
+ * because the peer skips a superseded version anyway (R4).
  */
 export function stopOf(state: Readonly<PeerState>, version: number): Stop | undefined {
   const by = supersederOf(state.log, version)
@@ -21,7 +21,7 @@ export function stopOf(state: Readonly<PeerState>, version: number): Stop | unde
   return haltOrForkOf(state, version)
 }
 
-/** The message shown for a version whose code the operator's `keepOut` policy forbids this peer to load. */
+/** The message shown if the operator's `keepOut` policy forbids loading a version's code. */
 export const keptOutReason =
   'the policy of this peer does not load held versions; `instar policy set keep-out off` allows it'
 

@@ -12,8 +12,8 @@ import { defined } from '../../defined.js'
 const givenUp: ReadonlySet<Phase> = new Set<Phase>(['introduceFailed', 'failed', 'rolledBack', 'withdrawn'])
 
 /**
- * Stops halted, forked and superseded versions, and restarts them once the cause is gone (P1). The result depends only on the halts and
- * forks that are known now, not on the order in which they arrived.
+ * Stops work on halted, forked and superseded versions, and resumes the work once the cause is gone (P1). The result depends only on the
+ * halts and forks that are known now, not on the order in which they arrived.
  */
 export function applyStops(turn: Turn): void {
   const { state } = turn
@@ -90,8 +90,8 @@ function markDiverged(turn: Turn): void {
 }
 
 /**
- * Applies signed resume orders (§4). The peer retries a failed version, and ignores earlier failures at other peers (§1). All orders arrive
- * again at every start, so the peer applies each one only once.
+ * Applies signed resume orders (§4). The peer retries a failed version, and ignores earlier failures at other peers (§1). Every start
+ * replays all orders, so this function skips the orders that it has already applied.
  */
 export function applyResumeOrders(turn: Turn): void {
   const { state } = turn

@@ -3,7 +3,7 @@ import { defineRoute, type Route } from '../route.js'
 
 const done = { done: true } as const
 
-/** The routes for the operator of this peer. An operator's decision overrides the schedule of an upgrade, but not halts and limits. */
+/** The routes for this peer's operator. The operator can override an upgrade's schedule, but not halts or limits. */
 export const operateRoutes: readonly Route[] = [
   defineRoute({
     method: 'POST',

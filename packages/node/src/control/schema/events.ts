@@ -5,7 +5,7 @@ import { neighbourStatusSchema, peerStatusSchema } from './status.js'
 const at = z.iso.datetime()
 const version = z.int().min(1)
 
-/** An event of the control API. The first event of a stream is the status. After changes, the new status is sent again. */
+/** An event of the control API. A stream starts with the peer's status, and sends the status again when it changes. */
 export const controlEventSchema = z.discriminatedUnion('type', [
   z.object({
     type: z.literal('phase'),
@@ -23,7 +23,7 @@ export const controlEventSchema = z.discriminatedUnion('type', [
     done: z.number().optional(),
     total: z.number().optional()
   }),
-  /** The version, phase, reachability or admission of another peer listed in the status has changed. */
+  /** Another peer in the status has changed: its version, phase, reachability or admission. */
   z.object({ type: z.literal('peer'), at, peer: neighbourStatusSchema }),
   z.object({ type: z.literal('problem'), at, problem: z.string() }),
   z.object({ type: z.literal('stopping'), at }),

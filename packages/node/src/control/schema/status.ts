@@ -172,7 +172,7 @@ export const certificateStatusSchema = z.object({
   invitation: z.string().optional().meta({ description: 'The serial of the invitation that the peer joined with.' })
 })
 
-/** The number of other peers in each category. Counts keep the status small in a large network, where a full list would be huge. */
+/** The number of other peers in each category. The status uses counts, because a full list would be huge in a large network. */
 const peerCountsSchema = z.object({
   known: z.int().min(0).meta({ description: 'All peers whose announcements this peer has, admitted or not.' }),
   admitted: z.int().min(0).meta({ description: 'Admitted peers, which take part in upgrade decisions (R21).' }),

@@ -72,7 +72,7 @@ const versionReasonSchema = z.object({
   })
 })
 
-/** Describes a façade: the running object or a simulation object, each of which serves one version. */
+/** Describes a façade: the part of a peer that serves one version. It is either the running object or a simulation object. */
 const facadeReasonSchema = z.object({
   version: z
     .int()

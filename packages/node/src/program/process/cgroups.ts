@@ -1,7 +1,7 @@
 // Limits the memory and processor time of programs and migrations, using cgroups v2.
 //
-// The peer changes only the cgroup that it was started in, and only if no other process is in it. That is the case in a systemd unit with
-// `Delegate=yes`. The kernel allows processes only in leaf cgroups, so the peer first moves itself into a child cgroup:
+// The peer changes only the cgroup that it was started in, and only if that cgroup contains no other process. That is the case in a systemd
+// unit with `Delegate=yes`. The kernel allows processes only in leaf cgroups, so the peer first moves itself into a child cgroup:
 //
 //   instar.service/peer            the peer and its hosts, without limits
 //   instar.service/command-<id>    one program or migration, with the limits
@@ -83,7 +83,7 @@ export class Cgroups {
     if (controller === 'cpu')
       return set('cpu.max', `${Math.round(cpus * cpuPeriodMicroseconds)} ${cpuPeriodMicroseconds}`)
     set('memory.max', memoryMiB * 2 ** 20)
-    // On running out of memory, kill the whole cgroup, so that a program never continues with some workers missing.
+    // If memory runs out, kill the whole cgroup, so that a program never continues with some workers missing.
     set('memory.oom.group', 1)
     if (existsSync(join(folder, 'memory.swap.max'))) set('memory.swap.max', 0)
   }

@@ -52,8 +52,8 @@ export class CommandRecord {
   }
 
   /**
-   * Returns an id for the current boot of the machine and this folder. The id stops a peer whose data directory is a copy from killing the
-   * original peer's programs.
+   * Returns an id that is unique to this folder and the machine's current boot. If a data directory is copied, the id keeps the copy from
+   * killing the original peer's programs.
    */
   #owner(): string {
     const { dev, ino } = statSync(this.#directory, { bigint: true })

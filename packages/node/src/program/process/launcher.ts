@@ -22,7 +22,7 @@ export interface LauncherInit {
 }
 
 export interface Command {
-  /** The executable and its arguments. An executable with a slash is relative to `cwd`. Others are searched in the `PATH` of `env`. */
+  /** The executable and its arguments. A name with a slash is relative to `cwd`. Other names are looked up in the `PATH` of `env`. */
   readonly argv: readonly string[]
   readonly cwd: string
   /** The whole environment. The command inherits no variable from the peer. */
@@ -34,7 +34,7 @@ export interface Command {
   readonly redact?: (text: string) => string
 }
 
-/** The grace period between SIGTERM and SIGKILL for processes left over from a crash of the peer. */
+/** The grace period between SIGTERM and SIGKILL for processes left over from a peer crash. */
 const leftOverGraceMs = 5000
 /** Allow a large burst of output, because servers often print hundreds of lines when they start or crash. */
 const linesPerSecondMax = 500
@@ -140,7 +140,7 @@ export class Launcher {
     this.#tolerate('remove the cgroup', () => this.#found?.cgroups.removeEmpty(each => this.#running.has(each)))
   }
 
-  /** Runs a bookkeeping step and only logs its errors, because the peer must keep supervising a process that has already started. */
+  /** Runs a bookkeeping step. Errors are only logged, because the process has already started and the peer must keep supervising it. */
   #tolerate<T>(action: string, work: () => T): T | undefined {
     try {
       return work()

@@ -23,7 +23,7 @@ export function findProcess(pid: number): ProcessEntry | undefined {
   if (stat === '') return undefined
   // The second field is the name of the program in parentheses, and can contain any characters. The third field follows the last `)`.
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
-  // A zombie state describes only the main thread. Check the thread count too, because other threads may still hold file locks.
+  // The zombie state applies only to the main thread. Check the thread count too, because other threads may still hold file locks.
   const hasEnded = (fields[0] === 'Z' || fields[0] === 'X') && Number(fields[17]) <= 1
   if (hasEnded) return undefined
   return { pid, parent: Number(fields[1]), session: Number(fields[3]), startTicks: Number(fields[19]) }

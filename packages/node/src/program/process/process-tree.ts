@@ -1,8 +1,8 @@
 // Finds all processes that a command has started. The process group is not enough, because daemons and some database workers start their
 // own session. A process belongs to a command if any of these is true:
-// - Its environment contains the id of the command.
-// - It is in the cgroup of the command.
-// - Its parent, or another process of its session, belongs to the command.
+// - The process's environment contains the command's id.
+// - The process is in the command's cgroup.
+// - The process's parent, or another process in the same session, belongs to the command.
 
 import { setTimeout } from 'node:timers/promises'
 import { hasProcessTable, listProcesses, readProc, type ProcessEntry } from './process-table.js'
@@ -27,8 +27,8 @@ export class ProcessTree {
   readonly #isOwnChild: boolean
 
   /**
-   * @param origin - `child` if this process spawned the command, `recorded` if it was read from disk. A recorded process id may have been
-   * reused by an unrelated process.
+   * @param origin - `child` if this process spawned the command, `recorded` if the command's record was read from disk. A recorded process
+   *   id may have been reused by an unrelated process.
    */
   constructor(root: TreeRoot, origin: 'child' | 'recorded') {
     this.#root = root

@@ -10,7 +10,7 @@ interface RunningCommandInit {
   readonly pid: number
   readonly tree: ProcessTree
   readonly output: HostOutput
-  /** Runs when all processes have exited. Returns a cause that the exit code cannot show, such as running out of memory. */
+  /** Runs when all processes have exited. Returns the cause of the exit if the exit code cannot show it, for example lack of memory. */
   readonly onGone: () => string | undefined
 }
 

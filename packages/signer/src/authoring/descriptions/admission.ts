@@ -13,7 +13,7 @@ import { listOf, plural } from './text.js'
 import { missingBaseWarning } from './missing-base.js'
 
 /**
- * Describes the changes in a proposed admission document. After the admission keys were replaced, it describes the whole document, because
+ * Describes the changes in a proposed admission document. If the admission keys have been replaced, describes the whole document, because
  * the new key holders have not approved the existing content.
  */
 export function describeAdmission(trusted: TrustState, _change: AdmissionChange, body: JsonObject): readonly string[] {

@@ -40,7 +40,7 @@ function harmOf(role: 'root' | 'targets', keys: number, threshold: number): stri
     : 'have two descriptors signed for one version, and so fork it at every peer'
 }
 
-/** Lists a role's unchanged keys, for new signers who have never approved them. */
+/** Lists a role's unchanged keys, so that new signers can review keys that they have not approved before. */
 export function describeSameRole(role: string, held: RawKeys): readonly string[] {
   return [`${role}: ${describeThreshold(held)}, as before`, ...held.keyIds.map(each => `  keeps: ${each}`)]
 }

@@ -11,8 +11,8 @@ import { titleOf } from './title.js'
 const noKeys = { keys: {}, keyIds: [], threshold: 1 }
 
 /**
- * Describes how a proposed targets document changes the versions and the halt and admission keys. After the authors' keys were replaced, it
- * describes the whole document, because the new key holders have not approved the existing content.
+ * Describes how a proposed targets document changes the versions, the halt keys and the admission keys. If the authors' keys have been
+ * replaced, describes the whole document, because the new key holders have not approved the existing content.
  */
 export function describeTargets(trusted: TrustState, _change: TargetsChange, body: JsonObject): readonly string[] {
   const before = (trusted.targets ?? trusted.lapsed.targets[0])?.model.upgrades
@@ -49,7 +49,7 @@ const meanwhile: Readonly<Record<DelegatedRole, string>> = {
   admission: 'only peers with a certificate from a remaining key are admitted'
 }
 
-/** Warns if the new targets document would invalidate a halt or admission document by removing its signing keys (§5). */
+/** Warns if the new targets document removes keys that signed a halt or admission document, and so invalidates that document (§5). */
 function describeLapse(trusted: TrustState, role: DelegatedRole, body: JsonObject): readonly string[] {
   const held = trusted[role]
   if (held === undefined || verifyThreshold(held, role, readTargets(body).delegations).verdict === 'accept') return []

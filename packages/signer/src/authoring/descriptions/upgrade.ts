@@ -85,7 +85,7 @@ function describeStart(upgrade: ClassUpgrade, { version, supersedes }: Descripto
   return supersedes.length === 0 ? '' : `, for peers that run version ${startOf(upgrade, version)}`
 }
 
-/** Describes how quickly peers start serving the new version, and its system requirements (§2b). */
+/** Describes how quickly peers start serving the new version, and the version's system requirements (§2b). */
 function introduction({ introduceOverMs = introduceOverMsDefault, future, needs }: ClassUpgrade): readonly string[] {
   const ramp =
     introduceOverMs === 0

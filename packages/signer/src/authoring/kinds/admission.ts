@@ -100,8 +100,8 @@ function exclusionJson({ peer, upToEpoch }: Exclusion): JsonObject {
 }
 
 /**
- * Checks that a group's new configuration builds on its current one. If two configurations had the same predecessor, both could grant the
- * same upgrade slot. Too many peers would then upgrade at once (§3).
+ * Checks that a group's new configuration builds on its current one. Two configurations with the same predecessor could each grant the same
+ * upgrade slot, and too many peers would upgrade at once (§3).
  */
 function assertFollows(trusted: TrustState, group: GroupConfiguration): void {
   const next = nextGroup(trusted, group)

@@ -69,7 +69,7 @@ function nextHalt(trusted: TrustState, { orders }: HaltChange, { version, expire
   const changed = new Set(orders.map(each => each.version))
   for (const order of orders) {
     const named = trusted.named.run[order.version - 1]
-    // Skip the chain id check if no trusted document lists the version, which happens right after the authors' keys are rotated.
+    // Skip the chain id check if no trusted document lists the version. That happens right after the authors' keys are rotated.
     if (named !== undefined && named.chainId !== order.chainId)
       throw cannotPropose(`its order is for version ${order.version} of another history`)
   }

@@ -10,7 +10,7 @@ import { baseMissing, cannotPropose, type BodyRules, type Frame } from '../regis
 import { changeRole, keysInUse, rawRole, roleChangesSchema, type RawKeys, type RoleChange } from './role-change.js'
 import { knownTargets } from './upgrade.js'
 
-/** A change of the keys that are allowed to sign halt and admission documents. An empty change only renews the targets document. */
+/** Changes which keys may sign halt and admission documents. An empty change only renews the targets document. */
 export interface TargetsChange {
   readonly roles: Readonly<Partial<Record<DelegatedRole, RoleChange>>>
   /**
@@ -41,8 +41,8 @@ function nextTargets(trusted: TrustState, change: TargetsChange, { base, version
 }
 
 /**
- * Returns the versions to sign again after the authors' keys were replaced. These are the versions in the old targets document, with the
- * root's fork decisions applied.
+ * Returns the versions that must be signed again after the authors' keys were replaced. These are the versions in the old targets document,
+ * with the root's fork decisions applied.
  *
  * @throws InstarError ProposalConflict if there is a fork that the root has not decided
  */

@@ -78,7 +78,7 @@ function nextTargets(trusted: TrustState, change: UpgradeChange, { base, version
   }
 }
 
-/** Returns the entries of a targets document plus any other versions that this peer knows, except versions that the root rejected. */
+/** Returns a targets document's entries plus any other versions that this peer knows. Omits versions rejected by a fork decision. */
 export function knownTargets({ named, targets }: TrustState, signed: JsonObject): JsonObject {
   const before = field(signed, 'targets')
   const known = named.run.map(each => [each.version, each] as const)

@@ -15,8 +15,8 @@ interface Values {
 
 const callsPerMethodMax = 8
 /**
- * The largest result that is reused as an argument. The limit keeps repeated sums from overflowing, but still allows millisecond
- * timestamps.
+ * The largest number from a result that is reused as an argument. The limit prevents overflow in repeated sums, but allows timestamps in
+ * milliseconds.
  */
 const numberMax = 2 ** 41
 

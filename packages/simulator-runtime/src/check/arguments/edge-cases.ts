@@ -1,7 +1,7 @@
 // Replaces ordinary arguments with edge cases: "a" becomes "", "A" or "007", and 2 becomes 29 or 1001.
 //
-// Most mistakes show only after calls with related arguments, such as `add("A")` and then `has("a")`. Such pairs would be rare if every
-// generated test drew from all edge cases. So each test uses one family of strings and one family of numbers (swarm testing).
+// Each generated test uses only one family of strings and one family of numbers (swarm testing). Most mistakes show only after calls with
+// related arguments, such as `add("A")` and then `has("a")`. Such pairs would be rare if every test drew from all edge cases.
 
 import { between, pick, type Random } from '../random.js'
 import { listOfLength, textOfLength, type Limits } from './limits.js'
@@ -72,7 +72,7 @@ export function createEdgeCases(turn: number, limits: Limits, random: Random): E
       const cases = edgeCasesOf(value)
       const attempts = Array.from({ length: attemptsPerValue }, () => pick(cases, random))
       if (texts !== textFamilies['long'] || typeof value !== 'string') return attempts
-      // Try the longest strings first. The longest accepted string is the most likely to reach this argument's own length limit.
+      // Try the longest strings first, to get as close as possible to this argument's length limit.
       return attempts.sort((a, b) => String(b).length - String(a).length)
     })
     if (random() > replacedShare) return replaced
@@ -99,7 +99,7 @@ function withRenamedKey(args: Arguments, accepts: Accepts, rename: (key: string)
     const key = rename(first[0])
     const withMember = (member: unknown): Arguments =>
       withPart(args, path, Object.fromEntries([[key, member], ...others]))
-    // Keep the renamed key only if the validator checks its value. If the validator accepts even a symbol as the value, it ignores the key.
+    // Keep the renamed key only if the validator checks the value under that key. A validator that accepts a symbol there checks nothing.
     if (accepts(withMember(first[1])) && !accepts(withMember(Symbol()))) return withMember(first[1])
   }
   return args

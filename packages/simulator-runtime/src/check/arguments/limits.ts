@@ -25,8 +25,7 @@ export function limitsOf(calls: ReadonlyArray<{ readonly args: Arguments; readon
         for (const end of [kind === 'numbers' ? -searchedMax.numbers : 0, searchedMax[kind]]) {
           if (Math.abs(from) > searchedMax[kind] || isAccepted(end)) continue
           const limit = lastAccepted(from, end, isAccepted)
-          // Skip a limit that equals the sample value at which the search began. Such a value is usually a constant or an enum member, not
-          // a real limit.
+          // Skip the limit if it equals the sample value where the search began. That usually indicates a constant or an enum, not a range.
           if (limit !== from) found[kind].add(limit)
         }
       }

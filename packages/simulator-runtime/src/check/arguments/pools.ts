@@ -43,8 +43,8 @@ function poolOf(lineage: Lineage, version: number, given: ArgumentsByMethod, see
   const queries: MethodPool[] = []
   for (const [method, declared] of Object.entries(contract.methods)) {
     const arbitrary = generators.get(method)
-    // Skip flows (multi-step methods): they are not atomic, so their answers cannot be predicted (§9). The check calls the underlying
-    // commands directly.
+    // Skip flows (multi-step methods): they are not atomic, so their answers cannot be predicted (§9). The commands that flows use are
+    // still checked.
     if (arbitrary === undefined) continue
     const assumptions = [asNew?.assume?.new?.[method], asOld?.assume?.old?.[method]] as ReadonlyArray<
       Accepts | undefined

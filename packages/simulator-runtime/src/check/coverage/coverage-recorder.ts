@@ -43,7 +43,7 @@ export class CoverageRecorder {
     this.#note('neverUpgraded', `version ${version}`, true)
   }
 
-  /** Records a skipped call. The check skips a call for which an older class breaks its contract even without an upgrade. */
+  /** Records that the check skipped a call, because an older class breaks its contract on that call even without an upgrade. */
   skipped(call: Call, message: string): void {
     const subject = this.#subjectOf(call)
     this.#open.set(idOf('ownFault', subject), { kind: 'ownFault', subject, example: `${nameOf(call)}: ${message}` })

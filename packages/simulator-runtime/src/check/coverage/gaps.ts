@@ -4,11 +4,11 @@ export interface CheckGap {
    * - `neverUpgraded`: no generated test upgraded to the version
    * - `neverSucceeded`: no call of the method succeeded
    * - `neverChanged`: the command succeeded, but never changed the stored state
-   * - `ownFault`: some calls were skipped, because an earlier class breaks its contract for them even without an upgrade
+   * - `ownFault`: some calls were skipped, because they make an earlier class break its contract even without an upgrade
    * - `sameAnswer`: the query always gave the same answer
-   * - `shortList`: the list never had two entries
+   * - `shortList`: the list never had more than one entry
    * - `onlyGrows`: commands added to this part of the state, and never removed anything
-   * - `flow`: the method is a flow, and the check calls no flows
+   * - `flow`: the method is a flow (a multi-step method), and the check never calls flows
    */
   readonly kind:
     'neverUpgraded' | 'neverSucceeded' | 'neverChanged' | 'ownFault' | 'sameAnswer' | 'shortList' | 'onlyGrows' | 'flow'

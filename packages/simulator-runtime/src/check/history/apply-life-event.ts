@@ -32,7 +32,7 @@ export async function applyLifeEvent(step: LifeEvent, init: TakeEventInit): Prom
     const isServed = lineage.revisions.some((each, i) => each === revision && life.serves(i + 1))
     if (!isServed) references.now?.drop(revision)
   }
-  /** Starts to predict the answers of the versions that are newly served. */
+  /** Starts predicting answers for the versions that the object has just begun to serve. */
   const introduceAbove = async (below: number): Promise<void> => {
     for (let version = below + 1; version <= life.high; version++) {
       await references.now?.introduce(revisionOf(lineage, version))
@@ -48,7 +48,7 @@ export async function applyLifeEvent(step: LifeEvent, init: TakeEventInit): Prom
       drop(high)
       return
     case 'upgrade':
-      // Before the upgrade, stop serving the old versions that cannot be served after it.
+      // First stop serving the old versions that the object could no longer serve after the upgrade.
       if (life.low > low) await explained(() => object.retire(life.low - 1))
       await explained(() => object.upgrade(life.current))
       if (step.by > 1) await explained(() => object.commit())
@@ -63,7 +63,7 @@ export async function applyLifeEvent(step: LifeEvent, init: TakeEventInit): Prom
         return
       }
       await explained(() => object.rollBack(life.current))
-      // The stored old state is used again, so the changes made during the trial are lost (§8, `back: copy`).
+      // The rollback restores a copy of the old state, so the changes made during the trial are lost (§8, `back: copy`).
       if (!lineage.versions.slice(life.current, current).every(isLossless)) {
         references.now = references.before
         init.forget()

@@ -12,14 +12,14 @@ type ObjectOf = (version: number) => ReferenceObject | undefined
 const attemptsPerCall = 12
 const attemptsPerProbe = 4
 /**
- * A probe is a query call that checks the state after each test step. For each query method, a step adds `gained` probes and keeps the
- * newest `kept`. Events such as upgrades add more probes than calls do, because an event can change every entry.
+ * How many probes (queries that check the state) each test step adds. Per query method, a step adds `gained` probes and keeps the newest
+ * `kept` probes. An event such as an upgrade adds more probes than a call, because it can change every entry.
  */
 const addedProbes = { call: { gained: 1, kept: 2 }, event: { gained: 5, kept: 7 } } as const
 
 /**
- * Inserts values from earlier calls into the generated calls while a test runs. Contracts do not say which returned ids fit which
- * arguments. So the chooser tries combinations on a copy of the expected state, and prefers a call that has an effect.
+ * Fills the arguments of generated calls with values from earlier calls, while a test runs. A contract does not say which returned id fits
+ * which argument. So the chooser tries combinations on a copy of the expected state, and prefers a call that has an effect.
  */
 export class CallChooser {
   readonly #methods: readonly MethodPool[]
@@ -36,7 +36,7 @@ export class CallChooser {
     this.#objectOf = objectOf
   }
 
-  /** The queries that check the state after each step: the test's own, plus queries built from the values of recent calls. */
+  /** The queries that check the state after each step: those generated with the test, plus those built from recent calls. */
   get probes(): readonly Call[] {
     return [...this.#history.probes, ...[...this.#addedProbes.values()].flat()]
   }
@@ -102,7 +102,7 @@ export class CallChooser {
     }
   }
 
-  /** Searches for a variant of a query that succeeds with a different answer. Falls back to the original query. */
+  /** Searches for arguments with which a query succeeds and gives a different answer. Falls back to the original query. */
   async #findQuery(
     query: Call,
     attempts: number,

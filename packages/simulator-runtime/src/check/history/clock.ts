@@ -65,7 +65,7 @@ export function inTimeZone<T>(zone: string, run: () => Promise<T>): Promise<T> {
       else process.env['TZ'] = before
     }
   })
-  // The caller gets the error through `result`.
+  // Ignore the error in `lastRun`, because the caller gets it through `result`.
   lastRun = result.catch(() => undefined)
   return result
 }

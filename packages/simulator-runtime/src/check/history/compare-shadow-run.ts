@@ -8,9 +8,11 @@ import type { Call } from './steps.js'
 import { nameOf, sameAnswer, showAnswers } from './words.js'
 
 /**
- * Checks a shadow method in a twin upgrade that has no specification (§7). A shadow mirrors another version's command in its own state, and
- * returns calls that should have the same effect. This function runs those calls on a copy of the earlier state. The copy must then give
- * the same answers as the state that the shadow updated.
+ * Checks a shadow method (`$m`) in a twin upgrade that has no specification (§7). A shadow method applies another version's command to its
+ * own version's state. It also returns a list of calls that should make the same change.
+ *
+ * This function runs those calls on a copy of the earlier state. The copy must then give the same answers as the state that the shadow
+ * method changed.
  *
  * @throws Flawed
  */

@@ -17,7 +17,7 @@ interface Built {
 const stopsMax = 8
 
 /**
- * Checks that a transform always builds the same state, even when restarted after being killed at any write (R13). The check runs in
+ * Checks that a transform always builds the same state, even if it is killed at any write and then restarted (R13). The check runs in
  * memory, on the same states that the real transform will read.
  *
  * @throws Flawed

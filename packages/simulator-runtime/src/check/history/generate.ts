@@ -16,7 +16,7 @@ import { keyOf } from './words.js'
 const sizes = {
   ordinary: { steps: [4, 45], events: [5, 25] },
   long: { steps: [120, 160], events: [3, 6] },
-  // With a large state, use few steps because each step is slow, and favour events because they matter most.
+  // Tests with a large state have few steps, because each step is slow. Many of their steps are events, such as upgrades.
   large: { steps: [8, 12], events: [40, 50] }
 } as const
 /** Command counts for building large states, chosen to just exceed common page and batch sizes. */
@@ -32,8 +32,8 @@ export class HistorySource {
   readonly #limits: Limits
 
   /**
-   * Creates the generator of histories (sequences of calls and events). A history's index determines its kind, so the mix of kinds does not
-   * depend on the seed or the budget.
+   * Creates the generator of histories (sequences of calls and events). The kind of a history depends only on its index. So every seed and
+   * every budget gives the same mix of kinds.
    *
    * @throws TypeError that names the methods whose arguments the author has to provide
    */
@@ -94,10 +94,9 @@ function generate(lineage: Lineage, pools: readonly Pool[], size: keyof typeof s
   const life = new Life(lineage, start)
   const length = inRange(sizes[size].steps)
   const eventShare = inRange(sizes[size].events) / 100
-  // Some generated tests call only one version. They find simulation objects that lose data of their own version.
+  // Some generated tests call only one version, to find simulation objects that lose the data written at their own version.
   const only = size === 'ordinary' && random() < 0.15 ? between(1, newest, random) : undefined
-  // In half of the tests, version 1 gets some calls before the first event. Otherwise the author's conversion functions would mostly see an
-  // empty state.
+  // Half of the tests begin with calls, before any event. Without those calls, the author's transforms would mostly see an empty state.
   const firstCalls = size === 'ordinary' && random() < 0.5 ? length / 3 : 0
   const steps: Step[] = []
   const take = (event: LifeEvent): void => {
@@ -105,7 +104,7 @@ function generate(lineage: Lineage, pools: readonly Pool[], size: keyof typeof s
     steps.push(event)
   }
   while (steps.length < length) {
-    // Generate more events while only one version is served, because most mistakes show only once several versions are served.
+    // While only one version is served, make events more likely. Most mistakes show only after an event has added a second version.
     const share = life.high === life.low ? 3 * eventShare : eventShare
     const versions = served(life, only)
     if (versions.length === 0 || (steps.length >= firstCalls && random() < share)) take(pickEvent(life, random))
@@ -132,8 +131,8 @@ function generate(lineage: Lineage, pools: readonly Pool[], size: keyof typeof s
 function pickStart(newest: number, mayBeNewest: boolean, random: Random): number {
   const chance = random()
   if (mayBeNewest && chance < 0.12) return newest
-  // Often start just before the last upgrade, because that is the one that the author wants to publish. With many versions, a test that
-  // starts at version 1 rarely reaches it.
+  // Often start at the version before the newest, because the author mainly wants to test the last upgrade. If there are many versions, a
+  // test that starts at version 1 rarely gets that far.
   return chance < 0.55 ? Math.max(newest - 1, 1) : 1
 }
 

@@ -18,7 +18,7 @@ export interface JudgedHistory {
 
 export class Judge {
   readonly #history: JudgedHistory
-  /** The latest answer to each query. If a version's answers cannot be predicted, they are compared with these earlier answers instead. */
+  /** The latest answer to each query. If the check cannot predict a version's answers, it compares new answers with these. */
   readonly #seen = new Map<string, { readonly version: number; readonly answer: Answer }>()
 
   constructor(history: JudgedHistory) {
@@ -54,8 +54,8 @@ export class Judge {
     if (revision === current) throw flawed('disallow', `${nameOf(call)} of the current version was refused (R8)`, says)
     if (!reference().knows(revision)) return true
     const declared = /\(version (\d+)\) disallows this call of (\w+)/.exec(answer.message)
-    // The refusal may come from another simulation object, to which this call was forwarded. Accept it if the specification allows the
-    // refusal at either version.
+    // The call may have been forwarded to another simulation object, which refused it. So accept the refusal if the specification allows it
+    // at either version.
     const candidates = [
       { revision, method: call.method, args: call.args },
       ...(recorder.refused === undefined ? [] : [recorder.refused]),
@@ -113,8 +113,8 @@ export class Judge {
   }
 
   /**
-   * Returns the calls into which the checked code translated the last call, for the contract version `revision`. Returns `undefined` if
-   * they are unknown.
+   * Returns the calls at contract version `revision` into which the checked code translated the last call, or `undefined` if they are
+   * unknown.
    *
    * @param at the contract version at which the last call was made
    */

@@ -66,8 +66,8 @@ export async function commandsOfLargeState(
 }
 
 /**
- * Returns a call whose strings and numbers differ from those of earlier calls. @param isDeep whether all calls share their first argument,
- * if there are several
+ * Returns a call whose strings and numbers differ from those of earlier calls. @param isDeep whether calls with several arguments all use
+ * the same first argument
  */
 function numbered({ calls, accepts }: MethodPool, number: number, isDeep: boolean, random: Random): Call {
   const call = pick(calls, random)

@@ -3,9 +3,9 @@ import { classOf, revisionOf, type Lineage } from '../versions.js'
 import type { Call } from './steps.js'
 
 /**
- * Recognizes calls for which an earlier class breaks its contract even without an upgrade, for example by throwing on an empty name. Such a
- * call must not fail the check, because the author cannot change a published class. To detect these calls, a separate instance of each
- * earlier class receives only the calls to its own version.
+ * Recognizes calls that make an earlier class break its contract even without an upgrade, for example by throwing on an empty name. Such a
+ * call must not fail the check, because the author cannot change a published class. To find these calls, the check runs a separate instance
+ * of each earlier class, which receives only the calls to its own version.
  */
 export class PreexistingFaults {
   readonly #lineage: Lineage
@@ -19,7 +19,7 @@ export class PreexistingFaults {
     this.#objects.set(1, first.copy())
   }
 
-  /** Runs a call, and returns whether its class broke the contract. Returns false for the newest class, which the author can correct. */
+  /** Runs a call, and returns whether the class broke its contract. Always false for the newest class, which can still be fixed. */
   async isFaulty(call: Call, moment: RequestMoment): Promise<boolean> {
     const revision = revisionOf(this.#lineage, call.version)
     if (revision === this.#lineage.versions.length) return false

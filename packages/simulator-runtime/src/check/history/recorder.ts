@@ -56,14 +56,13 @@ export class Recorder {
 
   commandsOf(revision: number): readonly Equivalent[] | undefined {
     const ran = this.#entries.flatMap(each => (each.what === 'ran' && each.revision === revision ? [each] : []))
-    // An interceptor can change calls before forwarding them to the object. If one took part, the recorded commands may not match the
-    // caller's request.
+    // If an interceptor took part, the commands are unknown: it may have changed the calls before forwarding them to the object.
     return ran.some(each => each.instead) ? undefined : ran.map(each => each.call)
   }
 
   /**
-   * Given an error message from the host, returns a sentence that names the method that threw, or `undefined` if no method threw the error.
-   * The host's message is not enough: it names only one version, and the error may come from another version's code.
+   * Turns an error message from the host into a sentence that names the method that threw. Returns `undefined` if no method threw this
+   * error. The host's message alone can mislead: it names one version, but the error may come from another version's code.
    */
   blame(message: string): string | undefined {
     for (const [error, thrower] of this.#throwers) {

@@ -14,9 +14,11 @@ import { callWords, eventWords, nameOf, sameAnswer, showAnswers } from './words.
 type Rehearsal = Pick<HistoryRun, 'lineage' | 'history' | 'pools' | 'samples' | 'showsStates'>
 
 /**
- * Checks the specification itself, without the upgrade's code (R9). The specification's functions must accept all values and be consistent
- * with each other. Its views, which convert a stored state to a plain value, must capture all data that callers can observe. Without this
- * check, a mistake in the specification would look like a mistake in the code.
+ * Checks the specification itself, without the upgrade's code (R9). Without this check, a mistake in the specification would look like a
+ * mistake in the code.
+ *
+ * The specification's functions must accept all values and be consistent with each other. Its views (conversions from a stored state to a
+ * plain value) must keep all data that callers can observe.
  */
 export async function rehearse({ lineage, history, pools, samples, showsStates }: Rehearsal): Promise<HistoryResult> {
   const life = new Life(lineage, history.start)
@@ -58,8 +60,8 @@ export async function rehearse({ lineage, history, pools, samples, showsStates }
         await note(answer === undefined ? nameOf(call) : callWords(call, answer))
         if (answer !== undefined) chooser.remember(call, answer)
         await chooser.renewProbes('call', version => life.serves(version), moment)
-        // Also run the call on the states that were converted to plain values and back. Data lost in that conversion may affect answers
-        // only after a call.
+        // Also run the call on the copies that went through the view (state to plain value and back). If the view loses data, the loss may
+        // show only after a call.
         for (const { object } of copies) await object.call(method, args, moment)
         await assertViews(copies, reference, chooser.probes, moment)
       }

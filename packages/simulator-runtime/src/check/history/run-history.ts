@@ -22,7 +22,7 @@ import { callWords, eventWords, nameOf, sameAnswer, showAnswers } from './words.
 
 export interface HistoryRun {
   readonly lineage: Lineage
-  /** A second copy of the versions, used to predict the correct answers. If possible, its modules are loaded separately. */
+  /** A second copy of the versions, used to predict the correct answers. If possible, this copy loads its own modules. */
   readonly reference: Lineage
   /** Reloads the versions as a new process would, which resets all module-level variables. */
   readonly reload?: (() => Promise<Lineage>) | undefined
@@ -148,13 +148,13 @@ class Runner {
     await this.#repeatLast()
     this.#judge.forgetUnserved()
     await this.#probe(step, reverse)
-    // End the test if the author declared that a rollback changes some answers, because later answers cannot be predicted.
+    // If the author declared that a rollback changes some answers, end the test here: later answers cannot be predicted.
     this.#isOver = (reverse?.changes ?? []).length > 0
   }
 
   /**
-   * Describes an entry that the old class cannot read after a patch (an upgrade that keeps the contract). After a rollback, the old class
-   * runs on the state that the new class wrote (§8).
+   * Describes an entry that the old class could not read if a patch (an upgrade that keeps the contract) were rolled back. The old class
+   * would then run on the state that the new class wrote (§8).
    */
   async #unreadableAfter(): Promise<string | undefined> {
     const { lineage } = this.#run
@@ -212,7 +212,7 @@ class Runner {
     if (await this.#judge.isRefused(call, answer)) return
     const revision = revisionOf(this.#run.lineage, call.version)
     const expected = await this.#reference.call(revision, call.method, call.args, moment, each =>
-      // Do not compare the effects of a failed call. Comparing its answer below gives a clearer report.
+      // If the call failed, do not compare its effects. The comparison of its answer below gives a clearer report.
       isError(answer) ? undefined : this.#judge.observed(revision, each)
     )
     if (expected !== undefined) this.#judge.compare(call, answer, expected)

@@ -2,7 +2,7 @@ import { ordinaryZone } from './clock.js'
 import { isEvent, type CallStep, type History } from './steps.js'
 
 export interface Shrinking {
-  /** Runs a simplified version of a failed test. If it fails in the same way, returns it without the steps after the failure. */
+  /** Runs a simplified variant of a failed test. If it fails in the same way, returns the variant, cut off after the failing step. */
   readonly fails: (history: History) => Promise<History | undefined>
   readonly isOver: () => boolean
 }
@@ -25,7 +25,7 @@ export async function shrink(failed: History, { fails, isOver }: Shrinking): Pro
   const changeCalls = (change: (step: CallStep) => CallStep): Promise<boolean> =>
     attempt({ steps: history.steps.map(step => (isEvent(step) ? step : change(step))) })
 
-  /** Removes large pieces first, then smaller ones (delta debugging). If this makes a later step impossible, the run skips that step. */
+  /** Removes large chunks of steps first, then smaller ones (delta debugging). The run skips steps that have become impossible. */
   async function removeSteps(): Promise<void> {
     for (let size = Math.ceil(history.steps.length / 2); size >= 1;) {
       const before = history

@@ -8,8 +8,8 @@ export interface Call {
 }
 
 /**
- * An event that changes which versions an object serves, or restarts the object. `by` is the number of versions that one upgrade advances.
- * It is larger than one if the peer was several versions behind.
+ * An event that changes which versions an object serves, or restarts the object. `by` is the number of versions that an upgrade advances:
+ * more than one if the peer is catching up.
  */
 export type LifeEvent =
   | { readonly event: 'introduce' | 'withdraw' | 'rollBack' | 'commit' | 'retire' | 'restart' | 'crash' }
@@ -69,8 +69,8 @@ export class Life {
       case 'upgrade':
         return this.before === undefined && this.current + step.by <= this.#versions.length
       case 'rollBack':
-        // Only a lossless rollback preserves the states of older simulation objects. Allow any other rollback only if its target is the
-        // oldest served version.
+        // A rollback that loses data also loses the states of older simulation objects. So allow it only if no version older than its
+        // target is served.
         return (
           this.before === this.current - 1 &&
           this.before >= this.low &&
@@ -95,7 +95,7 @@ export class Life {
         this.high--
         break
       case 'upgrade':
-        // The test commits an upgrade by several versions immediately, so only an upgrade by one version can be rolled back.
+        // Only a single-version upgrade can be rolled back, because the test commits a multi-version upgrade immediately.
         this.before = step.by === 1 ? this.current : undefined
         this.current += step.by
         this.high = Math.max(this.high, this.current)
@@ -130,8 +130,8 @@ export class Life {
 }
 
 /**
- * Returns whether an upgrade lets a peer serve the `past` or `future` version. This needs a simulation object, unless the contract is
- * unchanged.
+ * Returns whether a peer can serve the upgrade's other version: the old (`past`) or the new one (`future`). That requires a simulation
+ * object or an unchanged contract.
  */
 function simulates(definition: Versions[number] | undefined, role: 'past' | 'future'): boolean {
   if (definition?.instar !== 'upgrade') return definition !== undefined

@@ -8,7 +8,7 @@ import { afterPrefix, decodedValue } from '../../host/state/view.js'
 import { show } from '../plain-values.js'
 import type { Entries } from '../reference/memory-state.js'
 
-/** Reads what the checked code has really stored in its database. */
+/** Reads the data that the checked code has actually stored in its database. */
 export class StoredState {
   #place: { readonly db: Database; readonly directory: string } | undefined
 
@@ -19,7 +19,7 @@ export class StoredState {
     return db
   }
 
-  /** Returns the entries of the object or of one revision's simulation object. The result is empty while the database is closed. */
+  /** Returns the stored entries of the object, or of the simulation object for one contract version. Empty while the database is closed. */
   async entriesOf(owner: 'object' | number): Promise<Entries> {
     if (this.#place?.db.status !== 'open') return new Map()
     const { db, directory } = this.#place

@@ -15,13 +15,13 @@ interface OldClass {
 }
 
 /**
- * Finds state entries that the old class cannot use after a rollback, because the new class wrote them during the trial of a patch (§8). A
- * patch is an upgrade that keeps the contract.
+ * Finds entries that the new class wrote during the trial of a patch, and that the old class could not use after a rollback (§8). A patch
+ * is an upgrade that keeps the contract.
  */
 export class TrialWrites {
   readonly #stored: StoredState
   #before: Entries = new Map()
-  /** Describes the first entry that the new class wrote differently than the old class would have. */
+  /** Describes the first entry written by the new class that differs from what the old class would have written. */
   #unusual: string | undefined
 
   constructor(stored: StoredState) {
@@ -53,7 +53,7 @@ export class TrialWrites {
     return undefined
   }
 
-  /** Adds the likely cause to a failure found after a rollback: an entry that the new class wrote differently than the old class would. */
+  /** Adds the likely cause to a failure after a rollback: the new class wrote an entry differently from the old class. */
   explain(flaw: Flaw): Flaw {
     return this.#unusual === undefined
       ? flaw

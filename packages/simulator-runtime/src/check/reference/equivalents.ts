@@ -14,9 +14,9 @@ export interface Equivalent {
 export type EquivalentSource = (target: EquivalentTarget) => readonly Equivalent[]
 
 /**
- * Searches for calls that reproduce a change made at another version. Shadow methods normally return these calls, but a `direct` simulation
- * object has none. The candidates are an empty list, the original call, and some sample calls. Returns `undefined` if no candidate matches.
- * The answers of later versions then cannot be predicted.
+ * Searches for calls at this version that reproduce a change made at another version. Shadow methods (`$m`) normally supply these calls,
+ * but a `direct` simulation object has no shadow methods. The search tries making no call, the original call, and some sample calls. If
+ * none fits, it returns `undefined`, and the answers of later versions cannot be predicted.
  */
 export async function equivalentOf(
   target: EquivalentTarget,

@@ -23,8 +23,8 @@ type ErasedShadow = (other: unknown, call: object) => unknown
 type ErasedRefusal = string | ((args: readonly unknown[], states: object) => string | undefined) | undefined
 
 /**
- * Applies the author's specification to convert states between two adjacent versions (R9). Checks the specification's functions as it calls
- * them.
+ * Converts states between two adjacent versions, using the author's specification (R9). Also checks each specification function that it
+ * calls.
  */
 export class Link {
   readonly #specification: Specification
@@ -70,7 +70,7 @@ export class Link {
   }
 
   /**
-   * Computes the other version's expected state value after a command ran on `side`.
+   * Computes the state value that the other version should have after a command ran at the version `side`.
    *
    * @throws Flawed if the specification's function throws
    */
@@ -92,7 +92,7 @@ export class Link {
     }
   }
 
-  /** Returns the reason why a call can be refused in these states (R8). Returns `undefined` if the call must be served. */
+  /** Returns the specification's reason for refusing this call in these states, or `undefined` if the call must be served (R8). */
   refusal(side: Side, method: string, args: readonly unknown[], old: unknown, next: unknown): string | undefined {
     const refusals = this.#init.disallow?.[side] as Readonly<Record<string, ErasedRefusal>> | undefined
     const refusal = refusals?.[method]

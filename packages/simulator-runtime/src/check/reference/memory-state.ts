@@ -58,7 +58,7 @@ export class MemoryState {
     return this.#committed.entries.size
   }
 
-  /** Runs `use` on a copy, and keeps its changes if it succeeds. If it throws, nothing changes. */
+  /** Runs `use` on a copy of the state, and keeps the changes if `use` succeeds. If `use` throws, the state stays unchanged. */
   async change<T>(use: (state: StateView) => T | Promise<T>, onWrite?: (key: ByteKey) => void): Promise<T> {
     const written = new Layer()
     const result = await use(new View(new MemoryAccess([this.#committed, written], written, onWrite), prefix))

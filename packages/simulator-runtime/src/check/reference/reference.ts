@@ -119,7 +119,7 @@ export class Reference {
     this.#members.delete(revision)
   }
 
-  /** Returns the reason why a call can be refused while the version `current` runs (R8). Returns `undefined` if the call must be served. */
+  /** Returns the specification's reason for refusing this call while version `current` runs, or `undefined` if it must be served (R8). */
   async refusal(
     revision: number,
     current: number,
@@ -148,7 +148,7 @@ export class Reference {
   /**
    * Runs a call at one version, and updates the states of all other versions.
    *
-   * @throws Flawed if the specification is wrong, or if the checked code has made other changes than the specification requires
+   * @throws Flawed if the specification is wrong, or if the changes made by the checked code differ from the specified ones
    */
   async call(
     revision: number,
@@ -160,8 +160,8 @@ export class Reference {
     const object = this.#members.get(revision)
     const kind = this.#classOf(revision).contract.methods[method]?.kind
     if (object === undefined) {
-      // The expected state of the called version is unknown, so a command's effects are unknown too. After a command, stop predicting
-      // answers for all versions.
+      // Without an expected state for this version, the effects of a command are unknown. So a command ends the predictions for all
+      // versions.
       if (kind === 'command') this.#members.clear()
       return undefined
     }

@@ -18,9 +18,9 @@ export type Request = { readonly id: number; readonly what: 'examine' | 'explain
 
 export type Reply =
   | { readonly ready: { readonly unspecified: readonly number[] } }
-  /** The worker cannot start. The text is for the author. */
+  /** The worker could not start. The value is an error message for the author. */
   | { readonly unusable: string }
-  /** The worker ends, because the checked code threw an error outside of any call. */
+  /** The worker is exiting, because the checked code threw this error outside of any call. */
   | { readonly uncaught: string }
   | { readonly id: number; readonly examined: Examined }
   | { readonly id: number; readonly failure?: CheckFailure }

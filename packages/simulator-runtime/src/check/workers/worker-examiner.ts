@@ -10,7 +10,7 @@ import { pathOf } from '../examiner.js'
 import type { FromWorker, Modules, Reply, Request, WorkerData } from './messages.js'
 
 const ownPackage = fileURLToPath(new URL('../../..', import.meta.url))
-/** The worker must always start from the built file. Node cannot run the TypeScript files, because they import `.js` files. */
+/** Always start the worker from the built file. Node cannot run the TypeScript sources, because their imports name `.js` files. */
 const workerModule = fileURLToPath(new URL('../../../dist/check/workers/worker.js', import.meta.url))
 /**
  * A worker that spends longer than this on one generated test is treated as hung. A test usually takes 0.1 seconds to run and 10 seconds to

@@ -122,8 +122,8 @@ export class BackgroundBuild {
   }
 
   /**
-   * Marks the entries that a command has changed, so that they are converted again. Also marks entries whose conversion has read a changed
-   * entry.
+   * Marks the entries that a command has changed, so that they are converted again. Also marks each entry whose conversion read one of
+   * them.
    */
   #changed(layer: Layer): void {
     for (const key of layer.entries.keys()) {
@@ -206,8 +206,8 @@ export class BackgroundBuild {
       await this.#run.map(key, value, this.#cursor.isBehind)
     } catch (error) {
       this.#assertRead()
-      // Two source entries wrote the same key. If the first entry has changed since it was converted, it may no longer write that key. So
-      // retry in the next round.
+      // Two source entries wrote the same key. If the first of them has changed since its conversion, reconverting it may free the key. In
+      // that case, retry in the next round.
       if (!isLast && error instanceof MappingConflict && this.#dirty.has(error.owner)) this.#dirty.add(key)
       else if (error instanceof MappingConflict) throw error
       else throw new Error(`the mapping of ${shown(key)} failed: ${messageOf(error)}`, { cause: error })

@@ -28,8 +28,8 @@ const readsMax = 1_000_000
 /**
  * Calls the author's conversion function and tracks which entry wrote which keys (§8), so that a changed entry's output can be replaced.
  *
- * Most entries write only their own key and need no tracking. For all other entries, the database holds notes: `k!` lists the keys that an
- * entry wrote, and `o!` names the entry that wrote a key.
+ * Most entries write only their own key and need no tracking. For the others, the database holds two kinds of notes. A `k!` note lists the
+ * keys that an entry wrote. An `o!` note names the entry that wrote a key.
  */
 export class MappingRun {
   readonly #init: MappingRunInit
@@ -136,8 +136,8 @@ export class MappingRun {
   }
 
   /**
-   * Returns the key of the old entry whose conversion wrote `written`. Returns `undefined` if none is recorded, as for entries that keep
-   * their key.
+   * Returns the key of the old entry whose conversion wrote `written`, or `undefined` if none is recorded. Entries that keep their key are
+   * not recorded.
    */
   #ownerOf(written: ByteKey): ByteKey | undefined {
     return this.#noted ? this.#notes(`o!${written}`)?.toString('latin1') : undefined

@@ -28,19 +28,17 @@ export interface PreparationInit {
 const lookAgainMs = 20
 
 /**
- * Builds the state for an upgrade in advance, while this process still serves calls (§8). This works for transforms that convert one entry
- * after the other.
+ * Builds the state for an upgrade in advance, while this process still serves calls (§8). This works only for entry-by-entry transforms.
  *
- * When this process closes its state, it converts the last changes, and records in `meta` that the new state is complete. The next process
- * then uses this state. If this process is killed instead, there is no such record. The next process then runs the whole transform while
- * calls wait.
+ * At shutdown, this process converts the last changes, and records in `meta` that the new state is complete. The next process then uses the
+ * new state. If this process is killed first, the record is missing, and the next process runs the whole transform while calls wait.
  *
  * If the peer cancels the upgrade, it must call {@link abandon}.
  */
 export class Preparation {
   readonly #init: PreparationInit
   readonly #made: { readonly object: string; readonly past: string }
-  /** The names of the states that the host used when the build began. If they have changed by the end, the built state is unusable. */
+  /** The names of the host's states when the build began. If the host uses other states by the end, the result is unusable. */
   readonly #spaces: StateMeta['spaces']
   readonly #stopping = new AbortController()
   readonly #build: Promise<BackgroundBuild>

@@ -1,4 +1,4 @@
-/** While calls arrive, background work pauses seven times as long as it works. So it uses an eighth of the time. */
+/** While calls arrive, background work gets an eighth of the time: each pause is seven times as long as the work before it. */
 export const restFactor = 7
 
 /** Pauses background work. The pause is `factor` times as long as the work took. With the factor 0, it only lets other events run first. */

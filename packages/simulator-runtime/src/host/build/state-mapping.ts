@@ -23,8 +23,8 @@ export interface StateMapping {
   /** Returns the key of the old state that corresponds to a key of the new state. */
   sourceOf(home: ByteKey): ByteKey | undefined
   /**
-   * Returns a related key that the conversion of `source` usually reads. Whenever the related key changes, `source` is converted again, so
-   * the build need not track these reads.
+   * Returns a related key that the conversion of `source` usually reads. The build need not track reads of that key, because a change to
+   * the key always reconverts `source`.
    */
   usuallyReadBy(source: ByteKey): ByteKey | undefined
   apply(source: ByteKey, value: Buffer, states: { readonly old: Access; readonly made: Access }): void | Promise<void>
@@ -37,7 +37,7 @@ export interface BuildPrefixes {
   readonly notes: ByteKey
 }
 
-/** Builds the state of a twin from the state of the version before. A twin is a simulation object with a complete state of its own. */
+/** Builds the state of a twin (a simulation object with a complete state of its own) from the previous version's state. */
 export function twinMapping(map: Mapping, prefixes: BuildPrefixes, initial: Layer): StateMapping {
   return {
     ...homes(prefixes),

@@ -18,8 +18,8 @@ interface Withdrawn {
 }
 
 /**
- * Connects each simulation object to its delegate, which is the next version toward the object. An interceptor sits next to the object and
- * receives all calls to the object, including calls from other simulation objects (§7).
+ * Connects each simulation object to its delegate, which serves the next version toward the object. An interceptor is placed in front of
+ * the object. It receives all calls to the object, including calls from other simulation objects (§7).
  */
 export function chainOf(code: LoadedCode, meta: StateMeta): Chain {
   const past = served(code.past, meta.withdrawn?.past)
@@ -65,7 +65,7 @@ function complete(
   return first === -1 ? [future, []] : [future.slice(0, first), future.slice(first)]
 }
 
-/** Returns the simulation objects that can serve calls. Omits each failed one, and all others whose calls pass through it. */
+/** Returns the simulation objects that can serve calls. Omits those that have failed, and those that forward calls through a failed one. */
 function served(codes: readonly FacadeCode[], withdrawn: Readonly<Record<string, string>> = {}): readonly FacadeCode[] {
   const first = codes.findIndex(each => withdrawn[each.revision] !== undefined)
   return first === -1 ? codes : codes.slice(0, first)
@@ -78,7 +78,7 @@ function reasons(role: 'past' | 'future', code: LoadedCode, meta: StateMeta): Ar
   return gone.map(each => [each.revision, { role, cause: recorded[each.revision] ?? first }])
 }
 
-/** Returns a simulation object and all other simulation objects whose calls pass through it. */
+/** Returns the given simulation object, plus every simulation object that forwards its calls through the given one. */
 export function withDependents(code: LoadedCode, role: 'past' | 'future', revision: number): readonly FacadeCode[] {
   const side = code[role]
   return side.slice(side.findIndex(each => each.revision === revision))

@@ -38,14 +38,14 @@ export interface CommandInit {
   readonly turn: Turn | undefined
   readonly scope: Omit<ScopeInit, 'kind' | 'access'>
   readonly futureCommandMsMax: number
-  /** Returns whether the caller has stopped waiting. If so, the command is dropped, unless it has started or belongs to a session. */
+  /** Returns whether the caller has stopped waiting. Such a command is dropped if it has not started yet and belongs to no session. */
   readonly abandoned: () => boolean
   readonly onSettled: () => void
 }
 
 /**
- * One command. It waits until all earlier commands have finished, and then runs alone. Its writes stay in memory until it ends. Then they
- * are stored together with the answer in one batch. Until this batch is written, the command can be rolled back completely.
+ * One command. It waits until all earlier commands have finished, and then runs alone. Its writes stay in memory until it ends, and are
+ * then stored in one batch with the answer. Until this batch is written, the command can be undone completely.
  */
 export class Command implements LaneJob {
   /** Settles when the answer is stored with the durability that the class requires. */
@@ -87,8 +87,8 @@ export class Command implements LaneJob {
   }
 
   /**
-   * Sets a time limit for a command at a version that this peer has not upgraded to yet. Without it, a slow command of the new version
-   * would delay the commands of the running version (P2).
+   * Sets a time limit if the command calls a version that is newer than the running one. Without the limit, a slow command of the new
+   * version would delay the commands of the running version (P2).
    */
   #boundBeforeUpgrade(): Deadline | undefined {
     const { facade, simulations, scope, futureCommandMsMax } = this.#init
@@ -123,7 +123,7 @@ export class Command implements LaneJob {
     return true
   }
 
-  /** Returns `unknown` if the command may have changed files before it was aborted. File changes cannot be rolled back (§8). */
+  /** Returns `unknown` if the aborted command may already have changed files, because file changes cannot be undone (§8). */
   get #executed(): 'no' | 'unknown' {
     return this.#state === 'running' && this.#ownsFiles ? 'unknown' : 'no'
   }
@@ -259,8 +259,8 @@ export class Command implements LaneJob {
   #commit(outcome: Outcome, attempt?: Attempt, failures: readonly SimulationFailure[] = []): void {
     this.#state = 'committing'
     const { simulations, store, outbox, turn } = this.#init
-    // If the command failed, there is no change to mirror, so ignore failures of the shadow methods. Failed interceptors (`again`) must
-    // still be removed.
+    // If the command failed, ignore failures of shadow methods, because they had no change to mirror. Still remove failed interceptors,
+    // which are marked with `again`.
     const given = outcome instanceof CallError ? failures.filter(each => each.again) : failures
     const layer = outcome instanceof CallError || attempt === undefined ? new Layer() : attempt.written
     if (given.length > 0) simulations.adopt(simulations.without(given), layer)
@@ -287,8 +287,8 @@ export class Command implements LaneJob {
   #changeTimers(outcome: Outcome, staged: StagedTimers | undefined, layer: Layer): void {
     const { timer, timers } = this.#init
     const hasRun = !(outcome instanceof CallError) || outcome.code === 'Failed'
-    // Mark the timer that fired as finished before applying the command's timer changes, because the command may have set the same timer
-    // again. For a class that stores files, `#begin` has already marked it.
+    // First mark the timer that fired as finished, then apply the command's timer changes, which may set the same timer again. If the class
+    // keeps its state in files, `#begin` has already marked the timer.
     if (timer !== undefined && hasRun && !this.#ownsFiles) timers.finish(layer, timer)
     if (staged !== undefined) for (const [name, next] of staged.take(layer)) timers.put(layer, name, next)
   }

@@ -73,7 +73,7 @@ export class Commands {
     turn: Turn | undefined,
     timer?: Timer
   ): Promise<Uint8Array> {
-    // Refuse an invalid command immediately if it has no session. Such a refusal is not stored, so it need not wait in the queue.
+    // Without a session, refuse an invalid command immediately. The refusal is not stored, so the command need not wait in the queue.
     const args = admit(facade, method, request, turn !== undefined)
     const id = this.begun++
     const command = new Command({

@@ -49,8 +49,8 @@ function facadeOf(chain: Chain, request: CallRequest): Facade {
 }
 
 /**
- * Looks up the code that serves a version again, because it may have been replaced since the request arrived. The result is an interceptor
- * only if the request was addressed to one.
+ * Finds the code that serves a version now, because the code may have been replaced since the request arrived. Returns an interceptor only
+ * if the request was originally addressed to an interceptor.
  */
 export function currentFacade(chain: Chain, facade: Facade): Facade | undefined {
   const found = chain.facades.get(facade.revision)

@@ -43,7 +43,7 @@ export class ExternalCalls {
   /** Runs the listeners of `ctx.signal` in the request's async context, so that the host can attribute their work to the request. */
   #inRequest: (<T>(work: () => T) => T) | undefined
   #abortReason: string | undefined
-  /** Aborts calls to other peers. It is separate from `ctx.signal`, because those calls may continue while the host prepares to stop. */
+  /** Aborts calls to other peers. It is separate from `ctx.signal`, which aborts earlier to warn that the host is about to stop. */
   #calls: AbortController | undefined
   #waiting = 0
   #stopReason: string | undefined
@@ -78,8 +78,8 @@ export class ExternalCalls {
   }
 
   /**
-   * Aborts `ctx.signal` to warn that the host is about to stop (§9). For a flow, this happens immediately. For a query, it happens once the
-   * query waits for another peer.
+   * Aborts `ctx.signal` to warn that the host is about to stop (§9). A flow is warned immediately, a query only once it waits for another
+   * peer.
    */
   notifyStop(why: string): void {
     this.#stopReason = why

@@ -25,7 +25,7 @@ export interface FacadeCode {
   readonly reverseShadows: ShadowCode | undefined
   /** The code that intercepts calls to the object. Only interceptors have this field. */
   readonly instead: FacadeCode | undefined
-  /** Set only on the code that intercepts calls (`instead`). It is the contract version that the interceptor simulates. */
+  /** Set only on the code that intercepts calls (`instead`): the contract version that this interceptor simulates. */
   readonly interceptorRevision: number | undefined
   readonly initialize: Initialize | undefined
   readonly readEntry: ReadEntry | undefined
@@ -73,8 +73,8 @@ export interface Facade extends FacadeCode {
   readonly id: number
   readonly delegate: Facade | undefined
   /**
-   * Creates the author's `ctx.delegate`, through which a simulation object calls the next version. Absent for the object itself and in twin
-   * upgrades, which make no such calls.
+   * Creates `ctx.delegate`, through which a simulation object calls the next version. Absent for the object itself and for the simulation
+   * objects of twin upgrades, because they make no such calls.
    */
   readonly delegateFor: ((request: DelegateCalls) => object) | undefined
   /** Creates a read-only view of this version, for the shadow methods (`$m`) of another version. */
@@ -82,7 +82,7 @@ export interface Facade extends FacadeCode {
   readonly prefix: ByteKey
   /** The name of the state of this version in the database, as recorded in `meta`. */
   readonly space: string
-  /** The key prefixes of this version's state, and of the states of all simulation objects whose calls pass through this version. */
+  /** The key prefixes of this version's state, and of the state of each simulation object that forwards calls through this version. */
   readonly ownAndOuterPrefixes: readonly ByteKey[]
   /** The neighbouring versions that must update their own state after each command of this version (§7). */
   readonly shadowedBy: readonly Listener[]
@@ -92,8 +92,9 @@ export interface Facade extends FacadeCode {
 export interface Listener extends ShadowCode {
   readonly facade: Facade
   /**
-   * The simulation object that is taken out of service if the shadow method fails. Usually this is `facade`. But if the method mirrors a
-   * twin's command to the old object, it is the twin, because the twin's upgrade supplied the method.
+   * The simulation object to take out of service if the shadow method fails. Usually this is `facade`. The exception is a shadow method
+   * that updates the old object's state in a twin upgrade. That method is part of the new version's code, so the new version's simulation
+   * object is blamed.
    */
   readonly blamed: Facade
 }

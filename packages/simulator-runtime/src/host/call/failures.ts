@@ -8,9 +8,9 @@ export class RequestOver extends Error {
 }
 
 /**
- * Converts an error from the author's code into a CallError. An error that the contract does not allow becomes `OutOfContract`. It counts
- * as a failure in the version's health check, whereas a refusal does not (§15). Error classes are recognised by their fields rather than by
- * `instanceof`, because each bundle has its own copy of these classes.
+ * Converts an error from the author's code into a CallError. An error that the contract does not allow becomes `OutOfContract`. The
+ * version's health check counts `OutOfContract` as a failure, but does not count refusals (§15). Error classes are recognised by their
+ * fields rather than by `instanceof`, because each bundle has its own copy of these classes.
  */
 export function toCallError(thrown: unknown, facade: FacadeCode, method: string): CallError {
   if (isCallError(thrown)) return thrown
@@ -74,7 +74,7 @@ function fieldOf(thrown: unknown, field: string): unknown {
   }
 }
 
-/** Returns whether a thrown value is a CallError. Returns false if inspecting the value throws, which the author's code can cause. */
+/** Returns whether a thrown value is a CallError. Inspecting a value from the author's code can itself throw; the result is then false. */
 export function isCallError(thrown: unknown): thrown is CallError {
   try {
     return thrown instanceof CallError

@@ -26,8 +26,8 @@ export interface FlowInit {
  * One flow, which is a method with several steps. Each step is a separate request. Between steps, the flow can wait for other peers without
  * blocking other calls (§9).
  *
- * The steps cannot be stored atomically, so a flow in a session runs at most once. The host stores a "begun" record before the first step
- * that may have an effect. A retry that finds this record but no result fails with an unknown outcome (§12).
+ * A flow in a session is never rerun, because its steps are not atomic as a whole. The host stores a "begun" record before the first step
+ * that may have an effect. If a retry finds this record but no result, the retry fails with an unknown outcome (§12).
  */
 export class Flow {
   readonly answer: Promise<Uint8Array>

@@ -25,8 +25,8 @@ export class Lane {
       this.#run(job)
       return
     }
-    // Start the job from a promise created here, so that the job runs in its own call's async context rather than the previous job's. The
-    // host uses that context to attribute work to calls.
+    // Start the job from a promise created here, so that it gets the async context of its own call, not of the previous job. The host uses
+    // the async context to attribute work to calls.
     const { promise, resolve } = Promise.withResolvers<undefined>()
     const done = promise.then(() => job.start())
     this.#waiting.push({

@@ -9,8 +9,8 @@ import { outOfContract } from './failures.js'
 import { validate } from './validate.js'
 
 /**
- * The kind of code that is running. A `shadow` mirrors a command of another version. A `view` is a shadow's read-only query to that
- * version.
+ * The kind of code that is running. A `shadow` mirrors a command of another version. A `view` is a read-only query that a shadow makes to
+ * that other version.
  */
 export type ScopeKind = MethodKind | 'shadow' | 'view'
 
@@ -93,8 +93,8 @@ export function toSend({ facade, peer, contract, name, method, args }: PeerCall,
   // Do not wait for an asynchronous validator, because the receiver checks the arguments too.
   if (valid instanceof Promise) valid.catch(() => undefined)
   const { version } = facade
-  // Reset the hop count. Otherwise a caller could claim such a high count that its command still runs, but the receiver refuses this
-  // outgoing call.
+  // Reset the hop count, because the caller controls it. A count just below the limit would let the command succeed, but make the receiver
+  // refuse the command's outgoing call.
   const chain = onward({ ...request, hops: 0, trail: '' }, facade.className)
   return { peer, className: contract.name, version, method: name, args: encodeValue(args), ...chain }
 }

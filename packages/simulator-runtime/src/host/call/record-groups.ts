@@ -11,10 +11,7 @@ interface Group {
 
 const groupSuffix = '+'
 const memberHeadBytes = 10
-/**
- * No record is added to a group above this size. Groups must stay small, because one record that is still needed keeps its whole group on
- * disk.
- */
+/** A group larger than this gets no more records. Groups must stay small, because a single needed record keeps its whole group on disk. */
 const groupBytesMax = 16 * 1024
 const nameAt = 2
 const nameEnd = 34
@@ -51,7 +48,7 @@ export class RecordGroups {
   }
 
   /**
-   * Adds the only record of a request to `layer`.
+   * Adds a request's record to `layer`. The request must have no earlier record.
    *
    * @param nextBatch the writes that wait for the next batch. The caller must commit `layer` before any other code runs.
    */
@@ -97,8 +94,8 @@ export function sessionOf(key: ByteKey): string {
 }
 
 /**
- * Returns the records of a database entry. @throws if the entry is truncated, because the requests whose records are missing could
- * otherwise run again
+ * Returns the records of a database entry. @throws if the entry is truncated. Ignoring the missing records would let their requests run
+ * again.
  */
 export function recordsIn(key: ByteKey, value: Buffer): readonly NumberedRecord[] {
   if (!key.endsWith(groupSuffix)) return [[Number.parseInt(key.slice(nameEnd + 1), 16), value]]

@@ -38,7 +38,7 @@ type ScopeRole = Pick<ScopeInit, 'kind' | 'access' | 'outbox' | 'steps'>
 
 type RequestAccess = QueryAccess | CommandAccess | ShadowAccess | ViewAccess | FlowAccess
 
-/** The minimum time limit for a simulation object. If the caller's deadline expires before this limit, the call ends without an effect. */
+/** The shortest time limit that a simulation object can get. If the caller's deadline is even shorter, the call ends without an effect. */
 const simulationMsMin = 100
 
 /**
@@ -53,7 +53,7 @@ export class Scope implements RequestScope {
   /** The instances of the author's classes, one for each version that takes part in the request. */
   readonly #instances: object[] = []
   /**
-   * The running command of each version. If a simulation object starts several commands on the next version at once, they run one after the
+   * The running command of each version. If a simulation object calls several commands of its delegate at once, they run one after the
    * other.
    */
   readonly #busy: Array<Promise<unknown> | undefined> = []
@@ -228,7 +228,7 @@ export class Scope implements RequestScope {
   }
 
   #run(given: Facade, method: FacadeMethod, args: readonly unknown[]): unknown {
-    // Flows bypass the interceptor. If an interceptor failed halfway through a flow, the object could not safely rerun that flow (P2).
+    // Flows bypass the interceptor. If an interceptor fails, the call is rerun, which is unsafe for a half-finished flow (P2).
     const facade = method.kind === 'flow' ? withoutInterceptor(given) : given
     if (facade !== given) return facade.methods.get(method.name)?.run.apply(this.instance(facade), args as unknown[])
     if (facade.interceptorRevision !== undefined) return this.#runInterceptor(facade, method, args)
@@ -329,7 +329,7 @@ export class Scope implements RequestScope {
       mark = access.mark()
       return await this.execute(delegate, method, args, maker)
     } catch (error) {
-      // Roll back the failed command, but keep the writes that the calling simulation object made concurrently.
+      // Undo the failed command's writes, but keep those that the calling simulation object made in the meantime.
       const kept = maker?.ownAndOuterPrefixes ?? []
       if (mark !== undefined) access.rollBack(mark, [...kept, ...kept.map(stagePrefixOf)])
       throw error

@@ -8,7 +8,7 @@ import { recordsIn, sessionOf, toEntryValue } from './record-groups.js'
 export type Outcome = Uint8Array | CallError
 
 export interface RecordHead {
-  /** The caller had received the answers to all requests below this sequence number when the record was written. */
+  /** When this record was written, the caller had received the answers to all requests below this sequence number. */
   readonly doneBelow: number
   /** A counter that increases whenever any session is used. After a restart, it shows which session was used most recently. */
   readonly use: number
@@ -92,8 +92,8 @@ async function eachEntry(db: Database, onEntry: (key: ByteKey, value: Buffer) =>
 }
 
 /**
- * Marks the stored answers of requests whose effects are lost in a rollback. A retry of such a request gets an error. It does not run
- * again, because it would send its calls to other peers a second time.
+ * Marks the stored answers of requests whose effects are lost in a rollback. A retry of such a request gets an error. Rerunning the request
+ * is not safe, because it would repeat its calls to other peers.
  *
  * @param version the version that the peer rolls back to. Answers from later versions are marked.
  */

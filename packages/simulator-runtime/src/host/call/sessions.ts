@@ -35,21 +35,21 @@ export type Begun = { readonly answer: Outcome } | { readonly join: Promise<Uint
 
 /** The permission to run one request of a session. To release it, call either `keep` followed by `committed`, or `drop`. */
 export interface Turn {
-  /** Records that the request has begun. From then on the request never runs again. A flow needs this before its first effect (§9). */
+  /** Records that the request has begun, so that no retry reruns it. A flow must call this before its first effect (§9). */
   begin(layer: Layer): void
   /** Registers the request's pending answer, so that a retry that arrives while the request runs can wait for it. */
   answeredBy(answer: Promise<Uint8Array>): void
   /** Adds the outcome to the batch that stores the command's effects. For `nextBatch`, see {@link RecordGroups.append}. */
   keep(outcome: Outcome, layer: Layer, nextBatch?: Layer): void
   committed(): void
-  /** Releases the request without storing an outcome. The caller can retry the request unless `begin` was called. */
+  /** Releases the request without storing an outcome. A retry can then run the request, unless `begin` was called. */
   drop(): void
 }
 
 interface Session {
   readonly name: string
   readonly owner: Owner
-  /** The caller that opened the session. After a restart, it is unknown until the session is used again. */
+  /** The caller that opened the session. After a restart, the caller is unknown until the session is used again. */
   caller: string | undefined
   lastUse: number
   doneBelow: number
@@ -123,7 +123,7 @@ export class Sessions {
     return this.#sessions.size
   }
 
-  /** Opens a session for the caller and returns its name. The name is valid when the batch is written. */
+  /** Opens a session for the caller and returns the session's name. The name becomes valid once the batch is written. */
   open(caller: string, layer: Layer): string {
     const session = this.#add(`${tagOf(caller)}${randomBytes(8).toString('hex')}`)
     session.caller = caller
@@ -210,7 +210,7 @@ export class Sessions {
       },
       keep: (outcome, layer, nextBatch) => {
         const content = contentOf(outcome, this.#limits.keptAnswerBytesMax)
-        // The outcome must overwrite the record that `begin` wrote, so it cannot share a database entry with other records.
+        // If `begin` wrote a record, the outcome must overwrite it. The outcome then cannot share a database entry with other records.
         this.#write(session, seq, method, content, layer, hasBegun ? undefined : nextBatch)
       },
       committed: () => {

@@ -5,8 +5,8 @@ import { failureOf, AttemptFailed, missingEquivalent, type SimulationFailure } f
 import { validate } from './validate.js'
 
 /**
- * A command that shadow methods mirror in other versions, with its arguments and result. Either the command really ran, or another shadow
- * method returned it to describe its own change.
+ * A command for shadow methods to mirror, with its arguments and result. It is either a command that really ran, or a call that the
+ * previous shadow method returned to describe its change.
  */
 export interface ExecutedCall {
   readonly facade: Facade
@@ -33,11 +33,12 @@ export interface ShadowScope extends DelegateCalls {
 /**
  * Runs the shadows, which are methods that mirror a command in the states of other versions (§7).
  *
- * The neighbours of the command's version run their shadows first. A neighbour is skipped if it made the call itself. Each shadow returns
+ * The versions next to the command's version run their shadows first. A version is skipped if it made the call itself. Each shadow returns
  * equivalent calls at its own version. Those calls are the input for the next version's shadows, and so on.
  *
- * If a shadow fails, the host stops serving only that simulation object and those that depend on it (P2). There is one exception in twin
- * upgrades: if a simulation object's command cannot be mirrored toward the object, the whole call is rolled back (§8).
+ * If a shadow fails, the command still succeeds. The host only stops serving the shadow's simulation object and those that depend on it
+ * (P2). Twin upgrades have one exception: if the command ran at a simulation object and mirroring it toward the object fails, the whole
+ * call is undone (§8).
  */
 export async function runShadows(scope: ShadowScope, call: ExecutedCall, maker: Facade | undefined): Promise<void> {
   for (const listener of call.facade.shadowedBy) {
@@ -139,8 +140,8 @@ class ShadowedCommand {
 }
 
 /**
- * Validates the calls that a shadow method returns, even if no other version needs them yet. Otherwise a mistake would stay hidden until a
- * third version exists.
+ * Validates the calls that a shadow method returns, even if no other version uses them yet. A mistake in them would otherwise stay hidden
+ * until a third version exists.
  */
 function readAnswer(facade: Facade, given: unknown): Answer | Promise<Answer> {
   if (given === 'opaque') return given

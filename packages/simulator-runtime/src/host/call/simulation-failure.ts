@@ -7,8 +7,8 @@ export interface SimulationFailure {
   readonly facade: FacadeCode
   readonly cause: string
   /**
-   * True if this simulation object could not mirror a command, because its neighbour's shadow method returned `opaque` instead of calls.
-   * Its own code is not at fault.
+   * True if this simulation object is not at fault. It could not mirror a command, because the neighbouring version's shadow method
+   * returned `opaque` instead of describing the change.
    */
   readonly lacksEquivalent: boolean
   /** True if the request must run again without this simulation object. */

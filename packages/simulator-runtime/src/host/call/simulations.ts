@@ -29,8 +29,8 @@ export interface Without {
 }
 
 /**
- * Decides which versions this host serves. If a simulation object fails during a request, the host stops serving its version (§7). The
- * batch that stores the request's effects also removes that object's state from `meta`, so a restarted host cannot use the stale state.
+ * Decides which versions this host serves. If a simulation object fails during a request, the host stops serving that object's version
+ * (§7). The request's batch also removes that object's state from the `meta` record, so that a restarted host cannot use the stale state.
  */
 export class Simulations {
   readonly #onFailed: (failed: SimulationFailed) => void
@@ -82,8 +82,8 @@ export class Simulations {
   }
 
   /**
-   * Returns whether a failure forces the peer to roll back its upgrade (§7). That happens if the old version's simulation object fails
-   * during the trial. The failed call then has no effect.
+   * Returns whether a failure forces the peer to roll back its upgrade (§7). It does if the old version's simulation object fails during
+   * the trial. The failed call then has no effect.
    */
   endsTrial(failure: SimulationFailure): boolean {
     return this.#served.onTrial && failure.facade.role === 'past' && !failure.lacksEquivalent
@@ -117,14 +117,12 @@ export class Simulations {
     putMeta(layer, { className: this.#served.className, meta: without.meta })
   }
 
-  /**
-   * Reports failed simulation objects to the peer. Call this once their removal is stored, or immediately if a failure forces a rollback.
-   */
+  /** Reports failed simulation objects to the peer. Call this after their removal is stored, or at once if a rollback is needed. */
   report(failures: readonly SimulationFailure[]): void {
     for (const failure of failures) {
       const { facade, cause } = failure
       if (facade.role === 'object') continue
-      // Do not blame a single caller when an old version fails, because all callers of that version are affected.
+      // If an old version's simulation object fails, report no particular caller, because the failure affects all callers of that version.
       const by = facade.role === 'past' && !this.endsTrial(failure) ? 'unknown' : failure.by
       this.#onFailed({ revision: revisionOf(facade), role: facade.role, cause, ...defined({ by }) })
     }

@@ -5,8 +5,8 @@ import { revisionOf, type SimulationFailure } from './simulation-failure.js'
 import type { Simulations } from './simulations.js'
 
 /**
- * Stops serving the simulation objects that failed in a query. This needs a write, which queries cannot do, so the job is queued with the
- * commands.
+ * A job that takes simulation objects out of service after they failed in a query. The job is queued with the commands, because it needs a
+ * write and queries cannot write.
  */
 export class Withdrawal implements LaneJob {
   readonly #store: Store
@@ -35,7 +35,7 @@ export class Withdrawal implements LaneJob {
           this.#simulations.report(rest)
           resolve()
         },
-        // If this write fails, the host stops using the state. After the next start, the simulation object gets another chance.
+        // Ignore a failed write: the host then stops writing its state anyway. After a restart, it uses the simulation object again.
         () => resolve()
       )
     })

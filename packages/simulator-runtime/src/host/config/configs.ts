@@ -47,8 +47,8 @@ export class Configs {
       if (code?.config === undefined) continue
       const watched = new Proxy({ ...this.#values }, { get })
       const result = runValidator(code.config, watched)
-      // Report no unused keys if validation failed. Also report none if the validator returned its input, because the class could then read
-      // any key later.
+      // The unused keys are unknown if validation failed. They are also unknown if the validator returned its input unchanged, because the
+      // class could then read any key later.
       if (result.issues !== undefined || result.value === watched) return []
     }
     return [...unread]

@@ -67,8 +67,8 @@ async function adoptedSpaces(stateDirectory: string): Promise<string[]> {
 }
 
 /**
- * Describes all files, to detect changes. Refuses a link that points outside the folder, because a migration of the copy would change the
- * original files through it.
+ * Describes all files, so that changes can be detected. Refuses a symbolic link that points outside the folder, because migrating the copy
+ * could then change the original files.
  */
 async function listFiles(root: string, folder = root): Promise<string> {
   let list = ''

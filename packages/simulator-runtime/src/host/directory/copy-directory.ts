@@ -38,7 +38,7 @@ export async function withCopyOf(
   work: (copy: string | undefined) => Promise<void>
 ): Promise<void> {
   if (path === undefined) return work(undefined)
-  // Use a name that no state has, so that the next start deletes the copy after a crash.
+  // Use a name that no state has. If the process crashes, the next start then deletes the copy as an unused directory.
   const copy = `${path}.copy${randomBytes(4).toString('hex')}`
   await mkdir(copy, { mode: 0o700 })
   try {

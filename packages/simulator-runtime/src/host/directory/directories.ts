@@ -82,7 +82,7 @@ async function makeWritable(path: string): Promise<void> {
     await chmod(path, ownerOnly)
     for (const each of await directoriesIn(path)) await makeWritable(join(path, each))
   } catch (error) {
-    // A failed `rm` goes on deleting other folders in the background.
+    // Ignore a missing folder: an `rm` that has failed may still be deleting other folders in the background.
     if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
   }
 }

@@ -17,11 +17,12 @@ import type { ApplyPlanInit } from './apply-plan-init.js'
 import { underWay, savedStepProgress, withoutWalked } from './step-progress.js'
 
 /**
- * Changes the stored state until it fits the plan, which lists the versions that the host will serve. Returns the record that describes the
- * new state.
+ * Changes the stored state to match the plan, which lists the versions that the host will serve. Returns the `meta` record that describes
+ * the new state.
  *
- * The change has several steps, for example one for each upgrade. Each step ends with one synced batch, which also updates the record
- * (§10). If the process is killed before that batch, the next start repeats the step (R13). Otherwise it continues with the following step.
+ * The change has several steps, for example one for each upgrade. Each step ends with one synced batch, which also updates `meta` (§10). If
+ * the process is killed before that batch, the next start repeats the step (R13). After that batch, the next start continues with the
+ * following step.
  */
 export async function applyPlanToState(init: ApplyPlanInit): Promise<StateMeta> {
   const { plan } = init
@@ -42,7 +43,7 @@ export async function applyPlanToState(init: ApplyPlanInit): Promise<StateMeta> 
     await markDirectory(init.directory)
     if (stored.meta.current !== plan.object.version) await init.programs?.({ action: 'stop' })
     now = plan.rollBack !== undefined ? await rollBack(init, stored) : await upgrade(init, stored)
-    // Discard leftover work for an unfinished upgrade (`prepared`, `walked`). It becomes stale as soon as the host serves calls.
+    // Discard the partial results of an unfinished upgrade (`prepared`, `walked`). They become stale as soon as the host serves calls.
     if (now.meta.prepared !== undefined || now.meta.walked !== undefined)
       now = await write(init, { ...now, meta: withoutWalked(withoutPrepared(now.meta)) })
   }
@@ -190,10 +191,10 @@ function missingUpgrade(current: number, { object }: HostPlan): InstarError {
 }
 
 /**
- * Adds and removes simulation objects to match the plan, creating or dropping their states. Releases the rollback copy of the old state if
- * the plan no longer needs it.
+ * Adds and removes simulation objects to match the plan, and creates or drops their states. Also releases the copy of the old state, if the
+ * plan no longer allows a rollback to that copy.
  *
- * A failed simulation object stays out of service for as long as the plan lists it (§7).
+ * A failed simulation object stays out of service until a plan omits it (§7).
  */
 async function conformFacades(init: ApplyPlanInit, stored: StoredMeta): Promise<StoredMeta> {
   const { code, plan } = init

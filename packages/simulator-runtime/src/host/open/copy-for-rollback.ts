@@ -14,8 +14,8 @@ interface SetApartInit {
 }
 
 /**
- * Copies every state that the new version would otherwise modify in place, so that a rollback finds the data unchanged (§8). This includes
- * the states of simulation objects, and states that the upgrade does not convert.
+ * Copies every state that the new version would modify in place, so that a rollback can restore the unchanged data (§8). These include the
+ * states of simulation objects, and states that the upgrade does not convert.
  */
 export async function copyStatesForRollback(
   init: SetApartInit,

@@ -26,8 +26,8 @@ export function keepObject(meta: StateMeta, left: ReplacedState, sinceMs: number
 }
 
 /**
- * Updates the list of retained states after this host stops serving some old versions. If such a version had a complete state of its own
- * (after a twin upgrade), that state is retained for the operator.
+ * Updates the list of retained states after this host stops serving some old versions. After a twin upgrade, an old version has a complete
+ * state of its own. That state is retained, so that the operator can restore it.
  *
  * @param served the states that are still in use for old versions, by contract version
  */

@@ -17,8 +17,8 @@ export interface LeftOversInit {
 }
 
 /**
- * Deletes unused states in the background. A state is deleted only once the `meta` record on disk no longer refers to it. Otherwise a crash
- * could leave `meta` pointing to a deleted state.
+ * Deletes unused states in the background. A state is deleted only after a `meta` record without it has reached the disk. Deleting it
+ * earlier would let a crash leave `meta` pointing to a deleted state.
  */
 export class LeftOvers {
   readonly #init: LeftOversInit

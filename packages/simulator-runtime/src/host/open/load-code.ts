@@ -31,7 +31,7 @@ export interface LoadedCode {
   readonly mappings: ReadonlyMap<number, Mapping>
   /** The functions that convert a state back to the version before, keyed by the version that they start from. */
   readonly reverse: ReadonlyMap<number, ReverseCode>
-  /** The `readEntry` function of the old class. Present if that class would reuse the current state after a rollback (§8). */
+  /** The `readEntry` function of the old class. Present if a rollback would let the old class run on the current state (§8). */
   readonly readByOld: ReadEntry | undefined
   /** The old class, if the peer can roll back to it without data loss. Its configuration must stay valid until the trial ends. */
   readonly old: Pick<FacadeCode, 'className' | 'version' | 'config'> | undefined
@@ -254,8 +254,8 @@ function shadowsOf(code: SimulationDefinition, delegate: Contract): ShadowCode {
 }
 
 /**
- * Checks that every simulation object can mirror the commands of its neighbours (§7). A plan that fails this check indicates a bug in the
- * peer.
+ * Checks that every simulation object can mirror the commands of its neighbours (§7). A failure here means that the peer built an invalid
+ * plan.
  */
 function assertStands(side: readonly FacadeCode[], across: readonly FacadeCode[], plan: HostPlan): void {
   const models = side.map(each => each.model)
@@ -269,7 +269,10 @@ function assertStands(side: readonly FacadeCode[], across: readonly FacadeCode[]
   }
 }
 
-/** Refuses shadows if the object keeps its state in files (§8). Files and a simulation object's state cannot be updated in one atomic step. */
+/**
+ * Refuses shadow methods (`$m`) if the object keeps its state in files (§8). Files and a simulation object's state cannot be updated in one
+ * atomic step.
+ */
 function assertNoShadows(simulations: readonly FacadeCode[], plan: HostPlan): void {
   const shadowing = simulations.find(each => each.model === 'shadowed' || each.model === 'twin')
   if (shadowing === undefined) return
@@ -329,7 +332,7 @@ function upgradeOf(definition: Definition): UpgradeDefinition {
   return definition
 }
 
-/** Checks that the delegate has the methods that the author of the simulation object expects. */
+/** Checks that a simulation object's delegate has all methods that the simulation object was written against. */
 function assertServes(delegate: FacadeCode, contract: Contract): void {
   for (const [name, method] of Object.entries(contract.methods)) {
     const served = delegate.methods.get(name)

@@ -21,10 +21,10 @@ export interface StoredMeta {
 }
 
 /**
- * Reads the record that says which version the state belongs to. Returns `undefined` only if there has never been a state.
+ * Reads the `meta` record, which says which version the state belongs to. Returns `undefined` only if there has never been a state.
  *
- * LevelDB can lose entries and still open without an error. So the state directory contains a marker file. If this file or any entry
- * exists, but the record does not, the state is damaged.
+ * A missing record is reported as damage if the database has other entries, or if the directory has a marker file. The marker is needed
+ * because LevelDB can lose entries and still open without an error.
  *
  * @param snapshot the snapshot to read from. Default: the current state.
  * @throws InstarError StateDamaged

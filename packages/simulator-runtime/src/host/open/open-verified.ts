@@ -33,7 +33,7 @@ const lockedMs = { first: 1, most: 20 }
  */
 export async function openVerified<K, V>(init: OpenVerifiedInit<K, V>): Promise<Level<K, V>> {
   const { directory, damaged, tables, patience } = init
-  // Check the tables before LevelDB opens them. LevelDB can start to rewrite them immediately, and would then hide the damage.
+  // Check the tables before LevelDB opens them. LevelDB may compact them immediately, which would hide any damage.
   await tables?.look({ directory, damaged })
   const until = performance.now() + (patience?.ms ?? 0)
   for (let pauseMs = lockedMs.first; ; pauseMs = Math.min(2 * pauseMs, lockedMs.most)) {

@@ -13,8 +13,7 @@ import { readMeta } from './meta.js'
  * @throws InstarError StateDamaged, DiskFull, or DataDirectoryInUse if a host has the state open
  */
 export async function readStateMeta(directory: string, tables = new TableVerifier()): Promise<StateMeta | undefined> {
-  // Test for the file CURRENT first, because opening a missing database would create it. Without that file, there has never been a
-  // database.
+  // A database exists only if LevelDB's file CURRENT exists. Check that first, because opening a missing database would create one.
   if ((await stat(join(directory, 'CURRENT')).catch(unlessMissing)) === undefined) return undefined
   const db = await openDatabase(directory, { tables })
   try {

@@ -50,11 +50,11 @@ export async function restoreState({
       chainId: chosen.chainId,
       revision: chosen.revision,
       generation: stored.meta.generation + 1,
-      // Only the object's state is restored. Without states for its simulation objects, the peer serves no older versions.
+      // Only the object's state is restored. The simulation objects have no states, so the peer serves no older versions.
       spaces: { object: chosen.spaces.object, past: {}, future: {} },
       kept: rest
     }
-    // Mark all stored answers as undone. The restored state may lack the effects of those calls, so a retry must get an error.
+    // Mark all stored answers as undone, so that retries get an error. The restored state may lack the effects of those calls.
     const layer = await undoneAnswers(db, 0)
     const left = { current, chainId, revision, spaces: { object: spaces.object, past: {}, future: {} } }
     putMeta(layer, { className, meta: keep(meta, left, nowMs) })

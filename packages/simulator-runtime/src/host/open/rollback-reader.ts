@@ -7,10 +7,7 @@ import type { ByteKey, Layer } from '../state/layer.js'
 import type { Store } from '../state/store.js'
 import { withinSpace } from './spaces.js'
 
-/**
- * The maximum number of written keys queued for checking. Further keys are skipped, because the check only needs to find one unreadable
- * entry.
- */
+/** The maximum number of written keys that wait to be checked. Further keys are skipped: finding one unreadable entry is enough. */
 const waitingMax = 1000
 /** The maximum share of CPU time spent on checking entries, so that calls are not slowed down. */
 const shareMax = 0.02
@@ -29,12 +26,12 @@ interface RollbackReaderInit {
 
 /**
  * Checks that the old class could read the entries written during a trial, because it would reuse them after a rollback (§8). The check
- * runs in the background and passes the latest value of each written key to the old class's `readEntry`. It ends at the first unreadable
- * entry. Returns a function that stops the check.
+ * runs in the background, and passes the latest value of each written key to the old class's `readEntry`. The check ends at the first
+ * unreadable entry. Returns a function that stops the check.
  */
 export function readForRollback({ store, prefix, readEntry, onUnreadable }: RollbackReaderInit): () => void {
-  // The keys waiting to be checked. Values are not queued, to save memory. Each key carries the async context of the call that wrote it, so
-  // that the peer blames that caller if `readEntry` hangs.
+  // The keys waiting to be checked. Values are not queued, to save memory. Each key is stored with the async context of the call that wrote
+  // it. If `readEntry` hangs, the peer uses that context to identify the caller.
   const waiting = new Map<ByteKey, AsyncResource>()
   let timer: NodeJS.Timeout | undefined
   let isStopped = false

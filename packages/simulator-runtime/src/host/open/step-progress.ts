@@ -3,16 +3,16 @@ import type { StoredMeta } from './meta.js'
 import type { ApplyPlanInit } from './apply-plan-init.js'
 
 /**
- * Returns the record to store between the steps of a multi-version upgrade (§14). The record notes the last finished step but keeps the old
- * state current. So the peer can continue with the old version if the upgrade is abandoned.
+ * Returns the `meta` record to store between the steps of a multi-version upgrade (§14). The record notes the last finished step, but still
+ * names the old state as the one in use. So the peer can continue with the old version if the upgrade is abandoned.
  */
 export function underWay(start: StoredMeta, taken: StoredMeta): StoredMeta {
   return { ...start, meta: { ...withoutWalked(start.meta), walked: { className: taken.className, meta: taken.meta } } }
 }
 
 /**
- * Returns the progress that an earlier process made on a multi-version upgrade. Returns `undefined` if the plan now has different steps, or
- * keeps a different state for rollback.
+ * Returns the progress that an earlier process made on a multi-version upgrade. Returns `undefined` if the plan's steps or its rollback
+ * state have changed since then.
  */
 export function savedStepProgress(
   { plan }: ApplyPlanInit,

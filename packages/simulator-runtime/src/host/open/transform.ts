@@ -63,8 +63,8 @@ export function whole(
 }
 
 /**
- * Throws if the transform uses the database state of a file-based class, or the directory of a database-backed class. Without this check,
- * it would read an empty state, or write a state that is never used.
+ * Throws if the transform accesses the wrong kind of storage: the database of a class that uses files, or the reverse. Without this check,
+ * the transform would read an empty state, or write a state that is never used.
  */
 export function assertKind(which: 'old' | 'new', kind: 'managed' | 'directory', directory: string | undefined): string {
   if ((directory === undefined) === (kind === 'managed')) return directory ?? ''
@@ -101,8 +101,8 @@ export function entryByEntry(stateMapping: StateMapping): TransformWork {
 }
 
 /**
- * Runs a transform to its end and stores its result. It never changes the old state, and the new state is not in use yet. So it can be
- * stopped at any time and started again from the beginning (R13).
+ * Runs a transform to completion and stores its result. The transform can be stopped at any time and restarted from the beginning (R13).
+ * That is safe because the old state never changes, and the new state is not in use yet.
  *
  * @throws InstarError TransformFailed, TransformTimeout, DiskFull, Stopped
  */

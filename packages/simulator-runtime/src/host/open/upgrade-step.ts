@@ -19,7 +19,7 @@ import { entryByEntry, runTransform, whole, type TransformWork } from './transfo
 /**
  * Runs one upgrade step, and stores its changes and a `meta` record in one batch. Returns the record that describes the new state.
  *
- * @param record returns the record to store, which makes the new state current only after the last step
+ * @param record returns the record to store. Only the last step's record puts the new state into use.
  */
 export async function runUpgradeStep(
   init: ApplyPlanInit,
@@ -48,8 +48,8 @@ async function runStep(
   const meta = (isTwin ? upgraded(found, step) : undefined) ?? (await built(init, step, code, found, prepared))
   const { current, chainId, revision, spaces } = found
   const here = { current, chainId, revision, spaces }
-  // Choose the state to keep for rollback. In an upgrade with several steps, keep the copy from before the first step. Replace a copy that
-  // is left from an earlier upgrade.
+  // Choose the state to keep for rollback. A multi-step upgrade keeps the copy from before its first step. A leftover copy from an earlier
+  // upgrade is replaced.
   const before = plan.rollback?.by === 'copy' && found.before?.current === plan.rollback.to ? found.before : here
   const taken: StoredMeta = {
     className: code?.className ?? stored.className,
@@ -138,9 +138,9 @@ async function workOf(
 }
 
 /**
- * Whether the peer copies (and migrates) the data directory for an upgrade step. A new program gets a copy even without a migration,
- * because it may change the files and then fail. Only a replicated program, or one that can roll back without data loss, keeps using the
- * old directory.
+ * Whether the peer copies (and migrates) a program's data directory for an upgrade step. The new program gets a copy even without a
+ * migration, because it may change the files and then fail. The old directory is reused only if the program is replicated or can roll back
+ * without data loss.
  */
 function isMigration(
   { plan, programs }: ApplyPlanInit,

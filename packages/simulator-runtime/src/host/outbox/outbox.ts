@@ -19,7 +19,7 @@ export interface OutboxInit {
   readonly log: HostLog
 }
 
-/** The maximum number of receivers whose sessions the outbox remembers. Receivers with queued calls are kept even above this limit. */
+/** The maximum number of receivers for which the outbox remembers a session. A receiver with queued calls is never forgotten. */
 const receiversMax = 1000
 
 export interface Waiting {
@@ -32,7 +32,7 @@ export interface Waiting {
   /** How many times the call has needed a new sequence number. */
   renumbered: number
   maybeRan: boolean
-  /** True if the receiver has failed while it handled the call. Another failure ends the retries. */
+  /** True if the receiver has already failed once while handling this call. After a second failure, the call is not retried. */
   hasFailed: boolean
 }
 
@@ -51,8 +51,9 @@ interface Receiver {
  * Each call is stored in the same batch as its command, and retried until it gets a final answer. Its session sequence number is stored
  * before the first attempt and reused for retries. So the receiver runs the call only once, even after crashes (§12).
  *
- * Calls to one receiver are sent one at a time, in commit order. Before each call, the outbox syncs the database, which includes the
- * call's command and the removal of the previous call. So even after a power loss, only the first stored call may already have been sent.
+ * Calls to one receiver are sent one at a time, in commit order. Before each call, the outbox syncs the database. The sync makes the call's
+ * command durable, and also the removal of the previous call. So even after a power loss, at most the first stored call has already been
+ * sent.
  *
  * Each process opens new sessions, because a power loss can erase the latest sequence numbers. In an old session, a new call could reuse a
  * number and receive another call's answer.
@@ -220,7 +221,7 @@ export class Outbox {
     return this.#stopping.signal.aborted
   }
 
-  /** Makes one attempt, and waits if it has failed. Returns the final outcome, or `undefined` if there is none yet. */
+  /** Tries once to send a call, and pauses after a failure. Returns the final outcome, or `undefined` if the call needs another attempt. */
   async #attempt(receiver: Receiver, waiting: Waiting): Promise<'delivered' | 'refused' | 'givenUp' | undefined> {
     const { session, seq, method, args } = waiting.send
     const isNumbered = session !== ''
@@ -229,8 +230,7 @@ export class Outbox {
     try {
       if (!isNumbered) {
         await this.#openSession(receiver, waiting.send)
-        // The receiver is reachable again, so reset the attempt count. Count only the earlier attempts after which the call needed a new
-        // sequence number.
+        // The receiver is reachable again, so reset the attempt count. Keep counting the attempts that forced a new sequence number.
         waiting.attempts = waiting.renumbered
         return undefined
       }
@@ -286,8 +286,9 @@ export class Outbox {
   }
 
   /**
-   * Gives all queued calls sequence numbers in a new session, or clears their numbers if `session` is absent. Use it only if none of the
-   * calls can have run. The numbers must be on disk before a call is sent, or a power loss could make the call run twice.
+   * Assigns all queued calls sequence numbers in a new session, or clears their numbers if `session` is absent. Use this only if none of
+   * the calls can have run. The numbers must be on disk before a call is sent, because a power loss could otherwise make the call run
+   * twice.
    */
   async #renumber(receiver: Receiver, session: string | undefined): Promise<void> {
     receiver.session = session === undefined ? undefined : { name: session, nextSeq: 1 }
@@ -306,8 +307,8 @@ export class Outbox {
   }
 
   /**
-   * Returns whether a call has expired. Age alone is not enough, because the system clock can jump. The call must also have had a minimum
-   * number of attempts.
+   * Returns whether a call has expired: it is too old, and has had the minimum number of attempts. Age alone is not enough, because the
+   * system clock can jump.
    */
   #isTooOld(waiting: Waiting): boolean {
     const { outboxAgeMsMax, outboxAttemptsMin } = this.#init.limits
@@ -334,7 +335,7 @@ export class Outbox {
     })
   }
 
-  /** Writes to the database. If this fails, the outbox stops, and the next host continues. */
+  /** Writes to the database. If the write fails, the outbox stops, and the next host process sends the remaining calls. */
   #write(layer: Layer): Promise<void> {
     return new Promise(resolve => {
       this.#init.store.commit(layer, resolve, () => {

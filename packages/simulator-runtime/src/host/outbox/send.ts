@@ -9,7 +9,7 @@ export interface Send {
   readonly version: number
   readonly method: string
   readonly args: Uint8Array
-  /** The hop count, which shows the receiver that an object makes this call. `trail` names the command that made it. */
+  /** The hop count. It tells the receiver that the call comes from another object. `trail` names the command that made the call. */
   readonly hops: number
   readonly trail: string
 }

@@ -4,14 +4,14 @@ import type { Send } from './send.js'
 
 const mark = Buffer.alloc(0)
 
-/** Returns the key prefix for the calls that one version's code wants to send. */
+/** Returns the key prefix under which one version's outgoing calls are staged. */
 export function stagePrefixOf(prefix: ByteKey): ByteKey {
   return `o+${prefix}`
 }
 
 /**
- * The calls that a running command has queued for other peers. Each call is staged as one of the command's writes. So rolling back part of
- * the command also cancels the calls that this part queued (R12).
+ * The calls that a running command has queued for other peers. Each call is stored as one of the command's writes. So undoing part of the
+ * command also cancels the calls queued by that part (R12).
  */
 export class StagedSends {
   readonly #sends = new Map<ByteKey, Send>()

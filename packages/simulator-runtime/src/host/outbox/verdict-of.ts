@@ -24,10 +24,10 @@ export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
       // The receiver has temporarily banned this caller from the method because of an earlier call. Retry, because the ban will expire.
       return 'retry'
     case 'DeadlineExceeded':
-      // If the receiver has stored the timeout, every retry with this sequence number would get the same error.
+      // Do not retry with this sequence number if the receiver has stored the timeout, because each retry would get the same error.
       if (thrown.detail.isStored === true) return thrown.detail.executed === 'no' ? 'renumber' : 'lost'
-      // Prefer a new sequence number, in case the receiver stored this timeout under the old one. But keep the number if the call may have
-      // run, so that it cannot run twice.
+      // The receiver may have stored this timeout under the current sequence number, so use a new one. Exception: if the call may have run,
+      // keep the number, so that it cannot run twice.
       return maybeRan || thrown.detail.executed === 'unknown' ? 'retry' : 'renumber'
     case 'Retired':
     case 'Superseded':

@@ -57,13 +57,13 @@ export class ProgramClient {
       text = await readText(response)
     } catch (error) {
       const what = `the program did not answer ${verb} ${route.path}: ${messageOf(error)}`
-      // Some servers close the connection when a handler throws. Do not report that as "has not run", or the peer's HTTP listener would
-      // retry the GET for many seconds.
+      // Some servers close the connection when a handler throws. Do not report a dropped connection as "not executed": the peer's HTTP
+      // listener would then retry a GET for many seconds.
       const isDropped =
         http !== undefined && !signal.aborted && (error as NodeJS.ErrnoException).code !== 'ECONNREFUSED'
       if (!isDropped) throw upgrading(what, verb === 'GET' ? 'no' : 'unknown')
-      // The status 502 makes this failure count as an error in the trial's health check, as it would for a request that is forwarded
-      // unchanged.
+      // Use status 502, so that the trial's health check counts this failure as an error. Requests forwarded unchanged are counted the same
+      // way.
       throw new CallError('Upgrading', { ...upgrading(what, 'unknown').detail, http: { status: 502, headers: [] } })
     }
     if (text === undefined) throw new Error(`the program answered ${verb} ${route.path} with more than 4 MiB`)

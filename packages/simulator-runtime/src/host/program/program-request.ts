@@ -12,5 +12,5 @@ export type ProgramRequest =
   | { readonly action: 'migrate' | 'reverse'; readonly version: number; readonly from: string; readonly to: string }
   | { readonly action: 'stop' | 'suspend' | 'resume' }
 
-/** Sends a request to the peer. `start` resolves with the program's port, unless a rehearsal must not start the program. */
+/** Sends a request to the peer. `start` resolves with the program's port, or `undefined` if a rehearsal skips the program. */
 export type ProgramControl = (request: ProgramRequest) => Promise<number | undefined>

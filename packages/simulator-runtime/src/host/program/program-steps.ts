@@ -4,7 +4,7 @@ import type { ApplyPlanInit } from '../open/apply-plan-init.js'
 import type { TransformWork } from '../open/transform.js'
 import type { ProgramRequest } from './program-request.js'
 
-/** Asks the peer to copy and migrate a directory. A host that runs no programs has no files to migrate, and creates an empty directory. */
+/** Asks the peer to copy and migrate a directory. If the host runs no programs, this only creates an empty directory. */
 export function migration(
   { programs, directory }: ApplyPlanInit,
   request: Extract<ProgramRequest, { readonly to: string }>
@@ -15,10 +15,10 @@ export function migration(
 }
 
 /**
- * Starts the program on the state `next` before that state becomes current, so that a program that never gets ready changes nothing. An
- * upgrade over several versions starts and stops each version in turn, because many programs migrate their files at startup.
+ * Starts the program on the state `next` before that state is put into use. If the program never gets ready, the old state thus stays in
+ * use. A multi-version upgrade starts and stops each version in turn, because many programs migrate their files at startup.
  *
- * @param previous the state from which `next` was built. If it is given, a failure deletes the new directory at once.
+ * @param previous the state from which `next` was built. If given, the new directory is deleted as soon as the start fails.
  */
 export async function startProgram(init: ApplyPlanInit, next: StateMeta, previous?: StateMeta): Promise<void> {
   const { programs, plan } = init

@@ -140,8 +140,8 @@ class DirectoryCopy {
 
 const directoryMark = 'directory'
 /**
- * A file that was modified within this interval before its copy is copied again. File timestamps are coarse, so a second change might leave
- * the timestamp unchanged.
+ * If a file was copied within this time after its last change, it is copied again. File timestamps are coarse, so a second change might not
+ * show in the timestamp.
  */
 const freshMs = 50
 

@@ -45,7 +45,7 @@ export async function differencesOf(
   return found
 }
 
-/** Finds the two states of each version, one from each run. Both runs have built states for the same versions. */
+/** Pairs up the states of the two runs by version. Both runs have built states for the same versions. */
 function pairsOf(first: StateSpaces, second: StateSpaces): Array<[of: string, one: string, other: string]> {
   const pairs: Array<[string, string, string]> = [['object', first.object, second.object]]
   for (const side of ['past', 'future'] as const) {

@@ -24,7 +24,7 @@ interface RunBackInit extends Pick<HostRuntimeInit, 'network' | 'random' | 'prog
   readonly plan: HostPlan
   readonly code: LoadedCode
   readonly place: Place
-  /** States that must not be deleted, because later runs are compared with them. */
+  /** States that must not be deleted, because the results of later runs are compared with them. */
   readonly stay: readonly string[]
   readonly before: StateMeta
 }

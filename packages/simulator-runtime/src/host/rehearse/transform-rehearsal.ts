@@ -28,7 +28,7 @@ export interface RehearsalRun {
   readonly spaces: StateSpaces
   /** The time for opening the state and running all steps. It does not include the checks that only a rehearsal makes. */
   readonly tookMs: number
-  /** The time spent in transforms. The pause that callers would see is `pauseMs`, which is shorter if part of the work can run in advance. */
+  /** The time spent in transforms. Callers would wait only for `pauseMs`, which is shorter if part of the work can run in advance. */
   readonly transformMs: number
   readonly pauseMs: number
   /** The number of reads and writes that the transforms made. The caller uses this count to choose when to kill a later run. */
@@ -181,8 +181,8 @@ export class TransformRehearsal {
   }
 
   /**
-   * Returns how much of the transform's time would be spent before calls are paused (§8). An entry-by-entry transform does most of its work
-   * in advance.
+   * Returns the part of the transform's time that passes before calls are paused (§8). An entry-by-entry transform does most of its work in
+   * advance.
    */
   #beforeThePause({ transformMs, readOf }: Watch, { current }: StateMeta): number {
     const [step] = this.#init.plan.steps.filter(each => each.from >= current)
@@ -199,7 +199,7 @@ function spacesIn({ object, past, future }: StateSpaces): readonly string[] {
 class Watch {
   operations = 0
   transformMs = 0
-  /** The time for checks that only a rehearsal makes, and not the real upgrade. */
+  /** The time spent on checks that a rehearsal makes but the real upgrade does not. */
   besideMs = 0
   readonly #read = new Map<number, number>()
   readonly #onOperation: ((count: number) => void) | undefined

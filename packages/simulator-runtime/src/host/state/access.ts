@@ -7,8 +7,8 @@ export interface EntrySource {
 }
 
 /**
- * Reads and writes the database for one request, one transform or one initialisation. Reads are synchronous, even though that blocks the
- * process. A cached read from LevelDB takes only 1.5 µs, while passing it to another thread takes 13 µs.
+ * Reads and writes the database for one request, one transform or one initialisation. Reads are synchronous because that is faster: a
+ * cached LevelDB read blocks the process for 1.5 µs, but a read on another thread takes 13 µs.
  */
 export interface Access {
   /** @throws if the request has ended */

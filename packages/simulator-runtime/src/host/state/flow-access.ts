@@ -1,8 +1,8 @@
 import type { Access, EntrySource } from './access.js'
 
 /**
- * Refuses every access to the state by a flow, which is a method with several steps. A flow is not atomic, so it must not write. It must
- * not read either, because commands can run between two reads. It can call queries and commands of its own object instead (§9).
+ * Refuses all state access by a flow, which is a method with several steps. A flow is not atomic, so it must not write. It must not read
+ * either, because commands can run between two reads. Instead, a flow calls queries and commands of its own object (§9).
  */
 export class FlowAccess implements Access {
   readonly underWay = 0

@@ -144,8 +144,8 @@ export class CommandAccess extends Revocable implements Access {
 }
 
 /**
- * The database access of a shadow method, which mirrors a command in another version. It wraps the command's own access, but is revoked
- * early if the method times out (P2).
+ * The database access of a shadow method, which mirrors a command in another version. It wraps the command's access, but can be revoked
+ * separately if the shadow method times out (P2).
  */
 export class ShadowAccess extends Revocable implements Access {
   readonly #lender: CommandAccess

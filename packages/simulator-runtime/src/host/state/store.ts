@@ -2,8 +2,8 @@ import { toBytes, Layer, type ByteKey } from './layer.js'
 import type { Database, Snapshot } from './merged-entries.js'
 
 /**
- * The stored state at one point in time, shared by queries. The queries read the live database until the next write, and then a snapshot
- * taken just before that write.
+ * The stored state at one point in time, shared by queries. The queries read the live database until the next write. After that, they read
+ * a snapshot that was taken just before the write.
  */
 export interface Epoch {
   readers: number
@@ -102,8 +102,8 @@ export class Store {
   }
 
   /**
-   * Runs a background write to entries that are not in use yet. If it fails, the store refuses all commands. A failed write can leave a
-   * damaged record in LevelDB's log, and LevelDB would lose all later records.
+   * Runs a background write to entries that are not in use yet. If the write fails, the store refuses all further commands. The failed
+   * write may have left a damaged record in LevelDB's log, which would make LevelDB lose all later records.
    */
   async aside<T>(write: () => Promise<T>): Promise<T> {
     if (this.#broken !== undefined) throw this.#broken.error
@@ -147,7 +147,7 @@ export class Store {
     this.#write(layer).then(
       () => {
         this.#flushing = undefined
-        // Another write has failed in the meantime, so this batch may be lost too.
+        // If another write has failed in the meantime, fail this batch too, because LevelDB may lose it.
         if (this.#broken !== undefined) return this.#break(this.#broken.error, waiters)
         if (layer.entries.size > 0) this.commits++
         this.#epoch = newEpoch()

@@ -19,9 +19,9 @@ const json = codecOf('json')
 const ascii = /^[\x00-\x7f]*$/
 
 /**
- * The state that the author's code reads and writes as `ctx.state`. It has the same methods as a database of the package abstract-level. It
- * does not extend that package's class, because creating such an object for every request would cost more than the request itself. A test
- * checks that both behave in the same way.
+ * The state that the author's code reads and writes as `ctx.state`. It has the same methods as an abstract-level database, and a test
+ * checks that both behave alike. It does not extend abstract-level's class, because constructing that class would cost more than a whole
+ * request.
  */
 export class View implements StateView {
   readonly #access: Access

@@ -19,12 +19,12 @@ const timeMsMax = 1e14
 type TimerChange = readonly [name: string, timer: Timer | undefined]
 
 /**
- * The timers that a running command sets and clears. Each change is staged as one of the command's writes. So rolling back part of the
- * command also undoes that part's timer changes (R12).
+ * The timers that a running command sets and clears. Each change is stored as one of the command's writes. So undoing part of the command
+ * also undoes that part's timer changes (R12).
  */
 export class StagedTimers {
   readonly #changes = new Map<ByteKey, TimerChange>()
-  /** The stubs returned by `ctx.setTimer` on which the author's code has not called a command yet. */
+  /** The stubs that `ctx.setTimer` has returned, and that the author's code has not yet used to schedule a command. */
   readonly #unusedStubs = new Map<object, Facade>()
   readonly #access: CommandAccess
   readonly #nowMs: number
@@ -59,8 +59,8 @@ export class StagedTimers {
       }
     }
     this.#unusedStubs.set(stub, facade)
-    // Mark the stub as used when a method is accessed, not when it is called. Otherwise an argument expression that throws would look like
-    // a forgotten call.
+    // Mark the stub as used as soon as a method is accessed. If evaluating the arguments throws, the method is never called, and that must
+    // not be reported as a forgotten call.
     return new Proxy(stub, {
       get: (_stub, method: string) => {
         if (Object.hasOwn(stub, method)) this.#unusedStubs.delete(stub)

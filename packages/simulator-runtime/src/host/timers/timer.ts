@@ -15,7 +15,7 @@ export interface Timer {
   readonly everyMs: number
   /** True if the author gave `dueMs` as a date and not as a delay. */
   readonly isDate: boolean
-  /** How often the peer has tried to run the command since it was due. */
+  /** The number of attempts to run the command since it became due. */
   readonly attempts: number
   /** The moment of the next attempt. */
   readonly nextMs: number
@@ -29,7 +29,7 @@ export const anyRevision = 0
 const retryMsMin = 1000
 const retryMsMax = 600_000
 
-/** Returns the timer with its retry already scheduled. The result is stored before each attempt, so that even a crash leads to a retry. */
+/** Returns the timer with a retry already scheduled. It is stored before each attempt, so that even a crash leads to a retry. */
 export function beforeAttempt(timer: Timer, nowMs: number): Timer {
   const pauseMs = Math.min(retryMsMin * 2 ** timer.attempts, retryMsMax)
   return { ...timer, attempts: timer.attempts + 1, nextMs: nowMs + pauseMs, writtenMs: nowMs }
@@ -39,7 +39,7 @@ export function beforeAttempt(timer: Timer, nowMs: number): Timer {
 export function afterRun(timer: Timer, nowMs: number): Timer | undefined {
   const { everyMs } = timer
   if (everyMs === 0) return undefined
-  // If the clock was set back during the run, the same run must not become due again.
+  // Do not schedule the same run again if the clock was set back during the run.
   const writtenMs = Math.max(nowMs, timer.writtenMs)
   const dueMs = timer.dueMs + (Math.floor((writtenMs - timer.dueMs) / everyMs) + 1) * everyMs
   return { ...timer, dueMs, nextMs: dueMs, isDate: false, attempts: 0, writtenMs }

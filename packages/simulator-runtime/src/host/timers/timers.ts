@@ -5,9 +5,11 @@ import type { Store } from '../state/store.js'
 import { TimerTable } from './timer-table.js'
 import { afterClockJumpedBack, afterRun, beforeAttempt, type Timer } from './timer.js'
 
-// A timer runs in two steps. First, the peer asks the host for due timers, and the host stores a retry time for each timer. Second, the
-// peer calls each timer's command, with the timer's `caller`, and with the timer's name in place of the arguments. The timer is removed
-// atomically with the command's effects. So the command takes effect once, and any failure leads to a retry.
+// A timer runs in two steps:
+// 1. The peer asks the host for due timers. The host stores a retry time for each of them.
+// 2. The peer calls each timer's command as the timer's `caller`, and passes the timer's name in place of the arguments.
+//
+// The timer is removed atomically with the command's effects. So the command takes effect once, and any failure leads to a retry.
 
 /** Describes a timer without its arguments. */
 export type TimerInfo = Pick<Timer, 'name' | 'revision' | 'method' | 'caller' | 'nextMs' | 'everyMs' | 'attempts'>
@@ -27,8 +29,8 @@ export interface TimerControl {
   /** The number of all timers. */
   readonly count: number
   /**
-   * Returns a batch of due timers for the given contract versions, earliest first. If the peer does not run a returned timer, it becomes
-   * due again after a delay.
+   * Returns a batch of due timers for the given contract versions, earliest first. A returned timer becomes due again after a delay, unless
+   * the peer runs it.
    */
   takeDue(revisions: readonly number[]): Promise<DueTimers>
   /** Returns the next timers, at most `countMax`. */
@@ -53,7 +55,7 @@ const clockToleranceMs = 60_000
 export class Timers implements TimerControl {
   readonly #init: TimersInit
   readonly #table: TimerTable
-  /** The peer will ask for due timers again at this time or earlier. */
+  /** The latest time at which the peer will next ask for due timers. */
   #nextMs = Infinity
   #reported: readonly number[] = []
 

@@ -3,8 +3,8 @@ import { keep } from '../open/kept-states.js'
 import { upgraded, rolledBack } from './relabel.js'
 
 /**
- * Returns the new `meta` record if a running host can switch to the plan, or `undefined` if a new process is needed. The switch must need
- * no new code and no new state. That is the case for a twin upgrade and its rollback, and at the end of a trial (§8, §10).
+ * Returns the new `meta` record if a running host can switch to the plan, or `undefined` if a new process is needed. A running host can
+ * switch only if it needs no new code and no new state: for a twin upgrade, its rollback, or the end of a trial (§8, §10).
  *
  * @param building versions whose state is still being built. The switch does not stop these builds.
  */
@@ -27,8 +27,8 @@ export function takenOver(
 
 function movedTo({ object, steps, rollBack }: HostPlan, meta: StateMeta): StateMeta | undefined {
   if (object.version === meta.current) return meta
-  // Only a twin upgrade is rolled back within this process: a new process would not help, because it would run the new version's code too.
-  // Other rollbacks need a new process, which also unloads the faulty code.
+  // Most rollbacks need a new process, which unloads the faulty code. A twin upgrade is the exception and is rolled back in this process,
+  // because a new process would still run the new version's code.
   if (rollBack !== undefined)
     return rollBack === 'exact' && object.revision !== meta.revision ? rolledBack(meta, object) : undefined
   let moved: StateMeta | undefined = meta

@@ -18,9 +18,9 @@ export interface TwinBuildsInit extends Omit<PreparationInit, 'log' | 'step' | '
 }
 
 /**
- * Builds the state of every new twin in the plan, and then starts to serve its version. A twin is a simulation object with a complete
- * state. Each twin is built from the version before it, so the lowest version comes first. If the process is killed, the next process
- * starts the build again (R13).
+ * Builds the state of every new twin in the plan, and then starts to serve the twin's version. A twin is a simulation object with a
+ * complete state. Each twin's state is built from the previous version's, so the lowest version comes first. If the process is killed, the
+ * next process starts the build again (R13).
  */
 export class TwinBuilds {
   readonly #init: TwinBuildsInit

@@ -84,8 +84,8 @@ class FutureCountedSet {
 }
 
 /**
- * A stateless simulation object that translates each version 3 command into version 2 calls. Version 1 needs those calls to count its
- * elements.
+ * A stateless simulation object that translates each version 3 command into version 2 calls. Version 1's simulation object needs those
+ * calls to keep its element count.
  */
 export class PastColorSet implements ObjectOf<typeof colorSet> {
   constructor(protected readonly ctx: SimulationContext<typeof countedSet>) {}
@@ -115,7 +115,7 @@ export class PastColorSet implements ObjectOf<typeof colorSet> {
   }
 
   async $replace({ args: [x, y], after }: Shadowed<typeof countedSet, 'replace'>) {
-    // Version 1 mirrors both calls with the same `before` and `after` states. So the second call must not depend on the first.
+    // The second call must not depend on the first, because version 1's shadow methods see the same `before` and `after` states for both.
     return x === y ? [] : [v2.delete(x), v2.insertColor(y, await after.getColor(y))]
   }
 }
@@ -161,7 +161,7 @@ function show(set: Colours): string {
   return JSON.stringify(Object.entries(set).sort())
 }
 
-/** Builds three versions of the set class. Every simulation object mirrors the commands of the next version toward the object. */
+/** Builds three versions of the set class. Every simulation object mirrors its delegate's commands in its own state. */
 export function countedSets(parts: Partial<Parts> = {}): Checked {
   const under = parts.under ?? shadowedUpgrade()
   const upgrade = countedUpgrade(parts)

@@ -2,7 +2,7 @@ import { defineUpgrade, Disallowed, type SimulationContext } from '@instar/simul
 import { checked, colored, FutureColorSet, intSet, PastIntSet, transform, type Colour } from '../bases/sets.js'
 import type { Mistake } from '../mistake.js'
 
-/** Refuses all colours except blue, because this simulation object cannot see the version 1 calls that reset an element to blue. */
+/** Refuses all colours except blue. A version 1 call can reset an element to blue, and this simulation object would not see that call. */
 class OnlyBlue extends FutureColorSet {
   override insertColor(x: number, color: Colour): Promise<void> {
     if (color !== 'blue') throw new Disallowed(reason)

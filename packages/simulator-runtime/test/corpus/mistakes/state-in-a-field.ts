@@ -2,7 +2,7 @@ import { FutureColorSet, shadowedSets, type Colour, rightSets } from '../bases/s
 import type { Mistake } from '../mistake.js'
 
 class Remembers extends FutureColorSet {
-  // The mistake: state is kept in a private field. Freezing the instance does not prevent this, and the field is lost after each request.
+  // The mistake: state is kept in a private field, which is lost after each request. Private fields cannot be frozen.
   readonly #colours = new Map<number, Colour>()
 
   override async insertColor(x: number, color: Colour): Promise<void> {

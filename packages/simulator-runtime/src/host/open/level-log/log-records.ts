@@ -59,8 +59,8 @@ function pieceAt(bytes: Buffer, at: number, left: number): { kind: number; data:
 }
 
 /**
- * Determines why a log is unreadable from the given position onwards. The log was cut off if it ends in a partial record (killed process)
- * or in zeros (power loss). Anything else means that it was damaged after being written.
+ * Determines why a log is unreadable from the given position onwards. A partial record at the end (killed process) or trailing zeros (power
+ * loss) mean that a write was interrupted. Anything else means that the log was damaged later.
  */
 function endAt(bytes: Buffer, at: number): 'cutOff' | 'damaged' {
   if (bytes.length - at < headerBytes) return 'cutOff'
@@ -74,7 +74,7 @@ function lastSectorOf(bytes: Buffer): number {
   return Math.floor((bytes.length - 1) / sectorBytes) * sectorBytes
 }
 
-/** Returns whether the checksum matches the bytes up to `end`. A match means that only the length field is damaged. */
+/** Returns whether a piece's checksum matches if the piece is assumed to end at `end`. If so, only its length field is damaged. */
 function isWholeTo(bytes: Buffer, at: number, end: number): boolean {
   return unmask(bytes.readUInt32LE(at)) === crc32c(bytes.subarray(at + 6, end))
 }

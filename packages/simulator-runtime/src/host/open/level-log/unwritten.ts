@@ -64,8 +64,8 @@ export async function assureWritten(
 ): Promise<boolean> {
   const next = nextSequence(batches)
   if (next === undefined) return false
-  // Nothing was skipped if the manifest's last sequence number covers all the batches. It can be higher if another process has written
-  // since.
+  // LevelDB skipped nothing if the manifest's last sequence number is at least that of the last batch. The manifest's number can be higher
+  // if another process has written in the meantime.
   const manifest = await readManifest(directory, damaged)
   if (manifest === undefined || manifest.lastSequence >= next - 1) return false
   // Replay all batches. Replaying a batch that LevelDB has already applied is harmless.

@@ -5,11 +5,11 @@ import { unlessMissing } from '../../directory/unless-missing.js'
 import { readManifest, type Damaged } from '../level-log/current.js'
 import { scanTable } from './check-table.js'
 
-// LevelDB can check the checksums of its tables, but only with an option that the package classic-level does not set (`verify_checksums`).
-// So one changed byte would give a wrong answer. The next compaction would even store it with a valid checksum.
+// This module verifies the checksums of LevelDB's tables before the database is opened. Tables never change after they are written, so each
+// file is checked only once.
 //
-// So this code checks the tables before the database is opened. Tables never change after they are written, so each file is checked only
-// once.
+// LevelDB would verify checksums only with the option `verify_checksums`, which the package classic-level does not set. Without a check,
+// one changed byte would give a wrong answer. The next compaction would even store that byte with a valid checksum.
 
 /** How much data a table check has read. Both counts are 0 if all tables had already been checked. */
 export interface TablesRead {
@@ -50,7 +50,7 @@ export class TableVerifier {
       if (same !== undefined && this.#whole.get(path) === same) continue
       const bytes = await readFile(path).catch(unlessMissing)
       if (bytes === undefined || same === undefined) {
-        // A compaction has replaced the table, so the database no longer uses it.
+        // Skip a missing table if the manifest no longer lists it, because a compaction has replaced it.
         if (!(await liveTables(directory, damaged)).has(number)) continue
         throw damaged(path, 'it is missing')
       }
