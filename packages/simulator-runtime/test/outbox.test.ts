@@ -330,6 +330,26 @@ describe('a call in the outbox', () => {
     expect(await deposits()).toEqual([1, 2])
   })
 
+  it("runs once if its version was withdrawn at the receiver while it waited behind a stranger's command", async () => {
+    await sender.introduce(2)
+    await receiver.introduce(2)
+    post.before = async ({ request, method, args, signal }) => {
+      if (post.sent.length > 10) wallMs += 48 * 3_600_000
+      if (post.sent.length > 1) return
+      const call = { revision: 2, version: 2, method, args, signal, seq: 0, doneBelow: 0, remainingMs: 5000 }
+      const [, refused] = await Promise.allSettled([
+        receiver.call(1, 'deposit', [666], { caller: 'stranger' }),
+        receiver.host.call({ ...call, ...request, caller: 'sender' })
+      ])
+      await receiver.withdraw(2)
+      await receiver.introduce(2)
+      if (refused.status === 'rejected') throw refused.reason
+    }
+    await sender.at(2, bank2).payBySelf('other', 7)
+    await settled()
+    expect(await deposits()).toEqual([666, 7])
+  })
+
   it('is abandoned if it is too old, although it gets a new number after each timeout', async () => {
     post.before = () => {
       if (post.sent.length < 20) throw new CallError('DeadlineExceeded', { message: 'not in time' })

@@ -14,7 +14,11 @@ export type SendVerdict = 'delivered' | 'refused' | 'retry' | 'retryOnce' | 'ren
 
 /** @param maybeRan whether an earlier attempt may have run */
 export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
-  if (!(thrown instanceof CallError) || isRetryable(thrown.code)) return 'retry'
+  if (!(thrown instanceof CallError)) return 'retry'
+  const isTemporary = isRetryable(thrown.code) || thrown.code === 'DeadlineExceeded'
+  // The receiver has stored a temporary error, so every retry with this sequence number would get the same error.
+  if (isTemporary && thrown.detail.isStored === true) return thrown.detail.executed === 'no' ? 'renumber' : 'lost'
+  if (isRetryable(thrown.code)) return 'retry'
   switch (thrown.code) {
     case 'SessionLost':
       return maybeRan ? 'lost' : 'renumber'
@@ -24,8 +28,6 @@ export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
       // The receiver has temporarily banned this caller from the method because of an earlier call. Retry, because the ban will expire.
       return 'retry'
     case 'DeadlineExceeded':
-      // Do not retry with this sequence number if the receiver has stored the timeout, because each retry would get the same error.
-      if (thrown.detail.isStored === true) return thrown.detail.executed === 'no' ? 'renumber' : 'lost'
       // The receiver may have stored this timeout under the current sequence number, so use a new one. Exception: if the call may have run,
       // keep the number, so that it cannot run twice.
       return maybeRan || thrown.detail.executed === 'unknown' ? 'retry' : 'renumber'
