@@ -10,9 +10,6 @@ interface VersionCounts {
   readonly errors: number
 }
 
-/** The maximum number of versions with call counters. A limit is needed because callers can send arbitrary version numbers. */
-const versionsMax = 256
-
 const errors: ReadonlySet<CallErrorCode> = new Set([
   'OutOfContract',
   'OutgoingCallInCommand',
@@ -30,8 +27,10 @@ export class CallCounters {
     this.#of(version).calls++
   }
 
-  failed(version: number, code: CallErrorCode): void {
+  /** @param version undefined if this peer does not know the called version */
+  failed(version: number | undefined, code: CallErrorCode): void {
     this.#codes[code] = (this.#codes[code] ?? 0) + 1
+    if (version === undefined) return
     const counts = this.#of(version)
     counts.calls++
     if (code === 'Disallowed') counts.disallowed++
@@ -50,7 +49,7 @@ export class CallCounters {
     const known = this.#versions.get(version)
     if (known !== undefined) return known
     const counts = { calls: 0, disallowed: 0, errors: 0 }
-    if (this.#versions.size < versionsMax) this.#versions.set(version, counts)
+    this.#versions.set(version, counts)
     return counts
   }
 }

@@ -59,6 +59,14 @@ describe('the router', () => {
     expect(counters.perCode()).toEqual({ TooManyHops: 1 })
   })
 
+  it('still counts the calls of a real version after calls of many invented ones', async () => {
+    const { router, counters } = setUp()
+    for (let version = 2; version < 1000; version++)
+      await router('stranger', { ...header, version }, noBytes, call).catch(() => undefined)
+    await router('alice', header, noBytes, call)
+    expect(counters.perVersion()).toEqual({ 1: { calls: 1, disallowed: 0, errors: 0 } })
+  })
+
   it('reports used and unknown versions at most once a second', async () => {
     const { router, uses, pulls, advance } = setUp()
     const above = (caller: string): Promise<unknown> =>

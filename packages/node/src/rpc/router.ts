@@ -56,9 +56,11 @@ export function createCountCall(init: RouterInit): CountCall {
   const isUseDue = createThrottle<number>({ spanMs, now })
   return (caller, header, outcome) => {
     const { version, method } = header
+    // Callers can invent version numbers. Those get no counters of their own, so that they cannot take the place of real versions.
+    const isKnown = outcome === 'ok' || version <= init.routes().newest
     if (outcome === 'ok') counters.answered(version)
-    else counters.failed(version, outcome)
-    init.onOutcome?.(header, outcome)
+    else counters.failed(isKnown ? version : undefined, outcome)
+    init.onOutcome?.(isKnown ? header : { ...header, version: 0 }, outcome)
     const hasRun = outcome === 'ok' || (answers.has(outcome) && (header.hops ?? 0) <= hopsMax)
     if (!hasRun) return
     // Clients read the contract and open sessions automatically, so these calls do not count as use of the version.
