@@ -70,6 +70,22 @@ test('in an open network, a peer that the operator has not listed cannot relay t
   expect(await announcements.hearFrom('named', envelope, 0)).toMatchObject({ verdict: 'accept' })
 })
 
+test('strangers cannot crowd the named peers out of the first exchange of a newcomer', async () => {
+  const guide = await startPeer({ network })
+  const key = await generateKeyPair('Ed25519')
+  const { peer: named } = statementOf(key)
+  await guide.announcements.submit(await sealAnnouncement(statementOf(key), key), named, 1000)
+  const wordy = { version: 2, chainId: '0'.repeat(16), phase: 'known', reason: 'x'.repeat(300) } as const
+  for (let i = 0; i < 130; i++) {
+    const stranger = await generateKeyPair('Ed25519')
+    const statement = statementOf(stranger, { versions: Array.from({ length: 16 }, () => wordy) })
+    await guide.announcements.submit(await sealAnnouncement(statement, stranger), 'stranger')
+  }
+  const newcomer = await startPeer({ network, bootstrap: [guide.address], namedPeers: new Set([guide.id, named]) })
+  const knowsNamed = new Promise(resolve => newcomer.sync.onSynced(() => resolve(newcomer.statements.has(named))))
+  expect(await knowsNamed).toBe(true)
+})
+
 test('deletes a stored announcement only if the core has forgotten its peer', async () => {
   const peer = await startPeer({ network })
   const [departed, back] = [await generateKeyPair('Ed25519'), await generateKeyPair('Ed25519')]
@@ -115,6 +131,19 @@ test('ignores announcements of a peer that announces too often', async () => {
   expect(verdicts.filter(each => each === 'accept').length).toBeLessThanOrEqual(31)
   expect(verdicts.at(-1)).toBe('ignore')
 })
+
+test.each(['itself', 'a vouched neighbour'])(
+  "a stranger that replays a peer's old announcements cannot keep out the newest one from %s",
+  async sender => {
+    const { announcements } = await startPeer({ network, namedPeers: new Set(['named']) })
+    const key = await generateKeyPair('Ed25519')
+    const { peer } = statementOf(key)
+    const sealed = (seq: number) => sealAnnouncement(statementOf(key, { seq }), key)
+    for (let seq = 1; seq <= 40; seq++) await announcements.submit(await sealed(seq), 'stranger')
+    await announcements.hearFrom(sender === 'itself' ? peer : 'named', await sealed(50), 0)
+    expect(announcements.heardOf(peer)?.statement.seq).toBe(50)
+  }
+)
 
 test('announces again with a higher epoch after another process announced with its key', async () => {
   const peer = await startPeer({ network })

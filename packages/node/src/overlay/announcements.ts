@@ -71,8 +71,14 @@ const acceptedRates: AnnouncementRates = { ...defaultRates, urgentPerMinute: 30 
 /** Extra data about an announcement. It is kept here because the core does not need it. */
 interface Signed extends Pick<HeardAnnouncement, 'envelope' | 'receivedAtMs'> {
   readonly certificate: string | undefined
-  readonly pace: AnnouncementPace
+  readonly paces: Paces
 }
+
+/**
+ * The rate limits for the announcements of one peer. `direct` applies if that peer or a trusted neighbour sends them. Other neighbours have
+ * a separate limit. Otherwise they could use up the limit with old announcements, and so block the newest one.
+ */
+type Paces = Partial<Record<'direct' | 'hearsay', AnnouncementPace>>
 
 /**
  * Publishes this peer's announcements, and keeps the signed originals of other peers' announcements. An announcement is a signed message
@@ -190,6 +196,11 @@ export class Announcements {
     return this.#topic.subscribers()
   }
 
+  /** The peers in the operator's bootstrap list. */
+  get namedPeers(): ReadonlySet<string> {
+    return this.#init.namedPeers
+  }
+
   /** Deletes the stored announcements of peers that the core has forgotten. Never rejects. */
   async forget(peers: readonly string[]): Promise<void> {
     try {
@@ -227,11 +238,15 @@ export class Announcements {
     if (before !== undefined && !isNewer(statement, before.announcement))
       return ignore('Known', 'the same or a newer announcement of this peer is known')
     const signed = this.#signedOf(statement.peer)
-    if ((signed?.pace.waitMs(true, nowMs) ?? 0) > 0) return ignore('TooOften', 'its peer announces too often')
+    const paces = signed?.paces ?? {}
+    const source = from === statement.peer || this.#isVouched(from) ? 'direct' : 'hearsay'
+    const pace = (paces[source] ??= new AnnouncementPace(acceptedRates, nowMs))
+    if (pace.waitMs(true, nowMs) > 0) return ignore('TooOften', 'its peer announces too often')
+    pace.sent(true, nowMs)
     const admission = this.#init.judge(statement)
     // The relaying neighbour can lie about the age. So never date a peer's new announcement earlier than that peer's previous one.
     const receivedAtMs = Math.min(nowMs, Math.max(nowMs - ageMs, signed?.receivedAtMs ?? -Infinity))
-    const entry = this.#remember({ statement, receivedAtMs, envelope, admission })
+    const entry = this.#remember({ statement, receivedAtMs, envelope, admission }, paces)
     if (entry === undefined && admission.by !== 'nothing') return ignore('Full', `${admittedMax} peers are known`)
     await this.#keep(statement.peer)
     for (const listener of this.#listeners) listener(statement, from, admission)
@@ -248,11 +263,8 @@ export class Announcements {
    */
   async hearFrom(neighbour: string, envelope: Uint8Array, ageMs: number): Promise<Verdict<Announcement>> {
     const { namedPeers, overlay } = this.#init
-    // Recheck the neighbour's admission. The cached result may be outdated, or missing if the neighbour has not announced anything yet.
-    const admission = this.#judge(neighbour)
-    const counts = countsAt(admission, this.#now())
-    const isVouched = counts && (admission.by === 'certificate' || namedPeers.has(neighbour))
-    const about = isVouched ? undefined : readStoredAnnouncement(envelope)?.peer
+    const counts = countsAt(this.#judge(neighbour), this.#now())
+    const about = this.#isVouched(neighbour) ? undefined : readStoredAnnouncement(envelope)?.peer
     if (about !== undefined && about !== neighbour && about !== overlay.peerId && (!counts || namedPeers.has(about)))
       return ignore('Hearsay', 'its sender is not trusted to report about this peer')
     const verdict = await this.submit(envelope, neighbour, ageMs)
@@ -278,6 +290,13 @@ export class Announcements {
     return isAdmitted(this.#init.engine.state, entry, { wallMs: this.#now(), monoMs: this.#init.monoMs() })
   }
 
+  #isVouched(neighbour: string): boolean {
+    // Recheck the neighbour's admission. The cached result may be outdated, or missing if the neighbour has not announced anything yet.
+    const admission = this.#judge(neighbour)
+    const isApproved = admission.by === 'certificate' || this.#init.namedPeers.has(neighbour)
+    return isApproved && countsAt(admission, this.#now())
+  }
+
   #judge(peer: string): Admission {
     const epoch = this.#roster.get(peer)?.announcement.epoch ?? 1
     return this.#init.judge({ peer, epoch, certificate: this.#signedOf(peer)?.certificate })
@@ -295,16 +314,17 @@ export class Announcements {
   }
 
   /** Passes an announcement to the core. Returns the core's entry for that peer, or undefined if the core did not keep the announcement. */
-  #remember({ statement, receivedAtMs, envelope, admission }: HeardAnnouncement): RosterEntry | undefined {
+  #remember(
+    { statement, receivedAtMs, envelope, admission }: HeardAnnouncement,
+    paces: Paces = {}
+  ): RosterEntry | undefined {
     const nowMs = this.#now()
-    const pace = this.#signedOf(statement.peer)?.pace ?? new AnnouncementPace(acceptedRates, nowMs)
-    pace.sent(true, nowMs)
     // The certificate is large and already checked. The core does not need it.
     const { certificate, ...announcement } = statement
     this.#init.engine.input({ fact: 'announcement', announcement, ageMs: Math.max(0, nowMs - receivedAtMs), admission })
     const entry = this.#roster.get(statement.peer)
     if (entry === undefined || this.#signed.has(entry.announcement)) return undefined
-    this.#signed.set(entry.announcement, { envelope, receivedAtMs, certificate, pace })
+    this.#signed.set(entry.announcement, { envelope, receivedAtMs, certificate, paces })
     this.#init.onAnnouncement(statement)
     return entry
   }

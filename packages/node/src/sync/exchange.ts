@@ -86,6 +86,8 @@ export async function serve(init: ExchangeInit, frames: Frames, peer: string): P
       await frames.send({ type: 'documents', documents: firstPage(init.trust.documentsMissingFrom(message.heads)) })
       continue
     }
+    // A hello costs much work, and only whole exchanges are rate-limited.
+    if (messages > 0) throw new PeerLied('it sent a hello in the middle of an exchange')
     const answer = helloOf(init, peer, { known: [], passedOn: unknownTo(init, message.known, peer) })
     greet(init, message, peer)
     await hear(init, message, peer)
@@ -147,20 +149,29 @@ function announcedByCopy({ announcements }: ExchangeInit, peer: string): PassedO
   return heard?.statement.run?.other === undefined ? [] : [heard]
 }
 
+/** Lists the announcements that this peer has. Named peers come first, even if unheard, so that strangers cannot crowd them out of the answer. */
 function stampsOf({ announcements }: ExchangeInit): readonly Stamp[] {
-  return announcements
-    .heard()
-    .slice(0, knownStampsMax)
-    .map(({ statement: { peer, epoch, seq } }) => [peer, epoch, seq] as const)
+  const heard = announcements.heard().slice(0, knownStampsMax)
+  const peers = new Set([...announcements.namedPeers, ...heard.map(({ statement }) => statement.peer)])
+  return [...peers].slice(0, knownStampsMax).map(peer => {
+    const { epoch = 0, seq = 0 } = announcements.heardOf(peer)?.statement ?? {}
+    return [peer, epoch, seq]
+  })
 }
 
 /**
- * Returns the announcements that the other peer lacks, newest first, up to the message size limit. The other peer's own last announcement
- * is placed before the rest. A peer restored from a backup needs it to number its next announcement correctly.
+ * Returns the announcements that the other peer lacks, up to the message size limit. The other peer's own last announcement
+ * is placed before the rest. A peer restored from a backup needs it to number its next announcement correctly. The peers in
+ * `known` follow in that order, and then all others, newest first.
  */
 function unknownTo({ announcements }: ExchangeInit, known: readonly Stamp[], asking: string): PassedOn {
   const own = announcements.heardOf(asking)
-  const others = announcements.passedOn().filter(({ statement }) => statement.peer !== asking)
+  const places = new Map(known.map(([peer], place) => [peer, place]))
+  const placeOf = ({ statement }: PassedOn[number]): number => places.get(statement.peer) ?? known.length
+  const others = announcements
+    .passedOn()
+    .filter(({ statement }) => statement.peer !== asking)
+    .sort((a, b) => placeOf(a) - placeOf(b))
   const stamps = new Map(known.map(([peer, epoch, seq]) => [peer, [epoch, seq] as const]))
   let bytes = 0
   const lacking: Array<PassedOn[number]> = []

@@ -90,6 +90,18 @@ test('a peer that claims documents that it does not have is asked once, and not 
   await until(() => victim.versions().length === 2, 'the victim learns from an honest peer')
 })
 
+test('a peer cannot evade the limit on exchanges by sending many hellos in one exchange', async () => {
+  const { network, documents } = await makeNetwork()
+  const victim = await startPeer({ network, documents })
+  const attacker = await startAttacker(network, victim)
+  const hello = encodeMessage({ ...helloOf(network, victim), heads: victim.trust.heads() })
+  const frames = lpStream(await attacker.getConnections()[0]!.newStream(syncProtocol))
+  await frames.write(hello)
+  await frames.read()
+  await frames.write(hello)
+  await expect(frames.read()).rejects.toThrow()
+})
+
 test('a sync peer that sends gigabytes is disconnected after a few megabytes', async () => {
   const { network, documents } = await makeNetwork()
   const victim = await startPeer({ network })
