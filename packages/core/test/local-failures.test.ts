@@ -69,7 +69,10 @@ describe('entries that two peers cannot convert do not stop a third peer', () =>
     expect(phaseOf(afterAttack(attack, twinUpgrade), 2)).toBe('committed')
   })
 
-  it('if the transform fails after its rehearsal', () => {
+  it.each([
+    ['the transform fails after its rehearsal', classUpgrade],
+    ['the state of a twin cannot be built during the upgrade', twinUpgrade]
+  ])('if %s', (_, upgrade) => {
     const attack: Attack = victim => {
       const { switching } = victim.state.host
       if (switching?.purpose === 'upgrade')
@@ -82,7 +85,7 @@ describe('entries that two peers cannot convert do not stop a third peer', () =>
           stateVersion: 1
         })
     }
-    expect(phaseOf(afterAttack(attack, classUpgrade), 2)).toBe('committed')
+    expect(phaseOf(afterAttack(attack, upgrade), 2)).toBe('committed')
   })
 
   it.each(['simulationFailed', 'hostExited'] as const)('if the build of a twin ends with %s', fact => {
@@ -119,6 +122,21 @@ describe('after callers have made two peers roll back, a third peer', () => {
         [...victim.state.roster.values()].map(each => each.announcement.peer)
       )
     expect(phaseOf(afterAttack(vouched, twinUpgrade), 2)).toBe('waiting')
+  })
+
+  it('tries the version if callers with certificates have seen only a few errors', () => {
+    const rare: Attack = victim => {
+      if (phaseOf(victim, 2) !== 'trial') return
+      const vouched = [...victim.state.roster.values()].map(({ announcement }) => announcement.peer)
+      const failing = [
+        ...['a', 'b'].map(caller => ({ caller, calls: 1000, errors: 1000 })),
+        ...vouched.map(caller => ({ caller, calls: 1000, errors: 1 }))
+      ]
+      const before = { calls: 2000, errors: 0, callers: 2, shares: 0, failing: [] }
+      const figures = { calls: 4000, errors: 2002, callers: 4, shares: 2.002, failing }
+      victim.input({ fact: 'health', version: 2, round: 0, figures, answered: 1998, before })
+    }
+    expect(phaseOf(afterAttack(rare, twinUpgrade), 2)).toBe('trial')
   })
 
   const byCopy = (version: number) => classUpgrade(version, { back: version === 1 ? 'none' : 'copy' })
@@ -200,6 +218,16 @@ describe('crashes that two peers cannot trace to a caller do not stop a third pe
 
   it('if the code that serves the old version crashes on trial', () =>
     expectCommit(crashOnTrial(1, 'unknown'), twinUpgrade))
+
+  it('if callers with certificates run out of time on a busy host', () => {
+    expectCommit(
+      victim => {
+        const callers = ['stranger', ...[...victim.state.roster.values()].map(each => each.announcement.peer)]
+        crashOnTrial(2, { caller: callers[victim.state.host.crashes % 3]!, revision: 2, isUncertain: true })(victim)
+      },
+      version => twinUpgrade(version, { stableMs: 20_000 })
+    )
+  })
 
   it('if a program on trial does not start again', () =>
     expectCommit(victim => {

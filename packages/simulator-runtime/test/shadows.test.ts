@@ -136,6 +136,11 @@ describe('shadows', () => {
   })
 })
 
+function block(ms: number): void {
+  const endMs = performance.now() + ms
+  while (performance.now() < endMs);
+}
+
 describe('a shadow that fails', () => {
   const causes = ['throw', 'command', 'viewed', 'nothing', 'wrong', 'hang']
 
@@ -157,7 +162,7 @@ describe('a shadow that fails', () => {
           cause: expect.stringMatching(
             /^the future simulation object of Register \(version 4\) failed in \$put3: /
           ) as unknown,
-          by: { caller: 'test', revision: 3 }
+          by: expect.objectContaining({ caller: 'test', revision: 3 }) as unknown
         }
       ])
       // If the shadow method continues after its time limit, it can neither read nor write.
@@ -167,6 +172,19 @@ describe('a shadow that fails', () => {
       }
     }
   )
+
+  it.each([
+    ['k', []],
+    ['hang@4', [{ revision: 4, by: { isUncertain: true } }]]
+  ])('gets more time while other work blocks the host, and its caller is no witness (%s)', async (key, failures) => {
+    await middle()
+    const answer = object.call(3, 'put3', [key, [1]], { remainingMs: 14_000 })
+    await new Promise(resolve => setImmediate(resolve))
+    block(1100)
+    const blocking = setInterval(block, 1, 20)
+    await answer.finally(() => clearInterval(blocking))
+    expect(failed).toMatchObject(failures)
+  })
 
   it("because its caller's time has run out fails the call, so a caller cannot cause a withdrawal by a short deadline", async () => {
     await middle()

@@ -364,6 +364,21 @@ describe('building the state of a twin', () => {
     expect(await answers()).toMatchObject({ v1: [1, 2, 3], v2: 'NotYet' })
   })
 
+  it('succeeds although a slow call blocks the host for longer than the time limit of the mapping', async () => {
+    const whileBlocked: Mapping = async ({ key }, { newState }) => {
+      setImmediate(() => {
+        const endMs = performance.now() + 300
+        while (performance.now() < endMs);
+      })
+      for (let turn = 0; turn < 3; turn++) await new Promise(resolve => setImmediate(resolve))
+      await newState.put(key, 'blue')
+    }
+    await create([v1, v2(whileBlocked)], { simulationMsMax: 100 })
+    await at1().insert(1)
+    await object.introduce(2)
+    expect(failed).toEqual([])
+  })
+
   it('maps an entry again if another entry that it has read changes', async () => {
     const withNext: Mapping = async ({ key }, { oldState, newState }) => {
       await newState.put(key, (await oldState.has(String(Number(key) + 1))) ? 'blue' : 'red')

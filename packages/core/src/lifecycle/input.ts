@@ -37,6 +37,8 @@ export type CausedBy =
       readonly revision: number
       /** True if the caller was itself handling another call, so the original caller is unknown. */
       readonly isPassedOn?: boolean
+      /** True if the code ran out of time or memory that another caller can have used up. */
+      readonly isUncertain?: boolean
     }
 
 /** An event that is fed into the core. The calling code must already have verified any data from other peers. */

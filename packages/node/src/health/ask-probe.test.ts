@@ -28,6 +28,11 @@ it('reports `Busy` if the host does not answer either', async () => {
   expect(await ask(hostThat(() => false))).toMatchObject({ ok: false, code: 'Busy' })
 })
 
+it('reports `Busy` if another call blocks the host after the probe has begun', async () => {
+  let calls = 0
+  expect(await ask(hostThat(() => ++calls === 1))).toMatchObject({ ok: false, code: 'Busy' })
+})
+
 it('reports a failed probe even if the host is busy', async () => {
   const failing = {
     ...hostThat(() => false),

@@ -1,10 +1,11 @@
+import { setTimeout as pause } from 'node:timers/promises'
 import { CallError, messageOf, type Effect, type Json, type ProbeOutcome } from '@instar/core'
 import { contractMethod, encodeValue } from '@instar/simulator-runtime/codec'
 import type { HostPort } from '../host/host-port.js'
 
 type Probe = Extract<Effect, { effect: 'probe' }>
 
-/** The host counts as busy if a trivial call takes longer than this fraction of the probe's timeout. */
+/** The host counts as busy if its trivial calls together take longer than this fraction of the probe's timeout. */
 const promptShare = 0.1
 
 /**
@@ -40,8 +41,9 @@ export async function askProbe(
     isProbe: true
   } as const
   // Test whether the host is busy by also requesting the contract, a trivial call that runs no service code.
-  const prompt = host.call({ ...call, revision, method: contractMethod }, encodeValue([]), signal)
-  const isPrompt = answeredWithin(prompt, promptShare * timeoutMs)
+  let isOver = false
+  const trivial = () => host.call({ ...call, revision, method: contractMethod }, encodeValue([]), stopping)
+  const isPrompt = staysPrompt(trivial, promptShare * timeoutMs, () => isOver || signal.aborted)
   try {
     await Promise.race([host.call({ ...call, revision, method }, body, signal), deadline])
     return { of: 'probe', ok: true }
@@ -49,7 +51,24 @@ export async function askProbe(
     const isLate = thrown instanceof CallError && thrown.code === 'DeadlineExceeded'
     if (!isLate || stopping.aborted || (await isPrompt)) return failed(thrown)
     return failed(new CallError('Busy', { message: `the host was busy with other calls: ${messageOf(thrown)}` }))
+  } finally {
+    isOver = true
   }
+}
+
+/**
+ * Repeats a trivial call until the probe is over, because another call can block the host at any time after the probe has begun. Returns
+ * whether all answers together took at most `allowedMs`.
+ */
+async function staysPrompt(call: () => Promise<unknown>, allowedMs: number, isOver: () => boolean): Promise<boolean> {
+  let leftMs = allowedMs
+  do {
+    const begunMs = performance.now()
+    if (!(await answeredWithin(call(), leftMs))) return false
+    leftMs = Math.max(0, leftMs - (performance.now() - begunMs))
+    await pause(allowedMs, undefined, { ref: false })
+  } while (!isOver())
+  return true
 }
 
 function answeredWithin(answer: Promise<unknown>, ms: number): Promise<boolean> {

@@ -90,6 +90,25 @@ it('names no cause if memory runs out outside any call, because earlier calls ma
     }
 })
 
+describe('a failure that another caller can have caused is no evidence', () => {
+  const probe = { ...running(1)[0]!, isProbe: true as const }
+  const causeOf = (watch: NonNullable<ProcessExit['watch']>, underWay: Parameters<typeof judge>[3]) =>
+    judge({ ...stalled, watch }, planOf(1), [facade(1, 'object')], underWay).by
+
+  it('if the memory is full while calls of other callers wait', () => {
+    const full = { type: 'memory', usedMiB: 2, limitMiB: 1, frames: [], call: served(1) } as const
+    expect(causeOf(full, [...running(1), ...running(1, 'other')])).toMatchObject({ caller: 'me', isUncertain: true })
+    expect(causeOf(full, [probe, ...running(1, 'other')])).toBe('unknown')
+    expect(causeOf(full, running(1))).toEqual({ caller: 'me', revision: 1 })
+  })
+
+  it('if the watchdog could not see which call blocked the host', () => {
+    const unseen = { type: 'stalled', silentMs: 1, frames: [] } as const
+    expect([causeOf(unseen, []), causeOf(unseen, [probe])]).toEqual(['unknown', 'unknown'])
+    expect(causeOf(unseen, running(1))).toMatchObject({ isUncertain: true })
+  })
+})
+
 describe('a process that exited without a report', () => {
   const before = [facade(1, 'object'), facade(2, 'future')]
 

@@ -74,13 +74,29 @@ export function judge(
   // Blame no caller if the host failed outside any call, or while it was running only the peer's own health checks.
   const isOwn =
     reported === null || (calls.every(each => each.isProbe === true) && (reported === undefined || calls.length > 0))
+  const by = isOwn ? undefined : call === undefined ? onlyCaller(suspects, plan) : toCause(call)
+  // The call that runs when the memory is full may be innocent, because the waiting calls of other callers hold memory too.
+  const isMemoryShared =
+    kind === 'memory' && underWay.some(each => each.caller !== call?.caller && each.isProbe !== true)
   return {
     cause: sentenceOf(exit, plan, blame === undefined || blame.method === '' ? methodsOf(ran) : [blame]),
     kind,
     blame,
-    by: isOwn ? undefined : call === undefined ? onlyCaller(suspects, plan) : toCause(call),
+    by: isUnclearStall(exit) || isMemoryShared ? toUncertain(by) : by,
     refused: isOwn || call === undefined || ranAsShadow(call, blame, plan) ? undefined : call
   }
+}
+
+/**
+ * Whether the watchdog could not tie a stall to one caller. The open calls prove nothing then, because the code of a call can block the
+ * host after its deadline.
+ */
+function isUnclearStall({ watch }: ProcessExit): boolean {
+  return watch?.type === 'stalled' && (watch.isMixed === true || watch.call === undefined)
+}
+
+function toUncertain(by: CausedBy | undefined): CausedBy {
+  return by === undefined || by === 'unknown' ? 'unknown' : { ...by, isUncertain: true }
 }
 
 /** Describes the exit of a program. The peer cannot tell which request caused the exit, so it blames the version and bans no call. */

@@ -19,12 +19,13 @@ export interface StackSnapshot {
 /**
  * A report that a host process writes before it ends, as one line of JSON. The types are:
  *
- * - `stalled` and `memory`: the process exceeds a limit, and is about to be killed.
+ * - `stalled` and `memory`: the process exceeds a limit, and is about to be killed. `isMixed` means that the code did not work for the
+ *   same caller during the whole stall.
  * - `seen`: memory use has grown past the heap limit, so V8 may end the process soon.
  * - `ending`: code running in the host is terminating the process.
  */
 export type WatchReport =
-  | (StackSnapshot & { readonly type: 'stalled'; readonly silentMs: number })
+  | (StackSnapshot & { readonly type: 'stalled'; readonly silentMs: number; readonly isMixed?: boolean })
   | (StackSnapshot & { readonly type: 'memory'; readonly usedMiB: number; readonly limitMiB: number })
   | (StackSnapshot & { readonly type: 'seen' })
   | (StackSnapshot & { readonly type: 'ending' })
@@ -77,11 +78,11 @@ export function parseReport(line: string): WatchReport | undefined {
   } catch {
     return undefined
   }
-  const { type, frames, call, silentMs, usedMiB, limitMiB } = (value ?? {}) as Record<string, unknown>
+  const { type, frames, call, silentMs, isMixed, usedMiB, limitMiB } = (value ?? {}) as Record<string, unknown>
   const served = toServedCall(call)
   const snapshot = { frames: toFrames(frames), ...defined({ call: served }) }
   if (type === 'seen' || type === 'ending') return { type, ...snapshot }
-  if (type === 'stalled' && isCount(silentMs)) return { type, silentMs, ...snapshot }
+  if (type === 'stalled' && isCount(silentMs)) return { type, silentMs, isMixed: isMixed === true, ...snapshot }
   if (type === 'memory' && isCount(usedMiB) && isCount(limitMiB)) return { type, usedMiB, limitMiB, ...snapshot }
   return undefined
 }

@@ -29,7 +29,7 @@ const init = workerData as WatchInit
 const { shared, parent, stallMs, memoryMiB, heapMiB } = init
 
 /** How long to wait for the main thread to pause. Pausing is slow only if native code is running or the machine is busy. */
-const stackMs = { stalled: 5000, memory: 500 }
+const stackMs = { stalled: 5000, halfway: 2000, memory: 500 }
 /** How much memory use must grow before the watchdog sends another memory warning (a `seen` report). */
 const seenStepMiB = 32
 const bytesPerMiB = 1024 * 1024
@@ -39,6 +39,8 @@ let checkEveryMs = busyCheckMs
 let silentMs = 0
 let seenMiB = heapMiB - seenStepMiB
 let busy = false
+/** What the main thread was doing when half of `stallMs` had passed. */
+let halfway: StackSnapshot | undefined
 
 let timer = setInterval(check, checkEveryMs)
 parentPort?.on('message', (everyMs: number) => {
@@ -52,7 +54,7 @@ function check(): void {
   if (busy) return
   const usedMiB = ownMemory() / bytesPerMiB
   if (isSilent()) {
-    end(stackMs.stalled, snapshot => ({ type: 'stalled', silentMs, ...snapshot }))
+    end(stackMs.stalled, stallReport)
   } else if (usedMiB > memoryMiB) {
     end(stackMs.memory, snapshot => ({
       type: 'memory',
@@ -67,7 +69,26 @@ function check(): void {
       writeReport({ type: 'seen', ...snapshot })
       busy = false
     })
+  } else if (halfway === undefined && silentMs >= stallMs / 2) {
+    busy = true
+    takeSnapshot(stackMs.halfway, snapshot => {
+      halfway = snapshot
+      busy = false
+    })
   }
+}
+
+/**
+ * A caller can end its slow call just before the limit. The last snapshot then shows whatever ran next, so it names the cause only if the
+ * earlier snapshot shows the same caller.
+ */
+function stallReport(last: StackSnapshot): WatchReport {
+  if (halfway === undefined || callerIn(halfway) === callerIn(last)) return { type: 'stalled', silentMs, ...last }
+  return { type: 'stalled', silentMs, isMixed: true, ...(halfway.call ? halfway : last) }
+}
+
+function callerIn({ call }: StackSnapshot): string | null | undefined {
+  return call && call.caller
 }
 
 function isSilent(): boolean {
@@ -76,6 +97,7 @@ function isSilent(): boolean {
   // Add up timer intervals instead of reading a clock. A clock keeps running while the machine is suspended, which would make the host look
   // blocked.
   silentMs = isServing && now === beats ? silentMs + checkEveryMs : 0
+  if (silentMs === 0) halfway = undefined
   beats = now
   return silentMs >= stallMs
 }

@@ -18,7 +18,7 @@ const module = `
 const any = { '~standard': { version: 1, vendor: 'test', validate: value => ({ value }) } }
 const query = { kind: 'query', input: any, output: any }
 const command = { kind: 'command', input: any, output: any }
-const methods = { add: command, get: query, spin: query, spinLater: query, spinCommand: command, wait: query, fillHeap: query, fillBuffers: query, exit: command, abort: query, throwLater: query, throwWhenTold: query, rejectUnheard: query, spinFor: query, spinWhenIdle: query }
+const methods = { add: command, get: query, spin: query, spinLater: query, spinCommand: command, wait: query, fillHeap: query, fillBuffers: query, exit: command, abort: query, throwLater: query, throwWhenTold: query, rejectUnheard: query, spinFor: query, spinWhenIdle: query, work: command }
 const contract = { name: 'Counter', methods }
 class Counter {
   constructor (ctx) { this.ctx = ctx }
@@ -35,6 +35,7 @@ class Counter {
   throwWhenTold () { this.ctx.signal.addEventListener('abort', () => { throw new Error('told') }); return this.wait() }
   async spinFor (who) { await this.ctx.state.get('n'); await this.ctx.state.get('m'); while (this.ctx.caller === who); return this.wait() }
   spinWhenIdle () { setTimeout(() => { while (true); }, 4000); return 0 }
+  work (ms) { const end = performance.now() + ms; while (performance.now() < end); }
   fillHeap () { const all = []; while (true) all.push({ n: all.length }) }
   fillBuffers () { const all = []; while (true) all.push(Buffer.alloc(4 * 1024 * 1024, 1)) }
 }
@@ -45,6 +46,7 @@ class e extends Counter {
   get () { return this.ctx.delegate.get() }
   $add () { while (globalThis.process.env.NODE_ENV !== 'never'); }
   $spinCommand () { return [] }
+  $work () { return [] }
   $exit () { process.exit(8) }
 }
 const current = { instar: 'class', format: 1, contract, implementation: Counter }
@@ -180,6 +182,14 @@ describe('a host whose code blocks the main thread', () => {
       { ending: { kind: 'stalled', blame: { className: 'Counter', revision: 2, role: 'future', method: '$add' } } }
     ])
     expect(faults).toMatchObject([{ revision: 2, role: 'future', method: '$add', kind: 'HostStalled' }])
+  })
+
+  it('is not blamed on the caller whose call runs when a slow call has used up most of the time', async () => {
+    await start({}, { stallMs: 2000, memoryMiB: 400 })
+    void call('work', [1900], 30_000, undefined, 'stranger')
+    void call('work', [30_000], 30_000, undefined, 'other')
+    await expect.poll(() => exits, { timeout: 12_000 }).toHaveLength(1)
+    expect(exits[0]?.ending.by).toMatchObject({ isUncertain: true })
   })
 
   it('is not killed while a call only waits', async () => {

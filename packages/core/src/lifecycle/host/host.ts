@@ -253,12 +253,13 @@ function upgradeFailed(turn: Turn, version: number, cause: string, isResourceSho
   progress.attempt++
   if (progress.attempt >= timing.upgradeAttemptsMax && !isResourceShortage) {
     const { log, lineage } = turn.state
-    const isProgram = lineage !== undefined && classAt(log, lineage, version).upgrade.program !== undefined
+    const upgrade = lineage === undefined ? undefined : classAt(log, lineage, version).upgrade
     return setPhase(turn, version, 'failed', {
       cause,
       // Do not stop other peers if this peer's data may have caused the failure. A caller may have written data that breaks the transform
       // or keeps the new program from starting.
-      isLocal: isProgram || needsRehearsal(turn.state, version),
+      isLocal:
+        upgrade?.program !== undefined || upgrade?.transform === 'mapping' || needsRehearsal(turn.state, version),
       reason: `${progress.attempt} attempts failed, the last one: ${cause}`
     })
   }

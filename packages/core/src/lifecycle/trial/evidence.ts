@@ -1,9 +1,10 @@
+import type { HealthPolicy } from '../../descriptor/health.js'
 import { isAdmitted } from '../../roster/entry.js'
 import { isVouchedFor } from '../../roster/vouched.js'
 import type { CausedBy, Now } from '../input.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import type { Turn } from '../turn.js'
-import type { TrialWatch } from './health.js'
+import { oftenFailing, type TrialWatch } from './health.js'
 
 // When a peer announces that a version has failed, that report can stop the upgrade at all peers (§1). But anyone can call a peer, and a
 // malicious caller must not be able to stop an upgrade, even with many identities.
@@ -24,8 +25,8 @@ export function isVouchedCaller(state: Readonly<PeerState>, caller: string, now:
 /** Whether a failure is evidence against the version, so that this peer announces it. Also records the caller if it is trusted. */
 export function isEvidence({ state, now }: Turn, { witnesses }: VersionProgress, by: CausedBy | undefined): boolean {
   if (by === undefined) return true
-  // A forwarded call does not count, because its original caller is unknown.
-  if (by === 'unknown' || by.isPassedOn === true) return false
+  // A forwarded call does not count, because its original caller is unknown. Nor does a failure that another caller may have caused.
+  if (by === 'unknown' || by.isPassedOn === true || by.isUncertain === true) return false
   if (by.caller === state.config.peer) return true
   if (isVouchedCaller(state, by.caller, now)) witnesses.add(by.caller)
   return witnesses.size >= witnessesMin
@@ -35,9 +36,10 @@ export function isEvidence({ state, now }: Turn, { witnesses }: VersionProgress,
  * Whether a failure during the trial can be blamed on the version. Any one of these is enough: a crash while no call was running, a missed
  * probe, or failed calls of several trusted callers.
  */
-export function hasTrialEvidence({ state, now }: Turn, { crashes, probes, figures }: TrialWatch): boolean {
+export function hasTrialEvidence({ state, now }: Turn, watch: TrialWatch, policy: HealthPolicy): boolean {
+  const { crashes, probes } = watch
   if (crashes.isOutsideCalls || probes.missed > 0) return true
-  const callers = new Set([...crashes.callers, ...(figures?.failing ?? []).map(({ caller }) => caller)])
+  const callers = new Set([...crashes.witnesses, ...oftenFailing(watch, policy).map(({ caller }) => caller)])
   return [...callers].filter(caller => isVouchedCaller(state, caller, now)).length >= witnessesMin
 }
 

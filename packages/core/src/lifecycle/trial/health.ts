@@ -65,8 +65,15 @@ export interface TrialWatch {
    * - `callers` lists the callers that triggered a failure.
    * - `own` counts the failures without a known caller.
    * - `isOutsideCalls` is true if any failure happened while no call was running.
+   * `witnesses` lists those of the callers whose own call certainly caused a failure.
    */
-  readonly crashes: { own: number; isOutsideCalls: boolean; readonly callers: Set<string>; cause: string | undefined }
+  readonly crashes: {
+    own: number
+    isOutsideCalls: boolean
+    readonly callers: Set<string>
+    readonly witnesses: Set<string>
+    cause: string | undefined
+  }
   /** The number of probes missed in a row, the number of all answered probes, and the last error. */
   readonly probes: { missed: number; answered: number; cause: string | undefined }
   /** Why the trial failed. Used if the peer keeps running the failed version instead of rolling back. */
@@ -98,7 +105,7 @@ export function createTrialWatch(
     missedBefore: before.missed === true,
     figures: undefined,
     answered: 0,
-    crashes: { own: 0, isOutsideCalls: false, callers: new Set(), cause: undefined },
+    crashes: { own: 0, isOutsideCalls: false, callers: new Set(), witnesses: new Set(), cause: undefined },
     probes: { missed: 0, answered: 0, cause: undefined },
     failure: undefined,
     unreadable: undefined,
@@ -111,10 +118,18 @@ export function createTrialWatch(
 const crashCallersMax = 8
 
 /** Counts a crash. Several crashes by the same caller count as one. */
-export function countCrash({ crashes }: TrialWatch, cause: string, caller: string | undefined): void {
+export function countCrash(
+  { crashes }: TrialWatch,
+  cause: string,
+  caller: string | undefined,
+  isUncertain = false
+): void {
   crashes.cause = cause
   if (caller === undefined) crashes.own++
-  else if (crashes.callers.size < crashCallersMax) crashes.callers.add(originalCaller(caller))
+  else if (crashes.callers.size < crashCallersMax) {
+    crashes.callers.add(originalCaller(caller))
+    if (!isUncertain) crashes.witnesses.add(originalCaller(caller))
+  }
 }
 
 export function crashesOf(
@@ -180,15 +195,18 @@ function allowedShare({ before }: TrialWatch, policy: HealthPolicy, minCalls: nu
  * version or with that caller, so the trial stays undecided.
  */
 function unvouched(watch: TrialWatch, policy: HealthPolicy): string | undefined {
-  const { figures } = watch
-  const allowed = allowedShare(watch, policy, 1)
-  if (figures === undefined || allowed === undefined) return undefined
-  for (const caller of figures.failing) {
-    const others = figures.calls - caller.calls
-    if (caller.errors / caller.calls > allowed && others < policy.minCalls)
+  for (const caller of oftenFailing(watch, policy)) {
+    const others = (watch.figures?.calls ?? 0) - caller.calls
+    if (others < policy.minCalls)
       return `one caller (…${caller.caller.slice(-8)}) has many errors, but other callers made fewer than ${policy.minCalls} calls to compare with: waiting for more, or for \`instar upgrade approve\``
   }
   return undefined
+}
+
+/** Returns the callers whose own error rate is above the rate that the trial allows. */
+export function oftenFailing(watch: TrialWatch, policy: HealthPolicy): readonly CallerFigures[] {
+  const allowed = allowedShare(watch, policy, 1) ?? Infinity
+  return watch.figures?.failing.filter(({ errors, calls }) => errors / calls > allowed) ?? []
 }
 
 /** Whether the previous version already had too many errors. If so, errors of the new version are not judged. */

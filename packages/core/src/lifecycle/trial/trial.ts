@@ -100,7 +100,7 @@ function trialFailed(turn: Turn, progress: VersionProgress, watch: TrialWatch, c
       returns: progress.returns,
       ...defined({ retryAtMs: mayRetry ? turn.now.wallMs + policy.retryAfterMs : undefined })
     })
-    rollBack(turn, version, cause, !hasTrialEvidence(turn, watch))
+    rollBack(turn, version, cause, !hasTrialEvidence(turn, watch, policy))
     return
   }
   if (watch.failure !== undefined) return
@@ -191,7 +191,7 @@ export function failedOnTrial({ now }: Turn, progress: VersionProgress, cause: s
   const caller = by === 'unknown' ? undefined : by?.caller
   if (caller === undefined) progress.watchedMonoMs = now.monoMs
   if (progress.trial === undefined) return
-  countCrash(progress.trial, cause, caller)
+  countCrash(progress.trial, cause, caller, by !== 'unknown' && by?.isUncertain === true)
   if (by === undefined) progress.trial.crashes.isOutsideCalls = true
 }
 
@@ -205,6 +205,7 @@ export function restartTrialChecks(turn: Turn, progress: VersionProgress): void 
   trial.crashes.own = 0
   trial.crashes.isOutsideCalls = false
   trial.crashes.callers.clear()
+  trial.crashes.witnesses.clear()
   trial.probes.missed = 0
   trial.begunMonoMs = turn.now.monoMs
   trial.failure = undefined

@@ -249,7 +249,7 @@ export class BackgroundBuild {
   /** Fails the build if the author's function blocks commands for too long (P2). */
   #inTime<T>(work: Promise<T>): Promise<T> {
     const { deadlines, limits } = this.#init
-    return deadlines.limit(work, limits.simulationMsMax, () => {
+    return deadlines.limitFairly(work, limits.simulationMsMax, () => {
       this.#over = new Error(`its mapping took longer than ${limits.simulationMsMax} ms`)
       return this.#over
     })

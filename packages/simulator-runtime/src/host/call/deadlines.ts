@@ -1,4 +1,6 @@
 const granularityMs = 10
+/** How many more turns of the event loop an author's function gets, if the host was busy until its time limit. */
+const extraTurnsMax = 32
 
 export interface Deadline {
   cancel(): void
@@ -43,11 +45,16 @@ export class Deadlines {
   /**
    * Returns a promise that settles like `answer`, or rejects when the time is over.
    *
-   * @param late creates the error for a timeout
+   * @param late creates the error for a timeout. If it returns undefined, it is asked again in a later turn of the event loop
    */
-  limit<T>(answer: Promise<T>, remainingMs: number, late: () => Error): Promise<T> {
+  limit<T>(answer: Promise<T>, remainingMs: number, late: () => Error | undefined): Promise<T> {
     return new Promise((resolve, reject) => {
-      const deadline = this.add(remainingMs, () => reject(late()))
+      const overrun = (): void => {
+        const error = late()
+        if (error === undefined) deadline = this.add(granularityMs, overrun)
+        else reject(error)
+      }
+      let deadline = this.add(remainingMs, overrun)
       answer.then(
         value => {
           deadline.cancel()
@@ -59,6 +66,19 @@ export class Deadlines {
           reject(error)
         }
       )
+    })
+  }
+
+  /**
+   * Like {@link limit}, for code whose timeout counts against a version. Any caller can use up the time with a slow call of its own. So on
+   * a busy host, the code gets some more turns of the event loop.
+   */
+  limitFairly<T>(answer: Promise<T>, allowedMs: number, late: (wasHostBusy: boolean) => Error): Promise<T> {
+    const before = performance.eventLoopUtilization()
+    let extraTurns = 0
+    return this.limit(answer, allowedMs, () => {
+      const wasHostBusy = performance.eventLoopUtilization(before).utilization > 0.5
+      return wasHostBusy && extraTurns++ < extraTurnsMax ? undefined : late(wasHostBusy || extraTurns > 0)
     })
   }
 

@@ -63,6 +63,8 @@ export class Scope implements RequestScope {
   #externalCalls: ExternalCalls | undefined
   #timers: StagedTimers | undefined
   #touchedFiles = false
+  /** True if a simulation object ran out of time while the host was mostly busy. Other callers can keep a host busy. */
+  #wasHostBusy = false
   #over: string | undefined
 
   constructor(init: Omit<ScopeInit, keyof ScopeRole>, role: ScopeRole) {
@@ -174,7 +176,8 @@ export class Scope implements RequestScope {
   addFailure(failure: SimulationFailure): void {
     const { caller, request } = this.#init
     const { revision, hops = 0 } = request
-    this.failures.push({ ...failure, by: { caller, revision, ...defined({ isPassedOn: hops > 0 || undefined }) } })
+    const doubts = defined({ isPassedOn: hops > 0 || undefined, isUncertain: this.#wasHostBusy || undefined })
+    this.failures.push({ ...failure, by: { caller, revision, ...doubts } })
   }
 
   hasFailed(facade: FacadeCode): boolean {
@@ -188,7 +191,10 @@ export class Scope implements RequestScope {
   inTime<T>(promise: Promise<T>): Promise<T> {
     const { deadlines, simulationMsMax, remainingMs } = this.#init
     const allowedMs = Math.min(simulationMsMax, Math.max(simulationMsMin, remainingMs() / 2))
-    return deadlines.limit(promise, allowedMs, () => new Error(`it took longer than ${Math.round(allowedMs)} ms`))
+    return deadlines.limitFairly(promise, allowedMs, wasHostBusy => {
+      this.#wasHostBusy ||= wasHostBusy
+      return new Error(`it took longer than ${Math.round(allowedMs)} ms`)
+    })
   }
 
   /**
