@@ -100,6 +100,8 @@ export class LocalNetwork {
 
   /** Builds and signs an upgrade. @returns the folder with proposal and bundles */
   async buildUpgrade(via: LocalPeer, upgrade: PublishInit): Promise<string> {
+    // A peer that has just joined may not have received the network's versions yet.
+    await via.until('knows a version', ({ newest }) => newest > 0)
     const folder = join(this.directory, `upgrade-${++this.#proposals}`)
     const words = ['upgrade', upgrade.command ?? 'build', ...upgrade.modules]
     words.push('--data', via.dataDirectory, '--out', folder)
