@@ -1,7 +1,7 @@
 import type { HostPlan, SimulationPlan } from '@instar/core'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import { describe, expect, it } from 'vitest'
-import { didCrashHost, judge } from './host-ending.js'
+import { didCrashHost, isUnrelatedToBuild, judge } from './host-ending.js'
 import type { ProcessExit } from './process-exit.js'
 import type { ServedCall } from './served-call.js'
 import type { StackSnapshot } from './watch-report.js'
@@ -168,4 +168,19 @@ it('a blocked event loop is blamed on the only method that was running', () => {
   const plan = planOf(1, { future: [simulation(2)] })
   const facades = [facade(1, 'object'), facade(2, 'future')]
   expect(judge(stalled, plan, facades, running(1)).blame).toMatchObject({ revision: 1, role: 'object' })
+})
+
+describe('the end of a host that builds a new state', () => {
+  const isUnrelated = (exit: ProcessExit) =>
+    isUnrelatedToBuild(judge(exit, planOf(1), [facade(1, 'object')], running(1)))
+
+  it('counts against the upgrade if the memory filled up outside any call', () => {
+    const watch = { type: 'seen', frames: [], call: null } as const
+    expect(isUnrelated({ ...exited, watch, lastStderr: 'FATAL ERROR: Reached heap limit' })).toBe(false)
+  })
+
+  it('does not count against the upgrade if a call or an outside kill caused it', () => {
+    expect(isUnrelated(endedFor(served(1)))).toBe(true)
+    expect(isUnrelated({ ...exited, code: null, signal: 'SIGKILL' })).toBe(true)
+  })
 })

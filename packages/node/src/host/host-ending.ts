@@ -116,6 +116,15 @@ function wasIdle(
   return wasSeenElsewhere || underWay.length === 0
 }
 
+/**
+ * Whether a host that was building a new state was killed from outside, or certainly crashed in a call. Any other crash must count as a
+ * failed upgrade attempt. Otherwise a transform that fills the memory would be retried forever, and would crash the host each time.
+ */
+export function isUnrelatedToBuild(ending: HostEnding | undefined): boolean {
+  if (ending === undefined) return false
+  return ending.kind === undefined || (typeof ending.by === 'object' && ending.by.isUncertain !== true)
+}
+
 /** Whether this call crashed the host, and so must fail instead of being resent. */
 export function didCrashHost({ kind, blame, by, refused }: HostEnding, call: Omit<ServedCall, 'hops'>): boolean {
   if (refused !== undefined) return isSame(call, refused)

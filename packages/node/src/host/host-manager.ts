@@ -19,7 +19,7 @@ import { CallGate } from './call-gate.js'
 import { defaultHoldLimits } from './call-queue.js'
 import { confinement } from './confinement.js'
 import { FaultReporter } from './fault-reporter.js'
-import { didCrashHost, judge, type HostEnding } from './host-ending.js'
+import { didCrashHost, isUnrelatedToBuild, judge, type HostEnding } from './host-ending.js'
 import { HostProcess, type CopyOptions } from './host-process.js'
 import { moduleKey, type HostMemory } from './host-protocol.js'
 import type { ProcessExit } from './process-exit.js'
@@ -132,7 +132,7 @@ export class HostManager implements HostPort {
         },
         start: plan => this.#start(plan),
         look: async restFactor => this.#init.checkTables?.(signal, restFactor),
-        endedByCall: host => this.#endings.get(host)?.by !== undefined,
+        endedByCall: host => isUnrelatedToBuild(this.#endings.get(host)),
         gate: this.#gate,
         now,
         log,
