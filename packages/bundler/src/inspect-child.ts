@@ -18,5 +18,5 @@ process.on('uncaughtException', thrown =>
   process.send?.({ flaw: describeFailure(thrown, attempts) }, () => process.exit(1))
 )
 const reply = await inspect(process.argv[2] ?? '', attempts)
-// Exit explicitly. The module can have started timers that would keep the process alive.
+// Exit explicitly. The module may have started timers that would keep the process alive.
 process.send?.(reply, () => process.exit(0))

@@ -37,7 +37,7 @@ export type CausedBy =
       readonly revision: number
       /** True if the caller was itself handling another call, so the original caller is unknown. */
       readonly isPassedOn?: boolean
-      /** True if the code ran out of time or memory that another caller can have used up. */
+      /** True if another caller may be at fault, because the code ran out of time or memory that all callers share. */
       readonly isUncertain?: boolean
     }
 

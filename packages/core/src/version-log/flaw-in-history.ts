@@ -29,7 +29,7 @@ export function flawInHistory(log: VersionLog, { version, supersedes, classes }:
   return undefined
 }
 
-/** Returns the name of a class at a later version, or undefined if no upgrade path contains both versions. */
+/** Returns the name of a class at a later version. Undefined if no upgrade path leads from the earlier version to the later one. */
 function nameAt(log: VersionLog, className: string, version: number, later: number): string | undefined {
   const lineage = findLineage(log, className, version)
   if (lineage === undefined) return undefined

@@ -11,7 +11,7 @@ import type { StageDetail, SwitchResult, SwitchTimings } from './switch-result.j
  * forever.
  */
 const settleRoundsMax = 20
-/** Flushing stops once a round takes less than this, because little new data can have been written in that time. */
+/** Flushing stops once a round takes less than this, because little new data may have been written in that time. */
 const briefMs = 50
 
 /** The host process that is currently answering calls. */

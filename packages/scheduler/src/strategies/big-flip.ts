@@ -2,7 +2,7 @@ import { go, wait } from '../decision.js'
 import type { ScheduleFunction } from '../facts.js'
 import { formatPeerList } from '../words.js'
 
-/** The share of peers that need not be ready for the simultaneous upgrade to begin. Some peers are always joining or being repaired. */
+/** The upgrade begins even if this share of the peers is not ready, because some peers are always joining or being repaired. */
 const behindShare = 0.05
 
 /** All peers upgrade together, once the given time has come and they are ready. Use this if two versions cannot run side by side. */

@@ -6,7 +6,7 @@
  * - `sequence`: an answer does not match the earlier calls (R7)
  * - `disallow`: a call was refused, although it must be served (R8)
  * - `identity`: an event such as the upgrade changed an answer (R10)
- * - `shadow`: a shadow method (`$m`) returned calls whose effect differs from the change that it made
+ * - `shadow`: a shadow method (`$m`) changed its state in one way, but returned calls with a different effect
  * - `simulation`: a simulation object failed and was withdrawn
  * - `transform`: a transform gives different results when it is repeated or interrupted
  * - `retry`: a repeated command ran twice

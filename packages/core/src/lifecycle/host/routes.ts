@@ -13,7 +13,7 @@ export interface Route {
   readonly chainId: string
   readonly className: string
   readonly state: 'served' | 'notYet' | 'retired' | 'superseded' | 'forked' | 'halted' | 'down'
-  /** The revision of the contract that answers the calls. Only with `served`. */
+  /** The contract revision with which this peer answers the calls. Set only if the version is `served`. */
   readonly revision?: number
   /** The version that superseded this one. Only with `superseded`. */
   readonly by?: number

@@ -68,7 +68,7 @@ export class RecordGroups {
     this.#join(seq, group)
   }
 
-  /** Deletes a record. A group is deleted together with its last needed record. */
+  /** Deletes a record. A group is deleted once all of its records have been deleted. */
   delete(seq: number, layer: Layer): void {
     const group = this.#groups.get(seq)
     if (group === undefined || --group.needed === 0) layer.entries.set(this.keyOf(seq), null)

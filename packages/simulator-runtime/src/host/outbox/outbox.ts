@@ -287,7 +287,7 @@ export class Outbox {
 
   /**
    * Assigns all queued calls sequence numbers in a new session, or clears their numbers if `session` is absent. Use this only if none of
-   * the calls can have run. The numbers must be on disk before a call is sent, because a power loss could otherwise make the call run
+   * the calls may have run. The numbers must be on disk before a call is sent, because a power loss could otherwise make the call run
    * twice.
    */
   async #renumber(receiver: Receiver, session: string | undefined): Promise<void> {
