@@ -22,7 +22,7 @@ export function addBundleExport(bundle: Command, io: Io): void {
     .argument('<file>', 'the file to write; an existing file is replaced once the new one is complete')
     .summary('export trust documents and code to one file')
     .description(
-      'Exports the upgrades that a peer knows to one file: trust documents, descriptors and code, plus the status of other peers. Use it to bring upgrades to peers without a network connection (see instar bundle import). The peer may be running or stopped. If the peer is stopped, its own status is missing from the file.'
+      'Writes one file with the upgrades that a peer knows: their trust documents, descriptors and code. The file also contains the status of other peers. Use the file to bring upgrades to peers without a network connection (see instar bundle import). The exporting peer may be running or stopped. If it is stopped, its own status is missing from the file.'
     )
     .option('--from <version>', 'first version to export (default: 1)', parseVersion)
     .option('--to <version>', 'last version to export (default: the newest that the peer knows)', parseVersion)

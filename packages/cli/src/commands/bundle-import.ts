@@ -15,7 +15,7 @@ export function addBundleImport(bundle: Command, io: Io): void {
     .argument('<file>', 'a file written by instar bundle export')
     .summary('import a file that bundle export wrote')
     .description(
-      'Imports a file from instar bundle export into a peer: trust documents, the status of other peers, and upgrades with their code. The peer may be running or stopped. It verifies everything as strictly as data from the network. If the file shows that enough other peers have committed a version, the peer upgrades directly to that version. You can interrupt the command and run it again.'
+      'Imports a file that instar bundle export wrote. The peer receives trust documents, the status of other peers, and upgrades with their code. The peer may be running or stopped. Imported data is verified as strictly as data from the network. If the file shows that enough other peers have committed a version, the peer upgrades directly to that version. You can interrupt the command and run it again.'
     )
     .addHelpText('after', '\nExample:\n  $ instar bundle import network.instar --data ./two')
     .action(async (file: string, options: Options) => {

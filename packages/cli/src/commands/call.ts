@@ -27,7 +27,7 @@ export function addCall(program: Command, io: Io): void {
     .argument('[method]', 'a method of the class')
     .argument('[args...]', 'the arguments, each as JSON; an argument that is not valid JSON is passed as a string')
     .description(
-      'Calls a method of the service, through the local peer. You can call any version that the called peer serves. During an upgrade, the call waits or is retried until the timeout. Even with retries, the method runs only once.'
+      'Calls a method of the service, through the local peer. You can call any version that the target peer serves. During an upgrade, the call waits or is retried until the timeout. Even with retries, the method runs only once.'
     )
     .option('--peer <id>', 'the peer to call (default: the local peer; with --class, any peer of that class)')
     .option(

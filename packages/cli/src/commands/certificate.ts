@@ -20,7 +20,7 @@ export function addCertificateAdd(certificate: Command, io: Io): void {
     .argument('<files...>', 'files or folders written by instar admit --out')
     .summary('deliver certificates')
     .description(
-      'Passes certificates to the local peer. If a certificate is for the local peer, it takes effect immediately. The local peer delivers each other certificate once it has a connection to the recipient. Use this command after instar admit --out.'
+      'Passes certificates to the local peer. If a certificate is for the local peer, it takes effect immediately. If a certificate is for another peer, the local peer delivers it as soon as the two peers are connected. Use this command after instar admit --out.'
     )
     .addHelpText('after', '\nExample:\n  $ instar certificate add peer.json --data ./one')
     .action(async (files: readonly string[], options: PeerOptions) => {

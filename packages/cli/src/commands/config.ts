@@ -17,7 +17,7 @@ export function addConfigList(config: Command, io: Io): void {
     .command('list')
     .summary('list the names of the values that are set')
     .description(
-      'Lists the names of the configuration values at a peer. No command prints the values. To see which values a version still needs, run instar status.'
+      'Lists the names of the configuration values at a peer. The values themselves are never printed. To see which values a version still needs, run instar status.'
     )
     .addHelpText('after', '\nExample:\n  $ instar config list --data ./one')
     .action(async (options: PeerOptions) => {
@@ -34,7 +34,7 @@ export function addConfigSet(config: Command, io: Io): void {
     .argument('<name>', 'the name of the value, for example SMTP_URL')
     .summary('set one value, from standard input or a file')
     .description(
-      'Sets a value that the service reads from ctx.config. The command reads the value from standard input or a file, and removes a final line break. On a terminal, the command prompts for the value and hides your input. A running peer refuses the value if the service considers it invalid. To apply a valid value, the peer restarts the service, which briefly delays calls. A stopped peer checks the value when it starts.'
+      'Sets a value that the service reads from ctx.config. The command reads the value from standard input or a file, and removes a final line break. On a terminal, the command prompts for the value and hides your input. If the peer is running, it refuses a value that the service considers invalid. To apply a valid value, the peer restarts the service, which briefly delays calls. If the peer is stopped, it checks the value at its next start.'
     )
     .option('--file <path>', 'read the value from this file')
     // Handle extra arguments ourselves: Commander's error message would print them, and they may be secrets.
@@ -70,7 +70,7 @@ export function addConfigImport(config: Command, io: Io): void {
     .argument('<file>', 'a .env file with lines NAME=value, or - for standard input')
     .summary('set several values together')
     .description(
-      'Works like instar config set, but all values of the file take effect together, for example a user name and its password. Other values stay as they are.'
+      'Works like instar config set, but sets all values in a file at once. Use it for values that must change together, such as a user name and its password. Values that are not in the file stay as they are.'
     )
     .addHelpText('after', '\nExample:\n  $ instar config import ./production.env --data ./one')
     .action(async (file: string, options: Options) => {

@@ -14,7 +14,7 @@ export function addGc(program: Command, io: Io): void {
   const command = program
     .command('gc')
     .description(
-      'Frees disk space immediately, and lists what is kept and why. A running peer also does this every ten minutes, but it deletes only data that has been unused for a day. The command deletes three things: code that no upgrade or rollback needs, states of old versions beyond the limits of the policy old-states, and files left by killed processes. It keeps files from the last hour, because they may belong to an upgrade that is being published. To delete more old states, first lower those limits (instar policy set old-states).'
+      'Frees disk space immediately, and lists what is kept and why. A running peer also cleans up by itself every ten minutes, but that automatic cleanup deletes only data that has been unused for a day. The command deletes three things: code that no upgrade or rollback needs, old states that exceed the limits of the policy rule "old-states", and files left by killed processes. The command keeps files from the last hour, because they may belong to an upgrade that is being published. To delete more old states, first lower the limits with instar policy set old-states.'
     )
     .addHelpText(
       'after',

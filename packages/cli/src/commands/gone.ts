@@ -15,7 +15,7 @@ export function addGone(program: Command, io: Io): void {
     .command('gone')
     .argument('<peers...>', 'full peer ids, or the short ids that instar status and instar why show')
     .description(
-      'Use this when a machine is lost or switched off for good. The other peers then no longer wait for the lost peer to upgrade, and may stop serving the old version that it ran. The command signs and publishes the next admission document. If the peer ever starts again, it is automatically no longer treated as gone.'
+      'Use this when a machine is lost or switched off for good. The other peers then no longer wait for the lost peer to upgrade, and may stop serving the old version that it ran. The command signs and publishes the next admission document. If the lost peer ever starts again, the other peers automatically stop treating it as gone.'
     )
     .addHelpText('after', '\nExample:\n  $ instar gone …vnc6iDEp --keys ./keys')
     .action(async (names: readonly string[], options: SignAndPublishOptions) => {

@@ -13,13 +13,16 @@ export function addHalt(program: Command, io: Io): void {
   const halt = addOne(program, io, {
     order: 'halt',
     description:
-      'Stops a bad version in the whole network. Peers no longer load the version or upgrade to it. Peers that are still in its trial roll back, but peers that have committed the version keep running it. The halt takes effect within seconds, even if the trust documents have expired. If your keystore has enough halt keys, the command publishes the halt at once. Otherwise it writes a proposal for the other signers.',
+      'Stops a bad version in the whole network. Peers no longer load the version or upgrade to it. A peer rolls back if it still runs the version on trial. A peer that has already committed the version keeps running it. The halt takes effect within seconds, even if the trust documents have expired. If your keystore has enough halt keys, the command publishes the halt at once. Otherwise it writes a proposal for the other signers.',
     example: `
 Examples:
   $ instar halt 3 --reason "loses colours under load" --keys ./keys
   $ instar halt 3 --reason "leaks memory" --unload --yes --keys ./keys`
   })
-  halt.option('--unload', 'also unload the halted code on peers that have not upgraded yet; they refuse calls to it')
+  halt.option(
+    '--unload',
+    'also unload the halted code on peers that have not upgraded yet; those peers then refuse calls to the halted version'
+  )
 }
 
 export function addResume(program: Command, io: Io): void {

@@ -23,10 +23,10 @@ export function addKeysCreate(keys: Command, io: Io): void {
     .command('create')
     .summary('create a key')
     .description(
-      'Creates a key for a role and stores it in a keystore, encrypted with a passphrase. The network accepts the key only after it has been added to the role. To have it added, send the output of instar keys export-public to the holders of the root keys. For a halt or admission key, send it to the holders of the targets keys instead.'
+      'Creates a key for a role and stores it in a keystore, encrypted with a passphrase. The network accepts the key only after the key has been added to the role. To have the key added, send the output of instar keys export-public to the holders of the root keys. For a halt or admission key, send the output to the holders of the targets keys instead.'
     )
     .requiredOption('--keys <dir>', 'the keystore; created if it does not exist')
-    .requiredOption('--role <role>', 'the role of the key; repeat it to create several keys', collectRole)
+    .requiredOption('--role <role>', 'the role of the key; repeat the option to create several keys', collectRole)
     .addOption(
       new Option('--scheme <scheme>', 'ed25519, or ecdsa-sha2-nistp256 for hardware without ed25519')
         .argParser(parseScheme)

@@ -32,12 +32,12 @@ export function addKeysImport(keys: Command, io: Io): void {
     .argument('[command...]', 'after --: a program that signs with this key, and its arguments')
     .summary('add an existing key to a keystore')
     .description(
-      'Adds a private or public key to a keystore. A private key is encrypted with the passphrase of the keystore. For a key in a hardware token or a signing agent, import the public key and give the signing command after --. That command reads the data to sign from standard input, and writes the signature to standard output. A public key without a command is stored for reference only.'
+      'Adds a private or public key to a keystore. A private key is encrypted with the passphrase of the keystore. For a key in a hardware token or a signing agent, import the public key, and name a signing program after "--". That program must read the data from standard input, and write the signature to standard output. A public key without a signing program is stored for reference only.'
     )
     .requiredOption('--keys <dir>', 'the keystore; created if it does not exist')
     .option(
       '--role <role>',
-      'the role of the key (default: the role in the file, if it comes from keys export-public)',
+      'the role of the key (default: the role in the file, if instar keys export-public wrote the file)',
       parseRole
     )
     .option(
@@ -45,7 +45,7 @@ export function addKeysImport(keys: Command, io: Io): void {
       'read the passphrase of the imported key from this private file (default: a prompt)'
     )
     .addOption(
-      new Option('--sign-timeout <duration>', 'how long the signing command may take for one signature')
+      new Option('--sign-timeout <duration>', 'how long the signing program may take for one signature')
         .argParser(parseDuration)
         .default(parseDuration('1m'), '1m')
     )

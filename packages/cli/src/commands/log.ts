@@ -38,7 +38,7 @@ function addVerify(log: Command, io: Io): void {
     .command('verify')
     .summary('check that the audit log has not been changed')
     .description(
-      'Checks the hash chain of the audit log, and names the first line that was changed, removed or moved. To detect missing lines at the end, it also compares the last line with the one that the peer has recorded.'
+      'Checks the hash chain of the audit log, and names the first line that was changed, removed or moved. The peer keeps a separate record of the last line. The command compares the log with that record, to detect missing lines at the end.'
     )
     .addHelpText('after', '\nExample:\n  $ instar log verify --data ./one')
     .action(async () => {

@@ -18,7 +18,7 @@ export function addMirrorExport(mirror: Command, io: Io): void {
     .argument('<dir>', 'folder of the mirror; created or updated')
     .summary('export the trust documents of a peer as a TUF repository')
     .description(
-      'Writes the trust documents of a peer as a static TUF repository that any web server can serve. Peers that cannot reach other peers can read this mirror with instar mirror import. The TUF client tuf-js 6.0.2 can read the mirror too, even after keys were rotated; other clients are not tested. The trust documents are in metadata/, the descriptors and halt orders in targets/, and the code in bundles/. The peer may be running or stopped. Run the command regularly, because readers reject the mirror when its timestamp has expired.'
+      'Writes the trust documents of a peer as a static TUF repository that any web server can serve. Peers that cannot reach other peers can read this mirror with instar mirror import. The TUF client tuf-js 6.0.2 can read the mirror too, even after keys were rotated; other clients are not tested. The trust documents are in metadata/, the descriptors and halt orders in targets/, and the code in bundles/. The exporting peer may be running or stopped. Run the command regularly, because readers reject the mirror when its timestamp has expired.'
     )
     .option('--bundles', 'also write the code of all versions')
     .addHelpText('after', '\nExample:\n  $ instar mirror export /srv/www/upgrades --bundles --data ./one')

@@ -15,7 +15,7 @@ export function addMirrorImport(mirror: Command, io: Io): void {
     .argument('<source>', 'directory or http address of a mirror')
     .summary('import trust documents and code from a mirror')
     .description(
-      'Reads a mirror that instar mirror export wrote, and imports its documents into a peer. The peer may be running or stopped. It verifies everything as strictly as data from the network. An outdated mirror does no harm: the peer keeps its newer documents.'
+      'Reads a mirror that instar mirror export wrote, and imports its documents into a peer. The peer may be running or stopped. Imported data is verified as strictly as data from the network. An outdated mirror does no harm: the peer keeps its newer documents.'
     )
     .option('--bundles', 'also import the code, if the mirror has it')
     .addHelpText('after', '\nExample:\n  $ instar mirror import https://upgrades.example.org/ --data ./two')

@@ -33,7 +33,7 @@ export function addNetworkCreate(network: Command, io: Io): void {
     .command('create')
     .summary('create a new network')
     .description(
-      'Creates the keys and the trust documents of a new network, builds the classes of its version 1, and prepares the data directory of the first peer. Start that peer with instar peer start. The first peer is already admitted; admit other peers with a ticket or with instar admit. Keep the keys safe, because anyone who has them can publish upgrades for all peers. The keys are encrypted with a passphrase.'
+      'Creates the keys and the trust documents of a new network, builds the classes of version 1, and prepares the data directory of the first peer. Start that peer with instar peer start. The first peer is already admitted; admit other peers with a ticket or with instar admit. Keep the keys safe, because anyone who has them can publish upgrades for all peers. The keys are encrypted with a passphrase.'
     )
     .requiredOption('--class <[name=]module>', 'the module that defines a class of version 1; may be repeated', collect)
     .option('--data <dir>', 'data directory of the first peer (default: $INSTAR_DATA, or .instar in this folder)')
@@ -48,7 +48,7 @@ export function addNetworkCreate(network: Command, io: Io): void {
     .addOption(
       new Option(
         '--policy <policy>',
-        `which peers take part in upgrade decisions: certificate (admitted ones) or open (all). ${openWords}`
+        `which peers take part in upgrade decisions: "certificate" (admitted peers) or "open" (all peers). ${openWords}`
       )
         .choices(['certificate', 'open'])
         .default('certificate')

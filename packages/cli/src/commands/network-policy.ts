@@ -14,7 +14,7 @@ export function addNetworkPolicy(network: Command, io: Io): void {
     )
     .summary('choose which peers take part in upgrade decisions')
     .description(
-      `Chooses which peers can influence upgrade decisions, for example by reporting a failure. With the policy certificate (the default), only admitted peers have this influence; other peers may still connect and make calls. With the policy open, all peers have it. ${openWords} Before you change the policy from open to certificate, admit the existing peers with instar admit --all. The command signs and publishes the next admission document.`
+      `Chooses which peers can influence upgrade decisions, for example by reporting a failure. With the policy "certificate" (the default), only admitted peers have this influence; other peers may still connect and make calls. With the policy "open", all peers have this influence. ${openWords} Before you change the policy from "open" to "certificate", admit the existing peers with instar admit --all. The command signs and publishes the next admission document.`
     )
     .addHelpText('after', '\nExample:\n  $ instar network policy certificate --keys ./keys')
     .action(async (policy: 'open' | 'certificate', options: SignAndPublishOptions) => {

@@ -18,7 +18,7 @@ export function addNetworkRefresh(network: Command, io: Io): void {
     .command('refresh')
     .summary('renew the timestamp of the trust documents')
     .description(
-      'Signs and publishes a new timestamp, which confirms that the trust documents are current. The command also renews the snapshot (the list of those documents) when necessary. Run it at least once a week if no peer holds online keys (instar peer start --online-keys). Otherwise the timestamp expires: the peers continue to run, but start no upgrade. Publishing a proposal with --keys renews the timestamp as well.'
+      'Signs and publishes a new timestamp, which confirms that the trust documents are current. The command also renews the snapshot (the list of those documents) when necessary. Run the command at least once a week, unless a peer holds online keys (instar peer start --online-keys). If the timestamp expires, the peers continue to run, but start no upgrade. Publishing a proposal with --keys renews the timestamp as well.'
     )
     .requiredOption('--keys <dir>', 'the keystore with the snapshot key and the timestamp key')
     .addHelpText('after', '\nExample:\n  $ instar network refresh --keys ./keys --data ./one')

@@ -19,12 +19,12 @@ export function addNetworkRenew(network: Command, io: Io): void {
     .command('renew')
     .summary('propose to renew a trust document')
     .description(
-      'Writes a proposal for a new document with the same content and a later expiry date. Use it before a trust document expires, or when a key rotation invalidates one. To keep the document valid throughout a rotation, renew it first: pass the proposal of the rotation to --after, and publish both together. For the snapshot and the timestamp, use instar network refresh.'
+      'Writes a proposal that renews a trust document: the content stays the same, and the expiry date is later. Use this command before a document expires, or when a key rotation invalidates a document. To keep the document valid throughout a rotation, prepare the renewal before you publish the rotation. Pass the rotation proposal to --after, then publish the two proposals together. For the snapshot and the timestamp, use instar network refresh.'
     )
     .requiredOption('--role <role>', `the document to renew: ${roles.join(', ')}`, parseRenewedRole)
     .option(
       '--up-to <version>',
-      'when renewing targets after a key rotation: drop all versions above this one',
+      'with --role targets, after a key rotation: drop all versions above this one',
       parseVersion
     )
     .addHelpText(

@@ -16,11 +16,11 @@ export function addNetworkResolve(network: Command, io: Io): void {
     .argument('<version>', 'the forked version', parseVersion)
     .summary('propose which upgrade of a forked version is valid')
     .description(
-      'A version is forked if the authors signed two different upgrades (descriptors) with its number. Upgrades then stop until the holders of the root keys decide which descriptor is valid. This command writes a proposal for that decision. Afterwards, peers that have the rejected upgrade on trial roll back. Peers that have committed the rejected upgrade refuse calls to this version until their operators reset them. instar network show lists the descriptors and their signers.'
+      'A version is forked if the authors signed two different upgrades (descriptors) with the same version number. Upgrades then stop until the holders of the root keys decide which descriptor is valid. This command writes a proposal for that decision. Once the decision is published, a peer rolls back if it runs the rejected upgrade on trial. If a peer has already committed the rejected upgrade, it refuses calls to this version until its operator resets the peer. To list the descriptors and their signers, run instar network show.'
     )
     .requiredOption(
       '--keep <descriptor>',
-      'the hash (at least 8 digits) of the upgrade to keep, or none to reject both'
+      'the hash (at least 8 digits) of the upgrade to keep, or "none" to reject both upgrades'
     )
     .addHelpText(
       'after',

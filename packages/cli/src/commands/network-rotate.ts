@@ -16,7 +16,7 @@ export function addNetworkRotate(network: Command, io: Io): void {
     .command('rotate')
     .summary('propose to change the keys or the threshold of a role')
     .description(
-      'Writes a proposal that adds or removes keys, or changes how many of them must sign. Use it when a signer joins or leaves, or when a key is lost or stolen. The root keys must sign changes to the roles root, targets, snapshot and timestamp. The targets keys must sign changes to the roles halt and admission. Removing a key can invalidate documents that it has signed. The proposal lists these documents, and they must be signed again. Thresholds of 3 of 4, 4 of 5 and 4 of 6 tolerate one dishonest key holder; 2 of 3 does not.'
+      'Writes a proposal that adds or removes keys, or changes how many of them must sign. Use it when a signer joins or leaves, or when a key is lost or stolen. A change to the role "root", "targets", "snapshot" or "timestamp" must be signed with the root keys. A change to the role "halt" or "admission" must be signed with the targets keys. Removing a key may invalidate documents that were signed with that key. The proposal lists these documents, and they must be signed again. Thresholds of 3 of 4, 4 of 5 and 4 of 6 tolerate one dishonest key holder; 2 of 3 does not.'
     )
     .option('--role <role>', 'the role to change (default: the role of the added or removed key)', parseRole)
     .option(

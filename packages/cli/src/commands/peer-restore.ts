@@ -17,7 +17,7 @@ export function addPeerRestore(peer: Command, io: Io): void {
     .command('restore')
     .summary('restore the state that a peer had before an upgrade')
     .description(
-      'Use this as a last resort if an upgrade has damaged the state of a stopped peer. The peer keeps its old state for a while after an upgrade (see the policy old-states). This command restores that old state. All changes made since the upgrade are LOST. The command shows the time of the old state and asks for confirmation. It keeps the present state as well, so that you can undo the restore. The peer then runs the old version and does not upgrade until you run instar upgrade resume.'
+      'Use this as a last resort if an upgrade has damaged the state of a stopped peer. The peer keeps its old state for a while after an upgrade (see the policy rule "old-states"). This command restores that old state. All changes made since the upgrade are LOST. The command shows the time of the old state and asks for confirmation. The command also keeps the current state, so that you can undo the restore. The peer then runs the old version and does not upgrade until you run instar upgrade resume.'
     )
     .argument('[version]', 'the version to restore (if omitted, the command only lists the available states)')
     .option('--data <dir>', 'data directory of the peer (default: $INSTAR_DATA, or .instar in this folder)')

@@ -74,7 +74,7 @@ export function addPeerStart(peer: Command, io: Io): void {
     .option('--no-metrics', 'serve no metrics')
     .option(
       '--online-keys <dir>',
-      'keystore with a snapshot key and a timestamp key; the peer then signs new snapshots and timestamps automatically, so authors need not'
+      'keystore with a snapshot key and a timestamp key; the peer then signs new snapshots and timestamps automatically, so authors do not have to sign them'
     )
     .option(
       '--signer <i/S>',

@@ -14,7 +14,7 @@ export function addPolicyShow(policy: Command, io: Io): void {
     .command('show')
     .summary('show the local policy of a peer')
     .description(
-      'Shows the local policy: the rules that restrict upgrades at this peer. For each rule, it shows the value and its source: the default, config.json, or instar policy set.'
+      'Shows the local policy: the rules that restrict upgrades at this peer. For each rule, the command shows the value and where the value comes from: the default, config.json, or instar policy set.'
     )
     .addHelpText('after', '\nExample:\n  $ instar policy show --data ./one')
     .action(async (options: PeerOptions) => {
@@ -30,7 +30,7 @@ export function addPolicySet(policy: Command, io: Io): void {
     .argument('<value...>', 'the new value; see the list of rules below')
     .summary('set a rule of the local policy')
     .description(
-      'Sets one rule of the local policy of a running peer, for example a maintenance window. The value overrides config.json and survives restarts, until you run instar policy unset. An upgrade that has already started continues. No rule prevents a rollback.'
+      'Sets one rule of the local policy of a running peer, for example a maintenance window. The value overrides config.json until you run instar policy unset, and it survives restarts. An upgrade that has already started continues. No rule prevents a rollback.'
     )
     .addHelpText(
       'after',
@@ -40,11 +40,15 @@ ${Object.entries(policyRules)
   .map(([name, { form }]) => `  ${name.padEnd(20)}${form}`)
   .join('\n')}
 
-The rule hold blocks all upgrades, and highest-version blocks all versions above it. With keep-out,
-the peer does not even load the code of these blocked versions. The rule approve approves all
-manual schedules, and go-now skips all schedules. Upgrades begin only inside the windows. The rule
-old-states limits how long the states of old versions are kept, and their total size. After
-restart-limit crashes in a row, the peer stops restarting the service.
+What each rule does:
+  hold                blocks all upgrades
+  approve             approves every upgrade that has the schedule "manual"
+  go-now              skips all schedules; maintenance windows still apply
+  highest-version     blocks all versions above the given version
+  keep-out            does not even load versions that are blocked by "hold" or "highest-version"
+  windows             lets upgrades begin only inside the given maintenance windows
+  old-states          limits how long the states of old versions are kept, and their total size
+  restart-limit       stops restarting the service after the given number of crashes in a row
 
 Examples:
   $ instar policy set highest-version 3 --data ./one

@@ -19,7 +19,7 @@ export function addProposalShow(proposal: Command, io: Io): void {
     .argument('<proposal>', 'the file of the proposal')
     .summary('show what a proposal changes, and who has signed it')
     .description(
-      'Shows what a proposal changes, and which signatures it has and needs. Use it to review a proposal before you sign it. The command compares the proposal with the documents that your own peer trusts, so a forged file cannot hide a change.'
+      'Shows what a proposal changes, who has signed it, and which signatures are missing. Use this command to review a proposal before you sign. The command compares the proposal with the documents that your own peer trusts, so a forged file cannot hide a change.'
     )
     .addHelpText('after', '\nExample:\n  $ instar proposal show rotation.json')
     .action(async (file: string, options: PeerOptions & { readonly after?: readonly string[] }) => {
@@ -40,7 +40,7 @@ export function addProposalSign(proposal: Command, io: Io): void {
     .argument('<proposal>', 'the file of the proposal')
     .summary('review a proposal and sign it')
     .description(
-      'Shows what a proposal changes, asks for confirmation, and adds the signatures of your keys. For an upgrade it also says whether the code was checked. Before it signs, the command rebuilds the document from the trust documents of your own peer, and checks that the proposal matches. The keystore remembers what you signed: it refuses to sign another document with the same number.'
+      'Shows what a proposal changes, asks for confirmation, and adds the signatures of your keys. For an upgrade, the command also says whether the code was checked. Before signing, the command rebuilds the proposed document from the trust documents of your own peer, and checks that the result matches the proposal. The keystore remembers each document that you sign, and refuses to sign a different document with the same number.'
     )
     .requiredOption('--keys <dir>', 'the keystore with your key')
     .option('--irreversible', 'do not ask before signing an upgrade that cannot be rolled back')
@@ -59,10 +59,7 @@ Examples:
 export function addProposalDiscard(proposal: Command, io: Io): void {
   const command = proposal
     .command('discard')
-    .argument(
-      '<proposal>',
-      'a proposal file with the version number to free; either the old proposal or its replacement'
-    )
+    .argument('<proposal>', 'the file of the old proposal or of its replacement; the command frees its version number')
     .summary('discard a signed upgrade that is not published')
     .description(
       'Use this if you find a fault after you have signed an upgrade. Your keystore then lets you sign another upgrade with the same version number. The command says whose signatures are already on the old proposal. Signatures cannot be taken back: if the old proposal has enough signatures, anyone who has the file can still publish it. If both upgrades are published, the version is forked, and no peer upgrades to it until the holders of the root keys choose one.'
@@ -80,7 +77,7 @@ export function addProposalPublish(proposal: Command, io: Io): void {
     .argument('<proposals...>', 'proposal files with enough signatures, in the order in which they must be applied')
     .summary('publish signed proposals')
     .description(
-      'Publishes proposals that have enough signatures. You can publish through any peer, without a key. For an upgrade, the command uploads the code and then shows how the peers learn of the new version. You can publish several proposals together, such as a key rotation and the documents signed with the new keys. Publishing also needs a new snapshot and timestamp. The command signs them with the keys in --keys, or waits until a peer with online keys has signed them. It is safe to run the command again.'
+      'Publishes proposals that have enough signatures. You can publish through any peer, without a key. For an upgrade, the command uploads the code and then shows how the peers learn of the new version. You can publish several proposals together, such as a key rotation and the documents signed with the new keys. Publishing also needs a new snapshot and timestamp. The command signs these two documents with the keys in --keys, or waits until a peer with online keys has signed them. It is safe to run the command again.'
     )
     .option('--keys <dir>', 'a keystore with the snapshot key and the timestamp key, if you have them')
     .option('--irreversible', 'do not ask before publishing an upgrade that cannot be rolled back')

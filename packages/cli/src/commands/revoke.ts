@@ -25,7 +25,7 @@ export function addRevoke(program: Command, io: Io): void {
       'full peer ids, short ids as shown by instar status, or serial numbers of certificates or invitations'
     )
     .description(
-      'Use this if a peer misbehaves or its key was stolen. The revoked peer then has no influence on upgrades, even if it has a valid certificate. It can still connect and make calls. You can also revoke a certificate or an invitation by its serial number. Revoking an invitation revokes all certificates that came from it. Revoking a peer also revokes its invitation, unless other peers used that invitation; the command then lists those peers. The command signs and publishes the next admission document.'
+      'Use this if a peer misbehaves or its key was stolen. The revoked peer then has no influence on upgrades, even if it has a valid certificate. It can still connect and make calls. You can also revoke a certificate or an invitation by its serial number. Revoking an invitation revokes all certificates that came from it. Revoking a peer also revokes the invitation that it joined with, unless other peers used the same invitation. If they did, the invitation stays valid, and the command lists those peers. The command signs and publishes the next admission document.'
     )
     .option(
       '--failed <version>',

@@ -11,7 +11,7 @@ export function addStatus(program: Command, io: Io): void {
   const command = program
     .command('status')
     .description(
-      'Shows the state of a peer: the version that it runs, the phase of each upgrade with the reason for it, and problems that need an operator. It also counts the other peers, and lists the most important ones: peers that are failing, delaying an upgrade, upgrading, silent or connected.'
+      'Shows the state of a peer: the version that it runs, which phase each upgrade is in and why, and problems that need an operator. The command also counts the other peers, and lists the most important ones: peers that fail, delay an upgrade, are upgrading, are silent, or are connected.'
     )
     .option('-w, --watch', 'keep running and show changes')
     .option('--check', 'exit with code 1 if a problem needs an operator')

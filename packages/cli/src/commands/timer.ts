@@ -13,7 +13,7 @@ export function addTimerList(timer: Command, io: Io): void {
     .command('list')
     .summary('list the next timers of the object')
     .description(
-      'Lists the commands that the object has scheduled with ctx.setTimer, earliest first. If a timer shows several attempts, its command keeps failing: instar log shows why.'
+      'Lists the commands that the object has scheduled with ctx.setTimer, earliest first. A timer with several attempts has a command that keeps failing. To see why, run instar log.'
     )
     .option('--limit <count>', 'list at most this many timers', parseCount, 100)
     .addHelpText('after', '\nExample:\n  $ instar timer list --data ./one')
@@ -38,7 +38,7 @@ export function addTimerClear(timer: Command, io: Io): void {
     .argument('[name]', 'the name of one timer')
     .summary('remove timers without running them')
     .description(
-      'Removes one timer, or all timers of a version. Their commands never run, and you cannot undo this. Use it if a timer always fails, or if the peer no longer serves the version that set the timer.'
+      'Removes one timer, or all timers of a version. The commands of removed timers never run. You cannot undo the removal. Use this if a timer always fails, or if the peer no longer serves the version that set the timer.'
     )
     .option('--at-version <version>', 'remove all timers of this version, as shown by instar timer list', parseVersion)
     .addHelpText('after', '\nExample:\n  $ instar timer clear --at-version 2 --data ./one')

@@ -11,7 +11,7 @@ export function addUpgradeApprove(upgrade: Command, io: Io): void {
     .argument('<version>', 'the version to upgrade to', parseVersion)
     .summary('approve an upgrade on this peer')
     .description(
-      'Approves an upgrade on this peer. An upgrade with the schedule manual waits for this approval. With --now the peer does not wait for any schedule, for a maintenance window, or for other peers to serve the version. All safety checks still apply, and so do instar upgrade hold and the policy highest-version. During a trial, approving turns off the health checks.'
+      'Approves an upgrade on this peer. An upgrade with the schedule "manual" waits for this approval. With --now, the peer does not wait for any schedule, for a maintenance window, or for other peers to serve the version. All safety checks still apply. A hold (instar upgrade hold) or the policy rule "highest-version" can still block the upgrade. If you approve a version during its trial, the peer turns off the health checks of that trial.'
     )
     .option('--now', 'do not wait for the schedule')
     .addHelpText(

@@ -30,7 +30,7 @@ export function addUpgradeCheck(upgrade: Command, io: Io): void {
     .argument('<upgrades...>', 'all later upgrade modules, in order')
     .summary('test an upgrade with random calls and failures')
     .description(
-      'Tests your upgrade before you publish it. The command runs random histories. A history is a sequence of calls to all versions, with upgrades, crashes and restarts in between. Each answer is compared with your specification. If an answer is wrong, the command shows the shortest history that produces it. If all answers are right, the command records this next to the proposal, and instar proposal sign shows the result to the signers. The tested code has no access to the network, the environment, or other files, and the report lists any attempted access.'
+      'Tests your upgrade before you publish it. The command runs random histories. A history is a sequence of calls to all versions, with upgrades, crashes and restarts in between. Each answer is compared with your specification. If an answer is wrong, the command shows the shortest history that produces the wrong answer. If all answers are right, the command saves the result next to the proposal. Signers see that result when they run instar proposal sign. The tested code has no access to the network, the environment, or other files. The report lists any attempted access.'
     )
     .option(
       '--specification <file>',
@@ -38,13 +38,13 @@ export function addUpgradeCheck(upgrade: Command, io: Io): void {
       collect
     )
     .addOption(count('--seed <number>', 'the random seed, to repeat an earlier run (default: a new seed)'))
-    .option('--path <path>', 'with --seed: repeat only one call sequence; copy the path from the failure report')
+    .option('--path <path>', 'with --seed: repeat only one history; copy the path from the failure report')
     .addOption(
-      new Option('--budget <duration>', 'time limit; after it, no new call sequence starts')
+      new Option('--budget <duration>', 'start no new history after this time')
         .argParser(parseDuration)
         .default(parseDuration('60s'), '60s')
     )
-    .addOption(count('--histories <number>', 'maximum number of call sequences to run').default(400))
+    .addOption(count('--histories <number>', 'maximum number of histories to run').default(400))
     .addOption(count('--workers <number>', 'number of processes (default: one per core)'))
     .option('-o, --out <dir>', 'the folder of the proposal; if the check passes, the result is saved there', 'upgrade')
     .addHelpText(

@@ -12,14 +12,14 @@ export function addUpgradeHold(upgrade: Command, io: Io): void {
     name: 'hold',
     summary: 'prevent upgrades at this peer',
     description:
-      'Prevents the local peer from upgrading to a version, or to any version, until you run instar upgrade resume. The hold applies even after the deadline of the upgrade, and survives restarts. The peer continues to run and to serve calls.',
+      'Prevents the local peer from upgrading until you run instar upgrade resume. You can hold one version or all versions. The hold applies even after the deadline of the upgrade, and survives restarts. The peer continues to run and to serve calls.',
     done: what => `${what} is held`
   })
   addOne(upgrade, io, {
     name: 'resume',
     summary: 'allow upgrades at this peer again',
     description:
-      'Undoes instar upgrade hold, and retries a version that failed or was rolled back at the local peer. Run it without a version to restart a service that stays down after too many crashes. If two copies of a peer run, run it without a version on the copy that should continue. Only that copy then accepts calls that change the state.',
+      'Undoes instar upgrade hold, and retries a version that failed or was rolled back at the local peer. Without a version, the command also restarts a service that stays down after too many crashes. If two copies of a peer are running, choose the copy that should continue, and run the command there without a version. Only that copy then accepts calls that change the state.',
     done: what => `${what} is allowed`
   })
 }

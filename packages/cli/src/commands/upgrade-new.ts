@@ -19,7 +19,7 @@ export function addUpgradeNew(upgrade: Command, io: Io): void {
     .argument('[folder]', 'a new or empty folder', '.')
     .summary('create an example project')
     .description(
-      "Creates a small project with comments, as a starting point for your own service. It contains a class, an upgrade of that class, a specification of the upgrade, a test, and a packed copy of Instar's library for authors. The command then prints the steps to the first upgrade."
+      "Creates a small, commented project as a starting point for your own service. The project contains a class, an upgrade of that class, a specification of the upgrade, a test, and a packed copy of Instar's library for authors. The command then prints the steps to the first upgrade."
     )
     .addHelpText(
       'after',

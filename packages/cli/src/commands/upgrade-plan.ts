@@ -16,7 +16,7 @@ export function addUpgradePlan(upgrade: Command, io: Io): void {
     .argument('<proposal>', 'a proposal.json from instar upgrade build')
     .summary('preview what an upgrade does at each peer')
     .description(
-      'Shows the effects of an upgrade before you publish it, and changes nothing. For each class, it shows which versions are served before and after, how the state changes, and what a rollback loses. For each known peer, it shows whether the peer upgrades, which versions it would serve, and what would delay the upgrade now.'
+      'Shows the effects of an upgrade before you publish it, and changes nothing. For each class, the command shows which versions are served before and after the upgrade, how the state changes, and what a rollback loses. For each known peer, the command shows whether the peer would upgrade, which versions it would serve, and what would delay the upgrade now.'
     )
     .addHelpText('after', '\nExample:\n  $ instar upgrade plan upgrade/proposal.json --data ./one')
     .action(async (file: string, options: PeerOptions) => {

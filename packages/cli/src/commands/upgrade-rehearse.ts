@@ -17,7 +17,7 @@ export function addUpgradeRehearse(upgrade: Command, io: Io): void {
     .argument('[version]', 'the version to try (default: the next one)', parseVersion)
     .summary('try an upgrade on a copy of the state')
     .description(
-      'Shows how long calls will wait during an upgrade, how much disk space the upgrade needs, and whether it works with the real data. The peer continues to serve calls. The command copies the state of the peer, and upgrades the copy three times. The first run is not interrupted. In the other two runs, the process is killed partway through and restarted. All results must be equal. The command also tests the conversion back to the old state, if the upgrade has one. Peers run this test automatically before each upgrade that converts the state. --timeout has no effect here; Ctrl-C ends the test.'
+      'Shows how long calls will wait during an upgrade, how much disk space the upgrade needs, and whether the upgrade works with the real data. The peer continues to serve calls during this test. The command copies the state of the peer, and runs the upgrade three times on the copied state. The first run is not interrupted. In the other two runs, the process is killed partway through and restarted. All three runs must give the same result. The command also tests the conversion back to the old state, if the upgrade has one. Peers run this test automatically before each upgrade that converts the state. --timeout has no effect here; Ctrl-C ends the test.'
     )
     .addHelpText(
       'after',

@@ -30,7 +30,7 @@ export function addUpgradeStatus(upgrade: Command, io: Io): void {
     .argument('[version]', 'the version (default: the newest)', parseVersion)
     .summary('show the progress of an upgrade at all peers')
     .description(
-      `Shows how many peers run a version already, and how many are in each earlier phase. It lists up to ${peerRowsMax} peers with their phase and the reason for it. Failed and upgrading peers come first. For each older version that this peer still serves, the command also shows who needs that version, and when the peer will stop serving it.`
+      `Shows how many peers already run a version, and how many are in each earlier phase of the upgrade. The command lists up to ${peerRowsMax} peers, and says which phase each is in and why. Failed and upgrading peers come first. For each older version that the local peer still serves, the command also shows who needs that version, and when the local peer will stop serving it.`
     )
     .option('--peers', 'list every peer')
     .addHelpText('after', '\nExamples:\n  $ instar upgrade status 2\n  $ instar upgrade status 2 --peers --json')

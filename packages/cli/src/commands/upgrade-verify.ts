@@ -17,12 +17,12 @@ export function addUpgradeVerify(upgrade: Command, io: Io): void {
     .argument('<modules...>', 'the source modules of the version: first its classes, then its scheduling functions')
     .option(
       '--files <dir>',
-      'for an external program: the folder with your own build of it; repeat for each platform',
+      'for an external program: the folder with your own build of the program; repeat for each platform',
       collect
     )
     .summary('compare the code of a version with its source')
     .description(
-      'Use this before you sign an upgrade, to be sure that its code was built from the source that you have reviewed. The command builds the modules again and compares the result with the bundles of the version. If they differ, the command names the affected modules and shows the first difference. It never runs the code. To verify a proposal, you need neither a key nor a running peer.'
+      'Use this before you sign an upgrade, to be sure that its code was built from the source that you have reviewed. The command builds the modules again and compares the result with the bundles of the version. If they differ, the command names the affected modules and shows the first difference. The command never runs the code. To verify a proposal, you need neither a key nor a running peer.'
     )
     .addHelpText(
       'after',

@@ -11,7 +11,7 @@ export function addWhy(program: Command, io: Io): void {
     .command('why')
     .argument('[peer]', 'a peer id, or just the end of it (default: the local peer)')
     .description(
-      'Explains for each version what the peer is waiting for. An upgrade must pass four checks, called gates: trust, health, limit and schedule. For each failing (closed) gate, the command shows which rule and which peers block the upgrade. It also lists methods that have failed since the peer started.'
+      'Explains for each version what the peer is waiting for. An upgrade must pass four checks, called gates: trust, health, limit and schedule. For each failing (closed) gate, the command shows which rule and which peers block the upgrade. The command also lists methods that have failed since the peer started.'
     )
     .addHelpText('after', '\nExamples:\n  $ instar why\n  $ instar why kWq3xYzA --data ./one')
     .action(async (peer: string | undefined, options: PeerOptions) => {

@@ -30,7 +30,7 @@ export function addOfferOptions(command: Command, out: string): Command {
 export function addNumberOption(command: Command): Command {
   return command.option(
     '--number <n>',
-    'give the new document this number; use it if you have already signed another document with the next free number (not for root documents)',
+    'give the new document this number; use this option if you have already signed another document with the next free number (not available for root documents)',
     parseCount
   )
 }

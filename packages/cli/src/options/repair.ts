@@ -21,7 +21,7 @@ export function addRepairOptions(command: Command): Command {
     .addOption(
       new Option(
         '--from <version>=<module>',
-        'with --supersedes: upgrade peers that run <version> with <module>; may be repeated'
+        'with --supersedes: use <module> to upgrade the peers that run <version>; may be repeated'
       ).argParser(collectStart)
     )
 }

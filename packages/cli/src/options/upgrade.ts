@@ -72,7 +72,7 @@ export function addUpgradeOptions(command: Command, io: Io): Command {
       ).argParser(parseNeeds)
     )
     .addOption(
-      duration('--retire-after <duration>', 'stop serving the old version once it is unused for this long', '1d')
+      duration('--retire-after <duration>', 'stop serving the old version once it has been unused for this long', '1d')
     )
     .addOption(
       new Option('--retire-by <time>', 'stop serving the old version at this time, even if it is in use').argParser(
@@ -88,7 +88,7 @@ export function addUpgradeOptions(command: Command, io: Io): Command {
     .addOption(
       new Option(
         '--back <how>',
-        'how a failed trial rolls back: exact (loses nothing; for patches and twins), transform (runs the reverse transform), copy (restores the old state, and loses all writes of the trial) or none (no rollback). The default is exact or transform if the module supports one of them, and otherwise none. A program that is not replicated defaults to transform if possible, and otherwise to copy'
+        'how a failed trial rolls back: exact (loses nothing; for patches and twins), transform (runs the reverse transform), copy (restores the old state, and loses all writes of the trial) or none (no rollback). The default is "exact" or "transform" if the module supports one of them, and otherwise "none". For a program that is not replicated, the default is "transform" if possible, and otherwise "copy"'
       ).choices(rollbackModes)
     )
     .option('-o, --out <dir>', 'the folder for proposal.json, descriptor.json and bundles/', 'upgrade')
