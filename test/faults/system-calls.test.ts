@@ -62,6 +62,7 @@ describe.runIf(runsEverything && lacks === undefined).each(Object.entries(window
     const results: string[] = []
     const failed: string[] = []
     let tried = 0
+    const struckCount = (): number => results.filter(each => each.startsWith('struck')).length
 
     beforeAll(async () => {
       stage = await createStage(window)
@@ -69,7 +70,7 @@ describe.runIf(runsEverything && lacks === undefined).each(Object.entries(window
     })
     afterAll(async () => {
       await stage.stop()
-      const struck = results.filter(each => each.startsWith('struck')).length
+      const struck = struckCount()
       const passed = tried - failed.length
       console.log(`${name}, seed ${seed}: ${tried} tried, ${struck} struck, ${passed} passed\n${results.join('\n')}`)
     })
@@ -120,7 +121,14 @@ describe.runIf(runsEverything && lacks === undefined).each(Object.entries(window
       const rows = (await enumerate()).filter(row => only.test(JSON.stringify(row)))
       const chosen = perWindow === 'all' ? rows : sample(rows, Number(perWindow), randomOf(name))
       console.log(`${name}: ${chosen.length} of ${rows.length} injections, seed ${seed}`)
-      for (const row of chosen) {
+      // LevelDB numbers its files differently in each run, so many injections miss. Spare cases replace them until enough have struck.
+      const spares = sample(
+        rows.filter(row => !chosen.includes(row)),
+        chosen.length,
+        randomOf(`${name}, spares`)
+      )
+      for (const row of [...chosen, ...spares]) {
+        if (tried >= chosen.length && struckCount() > chosen.length / 2) break
         tried++
         await suffer(row).catch((thrown: unknown) => {
           failed.push(`${JSON.stringify(row)}: ${String(thrown)}, ${String((thrown as Error).cause)}`)
@@ -129,8 +137,7 @@ describe.runIf(runsEverything && lacks === undefined).each(Object.entries(window
       }
       expect(failed).toEqual([])
       // Skip this check if a filter is set. A filter selects only a few system calls, and this run might not make any of them.
-      if (only.source === '(?:)')
-        expect(results.filter(each => each.startsWith('struck')).length).toBeGreaterThan(chosen.length / 2)
+      if (only.source === '(?:)') expect(struckCount()).toBeGreaterThan(chosen.length / 2)
     })
   }
 )
