@@ -116,7 +116,7 @@ function excludedLine(title: string, peers: readonly { readonly peer: string }[]
   return peers.length === 0 ? [] : [`${title} ${peers.map(({ peer }) => shortPeer(peer)).join(', ')}`]
 }
 
-/** Formats the status line that counts the outbox's waiting, delivered and failed calls. Empty without waiting or failed calls. */
+/** Formats the status line that counts the outbox's waiting, delivered and failed calls. Empty if none are waiting or have failed. */
 function outboxLine({ outbox }: PeerStatus['host'], output: Output): readonly string[] {
   if (outbox === undefined || outbox.waiting + outbox.refused + outbox.givenUp === 0) return []
   const { waiting, delivered, refused, givenUp } = outbox

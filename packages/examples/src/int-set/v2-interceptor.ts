@@ -77,7 +77,7 @@ class PastIntSet implements ObjectOf<typeof intSet> {
   }
 }
 
-/** Handles calls to version 2 from the upgrade until version 1 is retired. It maintains the element count that version 1 needs. */
+/** Handles calls to version 2 after the upgrade, until version 1 is retired. It maintains the element count that version 1 needs. */
 class ColorSetMeanwhile implements ObjectOf<typeof colorSet> {
   constructor(private readonly ctx: SimulationContext<typeof colorSet>) {}
 

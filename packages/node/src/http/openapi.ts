@@ -17,7 +17,7 @@ const problemSchema = {
   }
 }
 
-/** Describes one version of the service in OpenAPI 3.1. If a validator has no JSON Schema, its value is shown as arbitrary JSON. */
+/** Describes one version of the service in OpenAPI 3.1. A value whose validator has no JSON Schema is shown as arbitrary JSON. */
 export function toOpenApi(
   { className, version }: ServedVersion,
   methods: readonly RoutedMethod[],

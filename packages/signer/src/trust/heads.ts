@@ -93,8 +93,8 @@ export function parseHeads(value: unknown): Verdict<Heads> {
 export function documentsMissingFrom(state: TrustState, heads: Heads, nowMs: number): readonly Uint8Array[] {
   if (heads.network !== state.network) return []
   const ahead: Held<unknown>[] = state.roots.slice(heads.root?.version ?? 0)
-  // A new root or targets document may rotate keys, and so invalidate the receiver's other documents. Send this peer's documents along to
-  // replace them, even if their numbers are lower.
+  // A new root or targets document may rotate keys, and so invalidate the receiver's other documents. Send this peer's documents as replacements,
+  // even if the receiver has higher document numbers.
   const rotates = ahead.length > 0
   let delegatorChanges = rotates
   for (const role of registerRoles) {

@@ -4,7 +4,7 @@ import type { PeerState, Walk } from '../state.js'
 import { haltOrForkOf } from '../versions/stop.js'
 import { setPhase, type Turn } from '../turn.js'
 
-/** Returns the upgrade through several versions that ends at this version, if its host switch or trial is in progress (§14). */
+/** Returns the multi-version upgrade that leads to this version, while that upgrade's host switch or trial is in progress (§14). */
 export function walkTo({ walk }: Readonly<PeerState>, version: number): Walk | undefined {
   return walk?.isBegun === true && walk.to === version ? walk : undefined
 }

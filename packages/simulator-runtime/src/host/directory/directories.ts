@@ -15,7 +15,7 @@ export function directoryOf(stateDirectory: string, space: string): string {
   return join(stateDirectory, folder, space)
 }
 
-/** Creates an empty directory for a state, which only its owner can access, and returns the path. Throws if it exists. */
+/** Creates an empty state directory with owner-only access, and returns its path. Throws if the directory exists. */
 export async function makeDirectory(stateDirectory: string, space: string): Promise<string> {
   const path = directoryOf(stateDirectory, space)
   await mkdir(join(stateDirectory, folder), { recursive: true, mode: ownerOnly })

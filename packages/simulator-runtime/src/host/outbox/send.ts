@@ -1,7 +1,7 @@
 import { decodeValue, encodeValue } from '../../codec/codec.js'
 import type { ByteKey } from '../state/layer.js'
 
-/** A call to another peer that is sent after the commit of the command that made it (§9). */
+/** A call that a command has queued for another peer. The call is sent once the command is committed (§9). */
 export interface Send {
   readonly peer: string
   readonly className: string
