@@ -37,13 +37,10 @@ export const rehearsalSchema = z.object({
   transformMs: z.number().meta({ description: 'The longest time of all runs.' }),
   pauseMs: z.number().meta({ description: 'An estimate of how long calls will wait.' }),
   elapsedMs: z.number(),
-  runs: z
-    .int()
-    .min(1)
-    .meta({
-      description:
-        'The number of completed runs. Each run after the first is a restart of a deliberately interrupted run.'
-    }),
+  runs: z.int().min(1).meta({
+    description:
+      'The number of completed runs. Each run after the first is a restart of a deliberately interrupted run.'
+  }),
   back: z
     .object({
       pauseMs: z.number().meta({ description: 'How long calls would wait during the rollback.' }),

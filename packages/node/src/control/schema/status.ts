@@ -133,12 +133,9 @@ const neededVersionSchema = z.object({
 
 const hostStatusSchema = z.object({
   pid: z.int().optional().meta({ description: 'Absent while no host process runs.' }),
-  plan: z
-    .int()
-    .min(0)
-    .meta({
-      description: 'The number of the current host plan, which lists the code that the host process runs (§10).'
-    }),
+  plan: z.int().min(0).meta({
+    description: 'The number of the current host plan, which lists the code that the host process runs (§10).'
+  }),
   uptimeMs: z.number(),
   restarts: z.int().min(0),
   heldCalls: z.int().min(0).meta({ description: 'Calls that wait for the host now.' }),

@@ -38,11 +38,8 @@ export const trialReportSchema = z.object({
     .optional()
     .meta({ description: 'How long until the version is committed even without enough calls.' }),
   remarks: z.array(z.string()).meta({ description: 'Criteria that are not checked, and why.' }),
-  failure: z
-    .string()
-    .optional()
-    .meta({
-      description:
-        'Why the trial failed. Present if the peer still runs the version, so that the operator must decide what to do.'
-    })
+  failure: z.string().optional().meta({
+    description:
+      'Why the trial failed. Present if the peer still runs the version, so that the operator must decide what to do.'
+  })
 })

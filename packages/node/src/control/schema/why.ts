@@ -93,11 +93,9 @@ const faultReasonSchema = z.object({
   class: z.string(),
   version: z.int().min(1).meta({ description: 'The version that introduced the contract.' }),
   role: z.enum(['object', 'past', 'future']).optional(),
-  method: z
-    .string()
-    .meta({
-      description: 'The name of the method, or empty if it is unknown. The name of a shadow method begins with `$`.'
-    }),
+  method: z.string().meta({
+    description: 'The name of the method, or empty if it is unknown. The name of a shadow method begins with `$`.'
+  }),
   kind: z.string().meta({
     description:
       'The error code for the callers, `Withdrawn`, or how the host ended: `HostStalled`, `OutOfMemory`, `HostCrashed`.'
