@@ -47,6 +47,7 @@ describe.runIf(runsEverything && canMount).each(ways)(
     it.each(moments)('%s', async moment => {
       await peer.stop()
       const disk = await mountSmallDisk(peer.dataDirectory, diskMebibytes)
+      let load: { stop(): Promise<unknown> } | undefined
       try {
         await cp(template, peer.dataDirectory, { recursive: true })
         await peer.start()
@@ -54,7 +55,7 @@ describe.runIf(runsEverything && canMount).each(ways)(
         const { pid } = peer
         const callers = createCallers()
         for (let i = 0; i < 10; i++) await callers.add(peer)
-        const load = callers.start(peer, 2)
+        load = callers.start(peer, 2)
         const isDue = reaches(peer, moment)
         const published = publishAndApprove().catch(() => undefined)
         await isDue
@@ -77,6 +78,8 @@ describe.runIf(runsEverything && canMount).each(ways)(
         const phase = phaseOf(full) ?? 'not heard of'
         results.push(`${moment}: version 2 was ${phase}, ${callers.acknowledged} acknowledged; ${took.join('; ')}`)
       } finally {
+        // After a failure, the calls of this case must not reach the peer of the next case.
+        await load?.stop().catch(() => undefined)
         await peer.kill()
         await disk.unmount()
       }

@@ -55,6 +55,20 @@ describe('a host that cannot write to its disk any more', () => {
     peer.input({ fact: 'hostSpent', plan: plan!.plan })
     expect(serves(peer)).toBe(true)
   })
+
+  it('is replaced before an upgrade that has failed on it is tried again', () => {
+    const [simulation, peer] = onePeer(1)
+    simulation.run(() => serves(peer))
+    peer.input({ fact: 'operator', word: 'resume' })
+    simulation.run(() => peer.state.host.switching?.purpose === 'upgrade')
+    const { plan, switching } = peer.state.host
+    peer.input({ fact: 'hostSpent', plan: plan!.plan })
+    const failure = { ok: false, cause: 'the disk is full', transient: true, restored: true } as const
+    peer.done(switching!.effect, { of: 'switchHost', stage: 'loaded', stateVersion: 1, ...failure })
+    simulation.run(() => peer.state.host.switching !== undefined)
+    expect(peer.state.host.switching?.purpose).toBe('renew')
+    simulation.run(() => phaseOf(peer, 2) === 'trial')
+  })
 })
 
 describe('a host that crashes in a committed version', () => {

@@ -298,3 +298,4 @@ process.on(
     send
   )
 )
+send({ event: 'started', value: true })

@@ -4,6 +4,7 @@ import {
   defined,
   codeOfPlan,
   InstarError,
+  messageOf,
   type HostPlan,
   type OldState,
   type StateMeta,
@@ -93,7 +94,7 @@ export class HostProcess {
   readonly #gone = new AbortController()
   #plan: HostPlan
   #watchReport: WatchReport | undefined
-
+  #hasStarted = false
   #programEnding: string | undefined
   #crashMessage: string | undefined
   #facades: readonly FacadeDescription[] = []
@@ -155,7 +156,7 @@ export class HostProcess {
     return this.#facades
   }
 
-  /** @throws InstarError BundleLoadFailed, HostFailed, HostStartTimeout */
+  /** @throws InstarError BundleLoadFailed, HostFailed, HostStartTimeout, ProcessNotStarted */
   async load(signal?: AbortSignal): Promise<void> {
     const { network, stateDirectory, scratch, programs, locked, confined, dieAfterCommand } = this.#init
     const modules: Record<string, string> = {}
@@ -173,13 +174,19 @@ export class HostProcess {
       locked: locked ?? confined !== undefined,
       ...defined({ back: scratch?.back, dieAfterCommand })
     } as const
-    this.#facades = await this.#control.ask('load', request, {
-      task: 'load its code',
-      timeoutMs: this.#plan.limits.loadMs,
-      late: 'HostStartTimeout',
-      ended: 'BundleLoadFailed',
-      signal
-    })
+    try {
+      this.#facades = await this.#control.ask('load', request, {
+        task: 'load its code',
+        timeoutMs: this.#plan.limits.loadMs,
+        late: 'HostStartTimeout',
+        ended: 'BundleLoadFailed',
+        signal
+      })
+    } catch (cause) {
+      if (this.#hasStarted || signal?.aborted === true) throw cause
+      // Node itself can hang or abort if the machine lacks resources. The service's code has not run, so it must not be blamed.
+      throw new InstarError('ProcessNotStarted', `Node did not start on this machine. ${messageOf(cause)}`, { cause })
+    }
   }
 
   /**
@@ -387,6 +394,7 @@ export class HostProcess {
         if (child.connected) child.send(message, () => undefined)
       },
       events: {
+        started: () => void (this.#hasStarted = true),
         built: revision => {
           this.building.delete(revision)
           init.onBuilt?.(revision)

@@ -74,6 +74,8 @@ export interface HostRequests {
 
 /** The events that a host process sends without a request. */
 export interface HostEvents {
+  /** Node has started, and the host is ready for requests. No code of the service has run yet. */
+  started: true
   /** A simulation object has finished building its state. The value is its class revision. */
   built: number
   /** The progress of a simulation object that is building its own state. The host reports every unfinished build before it answers `open`. */

@@ -481,8 +481,13 @@ describe('a rehearsal', () => {
     ['opens a connection', 'importConnects', 'BundleLoadFailed'],
     ['reads files outside its bundle', 'importReads', 'BundleLoadFailed']
   ])('fails for a module that %s', async (_what, entry, code) => {
-    const plan = planOf(entry, 2, { limits: { ...limits, loadMs: entry === 'importLoops' ? 1_000 : 5_000 } })
+    const plan = planOf(entry, 2, { limits: { ...limits, loadMs: entry === 'importLoops' ? 3_000 : 5_000 } })
     expect(await tried(plan)).toMatchObject({ ok: false, error: { code } })
+  })
+
+  it('blames the machine and not the module if Node does not start in time', async () => {
+    const plan = planOf('importLoops', 2, { limits: { ...limits, loadMs: 1 } })
+    expect(await tried(plan)).toMatchObject({ ok: false, error: { code: 'ProcessNotStarted' } })
   })
 })
 

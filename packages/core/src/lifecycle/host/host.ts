@@ -156,8 +156,9 @@ export function switched(turn: Turn, outcome: SwitchOutcome): void {
   const { switching } = host
   if (switching === undefined) return
   host.switching = undefined
-  // Assume that the host can write again. If the switch failed and the old read-only process still runs, it reports `hostSpent` again.
-  host.isSpent = false
+  // After a failed upgrade or introduction, the read-only process may still run and must be replaced. If its replacement fails, the peer
+  // reports `hostSpent` again later.
+  if (outcome.ok || !outcome.restored || switching.purpose === 'renew') host.isSpent = false
   if (outcome.ok) {
     host.status = 'up'
     host.goal = switching.goal

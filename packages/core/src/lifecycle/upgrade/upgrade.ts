@@ -68,6 +68,11 @@ export function decideUpgrade(turn: Turn): void {
     return
   }
   const { host } = state
+  // A read-only host cannot build the new state. Repeated upgrade attempts would also keep the peer from replacing that host.
+  if (host.isSpent) {
+    setPhase(turn, version, 'waiting', { reason: 'the host process cannot write, and is replaced first' })
+    return
+  }
   if (host.switching === undefined && host.status === 'down' && !isLooping(turn)) {
     const reason = `the host process is down: ${host.lastError ?? 'it is starting'}; the upgrade waits for it`
     setPhase(turn, version, 'waiting', { reason })
