@@ -282,6 +282,15 @@ describe('a call in the outbox', () => {
     expect(warnings.join()).toContain('it is unknown whether a call to another peer has run')
   })
 
+  it('runs once if the receiver has itself repeated the call to a new host that lacks the session', async () => {
+    post.after = () => {
+      if (post.sent.length === 1) throw new CallError('SessionLost', { message: 'who are you', executed: 'unknown' })
+    }
+    await pay(1, 2)
+    await settled()
+    expect(await deposits()).toEqual([1, 2])
+  })
+
   it('waits while the receiver bans its method because an earlier call crashed the host, and the earlier call is abandoned', async () => {
     let refusals = 0
     post.before = ({ args }) => {

@@ -242,9 +242,10 @@ export class Outbox {
       error = thrown
     }
     if (this.#stopped) return undefined
+    // Note this before the verdict. The receiver repeats a call when its host exits, so even a first attempt may have run before its error.
+    if (isNumbered && (!(error instanceof CallError) || error.detail.executed === 'unknown')) waiting.maybeRan = true
     const answer = verdictOf(error, waiting.maybeRan)
     const verdict = answer === 'retryOnce' && waiting.hasFailed ? 'lost' : answer
-    if (isNumbered && (!(error instanceof CallError) || error.detail.executed === 'unknown')) waiting.maybeRan = true
     switch (verdict) {
       case 'delivered':
         return verdict

@@ -12,7 +12,7 @@ import { CallError, isRetryable } from '@instar/core'
  */
 export type SendVerdict = 'delivered' | 'refused' | 'retry' | 'retryOnce' | 'renumber' | 'lost'
 
-/** @param maybeRan whether an earlier attempt may have run */
+/** @param maybeRan whether this attempt or an earlier one may have run */
 export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
   if (!(thrown instanceof CallError)) return 'retry'
   const isTemporary = isRetryable(thrown.code) || thrown.code === 'DeadlineExceeded'
