@@ -54,7 +54,8 @@ export class StoredAnnouncements {
     const nowMs = now()
     const admission = judge(statement)
     if (admission.by === 'nothing') return ignore(admission.code, admission.reason)
-    await store.writeAnnouncement({ peer, envelope, ...running, receivedAtMs: nowMs - Math.max(0, ageMs) })
+    const receivedAtMs = Math.min(nowMs, Math.max(0, nowMs - ageMs))
+    await store.writeAnnouncement({ peer, envelope, ...running, receivedAtMs })
     return countsAt(admission, nowMs) ? opened : ignore('NotAdmitted', 'its certificate is not valid now')
   }
 }

@@ -62,6 +62,14 @@ test('a neighbour cannot make a peer look silent by relaying its next announceme
   expect(announcements.heardOf(peer)).toMatchObject({ statement: { seq: 2 }, receivedAtMs })
 })
 
+test('an absurd age does not give an announcement a time that the status cannot print', async () => {
+  const { announcements } = await startPeer({ network })
+  const key = await generateKeyPair('Ed25519')
+  const { peer } = statementOf(key)
+  await announcements.hearFrom(peer, await sealAnnouncement(statementOf(key), key), Number.MAX_SAFE_INTEGER)
+  expect(new Date(announcements.heardOf(peer)!.receivedAtMs).toISOString()).toBe('1970-01-01T00:00:00.000Z')
+})
+
 test('in an open network, a peer that the operator has not listed cannot relay the announcement of a listed peer', async () => {
   const key = await generateKeyPair('Ed25519')
   const { announcements } = await startPeer({ network, namedPeers: new Set([statementOf(key).peer, 'named']) })
