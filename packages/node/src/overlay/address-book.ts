@@ -74,6 +74,16 @@ export class AddressBook {
     return this.#entries.get(peer)?.addresses ?? []
   }
 
+  /** Whether this peer has ever connected to the other peer. */
+  hasMet(peer: string): boolean {
+    return this.#entries.get(peer)?.met === true
+  }
+
+  /** Whether the last dial of the peer has failed. */
+  hasFailed(peer: string): boolean {
+    return (this.#entries.get(peer)?.failures ?? 0) > 0
+  }
+
   failed(peer: string): void {
     const entry = this.#entries.get(peer)
     if (entry === undefined) return

@@ -35,3 +35,38 @@ it('a search reaches every known peer, keeps the old neighbours, and adds at mos
   expect(old.filter(peer => !connected.has(peer))).toEqual([])
   expect(connected.size).toBe(old.length + 12)
 })
+
+it('redials invented peers at a limited rate, and still redials the peers that it has met', async () => {
+  const keys = await Promise.all(Array.from({ length: 202 }, () => generateKeyPair('Ed25519')))
+  const peers = keys.map(key => peerIdFromPrivateKey(key).toString())
+  const [named, met, ...invented] = peers as [string, string, ...string[]]
+  const addressOf = (peer: string) => `/ip4/127.0.0.1/tcp/1/p2p/${peer}`
+  let nowMs = 0
+  let dialled: string[] = []
+  const book = new AddressBook('self', () => nowMs, Math.random)
+  book.meet(met, [addressOf(met)])
+  book.hear(invented.map(peer => ({ peer, addresses: [addressOf(peer)], lastSeenMs: 0 })))
+  const neighbours = new Neighbours({
+    book,
+    bootstrap: [addressOf(named)],
+    log: pino({ enabled: false }),
+    now: () => nowMs,
+    random: Math.random,
+    connected: () => new Set(),
+    neighbours: () => new Set(),
+    dial: ({ peer }) => {
+      dialled.push(peer)
+      return Promise.reject(new Error('refused'))
+    },
+    hangUp: () => undefined
+  })
+  neighbours.start()
+  onTestFinished(() => neighbours.stop())
+  for (; nowMs < 380_000; nowMs += 2000) {
+    if (nowMs === 300_000) dialled = []
+    neighbours.maintain()
+    await setImmediate()
+  }
+  expect(dialled.length).toBeLessThan(45)
+  expect(dialled).toEqual(expect.arrayContaining([named, met]))
+})

@@ -2,6 +2,7 @@ import type { Logger } from 'pino'
 import { messageOf } from '@instar/core'
 import type { KnownPeer } from '../store/store.js'
 import { peerOf, type AddressBook } from './address-book.js'
+import { TokenBuckets } from './token-bucket.js'
 
 const neighboursWanted = 8
 const dialsAtOnce = 4
@@ -10,6 +11,8 @@ const maintainMs = 2000
 const exploreMs = 60_000
 /** The maximum number of extra connections that `search` may open. */
 const searchedMax = 12
+/** The rate limit for dialling peers whose last dial has failed. Without it, a stranger's invented addresses keep this peer busy forever. */
+const redialRate = { perSecond: 0.5, atOnce: 64 }
 
 export interface NeighboursInit {
   readonly book: AddressBook
@@ -26,6 +29,8 @@ export interface NeighboursInit {
 /** Keeps a peer connected. When neighbours are scarce, dials the bootstrap addresses and known peers, backing off after failures. */
 export class Neighbours {
   readonly #init: NeighboursInit
+  readonly #bootstrapPeers: ReadonlySet<string>
+  readonly #redials: TokenBuckets
   #timer: NodeJS.Timeout | undefined
   #running = false
   #exploreAtMs = 0
@@ -41,6 +46,8 @@ export class Neighbours {
       return peer === undefined ? [] : [{ peer, addresses: [address], lastSeenMs: init.now() }]
     })
     init.book.hear(bootstrap)
+    this.#bootstrapPeers = new Set(bootstrap.map(({ peer }) => peer))
+    this.#redials = new TokenBuckets({ ...redialRate, now: init.now })
   }
 
   start(): void {
@@ -69,7 +76,10 @@ export class Neighbours {
     const candidates = this.#init.book.candidates(busy)
     const first = candidates.filter(({ peer }) => peer === left?.peer)
     const others = candidates.filter(({ peer }) => peer !== left?.peer)
-    for (const peer of [...first, ...others].slice(0, count)) void this.#dial(peer)
+    const chosen: KnownPeer[] = []
+    for (const known of [...first, ...others])
+      if (chosen.length < count && this.#takeDial(known.peer)) chosen.push(known)
+    for (const known of chosen) void this.#dial(known)
   }
 
   /** Dials a few random peers even if this peer has enough neighbours. These connections replace those of earlier searches. */
@@ -82,6 +92,14 @@ export class Neighbours {
       void this.#dial(known)
     }
     for (const peer of this.#searched.splice(0, this.#searched.length - searchedMax)) this.#init.hangUp(peer)
+  }
+
+  /** Counts a dial against the rate limit, and returns whether the limit allows the dial. Bootstrap peers are exempt. */
+  #takeDial(peer: string): boolean {
+    const { book } = this.#init
+    if (!book.hasFailed(peer) || this.#bootstrapPeers.has(peer)) return true
+    // Peers that this peer has met have their own limit, so that invented addresses cannot use it up.
+    return this.#redials.take(book.hasMet(peer) ? 'met' : 'unconfirmed')
   }
 
   async #dial(peer: KnownPeer): Promise<void> {
