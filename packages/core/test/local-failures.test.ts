@@ -164,17 +164,32 @@ describe('after callers have made two peers roll back, a third peer', () => {
     expect(other.state.versions.get(2)?.reason).toContain('would lose its writes')
   })
 
-  it('keeps the writes of a trial that works for its own callers', () => {
+  /** Puts version 2 on trial at three peers, and makes it fail at two of them. Returns the third peer. */
+  function onTrialDuringAttack(): SimulatedPeer {
     const simulation = new Simulation({ peers: 3, seed: 1 })
     const [other, ...victims] = simulation.peers as [SimulatedPeer, ...SimulatedPeer[]]
     for (const peer of simulation.peers) peer.boot()
-    for (const { descriptor } of versions(2, version => ({ classes: [{ ...byCopy(version), stableMs: 60_000 }] })))
+    const trial = { stableMs: 60_000, health: { timeoutMs: 90_000 } }
+    for (const { descriptor } of versions(2, version => ({ classes: [{ ...byCopy(version), ...trial }] })))
       simulation.publish(descriptor)
     simulation.run(() => simulation.peers.every(peer => phaseOf(peer, 2) === 'trial'))
     victims.forEach(strangers)
+    return other
+  }
+
+  it('keeps the writes of a trial that works for its own callers', () => {
+    const other = onTrialDuringAttack()
     reportCalls(other, [])
-    wait(simulation)
-    expect(simulation.peers.map(peer => phaseOf(peer, 2))).toEqual(['committed', 'rolledBack', 'rolledBack'])
+    wait(other.simulation)
+    expect(other.simulation.peers.map(peer => phaseOf(peer, 2))).toEqual(['committed', 'rolledBack', 'rolledBack'])
+  })
+
+  it('keeps the writes of a trial with few calls, even after the timeout of the trial', () => {
+    const other = onTrialDuringAttack()
+    wait(other.simulation)
+    expect(phaseOf(other, 2)).toBe('trial')
+    reportCalls(other, [])
+    expect(phaseOf(other, 2)).toBe('committed')
   })
 })
 

@@ -32,8 +32,8 @@ export const healthSchema = z.strictObject({
   /** The pause before an automatic retry. Default: 10 min. */
   retryAfterMs: milliseconds.optional(),
   /**
-   * The trial fails if the version is not committed within this time. There is no timeout while expired trust metadata are the only
-   * obstacle to the commit. If omitted or 0, there is no limit.
+   * The trial fails if the version is not committed within this time. There is no timeout while the commit waits only because of expired
+   * trust metadata or local failures at other peers. If omitted or 0, there is no limit.
    */
   timeoutMs: milliseconds.optional(),
   /**

@@ -55,7 +55,7 @@ function missingForCommit(turn: Turn, progress: VersionProgress, watch: TrialWat
   if (watch.failure !== undefined && (policy.onFailure === 'hold' || watch.unreadable !== undefined))
     return heldWords(progress, watch.failure)
   const missing = missingHere(turn, progress, (upgrade?.stableMs ?? 0) + policy.waitMs) ?? missingWords(judgement)
-  if (missing === undefined) return missingTrust(turn, version)
+  if (missing === undefined) return missingWithoutTimeout(turn, version)
   const isByOne = watch.crashes.callers.size === 1 || (judgement.is === 'undecided' && judgement.byOne === true)
   if (policy.timeoutMs === 0 || elapsedMs < policy.timeoutMs || watch.approved || isByOne) return missing
   trialFailed(turn, progress, watch, `it could not be committed within ${durationWords(policy.timeoutMs)}: ${missing}`)
@@ -75,13 +75,16 @@ function missingHere(turn: Turn, progress: VersionProgress, stableMs: number): s
     return `its trial must last ${durationWords(stableMs)} before the commit`
   }
   const gate = healthGate(state, progress.version, now)
-  return gate.open ? undefined : `not committed yet: ${gate.reason}`
+  return gate.open || gate.cause.kind !== 'failures' ? undefined : `not committed yet: ${gate.reason}`
 }
 
-/** Returns why the trust gate blocks the commit. Expired trust metadata are not the version's fault, so this wait has no timeout. */
-function missingTrust({ state, now }: Turn, version: number): string | undefined {
-  const gate = trustGate(state, version, now)
-  return gate.open ? undefined : `not committed yet: ${gate.reason}`
+/**
+ * Returns an obstacle to the commit that need not be the version's fault: expired trust metadata, or local failures at other peers. These
+ * waits have no timeout, so that an attack on other peers cannot make this peer roll back (decision 103).
+ */
+function missingWithoutTimeout({ state, now }: Turn, version: number): string | undefined {
+  const gate = [healthGate(state, version, now), trustGate(state, version, now)].find(each => !each.open)
+  return gate === undefined ? undefined : `not committed yet: ${gate.reason}`
 }
 
 /**
