@@ -270,6 +270,25 @@ describe('crashes that two peers cannot trace to a caller do not stop a third pe
   })
 })
 
+describe('probes that two peers miss on trial', () => {
+  const probed = (version: number) => ({ ...programUpgrade(version), health: { probe: { method: 'ping' } } })
+  const miss =
+    (more: { readonly isUncertain?: true }): Attack =>
+    victim => {
+      const id = victim.state.versions.get(2)?.probe.effect
+      if (phaseOf(victim, 2) !== 'trial' || id === undefined) return
+      victim.input({ fact: 'done', id, outcome: { of: 'probe', ok: false, code: 'Failed', cause, ...more } })
+    }
+
+  it('do not stop a third peer if callers may have kept the service busy', () => {
+    expect(phaseOf(afterAttack(miss({ isUncertain: true }), probed), 2)).toBe('trial')
+  })
+
+  it('stop a third peer otherwise', () => {
+    expect(phaseOf(afterAttack(miss({}), probed), 2)).toBe('waiting')
+  })
+})
+
 describe('crashes at two peers do stop a third peer', () => {
   it.each([1, 2])('if the code of version %i crashes on trial outside any call', suspect => {
     expect(phaseOf(afterAttack(crashOnTrial(suspect), twinUpgrade), 2)).toBe('waiting')

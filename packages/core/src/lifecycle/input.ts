@@ -239,7 +239,14 @@ export type ScheduleOutcome =
 /** The result of one call to the health probe (§15). */
 export type ProbeOutcome =
   | { readonly of: 'probe'; readonly ok: true }
-  | { readonly of: 'probe'; readonly ok: false; readonly code: CallErrorCode; readonly cause: string }
+  | {
+      readonly of: 'probe'
+      readonly ok: false
+      readonly code: CallErrorCode
+      readonly cause: string
+      /** Set if other callers may have caused the miss, by keeping the service busy. */
+      readonly isUncertain?: true
+    }
 
 /** An event with the time at which it arrived. */
 export type Input = Fact & { readonly now: Now }

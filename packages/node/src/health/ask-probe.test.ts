@@ -33,6 +33,16 @@ it('reports `Busy` if another call blocks the host after the probe has begun', a
   expect(await ask(hostThat(() => ++calls === 1))).toMatchObject({ ok: false, code: 'Busy' })
 })
 
+it('marks a miss as uncertain if other callers may have kept the service busy', async () => {
+  const answering = (status: number) => ({
+    serving: true,
+    call: () => Promise.reject(new CallError('Failed', { message: '', http: { status, headers: [] } }))
+  })
+  expect(await ask(hostThat(method => method === contractMethod))).toHaveProperty('isUncertain', true)
+  expect(await ask(answering(503))).toHaveProperty('isUncertain', true)
+  expect(await ask(answering(500))).not.toHaveProperty('isUncertain')
+})
+
 it('reports a failed probe even if the host is busy', async () => {
   const failing = {
     ...hostThat(() => false),

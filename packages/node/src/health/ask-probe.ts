@@ -1,5 +1,5 @@
 import { setTimeout as pause } from 'node:timers/promises'
-import { CallError, messageOf, type Effect, type Json, type ProbeOutcome } from '@instar/core'
+import { CallError, defined, messageOf, type Effect, type Json, type ProbeOutcome } from '@instar/core'
 import { contractMethod, encodeValue } from '@instar/simulator-runtime/codec'
 import type { HostPort } from '../host/host-port.js'
 
@@ -7,6 +7,8 @@ type Probe = Extract<Effect, { effect: 'probe' }>
 
 /** The host counts as busy if its trivial calls together take longer than this fraction of the probe's timeout. */
 const promptShare = 0.1
+/** The HTTP statuses with which a program says that it is overloaded. */
+const overloadStatuses: ReadonlySet<number | undefined> = new Set([429, 503, 504])
 
 /**
  * Checks the service's health by calling the probe method that the upgrade specifies (§15). Never throws.
@@ -84,5 +86,8 @@ function answeredWithin(answer: Promise<unknown>, ms: number): Promise<boolean> 
 
 function failed(thrown: unknown): ProbeOutcome {
   const code = thrown instanceof CallError ? thrown.code : 'Failed'
-  return { of: 'probe', ok: false, code, cause: messageOf(thrown, 200) }
+  // An idle host does not prove that the service is idle. Another caller's work can occupy a program, a lock or a thread pool.
+  const isOverloaded = thrown instanceof CallError && overloadStatuses.has(thrown.detail.http?.status)
+  const isUncertain = code === 'DeadlineExceeded' || isOverloaded || undefined
+  return { of: 'probe', ok: false, code, cause: messageOf(thrown, 200), ...defined({ isUncertain }) }
 }

@@ -74,8 +74,11 @@ export interface TrialWatch {
     readonly witnesses: Set<string>
     cause: string | undefined
   }
-  /** The number of probes missed in a row, the number of all answered probes, and the last error. */
-  readonly probes: { missed: number; answered: number; cause: string | undefined }
+  /**
+   * The number of probes missed in a row, the number of all answered probes, and the last error. `isUncertain` is true if other callers may
+   * have caused the last miss.
+   */
+  readonly probes: { missed: number; answered: number; cause: string | undefined; isUncertain: boolean }
   /** Why the trial failed. Used if the peer keeps running the failed version instead of rolling back. */
   failure: string | undefined
   /** Describes a state entry that the previous version cannot read. While this is set, the peer does not roll back automatically (§8). */
@@ -106,7 +109,7 @@ export function createTrialWatch(
     figures: undefined,
     answered: 0,
     crashes: { own: 0, isOutsideCalls: false, callers: new Set(), witnesses: new Set(), cause: undefined },
-    probes: { missed: 0, answered: 0, cause: undefined },
+    probes: { missed: 0, answered: 0, cause: undefined, isUncertain: false },
     failure: undefined,
     unreadable: undefined,
     approved: false,

@@ -76,4 +76,5 @@ export function probeAnswered(turn: Turn, progress: VersionProgress, outcome: Pr
   }
   trial.probes.missed++
   trial.probes.cause = outcome.cause
+  trial.probes.isUncertain = outcome.isUncertain === true
 }
