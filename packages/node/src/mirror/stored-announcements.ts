@@ -1,7 +1,7 @@
 import { ignore, isNewer, type Admission, type Announcement, type Verdict } from '@instar/core'
 import { countsAt, type Announcer } from '../admission/admission-checker.js'
 import type { CarriedAnnouncement } from '../control/control-types.js'
-import { openAnnouncement, readStoredAnnouncement } from '../overlay/announcement-envelope.js'
+import { openAnnouncement, readStoredAnnouncement, toReceivedAtMs } from '../overlay/announcement-envelope.js'
 import { announcementsToCarry } from '../control/carried-announcements.js'
 import type { Store, StoredAnnouncement } from '../store/store.js'
 
@@ -54,8 +54,7 @@ export class StoredAnnouncements {
     const nowMs = now()
     const admission = judge(statement)
     if (admission.by === 'nothing') return ignore(admission.code, admission.reason)
-    const receivedAtMs = Math.min(nowMs, Math.max(0, nowMs - ageMs))
-    await store.writeAnnouncement({ peer, envelope, ...running, receivedAtMs })
+    await store.writeAnnouncement({ peer, envelope, ...running, receivedAtMs: toReceivedAtMs(ageMs, nowMs) })
     return countsAt(admission, nowMs) ? opened : ignore('NotAdmitted', 'its certificate is not valid now')
   }
 }

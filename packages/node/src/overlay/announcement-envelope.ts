@@ -55,6 +55,13 @@ export function readStoredAnnouncement(bytes: Uint8Array): Announcement | undefi
   return parsed.verdict === 'accept' ? parsed.value : undefined
 }
 
+const ageMsMax = 10 * 365 * 86_400_000
+
+/** Converts the reported age of an announcement to a time. The age is capped, because the status cannot print every number as a date. */
+export function toReceivedAtMs(ageMs: number, nowMs: number): number {
+  return nowMs - Math.min(Math.max(0, ageMs), ageMsMax)
+}
+
 function parseEnvelope(bytes: Uint8Array): RecordEnvelope | undefined {
   try {
     const envelope = RecordEnvelope.createFromProtobuf(bytes)

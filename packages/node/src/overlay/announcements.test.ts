@@ -67,7 +67,7 @@ test('an absurd age does not give an announcement a time that the status cannot 
   const key = await generateKeyPair('Ed25519')
   const { peer } = statementOf(key)
   await announcements.hearFrom(peer, await sealAnnouncement(statementOf(key), key), Number.MAX_SAFE_INTEGER)
-  expect(new Date(announcements.heardOf(peer)!.receivedAtMs).toISOString()).toBe('1970-01-01T00:00:00.000Z')
+  expect(new Date(announcements.heardOf(peer)!.receivedAtMs).getFullYear()).toBeGreaterThan(2000)
 })
 
 test('in an open network, a peer that the operator has not listed cannot relay the announcement of a listed peer', async () => {

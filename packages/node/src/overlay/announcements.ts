@@ -13,7 +13,7 @@ import {
 import { countsAt, type Announcer } from '../admission/admission-checker.js'
 import type { Engine } from '../engine/engine.js'
 import type { StoredAnnouncement } from '../store/store.js'
-import { envelopeBytesMax, openAnnouncement, readStoredAnnouncement } from './announcement-envelope.js'
+import { envelopeBytesMax, openAnnouncement, readStoredAnnouncement, toReceivedAtMs } from './announcement-envelope.js'
 import { AnnouncementPace, defaultRates, type AnnouncementRates } from './announcement-pace.js'
 import type { Topic } from './gossip.js'
 import type { Overlay } from './overlay.js'
@@ -244,9 +244,8 @@ export class Announcements {
     if (pace.waitMs(true, nowMs) > 0) return ignore('TooOften', 'its peer announces too often')
     pace.sent(true, nowMs)
     const admission = this.#init.judge(statement)
-    // The relaying neighbour can lie about the age. So never date a peer's new announcement earlier than that peer's previous one. Nor
-    // date it before 1970, because the status cannot print every number as a date.
-    const receivedAtMs = Math.min(nowMs, Math.max(nowMs - ageMs, signed?.receivedAtMs ?? 0))
+    // The relaying neighbour can lie about the age. So never date a peer's new announcement earlier than that peer's previous one.
+    const receivedAtMs = Math.min(nowMs, Math.max(toReceivedAtMs(ageMs, nowMs), signed?.receivedAtMs ?? -Infinity))
     const entry = this.#remember({ statement, receivedAtMs, envelope, admission }, paces)
     if (entry === undefined && admission.by !== 'nothing') return ignore('Full', `${admittedMax} peers are known`)
     await this.#keep(statement.peer)
