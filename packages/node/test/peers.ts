@@ -73,6 +73,8 @@ export interface TestPeerInit {
   /** If true, the trust documents decide which peers are admitted. Otherwise all peers are. */
   readonly judges?: boolean
   readonly namedPeers?: ReadonlySet<string>
+  /** If true, the peer still has to choose its first version from the announcements of other peers. */
+  readonly isJoining?: boolean
 }
 
 const stops: (() => Promise<unknown>)[] = []
@@ -135,8 +137,9 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
     log
   })
   const state = createPeerState({
-    ...{ peer: overlay.peerId, className: undefined, groups: [], labels: {}, instar: '0.0.0', alone: true },
-    ...{ namedPeers: new Set(), timing: defaultTiming, policy: defaultPolicy, archive: false }
+    ...{ peer: overlay.peerId, className: undefined, groups: [], labels: {}, instar: '0.0.0' },
+    ...{ namedPeers: new Set(), timing: defaultTiming, policy: defaultPolicy, archive: false },
+    alone: init.isJoining !== true
   })
   const announcements = new Announcements({
     overlay,

@@ -94,6 +94,18 @@ test('strangers cannot crowd the named peers out of the first exchange of a newc
   expect(await knowsNamed).toBe(true)
 })
 
+test("a stranger's gossip cannot select the peers from which a newcomer chooses its version", async () => {
+  const stranger = await startPeer({ network })
+  const newcomer = await startPeer({ network, bootstrap: [stranger.address], isJoining: true })
+  await until(() => stranger.announcements.followers().includes(newcomer.id), 'the newcomer subscribes')
+  await newcomer.sync.stop()
+  const key = await generateKeyPair('Ed25519')
+  await stranger.announcements.hearFrom(statementOf(key).peer, await sealAnnouncement(statementOf(key), key), 0)
+  stranger.announcements.announce(contentAt(1))
+  await until(() => newcomer.statements.has(stranger.id), 'the newcomer receives the later message')
+  expect([...newcomer.statements.keys()]).toEqual([stranger.id])
+})
+
 test('deletes a stored announcement only if the core has forgotten its peer', async () => {
   const peer = await startPeer({ network })
   const [departed, back] = [await generateKeyPair('Ed25519'), await generateKeyPair('Ed25519')]

@@ -2,6 +2,7 @@ import {
   admittedMax,
   ignore,
   isAdmitted,
+  isAlone,
   isNewer,
   messageOf,
   type Admission,
@@ -101,7 +102,7 @@ export class Announcements {
     this.#topic = init.overlay.topic({
       topic: announcementTopicName(init.network),
       bytesMax: envelopeBytesMax,
-      validate: (data, from) => this.submit(data, from)
+      validate: (data, from) => this.#hearGossip(data, from)
     })
     this.#publisher = new AnnouncementPublisher({
       ...init,
@@ -270,6 +271,19 @@ export class Announcements {
     const verdict = await this.submit(envelope, neighbour, ageMs)
     if (verdict.verdict === 'accept' && verdict.value.peer === neighbour) await this.#relay(envelope)
     return verdict
+  }
+
+  /**
+   * Like `submit`, for gossip. A newcomer starts at the version of most known peers, and one sync brings only a sample of a large network.
+   * So until the newcomer has joined, an untrusted neighbour must not add the peers of its choice (§14).
+   */
+  async #hearGossip(envelope: Uint8Array, from: string): Promise<Verdict<Announcement>> {
+    const { engine, overlay } = this.#init
+    const isJoining = engine.state.lineage === undefined && !isAlone(engine.state)
+    const about = isJoining && !this.#isVouched(from) ? readStoredAnnouncement(envelope)?.peer : undefined
+    if (about !== undefined && about !== from && about !== overlay.peerId)
+      return ignore('Hearsay', 'this peer has not joined yet, and does not trust the sender')
+    return this.submit(envelope, from)
   }
 
   /**
