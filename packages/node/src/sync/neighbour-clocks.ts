@@ -44,10 +44,14 @@ export class NeighbourClocks {
     this.#origins.delete(peers.find(each => !this.#init.counts(each)) ?? peers[0] ?? peer)
   }
 
-  /** Returns the clock difference if this peer's clock is ahead of most neighbours' clocks, or behind most of them. */
-  difference(): ClockDifference | undefined {
+  /**
+   * Returns the clock difference if this peer's clock is ahead of most neighbours' clocks, or behind most of them.
+   *
+   * @param counts selects the neighbours to compare with
+   */
+  difference(counts = this.#init.counts): ClockDifference | undefined {
     const own = this.#init.wallMs() - this.#init.monoMs()
-    const ahead = [...this.#origins].filter(([peer]) => this.#init.counts(peer)).map(([, theirs]) => own - theirs)
+    const ahead = [...this.#origins].filter(([peer]) => counts(peer)).map(([, theirs]) => own - theirs)
     const sooner = ahead.filter(ms => ms > toleranceMs)
     const later = ahead.filter(ms => ms < -toleranceMs)
     const disagreeing = (sooner.length >= later.length ? sooner : later).sort((a, b) => a - b)
