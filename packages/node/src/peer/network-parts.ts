@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { defined, isVouchedFor } from '@instar/core'
+import { defined, isVouchedCaller } from '@instar/core'
 import { AdmissionService } from '../admission/admission-service.js'
 import { Announcements } from '../overlay/announcements.js'
 import { HeadTopic } from '../overlay/head-topic.js'
@@ -51,10 +51,8 @@ export async function createNetworkParts(foundation: Foundation) {
           clockDifference: () => clocks.difference(),
           onChange: () => events.emit('statusChanged')
         })
-  const isVouched = (peer: string): boolean => {
-    const entry = engine.state.roster.get(peer)
-    return entry !== undefined && isVouchedFor(engine.state.config, entry)
-  }
+  const isVouched = (peer: string): boolean =>
+    isVouchedCaller(engine.state, peer, { wallMs: wallMs(), monoMs: monoMs() })
   const run = await RunRecord.open({
     ...{ store, log },
     // Only trusted neighbours may correct the start time, because upgrades do not wait for a peer that started later (decision 78).
