@@ -19,7 +19,8 @@ describe.runIf(runsEverything)('a peer whose file has changed', () => {
 
   /** Waits until the peer serves calls or reports damage. Returns the reported damage, or undefined if the peer serves calls. */
   const problemOf = async (): Promise<string | undefined> => {
-    const isDamage = (problem: string): boolean => problem.includes('damaged')
+    // A damaged audit log is reported too, but the peer must still serve calls.
+    const isDamage = (problem: string): boolean => problem.includes('damaged') && !problem.startsWith('The audit log')
     const status = await peer.until(
       'serves, or says why not',
       ({ served, problems }) => served !== undefined || problems.some(isDamage),
