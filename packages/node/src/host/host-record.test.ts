@@ -15,7 +15,8 @@ let child: ChildProcess
 beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), 'instar-hosts-'))
   child = spawn('sleep', ['1000'])
-  await once(child, 'spawn')
+  // The `spawn` event can come before /proc shows the new command line.
+  await expect.poll(() => readFile(`/proc/${child.pid!}/cmdline`, 'utf8'), { timeout: 10_000 }).toMatch(/^sleep/)
 })
 
 afterEach(async () => {
