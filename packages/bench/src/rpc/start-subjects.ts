@@ -6,7 +6,7 @@ import type { Load } from './load.js'
 import type { ServedKind, Target } from './subjects/target.js'
 
 /** One RPC implementation to measure, for example gRPC. It has a server process and a client process. */
-interface Subject {
+export interface Subject {
   readonly name: string
   /** Makes calls for `durationMs`. @returns the value of each metric in `loadUnits` */
   drive(load: Load, durationMs: number): Promise<Readonly<Record<string, number>>>

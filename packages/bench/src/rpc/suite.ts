@@ -3,12 +3,14 @@ import { measureInTurns } from '../measurement/rounds.js'
 import { importFrom, ofOtherBuild } from '../other-build.js'
 import type { Suite } from '../suite.js'
 import { loads, loadUnits, type Load } from './load.js'
-import { bareName, grpcName, startSubjects, subjectPlans, type Subjects } from './start-subjects.js'
+import { bareName, grpcName, startSubjects, subjectPlans, type Subject, type Subjects } from './start-subjects.js'
 
 const runsDefault = 5
 const durationMs = { full: 1_000, quick: 200 }
-/** Number of unmeasured warm-up runs, which let V8 optimize the code and the connections reach full speed. */
+/** Number of unmeasured runs of each load, in which the connections reach full speed. */
 const warmUps = 1
+/** V8 optimizes code after a number of calls, not after a time. So a slow subject needs longer: grpc-js takes about ten seconds. */
+const callsUntilOptimized = { full: 60_000, quick: 5_000 }
 
 /**
  * Compares calls to an Instar peer with calls over other protocols, and with calls through only some parts of Instar.
@@ -35,6 +37,10 @@ export const rpcSuite: Suite = {
           signal,
           progress
         )
+      }
+      for (const subject of [...subjects.all, ...(others?.all ?? [])]) {
+        progress(`warming up ${subject.name}`)
+        await warmUp(subject, quick ? callsUntilOptimized.quick : callsUntilOptimized.full)
       }
       for (const load of loads) {
         const wantedOf = (started?: Subjects) => started?.all.filter(({ name }) => wanted(load, name)) ?? []
@@ -63,6 +69,15 @@ export const rpcSuite: Suite = {
       progress('stopping')
       await Promise.all([subjects.stop(), others?.stop()])
     }
+  }
+}
+
+async function warmUp(subject: Subject, calls: number): Promise<void> {
+  const load = { name: 'warm-up', bytes: 100, inFlight: 64 }
+  const seconds = 0.5
+  for (let made = 0; made < calls;) {
+    const { throughput = Infinity } = await subject.drive(load, seconds * 1000)
+    made += throughput * seconds
   }
 }
 
