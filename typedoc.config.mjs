@@ -33,7 +33,7 @@ function nameModules(app) {
 export default {
   name: 'Instar',
   entryPoints: entries.map(each => each.source),
-  tsconfig: 'tsconfig.check.json',
+  tsconfig: 'tsconfig.json',
   // Type errors are reported by a separate compiler run.
   skipErrorChecking: true,
   plugin: ['typedoc-plugin-markdown', nameModules],

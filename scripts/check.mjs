@@ -9,8 +9,8 @@ import { fileURLToPath } from 'node:url'
 const root = dirname(dirname(fileURLToPath(import.meta.url)))
 
 const checks = {
-  lint: ['eslint', '.'],
-  types: ['tsc', '-p', 'tsconfig.check.json'],
+  lint: ['oxlint'],
+  types: ['node', 'node_modules/@typescript/native/bin/tsc'],
   arrows: ['depcruise', '--config', '.dependency-cruiser.js', 'packages', 'test'],
   documented: ['typedoc', '--emit', 'none', '--logLevel', 'Warn'],
   unused: ['knip', '--no-progress', '--no-config-hints'],

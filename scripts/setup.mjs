@@ -88,7 +88,7 @@ function build() {
   say('building')
   const stamp = sourceStamp() // taken before the build, so that a source that changes meanwhile is built next time
   const node = hasPinnedNode ? pinnedNode : process.execPath
-  run([node, join(root, 'node_modules', 'typescript', 'bin', 'tsc'), '-b'])
+  run([node, 'node_modules/@typescript/native/bin/tsc', '-b', ...packageNames().map(name => `packages/${name}`)])
   say('bundling')
   run([node, join(root, 'scripts', 'bundle.mjs')])
   mkdirSync(dirname(stampFile), { recursive: true })
@@ -102,8 +102,7 @@ function sourceStamp() {
     const { size, mtimeMs } = statSync(path)
     hash.update(`${path}:${size}:${mtimeMs}\n`)
   }
-  for (const name of ['package-lock.json', 'tsconfig.json', 'tsconfig.base.json', 'scripts/bundle.mjs'])
-    add(join(root, name))
+  for (const name of ['package-lock.json', 'tsconfig.base.json', 'scripts/bundle.mjs']) add(join(root, name))
   for (const name of packageNames()) {
     const folder = join(root, 'packages', name)
     add(join(folder, 'package.json'))

@@ -1,74 +1,74 @@
 // Tests of the checks that CI runs on the code. Each check must refuse a bad sample and accept a good one.
 
+import { readFileSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import { ESLint } from 'eslint'
 import { Application, Logger, TSConfigReader } from 'typedoc'
 import { describe, expect, test } from 'vitest'
 import { folderWith, repository, runScript } from './run-script.js'
 
 describe('lint', () => {
-  // In CI, typescript-eslint reads files once from disk. Turn that mode off, because the code samples exist only in memory.
-  process.env['TSESTREE_SINGLE_RUN'] = 'false'
-  const eslint = new ESLint({ cwd: repository })
+  type Sample = readonly [line: string, rule: string]
 
-  async function rulesBroken(code: string, filePath: string): Promise<(string | null)[]> {
-    const [result] = await eslint.lintText(code, { filePath: join(repository, filePath) })
-    return (result?.messages ?? []).map(message => message.ruleId)
+  /** Writes the samples into each of the files, one per line. @returns for each file, the samples that break their rule */
+  async function refused(samples: readonly Sample[], ...paths: string[]): Promise<Sample[][]> {
+    const code = samples.map(([line]) => `${line}\n`).join('')
+    const folder = folderWith({
+      'package.json': '{ "type": "module" }',
+      'tsconfig.json': '{ "compilerOptions": { "strict": true, "lib": ["ES2023"] } }',
+      'oxlint.config.ts': readFileSync(join(repository, 'oxlint.config.ts'), 'utf8'),
+      ...Object.fromEntries(paths.map(path => [path, code]))
+    })
+    symlinkSync(join(repository, 'node_modules'), join(folder, 'node_modules'))
+    const { output } = await runScript(['node_modules/oxlint/bin/oxlint', '--format=unix', ...paths], folder)
+    const findings = output.split('\n')
+    return paths.map(path =>
+      samples.filter(([, rule], i) =>
+        findings.some(finding => finding.startsWith(`${path}:${i + 1}:`) && finding.includes(`(${rule})`))
+      )
+    )
   }
 
-  const impure = [
-    ['export const now = Date.now()\n', 'no-restricted-properties'],
-    ['export const now = new Date()\n', 'no-restricted-syntax'],
-    ['export const chance = Math.random()\n', 'no-restricted-properties'],
-    ['export const now = performance.now()\n', 'no-restricted-globals'],
-    ['export const id = crypto.randomUUID()\n', 'no-restricted-globals'],
-    ["export { readFileSync } from 'node:fs'\n", 'no-restricted-imports'],
-    ["export { randomBytes } from '@noble/hashes/utils.js'\n", 'no-restricted-imports'],
-    ["export const before = 'a'.localeCompare('b')\n", 'no-restricted-properties']
-  ] as const
-
-  test.each(impure)('refuses %j in core and in scheduler', async (code, rule) => {
-    expect(await rulesBroken(code, 'packages/core/src/index.ts')).toContain(rule)
-    expect(await rulesBroken(code, 'packages/scheduler/src/index.ts')).toContain(rule)
+  test('refuses clocks, randomness and I/O in core and in scheduler, but not in other packages', async () => {
+    const impure: Sample[] = [
+      ['export const now = Date.now()', 'no-restricted-properties'],
+      ['export const today = new Date()', 'no-restricted-syntax'],
+      ['export const chance = Math.random()', 'no-restricted-properties'],
+      ['export const since = performance.now()', 'no-restricted-globals'],
+      ['export const id = crypto.randomUUID()', 'no-restricted-globals'],
+      ["export { readFileSync } from 'node:fs'", 'no-restricted-imports'],
+      ["export { randomBytes } from '@noble/hashes/utils.js'", 'no-restricted-imports'],
+      ["export const before = 'a'.localeCompare('b')", 'no-restricted-properties']
+    ]
+    const passedIn: Sample = ['export const toDate = (timeMs: number) => new Date(timeMs)', 'no-restricted-syntax']
+    const files = ['core', 'scheduler', 'node'].map(name => `packages/${name}/src/index.ts`)
+    expect(await refused([...impure, passedIn], ...files)).toEqual([impure, impure, []])
   })
 
-  test('allows reading the clock in other packages', async () => {
-    expect(await rulesBroken('export const now = Date.now()\n', 'packages/node/src/index.ts')).toEqual([])
+  test('refuses direct output in the commands, because untrusted text would reach the terminal unfiltered', async () => {
+    const unclean: Sample[] = [
+      ['process.stdout.write(process.title)', 'no-restricted-properties'],
+      ['process.stderr.write(process.title)', 'no-restricted-properties'],
+      ['console.log(process.title)', 'no-console'],
+      ["export { stdout } from 'node:process'", 'no-restricted-imports'],
+      ["export { default } from 'log-update'", 'no-restricted-imports']
+    ]
+    const files = ['packages/cli/src/commands/status.ts', 'packages/cli/src/process-io.ts']
+    expect(await refused(unclean, ...files)).toEqual([unclean, []])
   })
-
-  test('allows core to convert a time that was passed in', async () => {
-    const code = 'export const toIso = (timeMs: number): string => new Date(timeMs).toISOString()\n'
-    expect(await rulesBroken(code, 'packages/core/src/index.ts')).toEqual([])
-  })
-
-  const unclean = [
-    ['process.stdout.write(process.title)\n', 'no-restricted-properties'],
-    ['process.stderr.write(process.title)\n', 'no-restricted-properties'],
-    ['console.log(process.title)\n', 'no-console'],
-    ["export { stdout } from 'node:process'\n", 'no-restricted-imports'],
-    ["export { default } from 'log-update'\n", 'no-restricted-imports']
-  ] as const
-
-  test.each(unclean)(
-    'refuses %j in the commands, because untrusted text would reach the terminal unfiltered',
-    async (code, rule) => {
-      expect(await rulesBroken(code, 'packages/cli/src/commands/status.ts')).toContain(rule)
-      expect(await rulesBroken(code, 'packages/cli/src/process-io.ts')).toEqual([])
-    }
-  )
 
   test('refuses lines that a command joins into one string, because this string is printed as one line', async () => {
-    const code = "export const text = (lines: readonly string[]): string => lines.join('\\n')\n"
-    expect(await rulesBroken(code, 'packages/cli/src/commands/status.ts')).toEqual(['no-restricted-syntax'])
-    expect(await rulesBroken(code, 'packages/node/src/index.ts')).toEqual([])
-    const template = 'export const say = (io: { out: (text: string) => void }) => io.out(`a\\n${process.pid}`)\n'
-    expect(await rulesBroken(template, 'packages/cli/src/commands/status.ts')).toEqual(['no-restricted-syntax'])
+    const joined: Sample[] = [
+      ["export const text = (lines: string[]) => lines.join('\\n')", 'no-restricted-syntax'],
+      ['export const say = (io: { out: (text: string) => void }) => io.out(`a\\n${1}`)', 'no-restricted-syntax']
+    ]
+    const files = ['packages/cli/src/commands/status.ts', 'packages/node/src/index.ts']
+    expect(await refused(joined, ...files)).toEqual([joined, []])
   })
 
-  test('refuses a promise that is not awaited', async () => {
-    const code = 'export function start(work: () => Promise<void>): void {\n  work()\n}\n'
-    expect(await rulesBroken(code, 'packages/node/src/index.ts')).toContain('@typescript-eslint/no-floating-promises')
+  test('refuses a promise that is not awaited, in sources and in tests', async () => {
+    const floating: Sample[] = [['export function start(work: () => Promise<void>) { work() }', 'no-floating-promises']]
+    expect(await refused(floating, 'packages/node/src/index.ts', 'test/a.test.ts')).toEqual([floating, floating])
   })
 })
 
@@ -105,7 +105,7 @@ describe('imports between packages', () => {
   const depcruise = join(repository, 'node_modules', 'dependency-cruiser', 'bin/dependency-cruiser.mjs')
 
   async function cruise(files: Readonly<Record<string, string>>): Promise<{ code: number; output: string }> {
-    const folder = folderWith({ 'tsconfig.check.json': '{}', 'package.json': '{ "type": "module" }', ...files })
+    const folder = folderWith({ 'tsconfig.json': '{}', 'package.json': '{ "type": "module" }', ...files })
     return runScript([depcruise, '--config', join(repository, '.dependency-cruiser.js'), 'packages'], folder)
   }
 

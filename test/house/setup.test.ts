@@ -20,7 +20,6 @@ function smallClone(): string {
     'package-lock.json': lock,
     'scripts/bundle.mjs': '',
     'tsconfig.base.json': '{}',
-    'tsconfig.json': JSON.stringify({ files: [], references: [{ path: 'packages/a' }] }),
     'packages/a/package.json': '{ "type": "module" }',
     'packages/a/tsconfig.json': JSON.stringify({ compilerOptions: options, include: ['src'] }),
     'packages/a/src/index.ts': 'export const a = 1\n',
@@ -29,7 +28,7 @@ function smallClone(): string {
   copyFileSync(join(repository, 'scripts', 'setup.mjs'), join(clone, 'scripts', 'setup.mjs'))
   mkdirSync(join(clone, 'node_modules', '.bin'))
   symlinkSync(process.execPath, join(clone, 'node_modules', '.bin', 'node'))
-  symlinkSync(join(repository, 'node_modules', 'typescript'), join(clone, 'node_modules', 'typescript'))
+  symlinkSync(join(repository, 'node_modules', '@typescript'), join(clone, 'node_modules', '@typescript'))
   return clone
 }
 

@@ -30,7 +30,7 @@ export function crc32c(...parts: readonly Uint8Array[]): number {
 
 // The loop processes several bytes per step, which is six times as fast as one byte per step. Speed matters because a whole state is
 // checksummed before it is opened. All indexes below are in range.
-/* eslint-disable @typescript-eslint/no-non-null-assertion */
+/* oxlint-disable typescript/no-non-null-assertion */
 function advance(remainder: number, bytes: Uint8Array): number {
   const t = tables
   let at = 0

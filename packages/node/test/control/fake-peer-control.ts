@@ -115,7 +115,7 @@ export function createFakePeerControl(): FakePeerControl {
     fake.asked.push(text)
     const thrown = fake.failWith
     fake.failWith = undefined
-    // eslint-disable-next-line @typescript-eslint/only-throw-error -- a test may throw anything
+    // oxlint-disable-next-line typescript/only-throw-error -- a test may throw anything
     if (thrown !== undefined) throw thrown
   }
   const state = (missing: string[]): BundleState => ({ id: someBundle, complete: missing.length === 0, missing })

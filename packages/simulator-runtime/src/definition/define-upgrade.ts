@@ -220,9 +220,9 @@ export interface UpgradeDefinition<From extends Contract = Contract, To extends 
 export function defineUpgrade<
   From extends Contract,
   To extends Contract,
-  // eslint-disable-next-line @typescript-eslint/no-empty-object-type -- nothing is refused
+  // oxlint-disable-next-line typescript/no-empty-object-type -- nothing is refused
   FutureRefuses extends Disallow<To> = {},
-  // eslint-disable-next-line @typescript-eslint/no-empty-object-type -- nothing is refused
+  // oxlint-disable-next-line typescript/no-empty-object-type -- nothing is refused
   PastRefuses extends Disallow<From> = {},
   Future = object,
   Past = object

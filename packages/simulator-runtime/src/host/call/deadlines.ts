@@ -62,7 +62,7 @@ export class Deadlines {
         },
         (error: unknown) => {
           deadline.cancel()
-          // eslint-disable-next-line @typescript-eslint/prefer-promise-reject-errors -- whatever it threw is passed on
+          // oxlint-disable-next-line typescript/prefer-promise-reject-errors -- whatever it threw is passed on
           reject(error)
         }
       )

@@ -295,7 +295,7 @@ export class Scope implements RequestScope {
       // Return the promise without awaiting it. An `await` would add latency at every version that the call passes through.
       return this.#remembered(maker, answer instanceof Promise ? answer : Promise.resolve(answer))
     } catch (error) {
-      // eslint-disable-next-line @typescript-eslint/prefer-promise-reject-errors -- whatever it threw is passed on
+      // oxlint-disable-next-line typescript/prefer-promise-reject-errors -- whatever it threw is passed on
       return this.#remembered(maker, Promise.reject(error))
     }
   }

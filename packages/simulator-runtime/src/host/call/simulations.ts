@@ -96,7 +96,7 @@ export class Simulations {
       if (facade.role === 'object') continue
       for (const each of withDependents(this.#served.code, facade.role, revisionOf(facade))) {
         if (!(each.revision in withdrawn[facade.role])) withdrawn[facade.role][each.revision] = cause
-        // eslint-disable-next-line @typescript-eslint/no-dynamic-delete -- a copy of a record by revision
+        // oxlint-disable-next-line typescript/no-dynamic-delete -- a copy of a record by revision
         delete spaces[facade.role][each.revision]
       }
     }
