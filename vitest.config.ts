@@ -46,13 +46,13 @@ export default defineConfig(({ mode }) => ({
         }
       },
       {
-        // These tests mostly wait for their peers, so two files run at the same time (decision 38).
+        // These tests mostly wait for their peers, so three files run at the same time (decision 38).
         test: {
           ...realProcesses,
           name: 'e2e',
           include: ['test/**/*.test.ts'],
           exclude: [...alone, ...skippedIn(mode)],
-          maxWorkers: long ? 1 : Math.min(2, availableParallelism()),
+          maxWorkers: long ? 1 : Math.min(3, availableParallelism() + 1),
           sequence: { groupOrder: 2 }
         }
       },
