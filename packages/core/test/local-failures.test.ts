@@ -99,6 +99,46 @@ describe('entries that two peers cannot convert do not stop a third peer', () =>
   })
 })
 
+describe('while callers keep one peer from building the state of a twin, another peer', () => {
+  /** Publishes `count` versions, and returns after how many minutes the other peer runs the last one. */
+  function minutesUntilUpgrade(count: number, stateBytes: number, attack?: Attack): number {
+    const faults = { endlessBuild: ({ index }: SimulatedPeer) => index === 1, machine: () => ({ stateBytes }) }
+    const simulation = new Simulation({ peers: 2, seed: 1, faults })
+    const [other, victim] = simulation.peers as [SimulatedPeer, SimulatedPeer]
+    for (const peer of simulation.peers) peer.boot()
+    for (const { descriptor } of versions(count, version => ({ classes: [twinUpgrade(version)] }))) {
+      simulation.publish(descriptor)
+      simulation.run(() => simulation.peers.every(peer => peer.state.host.status === 'up'))
+    }
+    let repeatMs = 0
+    simulation.run(() => {
+      attack?.(victim)
+      // Real peers repeat their announcements. Without a repeat, the other peer would stop waiting for a silent peer.
+      if (simulation.nowMs > repeatMs) {
+        repeatMs += 60_000
+        victim.state.announced = undefined
+        victim.input({ fact: 'tick' })
+      }
+      return other.state.running === count
+    }, 60 * 60_000)
+    return Math.round(simulation.nowMs / 60_000)
+  }
+
+  it('upgrades after ten minutes', () => expect(minutesUntilUpgrade(2, 0)).toBe(10))
+
+  it('upgrades to later versions too', () => expect(minutesUntilUpgrade(3, 0)).toBe(10))
+
+  it('waits longer if the state is large', () => expect(minutesUntilUpgrade(2, 60e6)).toBe(20))
+
+  it('does not wait longer if each crash of the host restarts the build', () => {
+    const attack: Attack = victim => {
+      if (victim.simulation.nowMs > (victim.state.host.crashes + 1) * 180_000)
+        crash(victim, 1, { caller: 'stranger', revision: 1 })
+    }
+    expect(minutesUntilUpgrade(2, 0, attack)).toBe(10)
+  })
+})
+
 describe('after callers have made two peers roll back, a third peer', () => {
   const strangers: Attack = victim => reportCalls(victim, ['a', 'b'])
 

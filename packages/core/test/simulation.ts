@@ -83,6 +83,8 @@ export interface SimulationOptions {
   /** Faults to inject. If a function returns a cause, the step fails for this reason. */
   readonly faults?: {
     readonly machine?: (peer: SimulatedPeer) => Partial<MachineFacts>
+    /** If this returns true, the peer never finishes building the state of a twin. */
+    readonly endlessBuild?: (peer: SimulatedPeer) => boolean
     readonly rehearse?: (bundleOrVersion: number) => string | undefined
     /** Makes the rehearsal of a multi-version upgrade fail. `step` is the version that caused the failure, if the peer can know it. */
     readonly walk?: (plan: HostPlan) => { readonly cause: string; readonly step: number | undefined } | undefined
@@ -591,6 +593,7 @@ export class SimulatedPeer {
     disk.walkedTo = undefined
     this.done(id, { of: 'switchHost', ok: true, stateVersion: plan.object.version, building })
     if (simulation.options.scarceBundles !== undefined) this.input({ fact: 'oldStates', states: disk.old })
+    if (simulation.options.faults?.endlessBuild?.(this) === true) return
     for (const revision of building) {
       simulation.later(this, 50 + simulation.random(500), () => {
         // If another host has started meanwhile, that host rebuilds the twin's state from scratch.

@@ -62,7 +62,7 @@ const announcementSchema = z.strictObject({
         reason: z.string().max(300).optional(),
         /**
          * Set if the failure may come from the peer's own data or from untrusted callers. Such a failure does not stop other peers from
-         * trying the version.
+         * trying the version. In the phase `introducing`, it means that the twin's build is too slow for other peers to wait for.
          */
         isLocal: z.literal(true).optional(),
         /** The machine-readable reason why the upgrade is delayed. */

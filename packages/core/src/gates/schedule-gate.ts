@@ -108,6 +108,7 @@ export function overdueFromMs(state: PeerState, schedule: Schedule, version: num
  * - peers that have been silent for `introduceGraceMs`;
  * - peers whose host process keeps crashing;
  * - peers at which the version has failed or is stopped;
+ * - peers that announce a local problem with this or an earlier version, because one caller can cause such a problem (decision 103);
  * - late peers, if they are too small a share of their class to block an upgrade;
  * - peers that started more than `introduceGraceMs` after this peer became ready, because a large network always has a newcomer.
  */
@@ -133,6 +134,9 @@ export function othersServe(state: PeerState, { version, readyMs }: VersionProgr
 /** Whether a peer does not serve the version yet, but will probably do so soon. */
 function isOnItsWay({ announcement }: RosterEntry, version: number): boolean {
   if (announcement.floor >= version || serves(announcement, version) || announcesCrashLoop(announcement)) return false
+  const { versions, running } = announcement
+  if (versions.some(each => each.isLocal === true && each.version > running.version && each.version <= version))
+    return false
   const phase = phaseAt(announcement, version)
   if (phase === undefined) return true
   // The other peer has unloaded this version's simulation object (§2c). That peer will serve the version only after its own upgrade.

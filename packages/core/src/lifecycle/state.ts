@@ -151,7 +151,7 @@ export interface VersionProgress {
   standstill: { readonly endedMs: number; readonly sinceMonoMs: number | undefined } | undefined
   /**
    * Set if the last failure may come from this peer's own data or from untrusted callers. Such a failure does not stop other peers from
-   * trying the version (decision 103).
+   * trying the version (decision 103). Also set while the build of a twin is too slow for other peers to wait for.
    */
   isLocal: true | undefined
   /** Why the version is still in its current phase, worded so that it can be embedded in a sentence (R18). */

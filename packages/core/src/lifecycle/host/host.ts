@@ -120,7 +120,8 @@ function reached(turn: Turn, goal: Goal): void {
     const { version, phase } = progress
     if (phase === 'introducing' && version <= goal.high && version > goal.object) {
       if (isBeingBuilt(state, version)) {
-        progress.reason = 'its state is being built while the old version runs'
+        const slow = progress.isLocal === true ? '; this takes so long that other peers no longer wait for it' : ''
+        progress.reason = `its state is being built while the old version runs${slow}`
         continue
       }
       progress.watchedMonoMs = turn.now.monoMs

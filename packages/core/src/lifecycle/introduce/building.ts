@@ -1,6 +1,7 @@
 import { classAt } from '../../version-log/version-log.js'
 import type { PeerState, VersionProgress } from '../state.js'
-import { setPhase, type Turn } from '../turn.js'
+import { setPhase, wakeAtWall, type Turn } from '../turn.js'
+import { maybeMeasureMachine } from './preflight.js'
 
 /**
  * Whether a version cannot serve calls yet, because the state of a twin is still being built. A twin is a simulation object with its own
@@ -18,6 +19,21 @@ export function isBeingBuilt({ host, log, lineage }: PeerState, version: number)
  */
 export function isBuilding(state: PeerState, { version, phase }: VersionProgress): boolean {
   return phase === 'introducing' && isBeingBuilt(state, version)
+}
+
+/** The slowest build that other peers wait for: 100 kB/s. A host without idle time builds about ten times as fast. */
+const builtBytesPerMsMin = 100
+
+/**
+ * Marks a twin's build as a local problem if it takes too long, so that other peers stop waiting for this peer (§1). One caller can delay
+ * the build forever, by slow commands or by crashing the host. The build itself continues.
+ */
+export function maybeMarkBuildAsSlow(turn: Turn, progress: VersionProgress): void {
+  const { state, now } = turn
+  if (!isBuilding(state, progress) || !maybeMeasureMachine(turn, progress.version, Infinity)) return
+  const allowedMs = state.config.timing.introduceGraceMs + (state.machine.facts?.stateBytes ?? 0) / builtBytesPerMsMin
+  if (now.wallMs < progress.sinceWallMs + allowedMs) wakeAtWall(turn, progress.sinceWallMs + allowedMs)
+  else progress.isLocal = true
 }
 
 /**

@@ -4,6 +4,7 @@ import type { HostPlan } from '../../host-plan/host-plan.js'
 import { healthGate } from '../../gates/health-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { supersederOf, upgradeAt } from '../../version-log/version-log.js'
+import { maybeMarkBuildAsSlow } from './building.js'
 import { ensureClass, ensureFunctions } from './bundles.js'
 import { backoffMs } from '../config.js'
 import { isServableBefore, planBack, planOf } from '../host/goal.js'
@@ -99,6 +100,7 @@ function introduce(turn: Turn, progress: VersionProgress): void {
     else wakeAtMono(turn, progress.retryMonoMs)
   }
   if (progress.phase === 'introducing') {
+    maybeMarkBuildAsSlow(turn, progress)
     const { leftOut } = progress
     progress.reason =
       isLeftOut(progress) && leftOut !== undefined
