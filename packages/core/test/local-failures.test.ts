@@ -42,10 +42,10 @@ function afterAttack(attack: Attack, upgrade: (version: number) => ClassUpgrade,
   return other
 }
 
-function reportCalls(peer: SimulatedPeer, failingCallers: readonly string[]): void {
+function reportCalls(peer: SimulatedPeer, failingCallers: readonly string[], overloads = 0): void {
   if (phaseOf(peer, 2) !== 'trial') return
   const before = { calls: 90, errors: 0, callers: 3, shares: 0, failing: [] }
-  const failing = failingCallers.map(caller => ({ caller, calls: 30, errors: 30 }))
+  const failing = failingCallers.map(caller => ({ caller, calls: 30, errors: 30, overloads }))
   const figures = { ...before, errors: 30 * failing.length, shares: failing.length, failing }
   peer.input({ fact: 'health', version: 2, round: 0, figures, answered: 90 - figures.errors, before })
 }
@@ -155,13 +155,16 @@ describe('after callers have made two peers roll back, a third peer', () => {
     expect(phaseOf(other, 2)).toBe('rollingBack')
   })
 
+  const vouchedCallers = ({ state }: SimulatedPeer) => [...state.roster.values()].map(each => each.announcement.peer)
+
   it('does not try the version if the callers have certificates', () => {
-    const vouched: Attack = victim =>
-      reportCalls(
-        victim,
-        [...victim.state.roster.values()].map(each => each.announcement.peer)
-      )
+    const vouched: Attack = victim => reportCalls(victim, vouchedCallers(victim))
     expect(phaseOf(afterAttack(vouched, twinUpgrade), 2)).toBe('waiting')
+  })
+
+  it('tries the version if callers with certificates have only met an overloaded program', () => {
+    const overload: Attack = victim => reportCalls(victim, vouchedCallers(victim), 30)
+    expect(phaseOf(afterAttack(overload, programUpgrade), 2)).toBe('trial')
   })
 
   it('tries the version if callers with certificates have seen only a few errors', () => {

@@ -39,7 +39,7 @@ it('marks a miss as uncertain if other callers may have kept the service busy', 
     call: () => Promise.reject(new CallError('Failed', { message: '', http: { status, headers: [] } }))
   })
   expect(await ask(hostThat(method => method === contractMethod))).toHaveProperty('isUncertain', true)
-  expect(await ask(answering(503))).toHaveProperty('isUncertain', true)
+  for (const status of [502, 503]) expect(await ask(answering(status))).toHaveProperty('isUncertain', true)
   expect(await ask(answering(500))).not.toHaveProperty('isUncertain')
 })
 

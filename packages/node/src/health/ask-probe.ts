@@ -2,13 +2,12 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { CallError, defined, messageOf, type Effect, type Json, type ProbeOutcome } from '@instar/core'
 import { contractMethod, encodeValue } from '@instar/simulator-runtime/codec'
 import type { HostPort } from '../host/host-port.js'
+import { overloadStatuses } from './health-watch.js'
 
 type Probe = Extract<Effect, { effect: 'probe' }>
 
 /** The host counts as busy if its trivial calls together take longer than this fraction of the probe's timeout. */
 const promptShare = 0.1
-/** The HTTP statuses with which a program says that it is overloaded. */
-const overloadStatuses: ReadonlySet<number | undefined> = new Set([429, 503, 504])
 
 /**
  * Checks the service's health by calling the probe method that the upgrade specifies (§15). Never throws.

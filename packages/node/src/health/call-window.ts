@@ -4,6 +4,7 @@ import type { CallFigures, CallerFigures } from '@instar/core'
 export interface CallerAccount {
   calls: number
   errors: number
+  overloads: number
 }
 
 /** The maximum number of callers with their own counters. Beyond this limit, the oldest callers are merged into one total. */
@@ -37,7 +38,7 @@ export class CallWindow {
     const known = accounts.get(caller)
     if (known !== undefined) return known
     if (accounts.size >= callersMax) mergeOldest(accounts, rest)
-    const account = { calls: 0, errors: 0 }
+    const account = { calls: 0, errors: 0, overloads: 0 }
     accounts.set(caller, account)
     return account
   }
@@ -93,13 +94,14 @@ function successesIn({ accounts, rest }: Half): number {
 }
 
 function figuresOf(halves: readonly Half[]): CallFigures {
-  const callers = new Map<string, { calls: number; errors: number }>()
+  const callers = new Map<string, CallerAccount>()
   const sum = { calls: 0, errors: 0, callers: 0, shares: 0 }
   for (const { accounts, rest } of halves) {
-    for (const [caller, { calls, errors }] of accounts) {
-      if (calls === 0) continue
-      const known = callers.get(caller)
-      callers.set(caller, { calls: calls + (known?.calls ?? 0), errors: errors + (known?.errors ?? 0) })
+    for (const [caller, account] of accounts) {
+      if (account.calls === 0) continue
+      const known = callers.get(caller) ?? { calls: 0, errors: 0, overloads: 0 }
+      for (const count of ['calls', 'errors', 'overloads'] as const) known[count] += account[count]
+      callers.set(caller, known)
     }
     sum.calls += rest.calls
     sum.errors += rest.errors
@@ -107,12 +109,12 @@ function figuresOf(halves: readonly Half[]): CallFigures {
     sum.shares += rest.shares
   }
   const failing: CallerFigures[] = []
-  for (const [caller, { calls, errors }] of callers) {
+  for (const [caller, { calls, errors, overloads }] of callers) {
     sum.calls += calls
     sum.errors += errors
     sum.callers++
     sum.shares += errors / calls
-    if (errors > 0) failing.push({ caller, calls, errors })
+    if (errors > 0) failing.push({ caller, calls, errors, overloads })
   }
   return { ...sum, failing }
 }

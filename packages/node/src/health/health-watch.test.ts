@@ -145,6 +145,18 @@ describe('watching the health of a trial', () => {
     expect(reports.at(-1)).toMatchObject({ answered: 1, figures: { calls: 3, errors: 2 } })
   })
 
+  it.each([
+    [500, 0],
+    [502, 1],
+    [503, 1],
+    [504, 1]
+  ])("counts a program's status %i as an error, and %i times as an overload", (status, overloads) => {
+    runs(2, { round: 0 })
+    watch.answered(watch.accountOf(headerOf({}))!, 'Failed', status)
+    vi.advanceTimersByTime(1000)
+    expect(reports.at(-1)?.figures.failing).toEqual([{ caller: 'a', calls: 1, errors: 1, overloads }])
+  })
+
   it('does not count probes and calls to simulation objects of newer versions', () => {
     runs(2, { round: 0 })
     expect(watch.accountOf(headerOf({ revision: 2, isProbe: true }))).toBeUndefined()

@@ -3,7 +3,6 @@ import {
   classAt,
   originalCaller,
   trialPolicy,
-  type CallError,
   type CallErrorCode,
   type CallFigures,
   type Fact,
@@ -32,12 +31,8 @@ const errorDelayMs = 100
 /** The error codes that indicate a bug in the class (§15). `Failed` is excluded, because it is a normal answer defined by the contract. */
 const faults: ReadonlySet<CallErrorCode> = new Set(['OutOfContract', 'OutgoingCallInCommand'])
 
-/**
- * Returns the error code to use in health statistics. An HTTP status of 500 or above counts as a bug, although the caller gets `Failed`.
- */
-export function healthCodeOf({ code, detail }: CallError): CallErrorCode {
-  return (detail.http?.status ?? 0) >= 500 ? 'OutOfContract' : code
-}
+/** The HTTP statuses with which a program, or a proxy inside it, says that it is overloaded. */
+export const overloadStatuses: ReadonlySet<number | undefined> = new Set([429, 502, 503, 504])
 
 /**
  * Counts successful and failed calls to the service. During the trial of a new version, reports the numbers to the core, which decides
@@ -79,11 +74,15 @@ export class HealthWatch {
     return this.#window.accountOf(originalCaller(header.caller))
   }
 
-  /** Counts the answer to a call. `code` is the code of its error, if it failed. */
-  answered(account: CallerAccount, code?: CallErrorCode): void {
-    if (code !== undefined && code !== 'Failed') {
-      if (!faults.has(code)) return
+  /**
+   * Counts the answer to a call. `code` is the code of its error, if it failed. A program's HTTP `status` of 500 or above counts as an error,
+   * although the caller gets `Failed`.
+   */
+  answered(account: CallerAccount, code?: CallErrorCode, status = 0): void {
+    if (code !== undefined && (code !== 'Failed' || status >= 500)) {
+      if (!faults.has(code) && status < 500) return
       account.errors++
+      if (overloadStatuses.has(status)) account.overloads++
       if (this.#measured?.isTrial === true) this.#reportSoon(errorDelayMs)
     }
     account.calls++

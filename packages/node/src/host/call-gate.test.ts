@@ -221,6 +221,17 @@ describe('the call gate', () => {
     expect(gate.state).toBe('open')
   })
 
+  it("passes a program's HTTP status to the health check", async () => {
+    const [host, answered] = [fakeHost(), vi.fn()]
+    const health = { accountOf: () => ({ calls: 0, errors: 0, overloads: 0 }), answered }
+    gate = new CallGate({ limits: defaultHoldLimits, now: () => Date.now(), retryAfterMs: 100, health })
+    gate.open(host)
+    const refused = call('a')
+    host.requests[0]!.reject(new CallError('Failed', { message: 'busy', http: { status: 503, headers: [] } }))
+    await refused.settled
+    expect(answered).toHaveBeenCalledWith(expect.anything(), 'Failed', 503)
+  })
+
   it('answers all held calls when it is closed', async () => {
     gate.hold()
     const held = call('a')

@@ -1,6 +1,6 @@
 import { defined, CallError, messageOf } from '@instar/core'
 import type { Cancellation, Channel } from '@instar/rpc'
-import { healthCodeOf, type HealthWatch } from '../health/health-watch.js'
+import type { HealthWatch } from '../health/health-watch.js'
 import { CallQueue, type HoldLimits, type PendingCall } from './call-queue.js'
 import type { HostCallHeader } from './host-port.js'
 
@@ -227,7 +227,7 @@ export class CallGate {
       (thrown: unknown) => {
         this.#running--
         const error = toCallError(thrown)
-        if (account !== undefined) health?.answered(account, healthCodeOf(error))
+        if (account !== undefined) health?.answered(account, error.code, error.detail.http?.status)
         this.#failed(call, to, error, now() - sentAt)
       }
     )

@@ -161,7 +161,7 @@ export class Dispatcher {
       onStatus: status => {
         const code = codeOf(status)
         rpc.countCall(caller, header, code ?? 'ok')
-        if (account !== undefined) health.answered(account, code)
+        if (account !== undefined) health.answered(account, code, status)
       }
     })
   }

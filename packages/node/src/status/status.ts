@@ -154,7 +154,11 @@ function versionStatus(
 
 /** Copies the report of a trial. The types of the control API need mutable arrays. */
 export function toTrialStatus(report: TrialReport): NonNullable<VersionStatus['trial']> {
-  return { ...report, worst: report.worst.map(each => ({ ...each })), remarks: [...report.remarks] }
+  return {
+    ...report,
+    worst: report.worst.map(({ caller, calls, errors }) => ({ caller, calls, errors })),
+    remarks: [...report.remarks]
+  }
 }
 
 function rehearsedShown({ atMs, stateVersion, ...rest }: RehearsedState): VersionStatus['rehearsed'] {

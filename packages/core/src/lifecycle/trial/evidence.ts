@@ -34,12 +34,13 @@ export function isEvidence({ state, now }: Turn, { witnesses }: VersionProgress,
 
 /**
  * Whether a failure during the trial can be blamed on the version. Any one of these is enough: a crash while no call was running, a missed
- * probe that other callers cannot have delayed, or failed calls of several trusted callers.
+ * probe that other callers cannot have delayed, or failed calls of several trusted callers. Answers of an overloaded program do not count.
  */
 export function hasTrialEvidence({ state, now }: Turn, watch: TrialWatch, policy: HealthPolicy): boolean {
   const { crashes, probes } = watch
   if (crashes.isOutsideCalls || (probes.missed > 0 && !probes.isUncertain)) return true
-  const callers = new Set([...crashes.witnesses, ...oftenFailing(watch, policy).map(({ caller }) => caller)])
+  const failing = oftenFailing(watch, policy, ({ errors, overloads = 0 }) => errors - overloads)
+  const callers = new Set([...crashes.witnesses, ...failing.map(({ caller }) => caller)])
   return [...callers].filter(caller => isVouchedCaller(state, caller, now)).length >= witnessesMin
 }
 

@@ -31,6 +31,8 @@ export interface CallerFigures {
   readonly caller: string
   readonly calls: number
   readonly errors: number
+  /** How many of the errors came from an overloaded program. Any other caller can have caused them. Default: 0. */
+  readonly overloads?: number
 }
 
 /** The results of calls before the upgrade. The journal keeps them during the trial. */
@@ -207,9 +209,13 @@ function unvouched(watch: TrialWatch, policy: HealthPolicy): string | undefined 
 }
 
 /** Returns the callers whose own error rate is above the rate that the trial allows. */
-export function oftenFailing(watch: TrialWatch, policy: HealthPolicy): readonly CallerFigures[] {
+export function oftenFailing(
+  watch: TrialWatch,
+  policy: HealthPolicy,
+  errorsOf = ({ errors }: CallerFigures) => errors
+): readonly CallerFigures[] {
   const allowed = allowedShare(watch, policy, 1) ?? Infinity
-  return watch.figures?.failing.filter(({ errors, calls }) => errors / calls > allowed) ?? []
+  return watch.figures?.failing.filter(each => errorsOf(each) / each.calls > allowed) ?? []
 }
 
 /** Whether the previous version already had too many errors. If so, errors of the new version are not judged. */
