@@ -102,6 +102,25 @@ describe('a failure that another caller can have caused is no evidence', () => {
     expect(causeOf(full, running(1))).toEqual({ caller: 'me', revision: 1 })
   })
 
+  it('if the memory is full during a probe, because earlier calls may have filled it', () => {
+    expect(causeOf({ type: 'memory', usedMiB: 2, limitMiB: 1, frames: [], call: served(1) }, [probe])).toBe('unknown')
+  })
+
+  it('if native code crashes, because the code of an earlier call may still be running', () => {
+    const crashed: ProcessExit = { ...exited, code: null, signal: 'SIGSEGV' }
+    const endingOf = (underWay: Parameters<typeof judge>[3]) =>
+      judge(crashed, planOf(1), [facade(1, 'object')], underWay)
+    expect(endingOf([])).toMatchObject({ kind: 'crashed', by: 'unknown' })
+    expect(endingOf([probe])).toMatchObject({ by: 'unknown', refused: undefined })
+    expect(endingOf(running(1))).toMatchObject({ by: { caller: 'me', isUncertain: true }, refused: { caller: 'me' } })
+  })
+
+  it("and does not fail the probe if another call of the probe's method may have blocked the host", () => {
+    const [other] = running(1, 'other')
+    const ending = judge(stalled, planOf(1), [facade(1, 'object')], [probe, other!])
+    expect([probe, other!].map(call => didCrashHost(ending, call))).toEqual([false, true])
+  })
+
   it('if the watchdog could not see which call blocked the host', () => {
     const unseen = { type: 'stalled', silentMs: 1, frames: [] } as const
     expect([causeOf(unseen, []), causeOf(unseen, [probe])]).toEqual(['unknown', 'unknown'])
@@ -129,7 +148,6 @@ describe('a process that exited without a report', () => {
 
   it('has an unknown cause if a call was running during a health probe', () => {
     const probe = { ...running(2, 'self')[0]!, isProbe: true as const }
-    expect(judge(exited, planOf(1), before, [probe]).by).toBeUndefined()
     expect(judge(exited, planOf(1), before, [probe, ...running(2)])).toMatchObject({
       by: 'unknown',
       refused: undefined
@@ -148,10 +166,6 @@ describe('a process that exited without a report', () => {
     expect(judge(seen, planOf(1), before, running(1, 'other')).by).toMatchObject({ caller: 'other' })
     const full = { ...seen, lastStderr: 'FATAL ERROR: Reached heap limit' }
     expect(judge(full, planOf(1), before, running(1, 'other')).by).toMatchObject({ caller: 'me' })
-  })
-
-  it('is blamed on no call if none was running', () => {
-    expect(judge(exited, planOf(1), before, [])).toMatchObject({ kind: 'crashed', by: undefined })
   })
 
   it('is not blamed on its code if it was killed from outside', () => {

@@ -75,24 +75,24 @@ export function judge(
   const isOwn =
     reported === null || (calls.every(each => each.isProbe === true) && (reported === undefined || calls.length > 0))
   const by = isOwn ? undefined : call === undefined ? onlyCaller(suspects, plan) : toCause(call)
-  // The call that runs when the memory is full may be innocent, because the waiting calls of other callers hold memory too.
+  // The call that runs when the memory is full may be innocent, because the calls of other callers hold memory too.
   const isMemoryShared =
-    kind === 'memory' && underWay.some(each => each.caller !== call?.caller && each.isProbe !== true)
+    kind === 'memory' && (isOwn || underWay.some(each => each.caller !== call?.caller && each.isProbe !== true))
   return {
     cause: sentenceOf(exit, plan, blame === undefined || blame.method === '' ? methodsOf(ran) : [blame]),
     kind,
     blame,
-    by: isUnclearStall(exit) || isMemoryShared ? toUncertain(by) : by,
+    by: isUntraced(exit) || isMemoryShared ? toUncertain(by) : by,
     refused: isOwn || call === undefined || ranAsShadow(call, blame, plan) ? undefined : call
   }
 }
 
 /**
- * Whether the watchdog could not tie a stall to one caller. The open calls prove nothing then, because the code of a call can block the
- * host after its deadline.
+ * Whether the host could not tie its failure to one caller, as after a crash in native code. The open calls prove nothing then, because the
+ * code of a call can keep running after its answer or its deadline.
  */
-function isUnclearStall({ watch }: ProcessExit): boolean {
-  return watch?.type === 'stalled' && (watch.isMixed === true || watch.call === undefined)
+function isUntraced(exit: ProcessExit): boolean {
+  return snapshotOf(exit)?.call === undefined || (exit.watch?.type === 'stalled' && exit.watch.isMixed === true)
 }
 
 function toUncertain(by: CausedBy | undefined): CausedBy {
@@ -126,8 +126,10 @@ export function isUnrelatedToBuild(ending: HostEnding | undefined): boolean {
 }
 
 /** Whether this call crashed the host, and so must fail instead of being resent. */
-export function didCrashHost({ kind, blame, by, refused }: HostEnding, call: Omit<ServedCall, 'hops'>): boolean {
+export function didCrashHost({ kind, blame, by, refused }: HostEnding, call: Omit<RunningCall, 'className'>): boolean {
   if (refused !== undefined) return isSame(call, refused)
+  // A failed probe would be evidence against the version, although another call may be the cause.
+  if (call.isProbe === true) return false
   // Any of the running calls to this method may have brought down the host, so all of them fail.
   return by === 'unknown' && kind !== 'crashed' && blame !== undefined && isOf(blame, call)
 }
