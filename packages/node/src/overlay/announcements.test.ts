@@ -94,6 +94,25 @@ test('strangers cannot crowd the named peers out of the first exchange of a newc
   expect(await knowsNamed).toBe(true)
 })
 
+test("a newcomer's first exchange does not favour the peers that have just upgraded", async () => {
+  const guide = await startPeer({ network })
+  // Long announcements fill one exchange with about 100 peers.
+  const wordy = { version: 3, chainId: '0'.repeat(16), phase: 'known', reason: 'x'.repeat(300) } as const
+  const versions = Array.from({ length: 16 }, () => wordy)
+  for (let i = 0; i < 160; i++) {
+    const key = await generateKeyPair('Ed25519')
+    const [floor, ageMs] = i < 60 ? [2, 0] : [1, 60_000]
+    await guide.announcements.submit(await sealAnnouncement(statementOf(key, { floor, versions }), key), 'x', ageMs)
+  }
+  const newcomer = await startPeer({ network, bootstrap: [guide.address], isJoining: true })
+  const sample = await new Promise<Announcement[]>(resolve =>
+    newcomer.sync.onSynced(() => resolve([...newcomer.statements.values()]))
+  )
+  expect(sample.length).toBeLessThan(120)
+  // By chance alone, this fails less than once in a million runs.
+  expect(sample.filter(({ floor }) => floor === 2).length).toBeLessThan(55)
+})
+
 test("a stranger's gossip cannot select the peers from which a newcomer chooses its version", async () => {
   const stranger = await startPeer({ network })
   const newcomer = await startPeer({ network, bootstrap: [stranger.address], isJoining: true })

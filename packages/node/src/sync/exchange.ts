@@ -88,7 +88,7 @@ export async function serve(init: ExchangeInit, frames: Frames, peer: string): P
     }
     // A hello costs much work, and only whole exchanges are rate-limited.
     if (messages > 0) throw new PeerLied('it sent a hello in the middle of an exchange')
-    const answer = helloOf(init, peer, { known: [], passedOn: unknownTo(init, message.known, peer) })
+    const answer = helloOf(init, peer, { known: [], passedOn: unknownTo(init, message, peer) })
     greet(init, message, peer)
     await hear(init, message, peer)
     await frames.send(answer)
@@ -163,15 +163,18 @@ function stampsOf({ announcements }: ExchangeInit): readonly Stamp[] {
  * Returns the announcements that the other peer lacks, up to the message size limit. The other peer's own last announcement
  * is placed before the rest. A peer restored from a backup needs it to number its next announcement correctly. The peers in
  * `known` follow in that order, and then all others, newest first.
+ *
+ * A newcomer has no announcement of its own yet, and gets the others in random order. It chooses its version from this sample (§14), and the
+ * newest announcements come mostly from peers that have just upgraded.
  */
-function unknownTo({ announcements }: ExchangeInit, known: readonly Stamp[], asking: string): PassedOn {
+function unknownTo({ announcements }: ExchangeInit, hello: Hello, asking: string): PassedOn {
+  const { known } = hello
   const own = announcements.heardOf(asking)
   const places = new Map(known.map(([peer], place) => [peer, place]))
   const placeOf = ({ statement }: PassedOn[number]): number => places.get(statement.peer) ?? known.length
-  const others = announcements
-    .passedOn()
-    .filter(({ statement }) => statement.peer !== asking)
-    .sort((a, b) => placeOf(a) - placeOf(b))
+  const others = announcements.passedOn().filter(({ statement }) => statement.peer !== asking)
+  if (hello.announcements.length === 0) shuffle(others)
+  others.sort((a, b) => placeOf(a) - placeOf(b))
   const stamps = new Map(known.map(([peer, epoch, seq]) => [peer, [epoch, seq] as const]))
   let bytes = 0
   const lacking: Array<PassedOn[number]> = []
@@ -184,6 +187,13 @@ function unknownTo({ announcements }: ExchangeInit, known: readonly Stamp[], ask
     lacking.push(heard)
   }
   return lacking
+}
+
+function shuffle(items: unknown[]): void {
+  for (let i = items.length - 1; i > 0; i--) {
+    const other = Math.floor(Math.random() * (i + 1))
+    ;[items[i], items[other]] = [items[other], items[i]]
+  }
 }
 
 function expectType<T extends SyncMessage['type']>(
