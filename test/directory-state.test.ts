@@ -33,10 +33,8 @@ test.runIf(runsEverything)(
     })
 
     const answers: number[] = []
-    const done = new AbortController()
-    const calling = (async () => {
-      while (!done.signal.aborted) answers.push(await o.append(`entry ${answers.length + 1}`))
-    })()
+    const append = async () => answers.push(await o.append(`entry ${answers.length + 1}`))
+    while (answers.length < 100) await append()
     const folder = await network.buildUpgrade(peer!, {
       modules: [fixtureModule('logbook/v2')],
       schedule: 'manual',
@@ -52,6 +50,11 @@ test.runIf(runsEverything)(
       { role: 'future' }
     ])
     expect(await so.count()).toBeGreaterThan(0)
+    // The transform writes a file for each entry. An earlier start of the calls would leave it thousands of files on a slow machine.
+    const done = new AbortController()
+    const calling = (async () => {
+      while (!done.signal.aborted) await append()
+    })()
     await peer!.control.approve(2)
     await peer!.until('runs version 2', status => status.running.version === 2)
     done.abort()

@@ -69,10 +69,11 @@ describe('a version that fails three of ten calls', () => {
     expect(await o.size()).toBe(20)
   })
 
-  it.runIf(runsEverything)('is not tried again after a restart, and two failures stop other peers', async () => {
+  it.runIf(runsEverything)('is not tried again after a restart, and is still tried at other peers', async () => {
     const peers = await start('first', 'second', 'third')
     const [first, second, third] = peers as [LocalPeer, LocalPeer, LocalPeer]
     await publish(first, 'min-calls:20')
+    await untilPhase(third, 'waiting')
     for (const peer of [first, second]) {
       await takeUp(peer)
       await Promise.all((await Promise.all([1, 2, 3].map(() => callerOf(peer)))).map(askAll))
@@ -81,18 +82,15 @@ describe('a version that fails three of ten calls', () => {
     await third.until('has heard of both', ({ peers: others }) =>
       others.every(each => each.versions.some(({ version, phase }) => version === 2 && phase === 'rolledBack'))
     )
-    // Approve with `now` to bypass the schedule, which would otherwise wait for the two peers that rolled back.
-    await third.control.approve(2, { now: true })
-    const health = async (peer: LocalPeer) =>
-      (await peer.control.why()).versions[0]?.gates.find(each => each.gate === 'health')
-    expect(await health(third)).toMatchObject({ open: false, waitsFor: [first.id, second.id].sort() })
-    expect(isPhase('waiting')(await third.status())).toBe(true)
     await first.kill()
     await first.start()
     expect(isPhase('rolledBack')(await first.status())).toBe(true)
+    const health = async (peer: LocalPeer) =>
+      (await peer.control.why()).versions[0]?.gates.find(each => each.gate === 'health')
     expect(await health(first)).toMatchObject({ open: false, reason: expect.stringMatching(/failed here/) as string })
-    // `resume` lets this peer upgrade even though the version has failed at other peers (§1).
-    await third.control.resume(2)
+    // Only callers without a certificate saw the errors, so both failures are local (decision 103).
+    expect(await health(third)).toMatchObject({ open: true })
+    await third.control.approve(2, { now: true })
     await untilPhase(third, 'trial')
     expect((await third.status()).running.version).toBe(2)
     await third.control.rollBack(2)

@@ -103,14 +103,22 @@ describe('a new peer', () => {
     'joins a mixed network at the newest committed version, serves every version that others serve, and takes part in the next upgrade',
     async () => {
       network = await createLocalNetwork({ classes: [intSetModule(1)] })
-      const [ahead, behind] = await network.startPeers(['ahead', 'behind'], { timing })
+      const [ahead, behind, also] = await network.startPeers(['ahead', 'behind', 'also ahead'], { timing })
       const before = await network.client()
       await before.object(intSet, behind!.id, { version: 1, deadlineMs }).insert(1)
       await network.upgrade(ahead!, { modules: [intSetModule(2)], schedule: 'manual', stable: '0s' })
       await behind!.until('has heard of version 2', status => status.newest === 2)
-      await ahead!.control.approve(2)
-      await settledAt(ahead!, 2)
-      await behind!.until('sees the other at version 2', status => status.peers.some(peer => peer.floor === 2))
+      // A newcomer starts at a version only if more than half of the peers have committed it.
+      for (const peer of [ahead!, also!]) {
+        await peer.until('has heard of version 2', status => status.newest === 2)
+        await peer.control.approve(2)
+        await settledAt(peer, 2)
+      }
+      for (const peer of [ahead!, also!, behind!])
+        await peer.until(
+          'sees who has upgraded',
+          ({ floor, peers }) => [floor, ...peers.map(each => each.floor)].filter(each => each === 2).length === 2
+        )
 
       const newcomer = network.addPeer('newcomer')
       await newcomer.start({ timing })
@@ -141,7 +149,7 @@ describe('a new peer', () => {
       await settledAt(behind!, 3)
       const all = await newcomer.until(
         'sees everyone at version 3',
-        status => status.peers.length === 2 && status.peers.every(peer => peer.floor === 3)
+        status => status.peers.length === 3 && status.peers.every(peer => peer.floor === 3)
       )
       expect(all.served).toEqual([1, 3])
       expect(await client.object(countingColorSet, behind!.id, { version: 3, deadlineMs }).countByColor()).toEqual({

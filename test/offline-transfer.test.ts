@@ -13,7 +13,7 @@ test.runIf(runsEverything)(
     network = await createLocalNetwork({ classes: [fixtureModule('counter')] })
     const [one, two, three] = await network.startPeers(['one', 'two', 'three'])
     for (const peer of [two!, three!]) {
-      await peer.until('has joined', status => status.joined)
+      await peer.until('serves version 1', status => status.served !== undefined)
       await peer.stop()
     }
     await network.upgrade(one!, { command: 'patch', modules: [fixtureModule('counter-by-ten')] })

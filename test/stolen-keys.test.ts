@@ -131,14 +131,12 @@ describe('a stolen key, even after its thief has used the highest version number
   })
 
   it.runIf(runsEverything)(
-    'of two authors is replaced, and stays replaced after a restart',
+    'of three authors is replaced, and stays replaced after a restart',
     { timeout: timeoutMs },
     async () => {
       const peers = await start()
-      const STOLEN = await driveUp(peers, 'targets', ['alice', 'carol'])
-      const [STOLEN_TOO] = authorizedKeys(await stateOf(peers[0]), 'targets').filter(each => each !== STOLEN)
+      const STOLEN = await driveUp(peers, 'targets', ['carol', 'alice', 'bob'])
       await run(peers[0], "An author's key is stolen", { STOLEN })
-      expect(STOLEN_TOO).toBeDefined()
       await expectWell(peers, 'targets', STOLEN)
       await peers[1].kill()
       await peers[1].start()

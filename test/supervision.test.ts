@@ -12,7 +12,8 @@ describe.runIf(runsEverything)('the host of a peer', () => {
   beforeAll(async () => {
     network = await createLocalNetwork({ classes: [fixtureModule('meddler')] })
     peer = network.addPeer('first')
-    await peer.start({ timing: { retryMinMs: 50, retryMaxMs: 500 } })
+    // Crashes count as a row if the host ran for less than `retryMaxMs` between them.
+    await peer.start({ timing: { retryMinMs: 50, retryMaxMs: 60_000 } })
   })
   afterAll(() => network.stop())
 
@@ -28,7 +29,8 @@ describe.runIf(runsEverything)('the host of a peer', () => {
 
     await peer.start()
     expect(await call('add')).toBe(2)
-    await expect(readFile(`/proc/${host.pid}/stat`)).rejects.toThrow('ENOENT')
+    // The process stays a zombie until the system's init process has collected it.
+    expect(await readFile(`/proc/${host.pid}/stat`, 'utf8').catch(() => 'gone')).toMatch(/^gone$|\) Z /)
     expect(await readFile(join(peer.dataDirectory, 'log'), 'utf8')).toContain(
       'a host process that is left over from an earlier start'
     )
@@ -58,7 +60,7 @@ describe.runIf(runsEverything)('the host of a peer', () => {
       await peer.control.call({ method: 'leave', args: [], timeoutMs: 2000 }).catch(() => undefined)
     const { host: after } = await peer.until('serves again', ({ host }) => host.pid !== undefined)
     expect(after.restarts - before.restarts).toBe(1)
-    for (let { pid } = after, times = 0; times < 3; times++) {
+    for (let { pid } = after, crashes = 1; crashes < 3; crashes++) {
       process.kill(pid!, 'SIGKILL')
       const isOver = ({ host, problems }: Awaited<ReturnType<LocalPeer['status']>>): boolean =>
         (host.pid !== undefined && host.pid !== pid) || problems.some(each => each.includes('stays down'))
