@@ -1,6 +1,6 @@
 import { realpathSync } from 'node:fs'
 import { createRequire } from 'node:module'
-import { dirname } from 'node:path'
+import { basename, dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { dependenciesAbove } from '@instar/simulator-runtime/confinement'
 import { memoryReport } from './own-memory.js'
@@ -39,4 +39,17 @@ function installation(): string[] {
     dirname(realpathSync(resolver.resolve(`${name}/package.json`)))
   )
   return [own, ...siblings].flatMap(root => [root, ...dependenciesAbove(root)])
+}
+
+/**
+ * Returns the Node arguments that limit a host's file access to the bundles, its state, and rehearsal copies of the state. The pattern
+ * `state*` also matches the empty state that `warmUp` creates.
+ */
+export function confinedTo(
+  { bundles, copies }: { readonly bundles: string; readonly copies: string },
+  stateDirectory: string
+): readonly string[] {
+  const inBoth = (path: string): string[] =>
+    [...new Set([dirname(path), realpathSync(dirname(path))])].map(folder => join(folder, `${basename(path)}*`))
+  return confinement([bundles], [...inBoth(stateDirectory), ...inBoth(copies)])
 }

@@ -1,5 +1,3 @@
-import { realpathSync } from 'node:fs'
-import { basename, dirname, join } from 'node:path'
 import {
   defined,
   InstarError,
@@ -17,13 +15,12 @@ import type { BuildProgress, CopiedState, FacadeDescription, OutboxStats } from 
 import { contractMethod, openSessionMethod } from '@instar/simulator-runtime/codec'
 import { CallGate } from './call-gate.js'
 import { defaultHoldLimits } from './call-queue.js'
-import { confinement } from './confinement.js'
+import { confinedTo } from './confinement.js'
 import { FaultReporter } from './fault-reporter.js'
-import { didCrashHost, isUnrelatedToBuild, judge, type HostEnding } from './host-ending.js'
+import { isUnrelatedToBuild } from './host-ending.js'
+import { HostExits } from './host-exits.js'
 import { HostProcess, type CopyOptions } from './host-process.js'
-import { moduleKey, type HostMemory } from './host-protocol.js'
-import type { ProcessExit } from './process-exit.js'
-import { MethodBans } from './method-bans.js'
+import type { HostMemory } from './host-protocol.js'
 import { runSwitch, type Serving } from './run-switch.js'
 import type { StageDetail, SwitchResult } from './switch-result.js'
 import type { HostManagerInit } from './host-manager-init.js'
@@ -63,14 +60,12 @@ export class HostManager implements HostPort {
   readonly #init: HostManagerInit
   readonly #gate: CallGate
   readonly #broken = new WeakMap<HostProcess, InstarError>()
-  readonly #endings = new WeakMap<HostProcess, HostEnding>()
   readonly #faults: FaultReporter
-  readonly #bans: MethodBans
+  readonly #exits: HostExits
   #serving: Serving | undefined
   #runningSwitch: { readonly cancel: AbortController; readonly done: Promise<SwitchResult> } | undefined
   readonly #exiting = new Set<Promise<void>>()
   #lastServed: HostProcess | undefined
-  #servingCode = ''
   #stopped = false
   #lastPauseMs: number | undefined
   #dieAfterCommand: number | undefined
@@ -93,7 +88,7 @@ export class HostManager implements HostPort {
         this.#faults.callFailed(header, error, elapsedMs, this.#serving?.host.facades ?? [])
     })
     this.#faults = new FaultReporter(fault => init.onFault?.(fault))
-    this.#bans = new MethodBans({ now, isVouched: init.isVouched ?? (() => false) })
+    this.#exits = new HostExits(this.#gate, this.#faults, init)
     this.#dieAfterCommand = init.dieAfterCommand
   }
 
@@ -102,7 +97,7 @@ export class HostManager implements HostPort {
   }
 
   call(header: HostCallHeader, body: Uint8Array, signal: Cancellation): Promise<Uint8Array> {
-    const refusal = this.#bans.refuse(header) ?? this.#refuseCommand(header)
+    const refusal = this.#exits.bans.refuse(header) ?? this.#refuseCommand(header)
     return refusal === undefined ? this.#gate.call(header, body, signal) : Promise.reject(refusal)
   }
 
@@ -132,16 +127,13 @@ export class HostManager implements HostPort {
         },
         start: plan => this.#start(plan),
         look: async restFactor => this.#init.checkTables?.(signal, restFactor),
-        endedByCall: host => isUnrelatedToBuild(this.#endings.get(host)),
+        endedByCall: host => isUnrelatedToBuild(this.#exits.endingOf(host)),
         gate: this.#gate,
         now,
         log,
         signal,
         onServing: next => {
-          // Methods were banned because of bugs in the old code. Lift the bans if the new host runs different code.
-          const code = codeOf(next.host.plan)
-          if (code !== this.#servingCode) this.#bans.clear()
-          this.#servingCode = code
+          this.#exits.serving(next.host.plan)
           this.#watch(next)
         },
         // Do not wait here for the old process to exit, because that takes longer than the whole pause of a switch. `stop` waits for it
@@ -281,30 +273,6 @@ export class HostManager implements HostPort {
     })
   }
 
-  /**
-   * Determines why a host process exited, and fails or resends its unanswered calls. If a call crashed the host, bans its caller from that
-   * method.
-   */
-  #handleHostExit(host: HostProcess, exit: ProcessExit): HostEnding {
-    const ending = judge(exit, host.plan, host.facades, this.#gate.underWay(host.channel))
-    // Ignore the exit of a host that was not serving calls. The peer stopped that host, so the service's code is not at fault.
-    if (this.#serving?.host === host) {
-      this.#faults.hostEnded(ending)
-      this.#banCause(ending, host)
-    }
-    this.#gate.ended(host.channel, call => didCrashHost(ending, call), ending.cause)
-    this.#endings.set(host, ending)
-    return ending
-  }
-
-  #banCause({ refused, blame, by, kind, cause }: HostEnding, { facades }: HostProcess): void {
-    // If the failing method is known but its caller is not, ban the method for all callers without a certificate.
-    const call = refused ?? (by === 'unknown' && kind !== 'crashed' ? blame?.entries.at(-1) : undefined)
-    const facade = facades.find(each => each.revision === call?.revision)
-    if (call === undefined || facade === undefined) return
-    this.#bans.add({ ...call, className: facade.className }, cause, facade.role === 'future')
-  }
-
   #start(plan: HostPlan): HostProcess {
     const { network, stateDirectory, modulePath, programs, confined, openMs, watch, record, log, now } = this.#init
     if (confined !== undefined) this.#confinementArgs ??= confinedTo(confined, stateDirectory)
@@ -330,7 +298,7 @@ export class HostManager implements HostPort {
     })
     // Skip the serving host, because the function `watch` handles its exit.
     void host.exited.then(exit => {
-      if (this.#serving?.host !== host) this.#handleHostExit(host, exit)
+      if (this.#serving?.host !== host) this.#exits.handle(host, exit, false)
     })
     return host
   }
@@ -370,7 +338,7 @@ export class HostManager implements HostPort {
       // During a switch, hold calls until the switch has succeeded or failed.
       if (this.#runningSwitch !== undefined) this.#gate.hold()
       else this.#gate.down()
-      const ending = this.#handleHostExit(host, exit)
+      const ending = this.#exits.handle(host, exit, true)
       this.#serving = undefined
       this.#init.log.warn(
         { plan: host.plan.plan, code: exit.code, signal: exit.signal, cause: ending.cause },
@@ -391,21 +359,4 @@ export class HostManager implements HostPort {
     const facade = this.#serving?.host.facades.find(each => each.revision === revision)
     return facade?.methods.find(each => each.name === method)?.kind === 'query' ? undefined : refusal
   }
-}
-
-/**
- * Returns the Node arguments that limit a host's file access to the bundles, its state, and rehearsal copies of the state. The pattern
- * `state*` also matches the empty state that `warmUp` creates.
- */
-function confinedTo(
-  { bundles, copies }: NonNullable<HostManagerInit['confined']>,
-  stateDirectory: string
-): readonly string[] {
-  const inBoth = (path: string): string[] =>
-    [...new Set([dirname(path), realpathSync(dirname(path))])].map(folder => join(folder, `${basename(path)}*`))
-  return confinement([bundles], [...inBoth(stateDirectory), ...inBoth(copies)])
-}
-
-function codeOf({ object, past, future }: HostPlan): string {
-  return [object, ...past, ...future].map(moduleKey).join(' ')
 }

@@ -1,5 +1,3 @@
-import type { ChildProcess } from 'node:child_process'
-import type { Socket } from 'node:net'
 import {
   defined,
   codeOfPlan,
@@ -11,7 +9,7 @@ import {
   type StateSpaces,
   type SwitchStage
 } from '@instar/core'
-import { Channel, SocketTransport } from '@instar/rpc'
+import { Channel } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type {
   BuildProgress,
@@ -23,13 +21,11 @@ import type {
   TimerControl
 } from '@instar/simulator-runtime/host'
 import { replyTo } from '../program/program-link.js'
-import { createRedaction } from '../service-config/redaction.js'
-import { forkHost } from './fork-host.js'
-import { followLines, HostOutput } from './host-output.js'
-import { dataDescriptor, hostChannelLimits, moduleKey, type HostMeasures } from './host-protocol.js'
-import { PeerEnd, toError, type FromHost } from './host-requests.js'
+import { createRedaction, type Redact } from '../service-config/redaction.js'
+import { closeMs, HostChild } from './host-child.js'
+import { moduleKey, type HostMeasures } from './host-protocol.js'
+import { PeerEnd, toError } from './host-requests.js'
 import { describeProcessExit, type ProcessExit } from './process-exit.js'
-import { parseReport, reportDescriptor, type WatchReport } from './watch-report.js'
 import type { HostProcessInit } from './host-process-init.js'
 import type { StageDetail } from './switch-result.js'
 
@@ -56,12 +52,8 @@ const openMsDefault = 30_000
 const anyMs = 2 ** 31 - 1
 /** How long to wait for the answer to a cancelled request before killing the process. Killing cannot damage the state (R13). */
 const cancelMs = 2_000
-/** How long a process may take to close its state or exit before it is killed. */
-const closeMs = 5_000
 /** The timeout for the `settle` request, which flushes the state. After a timeout, the host switch proceeds but takes longer. */
 const settleMs = 2_000
-/** How long to wait for the last output of an ended process. */
-const lastOutputMs = 100
 /** The host enforces a deadline on running calls. The peer waits for the host's answer until this long after that deadline. */
 const answerMs = 1_000
 /** How long to wait for `keepStates`, which makes one durable write and measures the size of the remaining states. */
@@ -88,15 +80,11 @@ export class HostProcess {
   readonly #name: string
   readonly #openMs: number
   readonly #config: ConfigValues
-  readonly #redact: ReturnType<typeof createRedaction>
+  readonly #redact: Redact
   readonly #plans: readonly HostPlan[]
-  readonly #child: ChildProcess
-  readonly #gone = new AbortController()
+  readonly #child: HostChild
   #plan: HostPlan
-  #watchReport: WatchReport | undefined
   #hasStarted = false
-  #programEnding: string | undefined
-  #crashMessage: string | undefined
   #facades: readonly FacadeDescription[] = []
   readonly #control: PeerEnd
   #preparedRevision: number | undefined
@@ -108,38 +96,23 @@ export class HostProcess {
    */
   constructor(init: HostProcessInit) {
     const { plan, scratch, openMs = openMsDefault, config = {} } = init
-    const startedAt = init.now()
     this.#init = init
     this.#name = `${plan.className} ${plan.object.version}`
     this.#openMs = openMs
     this.#config = config
     this.#plan = plan
     this.#plans = scratch?.back === undefined ? [plan] : [plan, scratch.back]
-    this.#child = forkHost({
-      name: this.#name,
-      heapMiB: plan.limits.heapMiB,
-      watch: init.watch,
-      execArgv: scratch?.execArgv ?? init.confined ?? []
-    })
-    this.pid = this.#child.pid ?? 0
-    if (this.pid !== 0) init.record?.started(this.pid)
     this.#redact = createRedaction(config)
-    const output = new HostOutput(this.#child, init.log, init.now, this.#redact)
-    // Node's types know only five file descriptors, but the process has six.
-    const pipes = this.#child.stdio as readonly unknown[]
-    followLines(pipes[reportDescriptor] as Socket, line => {
-      this.#watchReport = parseReport(line) ?? this.#watchReport
+    this.#child = new HostChild({
+      ...init,
+      name: this.#name,
+      redact: this.#redact,
+      onMessage: message => this.#control.receive('failure' in message ? this.#redact(message) : message),
+      onEnded: exit => this.#control.ended(describeProcessExit(exit))
     })
-    this.channel = new Channel({
-      transport: new SocketTransport(pipes[dataDescriptor] as Socket),
-      name: `host ${plan.plan}`,
-      limits: hostChannelLimits,
-      isLocal: true,
-      ...defined({ onCall: init.onCall })
-    })
-    this.exited = this.#waitForExit(output, startedAt)
-    // A host whose data socket is closed cannot answer calls. It is about to end, or it sent an invalid frame.
-    void this.channel.closed.then(() => void setTimeout(() => void this.kill(), closeMs).unref())
+    this.pid = this.#child.pid
+    this.channel = this.#child.channel
+    this.exited = this.#child.exited
     this.#control = this.#connect()
   }
 
@@ -148,7 +121,7 @@ export class HostProcess {
   }
 
   get alive(): boolean {
-    return !this.#gone.signal.aborted
+    return !this.#child.gone.aborted
   }
 
   /** The object and the simulation objects, each with its version and methods. Empty before `load` has succeeded. */
@@ -344,55 +317,21 @@ export class HostProcess {
   }
 
   /** Kills the process. Resolves when it has ended, so that another process can open the state. */
-  async kill(): Promise<void> {
-    if (this.alive) this.#child.kill('SIGKILL')
-    await this.exited
+  kill(): Promise<void> {
+    return this.#child.kill()
   }
 
   /** Kills the host process because the program that it serves has exited. `cause` is reported as the reason. */
   endWithProgram(cause: string): void {
-    this.#programEnding = cause
+    this.#child.programEnding = cause
     void this.kill()
-  }
-
-  #waitForExit(output: HostOutput, startedAt: number): Promise<ProcessExit> {
-    const { record, log, now } = this.#init
-    const { promise, resolve } = Promise.withResolvers<ProcessExit>()
-    const ended = (code: number | null, signal: NodeJS.Signals | null, because?: string): void => {
-      if (!this.alive) return
-      this.#gone.abort(new InstarError('Stopped', `The host of ${this.#name} has ended.`))
-      if (this.pid !== 0) record?.ended(this.pid)
-      this.channel.abort('the host process ended')
-      const exit: ProcessExit = {
-        code,
-        signal,
-        lastStderr: output.lastStderr(),
-        uptimeMs: now() - startedAt,
-        ...defined({ watch: this.#watchReport, program: this.#programEnding, reported: this.#crashMessage ?? because })
-      }
-      resolve(exit)
-      this.#control.ended(describeProcessExit(exit))
-    }
-    // Node emits `close` once all output has been read. That may never happen if a child of the host keeps the output open, so listen for
-    // `exit` too.
-    this.#child.once('close', (code, signal) => ended(code, signal))
-    this.#child.once('exit', (code, signal) => setTimeout(ended, lastOutputMs, code, signal))
-    this.#child.once('error', error => {
-      log.warn({ err: error }, 'the host process failed')
-      if (this.#child.pid === undefined) ended(null, null, error.message)
-    })
-    return promise
   }
 
   #connect(): PeerEnd {
     const [init, child, redact, config] = [this.#init, this.#child, this.#redact, this.#config]
-    child.on('message', (message: FromHost) => this.#control.receive('failure' in message ? redact(message) : message))
     return new PeerEnd({
       name: this.#name,
-      // Ignore errors of `send`. They occur only when the process ends, and its exit is reported anyway.
-      send: message => {
-        if (child.connected) child.send(message, () => undefined)
-      },
+      send: message => child.send(message),
       events: {
         started: () => void (this.#hasStarted = true),
         built: revision => {
@@ -410,14 +349,14 @@ export class HostProcess {
               plan: this.#plan,
               back: init.scratch?.back,
               config,
-              signal: this.#gone.signal
+              signal: this.#child.gone
             })
           )
             .then(done => this.#control.ask('programDone', done, { task: 'take a reply', timeoutMs: anyMs }))
             // A host that has ended needs no reply.
             .catch(() => undefined),
         crashed: message => {
-          this.#crashMessage = redact(message)
+          child.crashMessage = redact(message)
         }
       }
     })

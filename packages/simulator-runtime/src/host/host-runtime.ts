@@ -13,9 +13,8 @@ import { Deadlines } from './call/deadlines.js'
 import { describeFacade } from './call/dispatch.js'
 import { upgrading } from './call/failures.js'
 import { Lane } from './call/lane.js'
-import { Requests, type Serving } from './call/requests.js'
-import { Sessions } from './call/sessions.js'
-import { Simulations, type Served } from './call/simulations.js'
+import { Requests } from './call/requests.js'
+import type { Served } from './call/simulations.js'
 import { Configs } from './config/configs.js'
 import { defaultLimits } from './default-limits.js'
 import type {
@@ -24,13 +23,12 @@ import type {
   HostRuntimeInit,
   HostRuntimeLimits,
   HostStats,
-  SimulationFailed,
   TakenOver
 } from './host-types.js'
+import { createOpenState, type Building, type OpenState } from './open-state.js'
 import { applyPlanToState } from './open/apply-plan.js'
-import { openDatabase, stateError, unbuildable, unwritable, writeTables } from './open/database.js'
+import { openDatabase, stateError, unbuildable, writeTables } from './open/database.js'
 import { loadCode, loadStep, type LoadedCode } from './open/load-code.js'
-import { LeftOvers } from './open/left-overs.js'
 import { machineFaultIn } from './open/machine-fault.js'
 import { putMeta } from './open/meta.js'
 import { ModuleCache } from './open/module-cache.js'
@@ -42,11 +40,8 @@ import { ProgramClient } from './program/program-client.js'
 import { copyState, type CopiedState, type CopyProgress } from './rehearse/copy-state.js'
 import { Layer } from './state/layer.js'
 import type { Database } from './state/merged-entries.js'
-import { Outbox } from './outbox/outbox.js'
-import { Store } from './state/store.js'
-import { Timers, type TimerControl } from './timers/timers.js'
+import type { TimerControl } from './timers/timers.js'
 import { takenOver } from './twin/take-over.js'
-import { TwinBuilds, type TwinBuildsInit } from './twin/twin-builds.js'
 
 /**
  * Runs the object and its simulation objects. It contains no sockets and no code for talking to the parent process. Call `load`, then
@@ -61,8 +56,7 @@ export class HostRuntime {
   readonly #calls: CallRunner
   readonly #deadlines = new Deadlines(() => performance.now())
   readonly #lane = new Lane()
-  /** Background state builds run between commands, never concurrently with a command. */
-  readonly #building: Pick<TwinBuildsInit, 'lane' | 'deadlines' | 'limits' | 'calls' | 'onProgress'>
+  readonly #building: Building
   #plan: HostPlan
   #code: LoadedCode | undefined
   #serving: OpenState | undefined
@@ -378,34 +372,9 @@ export class HostRuntime {
 
   /** Creates the parts that use the open state, and starts their background work. */
   async #startServing(db: Database, code: LoadedCode, meta: StateMeta): Promise<void> {
-    const { stateDirectory: directory, plan, random, log, onBuilt } = this.#init
-    const store = new Store(db, { sync: plan.durability === 'disk', onBroken: error => this.#onBroken(error) })
-    const simulations = new Simulations({
-      ...served(this.#plan, code, meta),
-      onFailed: failed => this.#onFailed(failed),
-      onChange: () => leftOvers.changed()
-    })
-    const builds = new TwinBuilds({
-      ...{ ...this.#building, store, simulations, directory, random },
-      onFailed: failed => {
-        this.#onFailed(failed)
-        // Delete the incomplete state, because the next attempt may need the disk space.
-        leftOvers.clean()
-      },
-      onBuilt: revision => {
-        onBuilt?.(revision)
-        leftOvers.clean()
-      }
-    })
-    const leftOvers = new LeftOvers({
-      ...{ store, directory, log },
-      meta: () => simulations.meta,
-      isBuilding: space => builds.isBuilding(space) || this.#preparation?.isBuilding(space) === true
-    })
-    const outbox = await Outbox.read({ ...this.#init, store, limits: this.#limits, deadlines: this.#deadlines })
-    const sessions = await Sessions.read(db, this.#limits, meta.current)
-    const timers = new Timers({ ...this.#init, store, lane: this.#lane, meta: () => simulations.meta })
-    this.#serving = { db, store, sessions, simulations, builds, outbox, timers, leftOvers }
+    const isPreparing = (space: string): boolean => this.#preparation?.isBuilding(space) === true
+    this.#serving = await createOpenState(db, served(this.#plan, code, meta), this.#init, this.#building, isPreparing)
+    const { builds, outbox, timers, leftOvers } = this.#serving
     this.#checkOldClassCanRead(this.#serving, code)
     builds.start()
     outbox.start()
@@ -430,29 +399,12 @@ export class HostRuntime {
       }
     })
   }
-
-  #onBroken(error: unknown): void {
-    const explained = unwritable(error, this.#init.stateDirectory)
-    this.#init.log.warn({ err: explained }, 'the state can no longer be written')
-    this.#init.onBroken?.(explained)
-  }
-
-  #onFailed(failed: SimulationFailed): void {
-    this.#init.log.warn(failed, failed.cause)
-    this.#init.onSimulationFailed?.(failed)
-  }
 }
 
 interface CopyOptions {
   readonly signal: AbortSignal
   /** Called after each batch of the state has been copied. */
   readonly onProgress: (progress: CopyProgress) => void
-}
-
-interface OpenState extends Serving {
-  readonly db: Database
-  readonly builds: TwinBuilds
-  readonly leftOvers: LeftOvers
 }
 
 /** Describes what this host serves. The object is on trial if the plan allows a rollback to the old version. */
