@@ -1,8 +1,7 @@
-import type { Command } from 'commander'
-import type { Io } from './io.js'
+import type { Command } from './command.js'
 
 /** Imports the module of a command. The returned function adds the command to its parent. */
-type Load = () => Promise<(parent: Command, io: Io) => void>
+type Load = () => Promise<(parent: Command) => void>
 
 type Entry = { readonly summary: string } & ({ readonly command: Load } | { readonly subcommands: readonly Load[] })
 

@@ -1,4 +1,4 @@
-import type { Lines } from './output/lines.js'
+import type { Lines, Style } from './output/lines.js'
 
 /**
  * What a command needs from its process: the terminal, the environment and the clock. Tests pass a fake. All texts are printed unchanged.
@@ -38,8 +38,19 @@ export interface Page<Text> {
  * The interface that commands use for output and prompts. It strips control characters, so that untrusted text cannot control the terminal
  * or forge messages.
  */
-export interface Io extends Omit<ProcessIo, 'out' | 'err' | 'openPage'> {
+export interface Io extends Omit<ProcessIo, 'out' | 'err' | 'openPage'>, Output {
   readonly out: (lines: Lines) => void
   readonly err: (lines: Lines) => void
   readonly openPage: (() => Promise<Page<Lines>>) | undefined
+}
+
+/** Prints text for people, or results as JSON for scripts. */
+export interface Output {
+  readonly isJson: boolean
+  /** Prints human-readable text. Prints nothing with `--json`. */
+  line: (text?: Lines) => void
+  /** Prints a result: with `--json` the object, otherwise the text. */
+  result: (record: object, text: () => Lines) => void
+  style: (style: Style, text: string) => string
+  table: (head: readonly string[], rows: ReadonlyArray<readonly string[]>) => Lines
 }

@@ -1,5 +1,5 @@
-import { Command } from 'commander'
 import { commandList } from './command-list.js'
+import { Command } from './command.js'
 import { exitCodes } from './exit-code.js'
 import type { Io } from './io.js'
 import type { Lines } from './output/lines.js'
@@ -11,7 +11,7 @@ import { release } from './release.js'
  * @param argv if given, only the invoked commands are loaded, which speeds up the start
  */
 export async function createProgram(io: Io, argv?: readonly string[]): Promise<Command> {
-  const program = new Command('instar')
+  const program = new Command(io, 'instar')
     .description('Upgrades a distributed service while it runs, without a central server.')
     .version(release, '-V, --version', 'print the version of Instar')
     .helpCommand(false)
@@ -45,12 +45,12 @@ ${Object.values(exitCodes)
     const isNeeded = argv?.includes(name) ?? true
     if (isNeeded && 'command' in entry) {
       const add = await entry.command()
-      add(program, io)
+      add(program)
       program.commands.at(-1)?.summary(entry.summary)
       continue
     }
     const parent = program.command(name).description(entry.summary).helpCommand(false)
-    if (isNeeded && 'subcommands' in entry) for (const load of entry.subcommands) (await load())(parent, io)
+    if (isNeeded && 'subcommands' in entry) for (const load of entry.subcommands) (await load())(parent)
   }
   // List subcommands by name only. They are loaded lazily, so their arguments are not known yet.
   program.configureHelp({ helpWidth: 100, subcommandTerm: command => command.name() })

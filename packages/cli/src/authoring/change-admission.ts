@@ -1,5 +1,5 @@
 import type { AdmissionChange, TrustState } from '@instar/signer'
-import type { Command } from 'commander'
+import type { Command } from '../command.js'
 import type { Io } from '../io.js'
 import { addOfferOptions, addWaitOption, addYesOption } from '../options/proposal.js'
 import { signAndPublish, type SignAndPublishOptions } from './sign-and-publish.js'

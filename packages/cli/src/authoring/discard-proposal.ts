@@ -4,7 +4,6 @@ import type { DiscardedProposal, LedgerEntry, Proposal, TrustState } from '@inst
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
 import type { PeerOptions, WriteOptions } from '../options/common.js'
-import { createOutput } from '../output/output.js'
 import { Refused } from '../refused.js'
 import { readProposal } from './proposal-file.js'
 import { catchUp } from './publish-proposals.js'
@@ -25,7 +24,6 @@ type UpgradeProposal = Extract<Proposal, { kind: 'upgrade' }>
  */
 export async function discardProposal(file: string, options: DiscardOptions, io: Io): Promise<void> {
   const { openLedger, thresholdOf } = await import('@instar/signer')
-  const output = createOutput(io, options)
   const read = await readProposal(resolve(io.cwd, file))
   if (read.kind !== 'upgrade')
     throw new InstarError(
@@ -34,7 +32,7 @@ export async function discardProposal(file: string, options: DiscardOptions, io:
     )
   const { version } = read.change.descriptor
   const trusted = await withPeer(options, io, async client => {
-    await catchUp(client, output)
+    await catchUp(client, io)
     return readTrustState(client)
   })
   await assertUnpublished(read, trusted)
@@ -46,23 +44,20 @@ export async function discardProposal(file: string, options: DiscardOptions, io:
       `The keys in the folder ${options.keys} have signed nothing for version ${version}.`
     )
   const given = discardedOf(signed, read)
-  output.line([
+  io.line([
     ...given.flatMap(each => describe(each, read, thresholdOf(trusted, 'targets'))),
     `You cannot take a signature back. Anyone who has a copy with enough signatures can still publish it. If another version ${version} is published too, the version is forked: no peer upgrades to it until the root keys decide. So ask the other signers to discard it as well, and delete all copies.`
   ])
   const record = { version, discarded: given }
   if (options.dryRun === true) {
-    output.result(
-      { dryRun: true, ...record },
-      () => `Dry run: the signatures for version ${version} were not discarded.`
-    )
+    io.result({ dryRun: true, ...record }, () => `Dry run: the signatures for version ${version} were not discarded.`)
     return
   }
   if (options.yes !== true && !/^\s*y(es)?\s*$/i.test(await io.ask('Discard it? [y/N] ')))
     throw new Refused('Nothing was discarded.')
   const signersOf = (hash: string): readonly string[] => given.find(each => each.hash === hash)?.keyIds ?? []
   await ledger.discard(read.network, version, io.now(), signersOf)
-  output.result(record, () => `The keys in the folder ${options.keys} can sign another version ${version} now.`)
+  io.result(record, () => `The keys in the folder ${options.keys} can sign another version ${version} now.`)
 }
 
 async function assertUnpublished({ change: { descriptor } }: UpgradeProposal, trusted: TrustState): Promise<void> {

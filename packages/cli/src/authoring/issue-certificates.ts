@@ -2,9 +2,8 @@ import { mkdir } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
-import type { JsonOptions, PeerOptions } from '../options/common.js'
+import type { PeerOptions } from '../options/common.js'
 import { toWords } from '../options/duration.js'
-import { createOutput } from '../output/output.js'
 import { signCertificate, type AdmissionKeys } from './admission-keys.js'
 import type { Admittee } from './admittees.js'
 import { deliveryWords } from './delivery-words.js'
@@ -26,13 +25,12 @@ const atOnce = 16
 
 /** Signs certificates and gives them to the local peer, which delivers them. Prints the result for each. */
 export async function issueToPeers(issue: Issue, options: PeerOptions, io: Io): Promise<void> {
-  const output = createOutput(io, options)
   for (let from = 0; from < issue.admittees.length; from += atOnce) {
     const signed = await signAll({ ...issue, admittees: issue.admittees.slice(from, from + atOnce) }, io)
     const answers = signed.map(async ({ bytes }) => withPeer(options, io, client => client.submitCertificate(bytes)))
     for (const [i, { outcome }] of (await Promise.all(answers)).entries()) {
       const { admittee, record } = signed[i] as Signed
-      output.result(
+      io.result(
         { ...record, outcome },
         () =>
           `Admitted ${admittanceWords(admittee, issue.lifeMs)}, certificate ${record.serial}. ${deliveryWords(outcome)}`
@@ -45,17 +43,15 @@ export async function issueToPeers(issue: Issue, options: PeerOptions, io: Io): 
 export async function issueToFiles(
   issue: Issue,
   { path, isFolder }: { readonly path: string; readonly isFolder: boolean },
-  options: JsonOptions,
   io: Io
 ): Promise<void> {
-  const output = createOutput(io, options)
   const { signers, threshold } = issue.keys
   const complete = signers.length >= threshold
   if (isFolder) await mkdir(resolve(io.cwd, path), { recursive: true })
   for (const { admittee, record, bytes } of await signAll(issue, io)) {
     const out = isFolder ? join(path, `${admittee.peer}.json`) : path
     await writeAtomically(resolve(io.cwd, out), bytes)
-    output.result({ ...record, out, complete }, () =>
+    io.result({ ...record, out, complete }, () =>
       complete
         ? `Admitted ${admittanceWords(admittee, issue.lifeMs)}. Deliver the certificate: instar certificate add ${out}`
         : `Signed ${out} with ${signers.length} of ${threshold} keys. The next signer runs: instar certificate sign ${out} --keys <dir>`

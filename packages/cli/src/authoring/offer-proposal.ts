@@ -3,7 +3,6 @@ import type { Proposal, TrustState } from '@instar/signer'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
 import type { OfferOptions } from '../options/proposal.js'
-import { createOutput } from '../output/output.js'
 import { writeProposal } from './proposal-file.js'
 import { readTrustAfter } from './trust-after.js'
 
@@ -17,14 +16,13 @@ export async function offerProposal(
   io: Io
 ): Promise<void> {
   const { describeProposal } = await import('@instar/signer')
-  const output = createOutput(io, options)
   const trusted = await withPeer(options, io, client => readTrustAfter(client, options.after ?? [], io))
   const proposal = await make(trusted)
   const words = describeProposal(proposal, trusted)
   const isDry = options.dryRun === true
   if (!isDry) await writeProposal(resolve(io.cwd, options.out), proposal)
   const after = (options.after ?? []).map(file => ` --after ${file}`).join('')
-  output.result({ dryRun: isDry, kind: proposal.kind, out: options.out, words }, () => [
+  io.result({ dryRun: isDry, kind: proposal.kind, out: options.out, words }, () => [
     ...words,
     '',
     ...(isDry

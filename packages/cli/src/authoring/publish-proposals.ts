@@ -3,12 +3,11 @@ import { InstarError } from '@instar/core'
 import type { FinishedProposals, OnlineKeys, Proposal, TrustState } from '@instar/signer'
 import type { ControlClient } from '../control/control-client.js'
 import { withPeer } from '../control/connect.js'
-import type { Io } from '../io.js'
+import type { Io, Output } from '../io.js'
 import type { WriteOptions } from '../options/common.js'
 import { toWords } from '../options/duration.js'
 import type { KeystoreOptions } from '../options/keystore.js'
 import type { SpreadingOptions } from '../options/proposal.js'
-import { createOutput, type Output } from '../output/output.js'
 import { isNeighbourUpToDate, pollNeighbourHeads } from '../output/poll-neighbour-heads.js'
 import { watchJoin } from '../output/watch-join.js'
 import { watchSpread } from '../output/watch-spread.js'
@@ -45,25 +44,24 @@ export async function publishProposals(
   io: Io
 ): Promise<void> {
   const { numberOf } = await import('@instar/signer')
-  const output = createOutput(io, options)
   const isDry = options.dryRun === true
   for (const { proposal } of isDry ? [] : ready)
     if (proposal.kind === 'upgrade') await askIfIrreversible(proposal.change.descriptor, options, io, 'publish')
-  if (!isDry) await uploadAll(ready, options, io, output)
+  if (!isDry) await uploadAll(ready, options, io)
   const finished = await withPeer(options, io, async client => {
-    await catchUp(client, output)
+    await catchUp(client, io)
     const finished = await finish(ready, client, options, io)
     if (isDry) return finished
-    await submitDocuments(client, finished, output)
+    await submitDocuments(client, finished, io)
     return finished
   })
   for (const { record, text } of ready.map(({ proposal }) => publishedWords(proposal, numberOf))) {
-    output.result(isDry ? { ...record, dryRun: true } : record, () =>
+    io.result(isDry ? { ...record, dryRun: true } : record, () =>
       isDry ? `Would publish ${text}.` : `${upperFirst(text)} is published.`
     )
   }
   if (isDry || options.wait === 0) return
-  await follow(ready, finished, options, io, output)
+  await follow(ready, finished, options, io)
 }
 
 /** Lets the local peer fetch the newest documents from its neighbours, and prints a note if some neighbours did not answer. */
@@ -106,12 +104,7 @@ async function onlineKeysAt(
 }
 
 /** Uploads the bundles of all upgrades. `--timeout` does not limit the upload, because the files of a program can take minutes. */
-async function uploadAll(
-  ready: readonly ReadyProposal[],
-  options: PublishOptions,
-  io: Io,
-  output: Output
-): Promise<void> {
+async function uploadAll(ready: readonly ReadyProposal[], options: PublishOptions, io: Io): Promise<void> {
   const proposals = ready.map(each => each.proposal)
   if (proposals.every(each => each.kind !== 'upgrade')) return
   const { finishProposals } = await import('@instar/signer')
@@ -121,7 +114,7 @@ async function uploadAll(
     await finishProposals(proposals, await readTrustState(client), undefined, io.now())
   })
   for (const { proposal, path } of ready)
-    await withPeer(options, io, client => upload(proposal, path, client, options, io, output), 'endless')
+    await withPeer(options, io, client => upload(proposal, path, client, options, io), 'endless')
 }
 
 async function upload(
@@ -129,13 +122,12 @@ async function upload(
   path: string,
   client: ControlClient,
   options: PublishOptions,
-  io: Io,
-  output: Output
+  io: Io
 ): Promise<void> {
   if (proposal.kind !== 'upgrade') return
   const folder = resolve(io.cwd, options.bundles ?? join(dirname(path), 'bundles'))
   await uploadBundles(client, proposal.change.descriptor, folder, (id, uploaded) =>
-    output.result({ bundle: id, uploadedFiles: uploaded }, () =>
+    io.result({ bundle: id, uploadedFiles: uploaded }, () =>
       uploaded === 0 ? `The peer already has bundle ${id.slice(0, 16)}.` : `Uploaded bundle ${id.slice(0, 16)}.`
     )
   )
@@ -157,22 +149,21 @@ async function follow(
   ready: readonly ReadyProposal[],
   { state, joined }: Finished,
   options: PublishOptions,
-  io: Io,
-  output: Output
+  io: Io
 ): Promise<void> {
   const upgrade = ready.map(each => each.proposal).find(each => each.kind === 'upgrade')
-  if (upgrade === undefined) await tellWhoHeard(state, options, io, output)
-  else await tellWhoKnows(upgrade.change.descriptor.version, options, io, output)
+  if (upgrade === undefined) await tellWhoHeard(state, options, io)
+  else await tellWhoKnows(upgrade.change.descriptor.version, options, io)
   const { rolesToSign } = await import('@instar/signer')
   const missing = rolesToSign(state, io.now()).filter(role => role !== 'snapshot' && role !== 'timestamp')
   for (const role of missing) {
-    output.line(
+    io.line(
       `No upgrade starts until the holders of the ${role} keys sign the next document: instar network renew --role ${role}`
     )
   }
   // Do not wait for a new timestamp while another required document is still unsigned.
   if (joined || missing.length > 0) return
-  if (!(await watchJoin(options, io, output, options.wait)))
+  if (!(await watchJoin(options, io, options.wait)))
     throw new InstarError(
       'Timeout',
       `The proposal is published, but no peer with online keys signed a new timestamp within ${toWords(options.wait)}. Until then, no upgrade starts. Start a peer with --online-keys, or ask a holder of the online keys to run instar network refresh --keys <dir>.`,
@@ -180,23 +171,23 @@ async function follow(
     )
 }
 
-async function tellWhoHeard(state: TrustState, options: PublishOptions, io: Io, output: Output): Promise<void> {
+async function tellWhoHeard(state: TrustState, options: PublishOptions, io: Io): Promise<void> {
   const { heard, connected } = await pollNeighbourHeads(
     options,
     io,
     peer => isNeighbourUpToDate(peer, state),
     options.wait
   )
-  output.result({ heard, connected }, () =>
+  io.result({ heard, connected }, () =>
     connected === 0
       ? 'No other peer is connected. Other peers will receive it when they connect.'
       : `${heard} of ${connected} connected peers have received it.`
   )
 }
 
-async function tellWhoKnows(version: number, options: PublishOptions, io: Io, output: Output): Promise<void> {
+async function tellWhoKnows(version: number, options: PublishOptions, io: Io): Promise<void> {
   const { known, peers } = await watchSpread(options, io, version, options.wait)
-  output.result({ version, known, peers }, () =>
+  io.result({ version, known, peers }, () =>
     known === peers
       ? `${peers === 0 ? 'This peer knows no other peers' : `All ${peers} other peers know the version`}. To follow the upgrade: instar status --watch`
       : `${known} of ${peers} other peers know the version after ${toWords(options.wait)}. To follow the upgrade: instar status --watch`

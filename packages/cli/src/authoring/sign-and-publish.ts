@@ -4,7 +4,6 @@ import type { Keystore, Proposal, TrustState } from '@instar/signer'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
 import type { OfferOptions, SigningOptions, SpreadingOptions } from '../options/proposal.js'
-import { createOutput } from '../output/output.js'
 import { openKeystore } from './open-keystore.js'
 import { writeProposal } from './proposal-file.js'
 import { catchUp, publishProposals } from './publish-proposals.js'
@@ -26,15 +25,14 @@ export type MakeProposal = (trusted: TrustState, number?: number) => Promise<Pro
  * fails, the user can retry with the saved file.
  */
 export async function signAndPublish(make: MakeProposal, options: SignAndPublishOptions, io: Io): Promise<void> {
-  const output = createOutput(io, options)
   const trusted = await withPeer(options, io, async client => {
-    await catchUp(client, output)
+    await catchUp(client, io)
     return readTrustAfter(client, options.after ?? [], io)
   })
   const proposal = await make(trusted, options.number)
-  await showProposal(proposal, trusted, output)
+  await showProposal(proposal, trusted, io)
   if (options.dryRun === true) {
-    output.result({ dryRun: true, kind: proposal.kind, out: options.out }, () => 'Dry run: nothing was signed.')
+    io.result({ dryRun: true, kind: proposal.kind, out: options.out }, () => 'Dry run: nothing was signed.')
     return
   }
   const path = resolve(io.cwd, options.out)
@@ -43,7 +41,7 @@ export async function signAndPublish(make: MakeProposal, options: SignAndPublish
   const { isComplete } = await import('@instar/signer')
   const complete = isComplete(signed, trusted)
   const record = { kind: signed.kind, out: options.out, signatures: signed.signatures.length, complete }
-  output.result(record, () =>
+  io.result(record, () =>
     complete
       ? `Signed the proposal and saved it to ${options.out}.`
       : [

@@ -3,10 +3,9 @@ import { dirname, join, resolve } from 'node:path'
 import { bundlesOfUpgrade, defined, InstarError, type Descriptor } from '@instar/core'
 import type { Keystore, Ledger, Proposal, Signer, TrustState } from '@instar/signer'
 import { withPeer } from '../control/connect.js'
-import type { Io } from '../io.js'
+import type { Io, Output } from '../io.js'
 import type { WriteOptions } from '../options/common.js'
 import type { SigningOptions } from '../options/proposal.js'
-import { createOutput, type Output } from '../output/output.js'
 import { Refused } from '../refused.js'
 import { checksOf } from './check-record.js'
 import { discardedOf } from './discard-proposal.js'
@@ -29,13 +28,12 @@ export interface SignProposalOptions extends WriteOptions, SigningOptions, Irrev
 /** Shows a proposal, asks for confirmation, and adds the signatures of all suitable keys in the keystore to the file. */
 export async function signProposalFile(file: string, options: SignProposalOptions, io: Io): Promise<void> {
   const { describeProposal, isComplete, rebaseProposal } = await import('@instar/signer')
-  const output = createOutput(io, options)
   const path = resolve(io.cwd, file)
   const read = await readProposal(path)
   const keystore = await openKeystore(options, io)
   // Fetch the newest documents first, because a newer document at another peer would make this proposal outdated.
   const trusted = await withPeer(options, io, async client => {
-    await catchUp(client, output)
+    await catchUp(client, io)
     return readTrustAfter(client, options.after ?? [], io)
   })
   const { number } = options
@@ -54,17 +52,14 @@ export async function signProposalFile(file: string, options: SignProposalOption
     )
   if (proposal.kind === 'upgrade') await assertBundles(proposal.change.descriptor, join(dirname(path), 'bundles'))
   const words = [...describeProposal(proposal, trusted), ...(await scheduleCodeOf(proposal, path))]
-  output.line(words)
-  output.line()
+  io.line(words)
+  io.line()
   const checks = proposal.kind === 'upgrade' ? await checksOf(proposal.change.descriptor, dirname(path)) : []
-  for (const { text, isWarning } of checks) output.line(isWarning ? output.style('yellow', `Warning: ${text}`) : text)
+  for (const { text, isWarning } of checks) io.line(isWarning ? io.style('yellow', `Warning: ${text}`) : text)
   if (proposal.kind === 'upgrade')
-    output.line([
-      `To compare its code with the source that you reviewed: instar upgrade verify ${file} <modules...>`,
-      ''
-    ])
+    io.line([`To compare its code with the source that you reviewed: instar upgrade verify ${file} <modules...>`, ''])
   if (options.dryRun === true) {
-    output.result(
+    io.result(
       { dryRun: true, words, checks },
       () => `Would sign the proposal with ${signers.length} key(s) of ${options.keys}.`
     )
@@ -77,7 +72,7 @@ export async function signProposalFile(file: string, options: SignProposalOption
   await writeProposal(path, signed)
   const complete = isComplete(signed, trusted)
   const record = { kind: signed.kind, signatures: signed.signatures.length, complete, checks }
-  output.result(signed.kind === 'upgrade' ? { version: signed.change.descriptor.version, ...record } : record, () =>
+  io.result(signed.kind === 'upgrade' ? { version: signed.change.descriptor.version, ...record } : record, () =>
     complete
       ? ['Signed. The proposal has enough signatures. To publish it:', `  ${publishCommand(file, options)}`]
       : `Signed. The proposal has ${signed.signatures.length} signature(s) and needs more: send ${file} to the next signer.`

@@ -1,6 +1,6 @@
 import type { DocumentVerdict, Submission } from '@instar/node/control'
 import type { ControlClient } from '../control/control-client.js'
-import type { Output } from '../output/output.js'
+import type { Output } from '../io.js'
 import { Refused } from '../refused.js'
 
 /** Sends documents to a peer and prints for each whether the peer accepts it. @throws Refused if the peer does not accept a document */

@@ -2,7 +2,6 @@ import { join, resolve } from 'node:path'
 import { bundleBytes, encodeDescriptor, encodeManifest, type Descriptor } from '@instar/core'
 import type { Io } from '../io.js'
 import type { UpgradeOptions } from '../options/upgrade.js'
-import { createOutput } from '../output/output.js'
 import type { BuiltUpgrade } from './build-upgrade.js'
 import { writeProposal } from './proposal-file.js'
 import { functionsIn } from './schedule-code.js'
@@ -10,18 +9,17 @@ import { writeAtomically } from './write-atomically.js'
 
 /** Writes the proposal, the descriptor and the bundles to the folder of `--out`, and prints the next command. A dry run writes nothing. */
 export async function writeUpgrade(built: BuiltUpgrade, options: UpgradeOptions, io: Io): Promise<void> {
-  const output = createOutput(io, options)
   const out = resolve(io.cwd, options.out)
   const isDry = options.dryRun === true
   if (!isDry) await writeAll(out, built)
   const { descriptor, hints } = built
   const functions = functionsIn(descriptor)
   const bundles = [...descriptor.classes, ...functions, ...built.programFiles].map(each => each.bundle)
-  output.result({ dryRun: isDry, version: descriptor.version, out, bundles, descriptor, hints }, () => [
+  io.result({ dryRun: isDry, version: descriptor.version, out, bundles, descriptor, hints }, () => [
     `Version ${descriptor.version}, ${descriptor.title}:`,
     ...descriptor.classes.flatMap(each => [`  ${classWords(each)}`, ...programLines(each, built)]),
     ...functions.map(({ entry, bundle }) => `  scheduling function ${entry}, bundle ${bundle.slice(0, 16)}`),
-    ...hints.map(hint => output.style('yellow', `Note: ${hint}`)),
+    ...hints.map(hint => io.style('yellow', `Note: ${hint}`)),
     '',
     isDry ? `Would write the upgrade to ${options.out}.` : `Wrote the upgrade to ${options.out}. To sign it:`,
     ...(isDry ? [] : [`  instar proposal sign ${join(options.out, 'proposal.json')} --keys <dir>`])

@@ -1,18 +1,18 @@
 import { InstarError } from '@instar/core'
-import { Option, type Command } from 'commander'
+import { Option } from 'commander'
 import { admissionKeysOf, assertClassIsKnown } from '../authoring/admission-keys.js'
 import { dueAdmittees, namedAdmittees, type Admittee } from '../authoring/admittees.js'
 import { admittanceWords, issueToFiles, issueToPeers } from '../authoring/issue-certificates.js'
 import { readTrustAfter } from '../authoring/trust-after.js'
 import { readTrust } from '../authoring/read-trust.js'
 import { askToSign } from '../authoring/sign-proposal.js'
+import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
 import { addDryRunOption, addPeerOptions, type WriteOptions } from '../options/common.js'
-import { parseDuration, toWords } from '../options/duration.js'
+import { toWords } from '../options/duration.js'
 import { collect } from '../options/numbers.js'
 import { addKeystoreOptions, type KeystoreOptions } from '../options/keystore.js'
-import { createOutput, type Output } from '../output/output.js'
 import { shortPeer } from '../output/peer-name.js'
 
 interface Options extends WriteOptions, KeystoreOptions {
@@ -28,10 +28,7 @@ interface Options extends WriteOptions, KeystoreOptions {
   readonly yes?: true
 }
 
-const lifeDefault = '90d'
-const withinDefault = '30d'
-
-export function addAdmit(program: Command, io: Io): void {
+export function addAdmit(program: Command): void {
   const command = program
     .command('admit')
     .argument('[peers...]', 'full peer ids, or the short ids that instar status shows')
@@ -44,18 +41,10 @@ export function addAdmit(program: Command, io: Io): void {
         'group'
       ])
     )
-    .addOption(
-      new Option('--within <duration>', 'with --all: renew certificates that expire within this time')
-        .argParser(parseDuration)
-        .default(parseDuration(withinDefault), withinDefault)
-    )
+    .duration('--within <duration>', 'with --all: renew certificates that expire within this time', '30d')
     .option('--class <name>', 'the class that the peers may run (default: the class that each peer announces)')
     .option('--group <name>', 'a replica group that the peers may join; may be repeated (default: as before)', collect)
-    .addOption(
-      new Option('--expires <duration>', 'how long the certificates are valid, at most 90d')
-        .argParser(parseDuration)
-        .default(parseDuration(lifeDefault), lifeDefault)
-    )
+    .duration('--expires <duration>', 'how long the certificates are valid, at most 90d', '90d')
     .requiredOption('--keys <dir>', 'the keystore with an admission key')
     .option(
       '-o, --out <path>',
@@ -67,15 +56,12 @@ export function addAdmit(program: Command, io: Io): void {
       collect
     )
     .option('-y, --yes', 'with --all: sign without asking for confirmation')
-    .addHelpText(
-      'after',
-      `
-Examples:
-  $ instar admit …vnc6iDEp --keys ./keys
-  $ instar admit --all --keys ./keys
-  $ instar admit 12D3KooWEyoppNCUx8Yx66oV9fJnriXwCcXwDDUA2kj6vnc6iDEp --group north --out peer.json --keys ./keys`
+    .examples(
+      'instar admit …vnc6iDEp --keys ./keys',
+      'instar admit --all --keys ./keys',
+      'instar admit 12D3KooWEyoppNCUx8Yx66oV9fJnriXwCcXwDDUA2kj6vnc6iDEp --group north --out peer.json --keys ./keys'
     )
-    .action(async (names: readonly string[], options: Options) => {
+    .run(async (io, names: readonly string[], options: Options) => {
       if (names.length > 0 ? options.all === true : options.all !== true)
         throw new InstarError('BadInput', 'Name the peers to admit, or give --all.')
       if (options.after !== undefined && options.out === undefined)
@@ -90,13 +76,12 @@ Examples:
 
 async function admit(names: readonly string[], options: Options, io: Io): Promise<void> {
   const { all = false, after = [], out, expires } = options
-  const output = createOutput(io, options)
   const { status, trust, trusted } = await withPeer(options, io, async client => ({
     status: await client.wholeStatus(),
     trust: await readTrust(client, io.now()),
     trusted: await readTrustAfter(client, after, io)
   }))
-  const admittees = all ? showDue(options, status, output, io) : namedAdmittees(names, options, status)
+  const admittees = all ? showDue(options, status, io) : namedAdmittees(names, options, status)
   if (admittees.length === 0) return
   for (const name of new Set(admittees.map(each => each.class))) assertClassIsKnown(name, trust.upgrades)
   const keys = await admissionKeysOf(options, trusted, io)
@@ -107,35 +92,30 @@ async function admit(names: readonly string[], options: Options, io: Io): Promis
     )
   if (options.dryRun === true) {
     for (const each of admittees)
-      output.result({ dryRun: true, ...each }, () => `Dry run: would admit ${admittanceWords(each, expires)}.`)
+      io.result({ dryRun: true, ...each }, () => `Dry run: would admit ${admittanceWords(each, expires)}.`)
     return
   }
   if (all) await askToSign(options, io)
   if (status.admission.policy === 'open')
-    output.line(
+    io.line(
       'Note: the network has the policy open, so every peer is admitted. Certificates take effect after instar network policy certificate.'
     )
   const issue = { admittees, keys, network: trust.network, lifeMs: expires }
   if (out === undefined) await issueToPeers(issue, options, io)
-  else await issueToFiles(issue, { path: out, isFolder: all || admittees.length > 1 }, options, io)
+  else await issueToFiles(issue, { path: out, isFolder: all || admittees.length > 1 }, io)
 }
 
-function showDue(
-  { within, after }: Options,
-  status: Parameters<typeof dueAdmittees>[0],
-  output: Output,
-  io: Io
-): readonly Admittee[] {
+function showDue({ within, after }: Options, status: Parameters<typeof dueAdmittees>[0], io: Io): readonly Admittee[] {
   const { due, silent } = dueAdmittees(status, after === undefined ? within : Infinity, io.now())
   if (due.length > 0) {
     const rows = due.map(each => [each.peer, each.class, each.groups.join(', '), each.until ?? 'none'])
-    output.line(output.table(['PEER', 'CLASS', 'GROUPS', 'CERTIFICATE ENDS'], rows))
+    io.line(io.table(['PEER', 'CLASS', 'GROUPS', 'CERTIFICATE ENDS'], rows))
   }
   if (silent.length > 0)
-    output.line(
+    io.line(
       `Not renewed, because they have been silent for 30 days: ${silent.map(shortPeer).join(', ')}. To renew them nevertheless, name them.`
     )
   if (due.length === 0)
-    output.result({ admitted: 0 }, () => `No certificate expires within ${toWords(within)}: nothing was signed.`)
+    io.result({ admitted: 0 }, () => `No certificate expires within ${toWords(within)}: nothing was signed.`)
   return due
 }

@@ -1,13 +1,11 @@
 import { resolve } from 'node:path'
 import { bundlesFolderOf } from '@instar/node/control'
-import type { Command } from 'commander'
+import type { Command } from '../command.js'
 import { count } from '../offline/import-text.js'
 import { withAnyPeer } from '../offline/with-any-peer.js'
-import type { Io } from '../io.js'
 import { addDryRunOption, addPeerOptions, type PeerOptions, type WriteOptions } from '../options/common.js'
 import { dataDirectoryOf } from '../options/data-directory.js'
 import { parseVersion } from '../options/numbers.js'
-import { createOutput } from '../output/output.js'
 import { toSizeWords } from '../output/size-words.js'
 
 interface Options extends PeerOptions, WriteOptions {
@@ -16,7 +14,7 @@ interface Options extends PeerOptions, WriteOptions {
   readonly bundles: boolean
 }
 
-export function addBundleExport(bundle: Command, io: Io): void {
+export function addBundleExport(bundle: Command): void {
   const command = bundle
     .command('export')
     .argument('<file>', 'the file to write; an existing file is replaced once the new one is complete')
@@ -27,9 +25,8 @@ export function addBundleExport(bundle: Command, io: Io): void {
     .option('--from <version>', 'first version to export (default: 1)', parseVersion)
     .option('--to <version>', 'last version to export (default: the newest that the peer knows)', parseVersion)
     .option('--no-bundles', 'leave out the code')
-    .addHelpText('after', '\nExample:\n  $ instar bundle export network.instar --from 7 --data ./one')
-    .action(async (file: string, options: Options) => {
-      const output = createOutput(io, options)
+    .examples('instar bundle export network.instar --from 7 --data ./one')
+    .run(async (io, file: string, options: Options) => {
       const { exportOffline } = await import('@instar/node/mirror')
       const exported = await withAnyPeer(options, io, async peer =>
         exportOffline({
@@ -42,10 +39,10 @@ export function addBundleExport(bundle: Command, io: Io): void {
           bundles: options.bundles ? bundlesFolderOf(dataDirectoryOf(options, io)) : undefined,
           now: io.now,
           dryRun: options.dryRun === true,
-          onStep: step => output.line(`  ${step}`)
+          onStep: step => io.line(`  ${step}`)
         })
       )
-      output.result({ file, ...exported }, () => [
+      io.result({ file, ...exported }, () => [
         `${options.dryRun === true ? 'Would write' : 'Wrote'} ${file}: versions ${exported.from} to ${exported.to}, ${count(exported.documents, 'trust document')}, ${count(exported.announcements, 'announcement')}, ${count(exported.bundles.length, 'bundle')}${exported.bytes === 0 ? '' : `, ${toSizeWords(exported.bytes)}`}.`,
         ...exported.missingBundles.map(
           id => `The file lacks the bundle ${id.slice(0, 16)}, because this peer does not have it.`

@@ -1,14 +1,13 @@
 import { inspect } from 'node:util'
 import { InstarError, type Json } from '@instar/core'
 import type { DescribedContract } from '@instar/node/control'
-import type { Command } from 'commander'
+import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import type { Io } from '../io.js'
+import type { Io, Output } from '../io.js'
 import { addPeerOptions, type PeerOptions } from '../options/common.js'
 import { toWords } from '../options/duration.js'
 import { parseVersion } from '../options/numbers.js'
 import { keepColours, type Lines } from '../output/lines.js'
-import { createOutput, type Output } from '../output/output.js'
 import { resolvePeer, shortPeer } from '../output/peer-name.js'
 
 interface Options extends PeerOptions {
@@ -21,7 +20,7 @@ interface Options extends PeerOptions {
 /** Extra time to wait after the call's timeout, so that the peer's own timeout error can arrive. */
 const graceMs = 1000
 
-export function addCall(program: Command, io: Io): void {
+export function addCall(program: Command): void {
   const command = program
     .command('call')
     .argument('[method]', 'a method of the class')
@@ -40,20 +39,16 @@ export function addCall(program: Command, io: Io): void {
       '--describe',
       'list the methods of the version instead of calling one; also shows which methods are refused, and why'
     )
-    .addHelpText(
-      'after',
-      `
-Examples:
-  $ instar call insert 7
-  $ instar call contains 7 --peer kWq3xYzA
-  $ instar call insertColor 7 red --at-version 2
-  $ instar call put '{"key":"a"}' --json
-  $ instar call --describe --at-version 2`
+    .examples(
+      'instar call insert 7',
+      'instar call contains 7 --peer kWq3xYzA',
+      'instar call insertColor 7 red --at-version 2',
+      `instar call put '{"key":"a"}' --json`,
+      'instar call --describe --at-version 2'
     )
-    .action(async (method: string | undefined, args: readonly string[], options: Options) => {
-      const output = createOutput(io, options)
+    .run(async (io, method: string | undefined, args: readonly string[], options: Options) => {
       if (options.describe === true) {
-        await describe(method, options, io, output)
+        await describe(method, options, io)
         return
       }
       if (method === undefined) throw new InstarError('BadInput', 'Name a method, or list the methods with --describe.')
@@ -68,20 +63,20 @@ Examples:
           class: options.class
         })
       )
-      output.result(answer, () => {
+      io.result(answer, () => {
         const where = `v${answer.version} at ${shortPeer(answer.peer)}, ${toWords(answer.durationMs)}`
         // `inspect` escapes control characters in the answer. So all colour codes in its output come from
         // `inspect` itself and are safe to print.
         const result = inspect(answer.result, { depth: 10, breakLength: 100, compact: 10, colors: io.hasColours })
         const lines = keepColours(result).split('\n')
-        return [...lines.slice(0, -1), `${lines.at(-1) ?? ''}  ${output.style('dim', `(${where})`)}`]
+        return [...lines.slice(0, -1), `${lines.at(-1) ?? ''}  ${io.style('dim', `(${where})`)}`]
       })
     })
   addPeerOptions(command, '10s')
 }
 
 /** Lists the methods of a version, and why some are disallowed (R8). With `method`, it lists only this method. */
-async function describe(method: string | undefined, options: Options, io: Io, output: Output): Promise<void> {
+async function describe(method: string | undefined, options: Options, io: Io): Promise<void> {
   const outer = { ...options, timeout: options.timeout + graceMs }
   const contract = await withPeer(outer, io, async client =>
     client.contract({
@@ -92,7 +87,7 @@ async function describe(method: string | undefined, options: Options, io: Io, ou
     })
   )
   const methods = contract.methods.filter(({ name }) => method === undefined || name === method)
-  output.result({ ...contract, methods }, () => contractText({ ...contract, methods }, output))
+  io.result({ ...contract, methods }, () => contractText({ ...contract, methods }, io))
 }
 
 const servers = {

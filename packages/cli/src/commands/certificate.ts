@@ -2,19 +2,18 @@ import { readdir, readFile, stat } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { certificateBytesMax, InstarError, messageOf } from '@instar/core'
 import type { TrustState } from '@instar/signer'
-import type { Command } from 'commander'
 import { admissionKeysOf, recordCertificate, type AdmissionKeys } from '../authoring/admission-keys.js'
 import { deliveryWords } from '../authoring/delivery-words.js'
 import { readTrustAfter } from '../authoring/trust-after.js'
 import { writeAtomically } from '../authoring/write-atomically.js'
+import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
 import { addPeerOptions, type PeerOptions } from '../options/common.js'
 import { addKeystoreOptions, type KeystoreOptions } from '../options/keystore.js'
 import { addAfterOption } from '../options/proposal.js'
-import { createOutput } from '../output/output.js'
 
-export function addCertificateAdd(certificate: Command, io: Io): void {
+export function addCertificateAdd(certificate: Command): void {
   const command = certificate
     .command('add')
     .argument('<files...>', 'files or folders written by instar admit --out')
@@ -22,16 +21,13 @@ export function addCertificateAdd(certificate: Command, io: Io): void {
     .description(
       'Passes certificates to the local peer. If a certificate is for the local peer, it takes effect immediately. If a certificate is for another peer, the local peer delivers it as soon as the two peers are connected. Use this command after instar admit --out.'
     )
-    .addHelpText('after', '\nExample:\n  $ instar certificate add peer.json --data ./one')
-    .action(async (files: readonly string[], options: PeerOptions) => {
+    .examples('instar certificate add peer.json --data ./one')
+    .run(async (io, files: readonly string[], options: PeerOptions) => {
       for (const file of await filesIn(files, io)) {
         const bytes = await readCertificateFile(file, io)
         const answer = await withPeer(options, io, async client => client.submitCertificate(bytes))
         const { peer, certificate: taken, outcome } = answer
-        createOutput(io, options).result(
-          { ...answer },
-          () => `${file} admits ${peer} until ${taken.expires}. ${deliveryWords(outcome)}`
-        )
+        io.result({ ...answer }, () => `${file} admits ${peer} until ${taken.expires}. ${deliveryWords(outcome)}`)
       }
     })
   addPeerOptions(command)
@@ -42,7 +38,7 @@ interface SignOptions extends KeystoreOptions {
   readonly after?: readonly string[]
 }
 
-export function addCertificateSign(certificate: Command, io: Io): void {
+export function addCertificateSign(certificate: Command): void {
   const command = certificate
     .command('sign')
     .argument('<files...>', 'files or folders with certificates that need more signatures')
@@ -51,28 +47,21 @@ export function addCertificateSign(certificate: Command, io: Io): void {
       'Shows which peer each certificate admits, and adds the signatures of the admission keys in your keystore. Once enough keys have signed, deliver the certificate with instar certificate add.'
     )
     .requiredOption('--keys <dir>', 'the keystore with an admission key')
-    .addHelpText('after', '\nExample:\n  $ instar certificate sign peer.json --keys ./keys')
-    .action(async (files: readonly string[], options: SignOptions) => {
+    .examples('instar certificate sign peer.json --keys ./keys')
+    .run(async (io, files: readonly string[], options: SignOptions) => {
       const trusted = await withPeer(options, io, client => readTrustAfter(client, options.after ?? [], io))
       const keys = await admissionKeysOf(options, trusted, io)
-      for (const file of await filesIn(files, io)) await signFile(file, trusted, keys, options, io)
+      for (const file of await filesIn(files, io)) await signFile(file, trusted, keys, io)
     })
   addPeerOptions(addAfterOption(addKeystoreOptions(command)))
 }
 
-async function signFile(
-  file: string,
-  trusted: TrustState,
-  { signers, ledger }: AdmissionKeys,
-  options: SignOptions,
-  io: Io
-): Promise<void> {
+async function signFile(file: string, trusted: TrustState, { signers, ledger }: AdmissionKeys, io: Io): Promise<void> {
   const { addSignature, parseCertificate, signatureCount } = await import('@instar/signer')
-  const output = createOutput(io, options)
   const before = await readCertificateFile(file, io)
   const certificate = parseCertificate(before, trusted.network)
   const { peer, class: name, groups, serial, expiresMs } = certificate
-  output.line(
+  io.line(
     `${file} admits ${peer} as ${name}${groups.length > 0 ? ` in ${groups.join(', ')}` : ''} until ${new Date(expiresMs).toISOString()}.`
   )
   await recordCertificate(certificate, ledger, io.now())
@@ -83,7 +72,7 @@ async function signFile(
   }
   await writeAtomically(resolve(io.cwd, file), bytes)
   const { signed, threshold } = signatureCount(trusted, bytes)
-  output.result({ peer, serial, signed, threshold }, () =>
+  io.result({ peer, serial, signed, threshold }, () =>
     signed >= threshold
       ? `Signed by ${signed} of ${threshold} keys. Deliver it: instar certificate add ${file}`
       : `Signed by ${signed} of ${threshold} keys. Send ${file} to the next signer.`

@@ -2,33 +2,31 @@ import { createReadStream } from 'node:fs'
 import { resolve } from 'node:path'
 import { InstarError, messageOf } from '@instar/core'
 import { configCharactersMax, configNamePattern, type ConfigChange, type ConfigReport } from '@instar/node/control'
-import type { Command } from 'commander'
+import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
 import { addDryRunOption, addPeerOptions, type PeerOptions, type WriteOptions } from '../options/common.js'
 import { dataDirectoryOf } from '../options/data-directory.js'
 import { parseEnvFile } from '../options/env-file.js'
-import { createOutput } from '../output/output.js'
 
 type Options = PeerOptions & WriteOptions
 
-export function addConfigList(config: Command, io: Io): void {
+export function addConfigList(config: Command): void {
   const command = config
     .command('list')
     .summary('list the names of the values that are set')
     .description(
       'Lists the names of the configuration values at a peer. The values themselves are never printed. To see which values a version still needs, run instar status.'
     )
-    .addHelpText('after', '\nExample:\n  $ instar config list --data ./one')
-    .action(async (options: PeerOptions) => {
+    .examples('instar config list --data ./one')
+    .run(async (io, options: PeerOptions) => {
       const report = await askPeer(io, options)
-      const output = createOutput(io, options)
-      output.result(report, () => (report.names.length === 0 ? 'No value is set.' : report.names))
+      io.result(report, () => (report.names.length === 0 ? 'No value is set.' : report.names))
     })
   addPeerOptions(command)
 }
 
-export function addConfigSet(config: Command, io: Io): void {
+export function addConfigSet(config: Command): void {
   const command = config
     .command('set')
     .argument('<name>', 'the name of the value, for example SMTP_URL')
@@ -39,11 +37,8 @@ export function addConfigSet(config: Command, io: Io): void {
     .option('--file <path>', 'read the value from this file')
     // Handle extra arguments ourselves: Commander's error message would print them, and they may be secrets.
     .allowExcessArguments()
-    .addHelpText(
-      'after',
-      '\nExamples:\n  $ instar config set SMTP_URL --data ./one\n  $ instar config set TLS_KEY --file ./key.pem --data ./one'
-    )
-    .action(async (name: string, options: Options & { readonly file?: string }, { args }: Command) => {
+    .examples('instar config set SMTP_URL --data ./one', 'instar config set TLS_KEY --file ./key.pem --data ./one')
+    .run(async (io, name: string, options: Options & { readonly file?: string }, { args }: Command) => {
       if (args.length > 1 || name.includes('='))
         throw new InstarError(
           'BadInput',
@@ -64,7 +59,7 @@ export function addConfigSet(config: Command, io: Io): void {
   addPeerOptions(addDryRunOption(command))
 }
 
-export function addConfigImport(config: Command, io: Io): void {
+export function addConfigImport(config: Command): void {
   const command = config
     .command('import')
     .argument('<file>', 'a .env file with lines NAME=value, or - for standard input')
@@ -72,8 +67,8 @@ export function addConfigImport(config: Command, io: Io): void {
     .description(
       'Works like instar config set, but sets all values in a file at once. Use it for values that must change together, such as a user name and its password. Values that are not in the file stay as they are.'
     )
-    .addHelpText('after', '\nExample:\n  $ instar config import ./production.env --data ./one')
-    .action(async (file: string, options: Options) => {
+    .examples('instar config import ./production.env --data ./one')
+    .run(async (io, file: string, options: Options) => {
       const set = parseEnvFile(await readText(io, file))
       if (Object.keys(set).length === 0)
         throw new InstarError('BadInput', 'The input contains no values: write one NAME=value on each line.')
@@ -82,14 +77,14 @@ export function addConfigImport(config: Command, io: Io): void {
   addPeerOptions(addDryRunOption(command))
 }
 
-export function addConfigUnset(config: Command, io: Io): void {
+export function addConfigUnset(config: Command): void {
   const command = config
     .command('unset')
     .argument('<name...>', 'the names of the values')
     .summary('remove values')
     .description('Removes configuration values. A running peer refuses to remove a value that the service needs.')
-    .addHelpText('after', '\nExample:\n  $ instar config unset SMTP_URL --data ./one')
-    .action(async (unset: string[], options: Options) => {
+    .examples('instar config unset SMTP_URL --data ./one')
+    .run(async (io, unset: string[], options: Options) => {
       assertNames(unset)
       await change(io, options, { unset })
     })
@@ -100,7 +95,7 @@ async function change(io: Io, options: Options, wanted: ConfigChange): Promise<v
   const dryRun = options.dryRun === true
   const report = await askPeer(io, options, { ...wanted, dryRun })
   const names = (wanted.unset ?? Object.keys(wanted.set ?? {})).join(', ')
-  createOutput(io, options).result(report, () => {
+  io.result(report, () => {
     if (dryRun) return `Dry run: ${names} would be changed.`
     return `${wanted.unset === undefined ? 'Stored' : 'Removed'} ${names}. ${effectOf(report)}`
   })

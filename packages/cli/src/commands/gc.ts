@@ -1,31 +1,26 @@
 import { InstarError } from '@instar/core'
 import type { Garbage, GarbageReport } from '@instar/node/control'
-import type { Command } from 'commander'
+import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import type { Io } from '../io.js'
 import { addDryRunOption, addPeerOptions, type PeerOptions, type WriteOptions } from '../options/common.js'
 import type { Lines } from '../output/lines.js'
-import { createOutput } from '../output/output.js'
 import { toSizeWords } from '../output/size-words.js'
 
 interface Options extends PeerOptions, WriteOptions {}
 
-export function addGc(program: Command, io: Io): void {
+export function addGc(program: Command): void {
   const command = program
     .command('gc')
     .description(
       'Frees disk space immediately, and lists what is kept and why. A running peer also cleans up by itself every ten minutes, but that automatic cleanup deletes only data that has been unused for a day. The command deletes three things: code that no upgrade or rollback needs, old states that exceed the limits of the policy rule "old-states", and files left by killed processes. The command keeps files from the last hour, because they may belong to an upgrade that is being published. To delete more old states, first lower the limits with instar policy set old-states.'
     )
-    .addHelpText(
-      'after',
-      '\nExamples:\n  $ instar gc --dry-run --data ./one\n  $ instar gc --json | jq "[.removed[].bytes] | add"'
-    )
-    .action(async (options: Options) => {
+    .examples('instar gc --dry-run --data ./one', 'instar gc --json | jq "[.removed[].bytes] | add"')
+    .run(async (io, options: Options) => {
       const dryRun = options.dryRun === true
       // The command has no timeout, because deleting can take long on a slow disk. Ctrl-C ends the command, but the peer continues to
       // delete.
       const report = await withPeer(options, io, client => client.collectGarbage({ dryRun }), 'endless')
-      createOutput(io, options).result(report, () => garbageText(report))
+      io.result(report, () => garbageText(report))
       const { length } = report.failed
       if (length > 0)
         throw new InstarError(

@@ -1,30 +1,27 @@
 import { InstarError } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import type { Exclusion } from '@instar/signer'
-import type { Command } from 'commander'
 import type { SignAndPublishOptions } from '../authoring/sign-and-publish.js'
 import { addAdmissionOptions, changeAdmission } from '../authoring/change-admission.js'
+import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import type { Io } from '../io.js'
 import { toWords } from '../options/duration.js'
-import { createOutput } from '../output/output.js'
 import { resolvePeer, shortPeer } from '../output/peer-name.js'
 
-export function addGone(program: Command, io: Io): void {
+export function addGone(program: Command): void {
   const command = program
     .command('gone')
     .argument('<peers...>', 'full peer ids, or the short ids that instar status and instar why show')
     .description(
       'Use this when a machine is lost or switched off for good. The other peers then no longer wait for the lost peer to upgrade, and may stop serving the old version that it ran. The command signs and publishes the next admission document. If the lost peer ever starts again, the other peers automatically stop treating it as gone.'
     )
-    .addHelpText('after', '\nExample:\n  $ instar gone …vnc6iDEp --keys ./keys')
-    .action(async (names: readonly string[], options: SignAndPublishOptions) => {
-      const output = createOutput(io, options)
+    .examples('instar gone …vnc6iDEp --keys ./keys')
+    .run(async (io, names: readonly string[], options: SignAndPublishOptions) => {
       const status = await withPeer(options, io, async client => client.wholeStatus())
       const peers = [...new Set(names.map(name => resolvePeer(name, status)))]
       for (const { peer, reachable, lastHeardMs } of status.peers)
         if (peers.includes(peer) && reachable)
-          output.line(
+          io.line(
             `${shortPeer(peer)} sent an announcement ${toWords(lastHeardMs)} ago. If it is still running, other peers ignore it until it restarts.`
           )
       const exclude = peers.map(peer => lastStartOf(peer, status))

@@ -1,9 +1,8 @@
 import { InstarError } from '@instar/core'
 import type { GroupConfiguration, TrustState } from '@instar/signer'
-import type { Command } from 'commander'
 import type { SignAndPublishOptions } from '../authoring/sign-and-publish.js'
 import { addAdmissionOptions, changeAdmission } from '../authoring/change-admission.js'
-import type { Io } from '../io.js'
+import type { Command } from '../command.js'
 import { collect, parseCount } from '../options/numbers.js'
 
 interface Options extends SignAndPublishOptions {
@@ -12,7 +11,7 @@ interface Options extends SignAndPublishOptions {
   readonly limit?: number
 }
 
-export function addGroupSet(group: Command, io: Io): void {
+export function addGroupSet(group: Command): void {
   const command = group
     .command('set')
     .argument('<name>', 'the name of the group')
@@ -23,14 +22,11 @@ export function addGroupSet(group: Command, io: Io): void {
     .option('--add <peer>', 'add the peer with this complete id; may be repeated', collect)
     .option('--remove <peer>', 'remove the peer with this complete id; may be repeated', collect)
     .option('--limit <n>', 'how many members may be down at the same time (default: as before, or 1)', parseCount)
-    .addHelpText(
-      'after',
-      `
-Examples:
-  $ instar group set north --add 12D3KooWEyop… --add 12D3KooWGzCC… --limit 1 --keys ./keys
-  $ instar group set north --remove 12D3KooWGzCC… --keys ./keys`
+    .examples(
+      'instar group set north --add 12D3KooWEyop… --add 12D3KooWGzCC… --limit 1 --keys ./keys',
+      'instar group set north --remove 12D3KooWGzCC… --keys ./keys'
     )
-    .action(async (name: string, options: Options) => {
+    .run(async (io, name: string, options: Options) => {
       const { nextGroup } = await import('@instar/signer')
       await changeAdmission(
         async trusted => ({ groups: [nextGroup(trusted, await changed(name, options, trusted))] }),

@@ -1,6 +1,5 @@
-import type { Command } from 'commander'
 import { signAndPublish, type SignAndPublishOptions } from '../authoring/sign-and-publish.js'
-import type { Io } from '../io.js'
+import type { Command } from '../command.js'
 import { parseVersion } from '../options/numbers.js'
 import { addOfferOptions, addWaitOption, addYesOption } from '../options/proposal.js'
 
@@ -9,15 +8,15 @@ interface Options extends SignAndPublishOptions {
   readonly unload?: true
 }
 
-export function addHalt(program: Command, io: Io): void {
-  const halt = addOne(program, io, {
+export function addHalt(program: Command): void {
+  const halt = addOne(program, {
     order: 'halt',
     description:
       'Stops a bad version in the whole network. Peers no longer load the version or upgrade to it. A peer rolls back if it still runs the version on trial. A peer that has already committed the version keeps running it. The halt takes effect within seconds, even if the trust documents have expired. If your keystore has enough halt keys, the command publishes the halt at once. Otherwise it writes a proposal for the other signers.',
-    example: `
-Examples:
-  $ instar halt 3 --reason "loses colours under load" --keys ./keys
-  $ instar halt 3 --reason "leaks memory" --unload --yes --keys ./keys`
+    examples: [
+      'instar halt 3 --reason "loses colours under load" --keys ./keys',
+      'instar halt 3 --reason "leaks memory" --unload --yes --keys ./keys'
+    ]
   })
   halt.option(
     '--unload',
@@ -25,30 +24,30 @@ Examples:
   )
 }
 
-export function addResume(program: Command, io: Io): void {
-  addOne(program, io, {
+export function addResume(program: Command): void {
+  addOne(program, {
     order: 'resume',
     description:
       'Allows a halted version again at every peer. To retry a version at a single peer, use instar upgrade resume.',
-    example: '\nExample:\n  $ instar resume 3 --reason "it was the disk" --keys ./keys'
+    examples: ['instar resume 3 --reason "it was the disk" --keys ./keys']
   })
 }
 
 interface Words {
   readonly order: 'halt' | 'resume'
   readonly description: string
-  readonly example: string
+  readonly examples: readonly string[]
 }
 
-function addOne(program: Command, io: Io, { order, description, example }: Words): Command {
+function addOne(program: Command, { order, description, examples }: Words): Command {
   const command = program
     .command(order)
     .argument('<version>', `the version to ${order}`, parseVersion)
     .description(description)
     .requiredOption('--reason <text>', 'your reason, shown to all operators; at most 300 characters')
     .option('--keys <dir>', 'a keystore with a halt key; without it, the command writes an unsigned proposal')
-    .addHelpText('after', example)
-    .action(async (version: number, options: Options) => {
+    .examples(...examples)
+    .run(async (io, version: number, options: Options) => {
       const { orderFor, propose } = await import('@instar/signer')
       await signAndPublish(
         async (trusted, number) => {

@@ -1,5 +1,5 @@
 import { defined, InstarError, parseTicket, type Labels } from '@instar/core'
-import type { Command } from 'commander'
+import type { Command } from '../command.js'
 import type { Io } from '../io.js'
 import { adoptHelp, maybeAdopt, type AdoptOptions } from '../options/adopt.js'
 import { addJsonOption, type JsonOptions } from '../options/common.js'
@@ -19,7 +19,7 @@ interface Options extends AdoptOptions, JsonOptions, HttpOptions {
   readonly allowPrograms?: true
 }
 
-export function addJoin(program: Command, io: Io): void {
+export function addJoin(program: Command): void {
   const command = program
     .command('join')
     .argument(
@@ -60,12 +60,12 @@ export function addJoin(program: Command, io: Io): void {
       '--allow-programs',
       'allow versions that run as external programs; a program has all rights of the user that runs the peer'
     )
-    .addHelpText('after', '\nExample:\n  $ instar ticket --data ./one --keys ./keys | instar join - --data ./two')
-    .action(async (argument: string, options: Options) => {
+    .examples('instar ticket --data ./one --keys ./keys | instar join - --data ./two')
+    .run(async (io, argument: string, options: Options) => {
       const ticket = await ticketOf(argument, io)
       const dataDirectory = dataDirectoryOf(options, io)
       await maybeAdopt(options, dataDirectory, io)
-      await runPeer(io, options, {
+      await runPeer(io, {
         dataDirectory,
         ticket,
         ...defined({

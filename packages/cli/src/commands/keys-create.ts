@@ -1,7 +1,6 @@
 import { resolve } from 'node:path'
 import type { MetadataRole, Scheme } from '@instar/signer'
-import { Option, type Command } from 'commander'
-import type { Io } from '../io.js'
+import type { Command } from '../command.js'
 import { addDryRunOption, addJsonOption, type JsonOptions, type WriteOptions } from '../options/common.js'
 import { collectRole, parseScheme, roleWords } from '../options/key-role.js'
 import {
@@ -10,7 +9,6 @@ import {
   unencryptedWords,
   type NewPassphraseOptions
 } from '../options/passphrase.js'
-import { createOutput } from '../output/output.js'
 
 interface Options extends JsonOptions, WriteOptions, NewPassphraseOptions {
   readonly keys: string
@@ -18,7 +16,7 @@ interface Options extends JsonOptions, WriteOptions, NewPassphraseOptions {
   readonly scheme: Scheme
 }
 
-export function addKeysCreate(keys: Command, io: Io): void {
+export function addKeysCreate(keys: Command): void {
   const command = keys
     .command('create')
     .summary('create a key')
@@ -27,11 +25,7 @@ export function addKeysCreate(keys: Command, io: Io): void {
     )
     .requiredOption('--keys <dir>', 'the keystore; created if it does not exist')
     .requiredOption('--role <role>', 'the role of the key; repeat the option to create several keys', collectRole)
-    .addOption(
-      new Option('--scheme <scheme>', 'ed25519, or ecdsa-sha2-nistp256 for hardware without ed25519')
-        .argParser(parseScheme)
-        .default('ed25519' satisfies Scheme)
-    )
+    .option('--scheme <scheme>', 'ed25519, or ecdsa-sha2-nistp256 for hardware without ed25519', parseScheme, 'ed25519')
     .addHelpText(
       'after',
       `
@@ -42,12 +36,11 @@ Examples:
   $ instar keys create --keys ./keys --role targets
   $ instar keys create --keys ./online --role snapshot --role timestamp --passphrase-file ./secret`
     )
-    .action(async (options: Options) => {
-      const output = createOutput(io, options)
+    .run(async (io, options: Options) => {
       const directory = resolve(io.cwd, options.keys)
       if (options.dryRun === true) {
         const record = { dryRun: true, roles: options.role, scheme: options.scheme, keys: directory }
-        output.result(record, () => `Would create ${options.role.length} key(s) in ${options.keys}.`)
+        io.result(record, () => `Would create ${options.role.length} key(s) in ${options.keys}.`)
         return
       }
       const { addKeys, createKeyPair } = await import('@instar/signer')
@@ -57,10 +50,10 @@ Examples:
       made.forEach(({ role, pair }, i) => {
         const { keyId, scheme } = pair.key
         const record = { role, keyId, scheme, encrypted: protection !== 'unencrypted', file: files[i] }
-        output.result(record, () => `Key ${keyId.slice(0, 8)} for ${role} is in ${files[i] ?? ''}.`)
+        io.result(record, () => `Key ${keyId.slice(0, 8)} for ${role} is in ${files[i] ?? ''}.`)
       })
-      if (protection === 'unencrypted') output.line(output.style('yellow', unencryptedWords))
-      output.line([
+      if (protection === 'unencrypted') io.line(io.style('yellow', unencryptedWords))
+      io.line([
         'To have it added to the network, export its public key:',
         `  instar keys export-public --keys ${options.keys}`
       ])

@@ -1,8 +1,7 @@
 import { resolve } from 'node:path'
 import { InstarError } from '@instar/core'
 import type { MetadataRole } from '@instar/signer'
-import type { Command } from 'commander'
-import type { Io } from '../io.js'
+import type { Command } from '../command.js'
 import { addJsonOption, type JsonOptions } from '../options/common.js'
 import { parseRole } from '../options/key-role.js'
 
@@ -11,7 +10,7 @@ interface Options extends JsonOptions {
   readonly role?: MetadataRole
 }
 
-export function addKeysExportPublic(keys: Command, io: Io): void {
+export function addKeysExportPublic(keys: Command): void {
   const command = keys
     .command('export-public')
     .argument('[key]', 'the first digits of a key id (default: all keys)')
@@ -21,14 +20,11 @@ export function addKeysExportPublic(keys: Command, io: Io): void {
     )
     .requiredOption('--keys <dir>', 'the keystore')
     .option('--role <role>', 'only keys for this role', parseRole)
-    .addHelpText(
-      'after',
-      `
-Examples:
-  $ instar keys export-public --keys ./keys --role targets > alice.json
-  $ instar keys export-public 3fa9c1 --keys ./keys`
+    .examples(
+      'instar keys export-public --keys ./keys --role targets > alice.json',
+      'instar keys export-public 3fa9c1 --keys ./keys'
     )
-    .action(async (digits: string | undefined, options: Options) => {
+    .run(async (io, digits: string | undefined, options: Options) => {
       const { encodeExportedKey, loadKeystore } = await import('@instar/signer')
       const { keys: all, directory } = await loadKeystore(resolve(io.cwd, options.keys))
       const chosen = all

@@ -1,11 +1,9 @@
 import { resolve } from 'node:path'
 import type { MetadataRole, NewKey } from '@instar/signer'
 import { InstarError } from '@instar/core'
-import { Option, type Command } from 'commander'
 import { readKeyMaterial, type KeyMaterial } from '../authoring/key-material.js'
-import type { Io } from '../io.js'
+import type { Command } from '../command.js'
 import { addDryRunOption, addJsonOption, type JsonOptions, type WriteOptions } from '../options/common.js'
-import { parseDuration } from '../options/duration.js'
 import { parseRole, roleWords } from '../options/key-role.js'
 import {
   addNewPassphraseOptions,
@@ -13,7 +11,6 @@ import {
   unencryptedWords,
   type NewPassphraseOptions
 } from '../options/passphrase.js'
-import { createOutput } from '../output/output.js'
 
 interface Options extends JsonOptions, WriteOptions, NewPassphraseOptions {
   readonly keys: string
@@ -22,7 +19,7 @@ interface Options extends JsonOptions, WriteOptions, NewPassphraseOptions {
   readonly signTimeout: number
 }
 
-export function addKeysImport(keys: Command, io: Io): void {
+export function addKeysImport(keys: Command): void {
   const command = keys
     .command('import')
     .argument(
@@ -44,11 +41,7 @@ export function addKeysImport(keys: Command, io: Io): void {
       '--old-passphrase-file <file>',
       'read the passphrase of the imported key from this private file (default: a prompt)'
     )
-    .addOption(
-      new Option('--sign-timeout <duration>', 'how long the signing program may take for one signature')
-        .argParser(parseDuration)
-        .default(parseDuration('1m'), '1m')
-    )
+    .duration('--sign-timeout <duration>', 'how long the signing program may take for one signature', '1m')
     .addHelpText(
       'after',
       `
@@ -60,8 +53,7 @@ Examples:
   $ instar keys import ./token.pub.pem --role targets --keys ./keys -- sign-with-token --slot 2
   $ instar keys import ./alice.json --keys ./keys`
     )
-    .action(async (file: string, program: readonly string[], options: Options) => {
-      const output = createOutput(io, options)
+    .run(async (io, file: string, program: readonly string[], options: Options) => {
       const material = await readKeyMaterial(resolve(io.cwd, file), options, io)
       const role = options.role ?? material.role
       if (role === undefined)
@@ -71,16 +63,16 @@ Examples:
       const how = howOf(added)
       const record = { role, keyId, scheme, protection: how }
       if (options.dryRun === true) {
-        output.result({ dryRun: true, ...record }, () => `Would add key ${keyId.slice(0, 8)} for ${role} (${how}).`)
+        io.result({ dryRun: true, ...record }, () => `Would add key ${keyId.slice(0, 8)} for ${role} (${how}).`)
         return
       }
       const { addKeys } = await import('@instar/signer')
       const protection = 'pair' in added ? await newProtectionOf(options, io) : 'unencrypted'
       const [kept] = await addKeys(resolve(io.cwd, options.keys), [{ role, ...added }], protection)
       const isOpen = 'pair' in added && protection === 'unencrypted'
-      output.result({ ...record, protection: isOpen ? 'none' : how, file: kept }, () => [
+      io.result({ ...record, protection: isOpen ? 'none' : how, file: kept }, () => [
         `Key ${keyId.slice(0, 8)} for ${role} is in ${kept ?? ''}.`,
-        ...(isOpen ? [output.style('yellow', unencryptedWords)] : []),
+        ...(isOpen ? [io.style('yellow', unencryptedWords)] : []),
         ...('pair' in added
           ? [`${file} still contains the private key: delete it after you have backed up the keystore.`]
           : [])

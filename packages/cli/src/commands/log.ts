@@ -1,18 +1,18 @@
 import { InstarError } from '@instar/core'
 import type { AuditHead } from '@instar/node/control'
-import { InvalidArgumentError, type Command } from 'commander'
+import { InvalidArgumentError } from 'commander'
+import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
 import { addPeerOptions, type PeerOptions } from '../options/common.js'
 import { dataDirectoryOf } from '../options/data-directory.js'
-import { createOutput } from '../output/output.js'
 
 interface LogOptions extends PeerOptions {
   readonly lines: number
   readonly audit?: true
 }
 
-export function addLog(program: Command, io: Io): void {
+export function addLog(program: Command): void {
   const command = program
     .command('log')
     .description(
@@ -20,32 +20,30 @@ export function addLog(program: Command, io: Io): void {
     )
     .option('-n, --lines <count>', 'number of lines', parseLines, 50)
     .option('--audit', 'print the audit log')
-    .addHelpText('after', '\nExamples:\n  $ instar log -n 200 --data ./one\n  $ instar log --audit')
-    .action(async (options: LogOptions) => {
-      const output = createOutput(io, options)
+    .examples('instar log -n 200 --data ./one', 'instar log --audit')
+    .run(async (io, options: LogOptions) => {
       const lines =
         options.audit === true
           ? await auditLines(dataDirectoryOf(options, io), options.lines)
           : await withPeer(options, io, async client => client.log(options.lines))
-      for (const line of lines) output.result({ line }, () => line)
+      for (const line of lines) io.result({ line }, () => line)
     })
   addPeerOptions(command)
-  addVerify(command, io)
+  addVerify(command)
 }
 
-function addVerify(log: Command, io: Io): void {
+function addVerify(log: Command): void {
   const command = log
     .command('verify')
     .summary('check that the audit log has not been changed')
     .description(
       'Checks the hash chain of the audit log, and names the first line that was changed, removed or moved. The peer keeps a separate record of the last line. The command compares the log with that record, to detect missing lines at the end.'
     )
-    .addHelpText('after', '\nExample:\n  $ instar log verify --data ./one')
-    .action(async () => {
+    .examples('instar log verify --data ./one')
+    .run(async io => {
       // Include the options of the parent command `log`. If both commands define an option, Commander stores its value in the parent.
       const options = command.optsWithGlobals<PeerOptions>()
       const { checkAudit } = await import('@instar/node/control')
-      const output = createOutput(io, options)
       const directory = dataDirectoryOf(options, io)
       const { flaw, head, ...check } = await checkAudit(directory, await runningHead(options, io))
       if (flaw !== undefined) {
@@ -56,7 +54,7 @@ function addVerify(log: Command, io: Io): void {
           { detail: { file: flaw.file, line: flaw.line, flaw: flaw.text } }
         )
       }
-      output.result({ whole: true, ...check, head }, () => [
+      io.result({ whole: true, ...check, head }, () => [
         `The audit log is intact: ${check.lines} lines in ${check.files === 1 ? 'one file' : `${check.files} files`}, line ${check.first ?? 0} to line ${head?.seq ?? 0}.`,
         ...(check.first === 1
           ? []

@@ -1,15 +1,13 @@
-import type { Command } from 'commander'
+import type { Command } from '../command.js'
 import { importText } from '../offline/import-text.js'
 import { withAnyPeer } from '../offline/with-any-peer.js'
-import type { Io } from '../io.js'
 import { addDryRunOption, addPeerOptions, type PeerOptions, type WriteOptions } from '../options/common.js'
-import { createOutput } from '../output/output.js'
 
 interface Options extends PeerOptions, WriteOptions {
   readonly bundles?: true
 }
 
-export function addMirrorImport(mirror: Command, io: Io): void {
+export function addMirrorImport(mirror: Command): void {
   const command = mirror
     .command('import')
     .argument('<source>', 'directory or http address of a mirror')
@@ -18,9 +16,8 @@ export function addMirrorImport(mirror: Command, io: Io): void {
       'Reads a mirror that instar mirror export wrote, and imports its documents into a peer. The peer may be running or stopped. Imported data is verified as strictly as data from the network. An outdated mirror does no harm: the peer keeps its newer documents.'
     )
     .option('--bundles', 'also import the code, if the mirror has it')
-    .addHelpText('after', '\nExample:\n  $ instar mirror import https://upgrades.example.org/ --data ./two')
-    .action(async (source: string, options: Options) => {
-      const output = createOutput(io, options)
+    .examples('instar mirror import https://upgrades.example.org/ --data ./two')
+    .run(async (io, source: string, options: Options) => {
       const { importMirror, openMirror } = await import('@instar/node/mirror')
       const dryRun = options.dryRun === true
       const changes = await withAnyPeer(options, io, peer =>
@@ -30,10 +27,10 @@ export function addMirrorImport(mirror: Command, io: Io): void {
           nowMs: io.now(),
           withBundles: options.bundles === true,
           dryRun,
-          onStep: step => output.line(`  ${step}`)
+          onStep: step => io.line(`  ${step}`)
         })
       )
-      output.result({ source, ...changes }, () => importText(changes, dryRun))
+      io.result({ source, ...changes }, () => importText(changes, dryRun))
     })
   addPeerOptions(addDryRunOption(command))
 }

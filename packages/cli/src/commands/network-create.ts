@@ -3,9 +3,9 @@ import { resolve } from 'node:path'
 import { InstarError } from '@instar/core'
 import { isThere, stateFolderOf } from '@instar/node/control'
 import type { AdmissionPolicy } from '@instar/signer'
-import { Option, type Command } from 'commander'
+import { Option } from 'commander'
 import { buildGenesis, type Genesis } from '../authoring/build-genesis.js'
-import type { Io } from '../io.js'
+import type { Command } from '../command.js'
 import { adoptHelp, maybeAdopt, type AdoptOptions } from '../options/adopt.js'
 import { addDryRunOption, addJsonOption, type JsonOptions, type WriteOptions } from '../options/common.js'
 import { dataDirectoryOf } from '../options/data-directory.js'
@@ -16,7 +16,6 @@ import {
   unencryptedWords,
   type NewPassphraseOptions
 } from '../options/passphrase.js'
-import { createOutput } from '../output/output.js'
 import { openWords } from './network-policy.js'
 
 interface Options extends AdoptOptions, JsonOptions, WriteOptions, NewPassphraseOptions {
@@ -28,7 +27,7 @@ interface Options extends AdoptOptions, JsonOptions, WriteOptions, NewPassphrase
   readonly policy: AdmissionPolicy
 }
 
-export function addNetworkCreate(network: Command, io: Io): void {
+export function addNetworkCreate(network: Command): void {
   const command = network
     .command('create')
     .summary('create a new network')
@@ -63,8 +62,7 @@ Example:
 In a script, where you cannot type a passphrase:
   $ instar network create --class ./int-set.ts --data ./one --keys ./keys --passphrase-file ./secret`
     )
-    .action(async (options: Options) => {
-      const output = createOutput(io, options)
+    .run(async (io, options: Options) => {
       const directory = dataDirectoryOf(options, io)
       if ((await isThere(directory)) && (await readdir(directory)).length > 0)
         throw new InstarError('BadInput', `${directory} is not empty: name a new folder for the first peer.`)
@@ -72,10 +70,10 @@ In a script, where you cannot type a passphrase:
       // Ask for the passphrase before the slow build, so that the user learns at once if it is missing.
       const protection = options.dryRun === true ? 'unencrypted' : await newProtectionOf(options, io)
       const genesis = await buildGenesis({ ...options, modules, nowMs: io.now() })
-      for (const hint of genesis.hints) output.line(output.style('yellow', `Note: ${hint}`))
+      for (const hint of genesis.hints) io.line(io.style('yellow', `Note: ${hint}`))
       if (options.dryRun === true) {
         const record = { dryRun: true, classes: genesis.classes, data: directory, keys: resolve(io.cwd, options.keys) }
-        output.result(record, () => `Would create a network with ${genesis.classes.join(', ')} in ${directory}.`)
+        io.result(record, () => `Would create a network with ${genesis.classes.join(', ')} in ${directory}.`)
         return
       }
       const network = await maybeAdopt(options, directory, io)
@@ -85,11 +83,11 @@ In a script, where you cannot type a passphrase:
           if (options.adopt !== undefined) await rm(stateFolderOf(directory), { recursive: true, force: true })
           throw thrown
         })
-      output.result({ network, classes: genesis.classes, data: directory, keys: resolve(io.cwd, options.keys) }, () => [
+      io.result({ network, classes: genesis.classes, data: directory, keys: resolve(io.cwd, options.keys) }, () => [
         `Created the network ${network}.`,
         `Its private keys are in ${options.keys}. Keep them safe: their holder decides which code all peers run.`,
-        ...(protection === 'unencrypted' ? [output.style('yellow', unencryptedWords)] : []),
-        ...(options.policy === 'open' ? [output.style('yellow', openWords)] : []),
+        ...(protection === 'unencrypted' ? [io.style('yellow', unencryptedWords)] : []),
+        ...(options.policy === 'open' ? [io.style('yellow', openWords)] : []),
         'One stolen key is enough to control this network. Require several signers with instar network rotate: with 3 of 4 keys, one dishonest holder can do no harm.',
         '',
         ...nextCommands(options.data ?? directory, options, genesis)

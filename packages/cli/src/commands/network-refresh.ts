@@ -1,19 +1,17 @@
-import type { Command } from 'commander'
 import { onlineKeysOf } from '../authoring/online-keys.js'
 import { openKeystore } from '../authoring/open-keystore.js'
 import { readTrust } from '../authoring/read-trust.js'
 import { submitDocuments } from '../authoring/submit-documents.js'
+import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import type { Io } from '../io.js'
 import { addDryRunOption, addPeerOptions, type WriteOptions } from '../options/common.js'
 import { addKeystoreOptions, type KeystoreOptions } from '../options/keystore.js'
-import { createOutput } from '../output/output.js'
 
 interface Options extends WriteOptions, KeystoreOptions {
   readonly keys: string
 }
 
-export function addNetworkRefresh(network: Command, io: Io): void {
+export function addNetworkRefresh(network: Command): void {
   const command = network
     .command('refresh')
     .summary('renew the timestamp of the trust documents')
@@ -21,23 +19,22 @@ export function addNetworkRefresh(network: Command, io: Io): void {
       'Signs and publishes a new timestamp, which confirms that the trust documents are current. The command also renews the snapshot (the list of those documents) when necessary. Run the command at least once a week, unless a peer holds online keys (instar peer start --online-keys). If the timestamp expires, the peers continue to run, but start no upgrade. Publishing a proposal with --keys renews the timestamp as well.'
     )
     .requiredOption('--keys <dir>', 'the keystore with the snapshot key and the timestamp key')
-    .addHelpText('after', '\nExample:\n  $ instar network refresh --keys ./keys --data ./one')
-    .action(async (options: Options) => {
+    .examples('instar network refresh --keys ./keys --data ./one')
+    .run(async (io, options: Options) => {
       const { freshUntilMs, refreshTimestamp } = await import('@instar/signer')
-      const output = createOutput(io, options)
       const keystore = await openKeystore(options, io)
       await withPeer(options, io, async client => {
         const { trusted } = await readTrust(client, io.now())
         const onlineKeys = await onlineKeysOf(keystore, trusted.state)
         const { documents } = await refreshTimestamp(trusted.state, onlineKeys, io.now())
         if (options.dryRun === true) {
-          output.result({ dryRun: true }, () => `Would sign ${documents.length} documents.`)
+          io.result({ dryRun: true }, () => `Would sign ${documents.length} documents.`)
           return
         }
-        await submitDocuments(client, { documents }, output)
+        await submitDocuments(client, { documents }, io)
         const after = await readTrust(client, io.now())
         const freshUntil = new Date(freshUntilMs(after.trusted.state)).toISOString()
-        output.result({ freshUntil }, () => `The trust documents are fresh until ${freshUntil}.`)
+        io.result({ freshUntil }, () => `The trust documents are fresh until ${freshUntil}.`)
       })
     })
   addPeerOptions(addDryRunOption(addKeystoreOptions(command)))

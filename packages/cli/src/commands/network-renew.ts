@@ -1,7 +1,8 @@
 import { defined, InstarError } from '@instar/core'
 import type { Proposal, TrustState } from '@instar/signer'
-import { InvalidArgumentError, type Command } from 'commander'
+import { InvalidArgumentError } from 'commander'
 import { offerProposal } from '../authoring/offer-proposal.js'
+import type { Command } from '../command.js'
 import type { Io } from '../io.js'
 import { parseVersion } from '../options/numbers.js'
 import { addOfferOptions, type OfferOptions } from '../options/proposal.js'
@@ -14,7 +15,7 @@ interface Options extends OfferOptions {
   readonly upTo?: number
 }
 
-export function addNetworkRenew(network: Command, io: Io): void {
+export function addNetworkRenew(network: Command): void {
   const command = network
     .command('renew')
     .summary('propose to renew a trust document')
@@ -27,14 +28,11 @@ export function addNetworkRenew(network: Command, io: Io): void {
       'with --role targets, after a key rotation: drop all versions above this one',
       parseVersion
     )
-    .addHelpText(
-      'after',
-      `
-Examples:
-  $ instar network renew --role root -o root.json
-  $ instar network renew --role targets --after rotation.json -o targets.json`
+    .examples(
+      'instar network renew --role root -o root.json',
+      'instar network renew --role targets --after rotation.json -o targets.json'
     )
-    .action(async (options: Options) => {
+    .run(async (io, options: Options) => {
       await offerProposal(async trusted => renewal(trusted, options, io), options, io)
     })
   addOfferOptions(command, 'renewal.json')

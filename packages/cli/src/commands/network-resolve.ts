@@ -1,8 +1,7 @@
 import { InstarError } from '@instar/core'
 import type { TrustState } from '@instar/signer'
-import type { Command } from 'commander'
 import { offerProposal } from '../authoring/offer-proposal.js'
-import type { Io } from '../io.js'
+import type { Command } from '../command.js'
 import { parseVersion } from '../options/numbers.js'
 import { addOfferOptions, type OfferOptions } from '../options/proposal.js'
 
@@ -10,7 +9,7 @@ interface Options extends OfferOptions {
   readonly keep: string
 }
 
-export function addNetworkResolve(network: Command, io: Io): void {
+export function addNetworkResolve(network: Command): void {
   const command = network
     .command('resolve')
     .argument('<version>', 'the forked version', parseVersion)
@@ -22,14 +21,8 @@ export function addNetworkResolve(network: Command, io: Io): void {
       '--keep <descriptor>',
       'the hash (at least 8 digits) of the upgrade to keep, or "none" to reject both upgrades'
     )
-    .addHelpText(
-      'after',
-      `
-Examples:
-  $ instar network resolve 4 --keep 9f31aa20
-  $ instar network resolve 4 --keep none -o decision.json`
-    )
-    .action(async (version: number, options: Options) => {
+    .examples('instar network resolve 4 --keep 9f31aa20', 'instar network resolve 4 --keep none -o decision.json')
+    .run(async (io, version: number, options: Options) => {
       const { propose } = await import('@instar/signer')
       await offerProposal(
         async trusted => {

@@ -1,8 +1,8 @@
 import { defined, InstarError } from '@instar/core'
 import type { MetadataRole, Proposal, TrustState } from '@instar/signer'
-import type { Command } from 'commander'
 import { offerProposal } from '../authoring/offer-proposal.js'
 import { roleChangesOf, type RoleChanges, type RotationOptions } from '../authoring/role-changes.js'
+import type { Command } from '../command.js'
 import type { Io } from '../io.js'
 import { parseRole } from '../options/key-role.js'
 import { collect } from '../options/numbers.js'
@@ -11,7 +11,7 @@ import { collectThreshold } from '../options/role-threshold.js'
 
 interface Options extends OfferOptions, RotationOptions {}
 
-export function addNetworkRotate(network: Command, io: Io): void {
+export function addNetworkRotate(network: Command): void {
   const command = network
     .command('rotate')
     .summary('propose to change the keys or the threshold of a role')
@@ -26,14 +26,11 @@ export function addNetworkRotate(network: Command, io: Io): void {
     )
     .option('--remove <key>', 'remove the key with this id (at least 8 digits); may be repeated', collect)
     .option('--threshold <role=n>', 'how many keys of a role must sign; may be repeated', collectThreshold)
-    .addHelpText(
-      'after',
-      `
-Examples:
-  $ instar network rotate --remove 3fa9c1d2 --add alice.json
-  $ instar network rotate --role targets --add bob.json --add carol.json --add dave.json --threshold targets=3 -o authors.json`
+    .examples(
+      'instar network rotate --remove 3fa9c1d2 --add alice.json',
+      'instar network rotate --role targets --add bob.json --add carol.json --add dave.json --threshold targets=3 -o authors.json'
     )
-    .action(async (options: Options) => {
+    .run(async (io, options: Options) => {
       await offerProposal(async trusted => rotation(trusted, options, io), options, io)
     })
   addOfferOptions(command, 'rotation.json')

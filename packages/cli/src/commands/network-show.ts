@@ -1,21 +1,18 @@
 import { defined, sha256Hex } from '@instar/core'
-import type { Command } from 'commander'
 import { readAnyTrust } from '../authoring/read-trust.js'
+import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import type { Io } from '../io.js'
 import { addPeerOptions, type PeerOptions } from '../options/common.js'
-import { createOutput } from '../output/output.js'
 
-export function addNetworkShow(network: Command, io: Io): void {
+export function addNetworkShow(network: Command): void {
   const command = network
     .command('show')
     .summary('show the versions and trust documents of the network')
     .description(
       'Shows the network as a running peer knows it: its id, its versions, the keys of each role, when the trust documents expire, and which peers are admitted.'
     )
-    .addHelpText('after', '\nExample:\n  $ instar network show --data ./one')
-    .action(async (options: PeerOptions) => {
-      const output = createOutput(io, options)
+    .examples('instar network show --data ./one')
+    .run(async (io, options: PeerOptions) => {
       const { read, status } = await withPeer(options, io, async client => ({
         read: await readAnyTrust(client, io.now()),
         status: await client.status()
@@ -35,19 +32,19 @@ export function addNetworkShow(network: Command, io: Io): void {
         descriptor: sha256Hex(bytes),
         forked
       }))
-      output.result({ network, versions, freshUntilMs: trusted.freshUntilMs, policy, excluded, groups, peers }, () => {
+      io.result({ network, versions, freshUntilMs: trusted.freshUntilMs, policy, excluded, groups, peers }, () => {
         const rows = versions.map(each => [
-          `v${each.version}${each.forked ? output.style('red', ' (forked)') : ''}`,
+          `v${each.version}${each.forked ? io.style('red', ' (forked)') : ''}`,
           each.title,
           each.createdAt,
           each.classes.join(', '),
           each.descriptor.slice(0, 16)
         ])
-        const table = output.table(['VERSION', 'TITLE', 'CREATED', 'CLASSES', 'DESCRIPTOR'], rows)
+        const table = io.table(['VERSION', 'TITLE', 'CREATED', 'CLASSES', 'DESCRIPTOR'], rows)
         if (policy === 'open' && excluded.length === 0) return [...lines, '', table]
         const admissions = peers.map(each => [
           each.peer,
-          each.admitted ? 'admitted' : output.style('yellow', 'not admitted'),
+          each.admitted ? 'admitted' : io.style('yellow', 'not admitted'),
           each.expires ?? '',
           each.notAdmitted ?? ''
         ])
@@ -57,7 +54,7 @@ export function addNetworkShow(network: Command, io: Io): void {
           '',
           table,
           '',
-          output.table(['PEER', 'ADMITTED', 'UNTIL', 'REASON'], admissions),
+          io.table(['PEER', 'ADMITTED', 'UNTIL', 'REASON'], admissions),
           ...(more > 0 ? [`and ${more} more: instar status --peers`] : [])
         ]
       })

@@ -1,8 +1,6 @@
-import type { Command } from 'commander'
-import type { Io } from '../io.js'
-import { addDryRunOption, addJsonOption, type JsonOptions, type WriteOptions } from '../options/common.js'
+import type { Command } from '../command.js'
+import { addDryRunOption, addJsonOption, dataHelp, type JsonOptions, type WriteOptions } from '../options/common.js'
 import { dataDirectoryOf } from '../options/data-directory.js'
-import { createOutput } from '../output/output.js'
 import { Refused } from '../refused.js'
 
 interface Options extends JsonOptions, WriteOptions {
@@ -10,21 +8,20 @@ interface Options extends JsonOptions, WriteOptions {
   readonly yes?: true
 }
 
-export function addPeerReset(peer: Command, io: Io): void {
+export function addPeerReset(peer: Command): void {
   const command = peer
     .command('reset')
     .summary('reset a stopped peer to its initial state')
     .description(
       'Use this if a peer has the status "diverged": the peer has committed an upgrade that the network has rejected. Also use it if the state and the journal of a peer contradict each other. At its next start, the peer joins the network like a new one, and its service starts from the initial state. The command deletes nothing: it moves the old state and journal to another folder in the data directory. The peer keeps its identity, trust documents, bundles and audit log.'
     )
-    .option('--data <dir>', 'data directory of the peer (default: $INSTAR_DATA, or .instar in this folder)')
+    .option('--data <dir>', dataHelp)
     .option('--yes', 'do not ask for confirmation')
     .addHelpText('after', '\nExample:\n  $ instar peer stop --data ./one\n  $ instar peer reset --data ./one')
-    .action(async (options: Options) => {
-      const output = createOutput(io, options)
+    .run(async (io, options: Options) => {
       const dataDirectory = dataDirectoryOf(options, io)
       if (options.dryRun === true) {
-        output.result(
+        io.result(
           { dryRun: true, dataDirectory },
           () => `Would move the state and the journal in ${dataDirectory} to another folder.`
         )
@@ -38,7 +35,7 @@ export function addPeerReset(peer: Command, io: Io): void {
       const next = joinsAsNewcomer
         ? 'At its next start, the peer connects to another one and joins the network again'
         : 'The peer knows no other peer. Unless you start it with --bootstrap, it begins at version 1'
-      output.result({ peer, aside, moved, joinsAsNewcomer }, () =>
+      io.result({ peer, aside, moved, joinsAsNewcomer }, () =>
         moved.length === 0
           ? `There was neither a state nor a journal. ${next}.`
           : `Moved the ${moved.join(' and the ')} of ${peer} to ${aside}. ${next}.`

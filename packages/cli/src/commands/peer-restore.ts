@@ -1,10 +1,8 @@
 import { defined } from '@instar/core'
-import type { Command } from 'commander'
 import type { RestoreOffer } from '@instar/node'
-import type { Io } from '../io.js'
-import { addDryRunOption, addJsonOption, type JsonOptions, type WriteOptions } from '../options/common.js'
+import type { Command } from '../command.js'
+import { addDryRunOption, addJsonOption, dataHelp, type JsonOptions, type WriteOptions } from '../options/common.js'
 import { dataDirectoryOf } from '../options/data-directory.js'
-import { createOutput } from '../output/output.js'
 import { Refused } from '../refused.js'
 
 interface Options extends JsonOptions, WriteOptions {
@@ -12,7 +10,7 @@ interface Options extends JsonOptions, WriteOptions {
   readonly yes?: true
 }
 
-export function addPeerRestore(peer: Command, io: Io): void {
+export function addPeerRestore(peer: Command): void {
   const command = peer
     .command('restore')
     .summary('restore the state that a peer had before an upgrade')
@@ -20,11 +18,10 @@ export function addPeerRestore(peer: Command, io: Io): void {
       'Use this as a last resort if an upgrade has damaged the state of a stopped peer. The peer keeps its old state for a while after an upgrade (see the policy rule "old-states"). This command restores that old state. All changes made since the upgrade are LOST. The command shows the time of the old state and asks for confirmation. The command also keeps the current state, so that you can undo the restore. The peer then runs the old version and does not upgrade until you run instar upgrade resume.'
     )
     .argument('[version]', 'the version to restore (if omitted, the command only lists the available states)')
-    .option('--data <dir>', 'data directory of the peer (default: $INSTAR_DATA, or .instar in this folder)')
+    .option('--data <dir>', dataHelp)
     .option('--yes', 'do not ask for confirmation')
     .addHelpText('after', '\nExample:\n  $ instar peer stop --data ./one\n  $ instar peer restore 1 --data ./one')
-    .action(async (text: string | undefined, options: Options) => {
-      const output = createOutput(io, options)
+    .run(async (io, text: string | undefined, options: Options) => {
       const dataDirectory = dataDirectoryOf(options, io)
       const version = text === undefined ? undefined : Number(text)
       if (version !== undefined && (!Number.isSafeInteger(version) || version < 1))
@@ -42,7 +39,7 @@ export function addPeerRestore(peer: Command, io: Io): void {
         ...defined({ confirm: isOnlyLook ? undefined : confirm })
       })
       if (isOnlyLook) {
-        output.result({ ...offer, restored: false }, () => [
+        io.result({ ...offer, restored: false }, () => [
           `${offer.peer} runs version ${offer.running}. Available states:`,
           ...offer.states.map(each => `  version ${each.version}, from ${time(each.sinceMs)}`),
           `To restore version ${offer.version}: instar peer restore ${offer.version}. ${lossOf(offer)}`
@@ -50,7 +47,7 @@ export function addPeerRestore(peer: Command, io: Io): void {
         return
       }
       if (!done) throw new Refused('Nothing was changed.')
-      output.result(
+      io.result(
         { ...offer, restored: true },
         () =>
           `Restored the state of version ${offer.version} from ${time(offer.sinceMs)} at ${offer.peer}. The peer will run version ${offer.version} and will not upgrade until you run instar upgrade resume. To undo the restore: instar peer restore ${offer.running}.`

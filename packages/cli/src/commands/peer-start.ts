@@ -2,9 +2,10 @@ import { join, resolve } from 'node:path'
 import { defined, InstarError, type Labels } from '@instar/core'
 import type { PeerOptions as NodeOptions } from '@instar/node'
 import { isThere } from '@instar/node/control'
-import { InvalidArgumentError, type Command } from 'commander'
+import { InvalidArgumentError } from 'commander'
+import type { Command } from '../command.js'
 import type { Io } from '../io.js'
-import { addJsonOption, type JsonOptions } from '../options/common.js'
+import { addJsonOption, dataHelp, type JsonOptions } from '../options/common.js'
 import { dataDirectoryOf } from '../options/data-directory.js'
 import { addHttpOptions, httpOf, type HttpOptions } from '../options/http.js'
 import { collectLabels } from '../options/labels.js'
@@ -29,14 +30,14 @@ interface Options extends JsonOptions, HttpOptions, PassphraseOptions, ProgramLi
   readonly signer?: { readonly index: number; readonly signers: number }
 }
 
-export function addPeerStart(peer: Command, io: Io): void {
+export function addPeerStart(peer: Command): void {
   const command = peer
     .command('start')
     .summary('start a peer')
     .description(
       'Runs a peer in the foreground and prints its events. Ctrl-C stops the peer once the calls in progress have ended. A second Ctrl-C stops it immediately. In both cases, the peer keeps its state. The peer remembers the options for addresses, HTTP, confinement and metrics, so you need to give them only once.'
     )
-    .option('--data <dir>', 'data directory of the peer (default: $INSTAR_DATA, or .instar in this folder)')
+    .option('--data <dir>', dataHelp)
     .option(
       '--listen <multiaddr>',
       'address to listen on; may be repeated (default: as before, or a free port on all interfaces)',
@@ -81,21 +82,18 @@ export function addPeerStart(peer: Command, io: Io): void {
       'if several peers use --online-keys: the number of this peer, such as 1/2 for the first of two',
       parseSigner
     )
-    .addHelpText(
-      'after',
-      `
-Examples:
-  $ instar peer start --data ./one
-  $ instar peer start --data ./one --listen /ip4/0.0.0.0/tcp/4001 --group north
-  $ instar peer start --data ./one --listen /ip4/0.0.0.0/tcp/4001 --announce /ip4/192.0.2.7/tcp/4001
-  $ instar peer start --data ./one --label region=eu --label rack=7
-  $ instar peer start --data ./one --metrics 127.0.0.1:9464
-  $ instar peer start --data ./one --online-keys ./online --passphrase-file ./secret --signer 1/2`
+    .examples(
+      'instar peer start --data ./one',
+      'instar peer start --data ./one --listen /ip4/0.0.0.0/tcp/4001 --group north',
+      'instar peer start --data ./one --listen /ip4/0.0.0.0/tcp/4001 --announce /ip4/192.0.2.7/tcp/4001',
+      'instar peer start --data ./one --label region=eu --label rack=7',
+      'instar peer start --data ./one --metrics 127.0.0.1:9464',
+      'instar peer start --data ./one --online-keys ./online --passphrase-file ./secret --signer 1/2'
     )
-    .action(async (options: Options) => {
+    .run(async (io, options: Options) => {
       const dataDirectory = dataDirectoryOf(options, io)
       await assertBegun(dataDirectory)
-      await runPeer(io, options, {
+      await runPeer(io, {
         dataDirectory,
         ...defined({
           listen: options.listen,

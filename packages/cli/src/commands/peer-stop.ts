@@ -1,27 +1,25 @@
 import { InstarError } from '@instar/core'
-import type { Command } from 'commander'
+import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
 import { addPeerOptions, type PeerOptions } from '../options/common.js'
 import { dataDirectoryOf } from '../options/data-directory.js'
 import { toWords } from '../options/duration.js'
-import { createOutput } from '../output/output.js'
 
 const progressEveryMs = 5000
 
-export function addPeerStop(peer: Command, io: Io): void {
+export function addPeerStop(peer: Command): void {
   const command = peer
     .command('stop')
     .summary('stop a running peer')
     .description(
       'Stops a running peer and waits until its process has ended. Calls in progress finish first. Afterwards you can copy its data directory, for example for a backup. At its next start, the peer continues with the same state.'
     )
-    .addHelpText('after', '\nExample:\n  $ instar peer stop --data ./one && cp -a ./one ./backup')
-    .action(async (options: PeerOptions) => {
-      const output = createOutput(io, options)
+    .examples('instar peer stop --data ./one && cp -a ./one ./backup')
+    .run(async (io, options: PeerOptions) => {
       const startMs = io.now()
       const progress = setInterval(() => {
-        output.line(`The peer is still stopping after ${toWords(io.now() - startMs)}, because calls are running.`)
+        io.line(`The peer is still stopping after ${toWords(io.now() - startMs)}, because calls are running.`)
       }, progressEveryMs)
       try {
         await withPeer(options, io, client => client.stop())
@@ -30,7 +28,7 @@ export function addPeerStop(peer: Command, io: Io): void {
       } finally {
         clearInterval(progress)
       }
-      output.result({ stopped: true }, () => 'The peer has stopped.')
+      io.result({ stopped: true }, () => 'The peer has stopped.')
     })
   addPeerOptions(command, '2m')
 }

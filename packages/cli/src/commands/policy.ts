@@ -1,29 +1,28 @@
 import type { PolicyChange, ShownRule } from '@instar/node/control'
-import type { Command } from 'commander'
+import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import type { Io } from '../io.js'
+import type { Io, Output } from '../io.js'
 import { addDryRunOption, addPeerOptions, type PeerOptions, type WriteOptions } from '../options/common.js'
 import { parseRule, policyRules, ruleName, ruleNamed } from '../options/policy-rule.js'
-import { createOutput, type Output } from '../output/output.js'
 
 const sources = { default: 'the default', file: 'config.json', operator: 'instar policy set' } as const
 
 /** Adds the command `policy show`. The local policy of a peer has priority over the schedule of every upgrade. */
-export function addPolicyShow(policy: Command, io: Io): void {
+export function addPolicyShow(policy: Command): void {
   const command = policy
     .command('show')
     .summary('show the local policy of a peer')
     .description(
       'Shows the local policy: the rules that restrict upgrades at this peer. For each rule, the command shows the value and where the value comes from: the default, config.json, or instar policy set.'
     )
-    .addHelpText('after', '\nExample:\n  $ instar policy show --data ./one')
-    .action(async (options: PeerOptions) => {
-      show(await withPeer(options, io, async client => client.policy()), createOutput(io, options))
+    .examples('instar policy show --data ./one')
+    .run(async (io, options: PeerOptions) => {
+      show(await withPeer(options, io, async client => client.policy()), io)
     })
   addPeerOptions(command)
 }
 
-export function addPolicySet(policy: Command, io: Io): void {
+export function addPolicySet(policy: Command): void {
   const command = policy
     .command('set')
     .argument('<rule>', `one of ${Object.keys(policyRules).join(', ')}`)
@@ -55,13 +54,13 @@ Examples:
   $ instar policy set windows "sat,sun 01:00-05:00 Europe/Berlin" "daily 03:00-03:30" --data ./one
   $ instar policy set restart-limit 10 --data ./one`
     )
-    .action(async (name: string, words: readonly string[], options: PeerOptions & WriteOptions) => {
+    .run(async (io, name: string, words: readonly string[], options: PeerOptions & WriteOptions) => {
       await change(io, options, { set: parseRule(name, words) as PolicyChange['set'] }, `${name} would be set.`)
     })
   addPeerOptions(addDryRunOption(command))
 }
 
-export function addPolicyUnset(policy: Command, io: Io): void {
+export function addPolicyUnset(policy: Command): void {
   const command = policy
     .command('unset')
     .argument('<rule...>', `one or more of ${Object.keys(policyRules).join(', ')}`)
@@ -69,8 +68,8 @@ export function addPolicyUnset(policy: Command, io: Io): void {
     .description(
       'Removes values that were set with instar policy set. Each rule reverts to its value in config.json, or to its default.'
     )
-    .addHelpText('after', '\nExample:\n  $ instar policy unset highest-version windows --data ./one')
-    .action(async (names: readonly string[], options: PeerOptions & WriteOptions) => {
+    .examples('instar policy unset highest-version windows --data ./one')
+    .run(async (io, names: readonly string[], options: PeerOptions & WriteOptions) => {
       const unset = names.map(name => ruleNamed(name).rule)
       await change(io, options, { unset }, `${names.join(' and ')} would be unset.`)
     })
@@ -83,11 +82,10 @@ async function change(
   policy: PolicyChange,
   dryWords: string
 ): Promise<void> {
-  const output = createOutput(io, options)
   const isDry = options.dryRun === true
   const rules = await withPeer(options, io, async client => (isDry ? client.policy() : client.changePolicy(policy)))
-  if (isDry) output.line(`Dry run: ${dryWords} Now:`)
-  show(rules, output)
+  if (isDry) io.line(`Dry run: ${dryWords} Now:`)
+  show(rules, io)
 }
 
 function show(rules: readonly ShownRule[], output: Output): void {

@@ -1,19 +1,17 @@
 import { resolve } from 'node:path'
-import type { Command } from 'commander'
 import { discardProposal, type DiscardOptions } from '../authoring/discard-proposal.js'
 import { readProposal } from '../authoring/proposal-file.js'
 import { publishProposals, type PublishOptions } from '../authoring/publish-proposals.js'
 import { scheduleCodeOf } from '../authoring/schedule-code.js'
 import { signProposalFile, type SignProposalOptions } from '../authoring/sign-proposal.js'
 import { readTrustAfter } from '../authoring/trust-after.js'
+import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import type { Io } from '../io.js'
 import { addDryRunOption, addPeerOptions, type PeerOptions } from '../options/common.js'
 import { addKeystoreOptions } from '../options/keystore.js'
 import { addAfterOption, addNumberOption, addWaitOption, addYesOption } from '../options/proposal.js'
-import { createOutput } from '../output/output.js'
 
-export function addProposalShow(proposal: Command, io: Io): void {
+export function addProposalShow(proposal: Command): void {
   const command = proposal
     .command('show')
     .argument('<proposal>', 'the file of the proposal')
@@ -21,20 +19,19 @@ export function addProposalShow(proposal: Command, io: Io): void {
     .description(
       'Shows what a proposal changes, who has signed it, and which signatures are missing. Use this command to review a proposal before you sign. The command compares the proposal with the documents that your own peer trusts, so a forged file cannot hide a change.'
     )
-    .addHelpText('after', '\nExample:\n  $ instar proposal show rotation.json')
-    .action(async (file: string, options: PeerOptions & { readonly after?: readonly string[] }) => {
+    .examples('instar proposal show rotation.json')
+    .run(async (io, file: string, options: PeerOptions & { readonly after?: readonly string[] }) => {
       const { describeProposal, isComplete } = await import('@instar/signer')
-      const output = createOutput(io, options)
       const path = resolve(io.cwd, file)
       const read = await readProposal(path)
       const trusted = await withPeer(options, io, client => readTrustAfter(client, options.after ?? [], io))
       const words = [...describeProposal(read, trusted), ...(await scheduleCodeOf(read, path))]
-      output.result({ kind: read.kind, words, complete: isComplete(read, trusted) }, () => words)
+      io.result({ kind: read.kind, words, complete: isComplete(read, trusted) }, () => words)
     })
   addPeerOptions(addAfterOption(command))
 }
 
-export function addProposalSign(proposal: Command, io: Io): void {
+export function addProposalSign(proposal: Command): void {
   const command = proposal
     .command('sign')
     .argument('<proposal>', 'the file of the proposal')
@@ -45,18 +42,15 @@ export function addProposalSign(proposal: Command, io: Io): void {
     .requiredOption('--keys <dir>', 'the keystore with your key')
     .option('--irreversible', 'do not ask before signing an upgrade that cannot be rolled back')
     .option('--rebase', 'update an outdated proposal to the newest trust documents; all signers must sign again')
-    .addHelpText(
-      'after',
-      `
-Examples:
-  $ instar proposal sign upgrade/proposal.json --keys ./keys
-  $ instar proposal sign targets.json --after rotation.json --keys ./keys`
+    .examples(
+      'instar proposal sign upgrade/proposal.json --keys ./keys',
+      'instar proposal sign targets.json --after rotation.json --keys ./keys'
     )
-    .action(async (file: string, options: SignProposalOptions) => signProposalFile(file, options, io))
+    .run(async (io, file: string, options: SignProposalOptions) => signProposalFile(file, options, io))
   addPeerOptions(addDryRunOption(addNumberOption(addAfterOption(addYesOption(command)))))
 }
 
-export function addProposalDiscard(proposal: Command, io: Io): void {
+export function addProposalDiscard(proposal: Command): void {
   const command = proposal
     .command('discard')
     .argument('<proposal>', 'the file of the old proposal or of its replacement; the command frees its version number')
@@ -66,12 +60,12 @@ export function addProposalDiscard(proposal: Command, io: Io): void {
     )
     .requiredOption('--keys <dir>', 'the keystore with your key')
     .option('-y, --yes', 'do not ask for confirmation')
-    .addHelpText('after', '\nExample:\n  $ instar proposal discard upgrade/proposal.json --keys ./keys')
-    .action(async (file: string, options: DiscardOptions) => discardProposal(file, options, io))
+    .examples('instar proposal discard upgrade/proposal.json --keys ./keys')
+    .run(async (io, file: string, options: DiscardOptions) => discardProposal(file, options, io))
   addPeerOptions(addDryRunOption(command))
 }
 
-export function addProposalPublish(proposal: Command, io: Io): void {
+export function addProposalPublish(proposal: Command): void {
   const command = proposal
     .command('publish')
     .argument('<proposals...>', 'proposal files with enough signatures, in the order in which they must be applied')
@@ -82,15 +76,12 @@ export function addProposalPublish(proposal: Command, io: Io): void {
     .option('--keys <dir>', 'a keystore with the snapshot key and the timestamp key, if you have them')
     .option('--irreversible', 'do not ask before publishing an upgrade that cannot be rolled back')
     .option('--bundles <dir>', 'for an upgrade: the folder with its code (default: bundles/ beside the proposal)')
-    .addHelpText(
-      'after',
-      `
-Examples:
-  $ instar proposal publish upgrade/proposal.json --keys ./keys
-  $ instar proposal publish halt.json
-  $ instar proposal publish rotation.json targets.json --wait 1m`
+    .examples(
+      'instar proposal publish upgrade/proposal.json --keys ./keys',
+      'instar proposal publish halt.json',
+      'instar proposal publish rotation.json targets.json --wait 1m'
     )
-    .action(async (files: readonly string[], options: PublishOptions) => {
+    .run(async (io, files: readonly string[], options: PublishOptions) => {
       const paths = files.map(file => resolve(io.cwd, file))
       const ready = await Promise.all(paths.map(async path => ({ path, proposal: await readProposal(path) })))
       await publishProposals(ready, options, io)

@@ -2,14 +2,13 @@ import { join, resolve } from 'node:path'
 import { InstarError, isFailurePhase } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import type { AdmissionChange, AdmissionMetadata, TrustState } from '@instar/signer'
-import type { Command } from 'commander'
 import { admissionLedgerFile } from '../authoring/admission-keys.js'
 import type { SignAndPublishOptions } from '../authoring/sign-and-publish.js'
 import { addAdmissionOptions, changeAdmission } from '../authoring/change-admission.js'
+import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import type { Io } from '../io.js'
+import type { Io, Output } from '../io.js'
 import { parseVersion } from '../options/numbers.js'
-import { createOutput, type Output } from '../output/output.js'
 import { resolveAnyPeer, shortPeer } from '../output/peer-name.js'
 
 interface Options extends SignAndPublishOptions {
@@ -17,7 +16,7 @@ interface Options extends SignAndPublishOptions {
   readonly failed?: number
 }
 
-export function addRevoke(program: Command, io: Io): void {
+export function addRevoke(program: Command): void {
   const command = program
     .command('revoke')
     .argument(
@@ -33,16 +32,13 @@ export function addRevoke(program: Command, io: Io): void {
       parseVersion
     )
     .option('--undo', 'undo instar revoke or instar gone for these peers')
-    .addHelpText(
-      'after',
-      `
-Examples:
-  $ instar revoke …vnc6iDEp …LGsjwLE2 --keys ./keys
-  $ instar revoke 3f0c9a5be1d24c78a6b0d1e2f3a4b5c6 --keys ./keys --yes
-  $ instar revoke --failed 7 --keys ./keys
-  $ instar revoke --undo …vnc6iDEp --keys ./keys`
+    .examples(
+      'instar revoke …vnc6iDEp …LGsjwLE2 --keys ./keys',
+      'instar revoke 3f0c9a5be1d24c78a6b0d1e2f3a4b5c6 --keys ./keys --yes',
+      'instar revoke --failed 7 --keys ./keys',
+      'instar revoke --undo …vnc6iDEp --keys ./keys'
     )
-    .action(async (given: readonly string[], options: Options) => {
+    .run(async (io, given: readonly string[], options: Options) => {
       if (given.length === 0 && options.failed === undefined)
         throw new InstarError('BadInput', 'Name the peers or serials to revoke, or give a version with --failed.')
       const { admissionOf } = await import('@instar/signer')
@@ -52,7 +48,7 @@ Examples:
         await changeAdmission(trusted => undone(names, status, admissionOf(trusted)), options, io)
         return
       }
-      const change = revoked(names, status, createOutput(io, options))
+      const change = revoked(names, status, io)
       const expired = await expiredSerials(options, status.network, io)
       const forget = (trusted: TrustState) => [...admissionOf(trusted).revoked].filter(each => expired.has(each))
       await changeAdmission(trusted => ({ ...change, forget: forget(trusted) }), options, io)

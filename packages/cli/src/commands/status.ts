@@ -1,13 +1,12 @@
-import { Option, type Command } from 'commander'
+import { Option } from 'commander'
+import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import type { Io } from '../io.js'
 import { addPeerOptions, type PeerOptions } from '../options/common.js'
-import { createOutput } from '../output/output.js'
 import { inPages, peerTable, statusText } from '../output/status-text.js'
 import { watchStatus } from '../output/watch-status.js'
 import { CheckFailed } from '../refused.js'
 
-export function addStatus(program: Command, io: Io): void {
+export function addStatus(program: Command): void {
   const command = program
     .command('status')
     .description(
@@ -16,30 +15,26 @@ export function addStatus(program: Command, io: Io): void {
     .option('-w, --watch', 'keep running and show changes')
     .option('--check', 'exit with code 1 if a problem needs an operator')
     .addOption(new Option('--peers', 'list all other known peers instead of the status').conflicts(['watch', 'check']))
-    .addHelpText(
-      'after',
-      `
-Examples:
-  $ instar status --data ./one
-  $ instar status --watch
-  $ instar status --check --json >/dev/null || alert
-  $ instar status --json | jq .versions
-  $ instar status --peers --json | jq 'select(.reachable | not)'`
+    .examples(
+      'instar status --data ./one',
+      'instar status --watch',
+      'instar status --check --json >/dev/null || alert',
+      'instar status --json | jq .versions',
+      "instar status --peers --json | jq 'select(.reachable | not)'"
     )
-    .action(async (options: PeerOptions & { readonly watch?: true; readonly check?: true; readonly peers?: true }) => {
-      const output = createOutput(io, options)
+    .run(async (io, options: PeerOptions & { readonly watch?: true; readonly check?: true; readonly peers?: true }) => {
       if (options.watch === true) {
-        await withPeer(options, io, async client => watchStatus(client, output, io), 'endless')
+        await withPeer(options, io, async client => watchStatus(client, io), 'endless')
         return
       }
       if (options.peers === true) {
         const peers = await withPeer(options, io, async client => client.peers())
-        if (output.isJson) for (const peer of peers) output.result(peer, () => '')
-        else output.line(inPages(peers, page => peerTable(page, output)))
+        if (io.isJson) for (const peer of peers) io.result(peer, () => '')
+        else io.line(inPages(peers, page => peerTable(page, io)))
         return
       }
       const status = await withPeer(options, io, async client => client.status())
-      output.result(status, () => statusText(status, output, io.now()))
+      io.result(status, () => statusText(status, io, io.now()))
       const { problems } = status
       if (options.check === true && problems.length > 0)
         throw new CheckFailed(

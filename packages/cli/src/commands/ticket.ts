@@ -1,16 +1,14 @@
 import { encodeTicket, InstarError, parseTicket, type TicketInvitation } from '@instar/core'
-import { Option, type Command } from 'commander'
 import { admissionKeysOf, assertClassIsKnown } from '../authoring/admission-keys.js'
 import { localClass } from '../authoring/admittees.js'
 import { readTrust } from '../authoring/read-trust.js'
+import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
 import type { Io } from '../io.js'
 import { addPeerOptions } from '../options/common.js'
-import { parseDuration } from '../options/duration.js'
 import { collect } from '../options/numbers.js'
 import { addKeystoreOptions, type KeystoreOptions } from '../options/keystore.js'
-import { createOutput } from '../output/output.js'
 
 interface Options extends KeystoreOptions {
   readonly keys?: string
@@ -19,9 +17,7 @@ interface Options extends KeystoreOptions {
   readonly expires: number
 }
 
-const lifeDefault = '30d'
-
-export function addTicket(program: Command, io: Io): void {
+export function addTicket(program: Command): void {
   const command = program
     .command('ticket')
     .description(
@@ -30,27 +26,19 @@ export function addTicket(program: Command, io: Io): void {
     .option('--keys <dir>', 'add an invitation, signed with the admission key in this keystore')
     .option('--class <name>', 'the class that invited peers run (default: the class of the local peer)')
     .option('--group <name>', 'a replica group that invited peers may join; may be repeated', collect)
-    .addOption(
-      new Option('--expires <duration>', 'how long the invitation and its certificates are valid; at most 90d')
-        .argParser(parseDuration)
-        .default(parseDuration(lifeDefault), lifeDefault)
+    .duration('--expires <duration>', 'how long the invitation and its certificates are valid; at most 90d', '30d')
+    .examples(
+      'instar ticket --data ./one --keys ./keys | instar join - --data ./two',
+      'instar ticket --data ./one --keys ./keys --expires 1d'
     )
-    .addHelpText(
-      'after',
-      `
-Examples:
-  $ instar ticket --data ./one --keys ./keys | instar join - --data ./two
-  $ instar ticket --data ./one --keys ./keys --expires 1d`
-    )
-    .action(async (options: Options) => {
+    .run(async (io, options: Options) => {
       const { keys, group, class: className } = options
       if (keys === undefined && (group !== undefined || className !== undefined))
         throw new InstarError('BadInput', '--class and --group need an invitation: add --keys <dir>.')
-      const output = createOutput(io, options)
       await withPeer(options, io, async client => {
         const ticket = await client.ticket()
         if (keys === undefined) {
-          output.result({ ticket }, () => ticket)
+          io.result({ ticket }, () => ticket)
           return
         }
         const { invitation, serial, expiresMs } = await invite(client, { ...options, keys }, io)
@@ -59,7 +47,7 @@ Examples:
         io.err(
           `Keep this ticket secret: until ${expires}, anyone who has it can start peers that are admitted automatically. To revoke it: instar revoke ${serial}`
         )
-        output.result({ ticket: whole, serial, expires }, () => whole)
+        io.result({ ticket: whole, serial, expires }, () => whole)
       })
     })
   addPeerOptions(addKeystoreOptions(command))

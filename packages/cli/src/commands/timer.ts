@@ -1,14 +1,12 @@
 import { InstarError } from '@instar/core'
 import type { TimerTarget } from '@instar/node/control'
-import type { Command } from 'commander'
+import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import type { Io } from '../io.js'
 import { addPeerOptions, type PeerOptions } from '../options/common.js'
 import { toWords } from '../options/duration.js'
 import { parseCount, parseVersion } from '../options/numbers.js'
-import { createOutput } from '../output/output.js'
 
-export function addTimerList(timer: Command, io: Io): void {
+export function addTimerList(timer: Command): void {
   const command = timer
     .command('list')
     .summary('list the next timers of the object')
@@ -16,23 +14,22 @@ export function addTimerList(timer: Command, io: Io): void {
       'Lists the commands that the object has scheduled with ctx.setTimer, earliest first. A timer with several attempts has a command that keeps failing. To see why, run instar log.'
     )
     .option('--limit <count>', 'list at most this many timers', parseCount, 100)
-    .addHelpText('after', '\nExample:\n  $ instar timer list --data ./one')
-    .action(async (options: PeerOptions & { readonly limit: number }) => {
+    .examples('instar timer list --data ./one')
+    .run(async (io, options: PeerOptions & { readonly limit: number }) => {
       const timers = await withPeer(options, io, client => client.timers(options.limit))
-      const output = createOutput(io, options)
       const rows = timers.map(({ name, method, version = 'any', next, everyMs, attempts }) =>
         [name, method, version, next, everyMs === undefined ? '' : toWords(everyMs), attempts].map(String)
       )
-      output.result({ timers }, () =>
+      io.result({ timers }, () =>
         rows.length === 0
           ? 'No timer is set.'
-          : output.table(['NAME', 'COMMAND', 'VERSION', 'NEXT', 'EVERY', 'ATTEMPTS'], rows)
+          : io.table(['NAME', 'COMMAND', 'VERSION', 'NEXT', 'EVERY', 'ATTEMPTS'], rows)
       )
     })
   addPeerOptions(command)
 }
 
-export function addTimerClear(timer: Command, io: Io): void {
+export function addTimerClear(timer: Command): void {
   const command = timer
     .command('clear')
     .argument('[name]', 'the name of one timer')
@@ -41,11 +38,11 @@ export function addTimerClear(timer: Command, io: Io): void {
       'Removes one timer, or all timers of a version. The commands of removed timers never run. You cannot undo the removal. Use this if a timer always fails, or if the peer no longer serves the version that set the timer.'
     )
     .option('--at-version <version>', 'remove all timers of this version, as shown by instar timer list', parseVersion)
-    .addHelpText('after', '\nExample:\n  $ instar timer clear --at-version 2 --data ./one')
-    .action(async (name: string | undefined, options: PeerOptions & { readonly atVersion?: number }) => {
+    .examples('instar timer clear --at-version 2 --data ./one')
+    .run(async (io, name: string | undefined, options: PeerOptions & { readonly atVersion?: number }) => {
       const target = targetOf(name, options.atVersion)
       const cleared = await withPeer(options, io, client => client.clearTimers(target))
-      createOutput(io, options).result({ cleared }, () => `Removed ${cleared} ${cleared === 1 ? 'timer' : 'timers'}.`)
+      io.result({ cleared }, () => `Removed ${cleared} ${cleared === 1 ? 'timer' : 'timers'}.`)
     })
   addPeerOptions(command)
 }

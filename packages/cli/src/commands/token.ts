@@ -1,13 +1,11 @@
 import { defined, InstarError } from '@instar/core'
 import { tokenNamePattern } from '@instar/node/control'
-import type { Command } from 'commander'
+import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import type { Io } from '../io.js'
 import { addPeerOptions, type PeerOptions } from '../options/common.js'
 import { collect } from '../options/numbers.js'
-import { createOutput } from '../output/output.js'
 
-export function addTokenCreate(token: Command, io: Io): void {
+export function addTokenCreate(token: Command): void {
   const command = token
     .command('create')
     .argument('<name>', 'a name for the caller, for example shop')
@@ -17,44 +15,43 @@ export function addTokenCreate(token: Command, io: Io): void {
     )
     .option('--class <name>', 'allow calls to this class only (default: any class)')
     .option('--method <name>', 'allow calls to this method only; may be repeated (default: all methods)', collect)
-    .addHelpText('after', '\nExample:\n  $ instar token create reader --class Notes --method list --data ./one')
-    .action(async (name: string, options: PeerOptions & { readonly class?: string; readonly method?: string[] }) => {
+    .examples('instar token create reader --class Notes --method list --data ./one')
+    .run(async (io, name: string, options: PeerOptions & { readonly class?: string; readonly method?: string[] }) => {
       assertName(name)
       const request = { name, ...defined({ class: options.class, methods: options.method }) }
       const created = await withPeer(options, io, client => client.createToken(request))
-      createOutput(io, options).result(created, () => created.secret)
+      io.result(created, () => created.secret)
     })
   addPeerOptions(command)
 }
 
-export function addTokenList(token: Command, io: Io): void {
+export function addTokenList(token: Command): void {
   const command = token
     .command('list')
     .summary('list the tokens and what they may call')
     .description('Lists the access tokens for HTTP calls to this peer, without their secrets.')
-    .addHelpText('after', '\nExample:\n  $ instar token list --data ./one')
-    .action(async (options: PeerOptions) => {
+    .examples('instar token list --data ./one')
+    .run(async (io, options: PeerOptions) => {
       const tokens = await withPeer(options, io, client => client.tokens())
-      const output = createOutput(io, options)
       const rows = tokens.map(each => [each.name, each.class ?? 'any', each.methods?.join(', ') ?? 'all', each.created])
-      output.result({ tokens }, () =>
-        rows.length === 0 ? 'This peer has no token.' : output.table(['NAME', 'CLASS', 'METHODS', 'CREATED'], rows)
+      io.result({ tokens }, () =>
+        rows.length === 0 ? 'This peer has no token.' : io.table(['NAME', 'CLASS', 'METHODS', 'CREATED'], rows)
       )
     })
   addPeerOptions(command)
 }
 
-export function addTokenRevoke(token: Command, io: Io): void {
+export function addTokenRevoke(token: Command): void {
   const command = token
     .command('revoke')
     .argument('<name>', 'the name of the token')
     .summary('revoke a token')
     .description('Revokes a token at once. The peer also closes the open requests and streams that use it.')
-    .addHelpText('after', '\nExample:\n  $ instar token revoke reader --data ./one')
-    .action(async (name: string, options: PeerOptions) => {
+    .examples('instar token revoke reader --data ./one')
+    .run(async (io, name: string, options: PeerOptions) => {
       assertName(name)
       await withPeer(options, io, client => client.revokeToken(name))
-      createOutput(io, options).result({ revoked: name }, () => `Revoked the token ${name}.`)
+      io.result({ revoked: name }, () => `Revoked the token ${name}.`)
     })
   addPeerOptions(command)
 }

@@ -1,11 +1,9 @@
-import type { Command } from 'commander'
+import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import type { Io } from '../io.js'
 import { addDryRunOption, addPeerOptions, type PeerOptions, type WriteOptions } from '../options/common.js'
 import { parseVersion } from '../options/numbers.js'
-import { createOutput } from '../output/output.js'
 
-export function addUpgradeBack(upgrade: Command, io: Io): void {
+export function addUpgradeBack(upgrade: Command): void {
   const command = upgrade
     .command('back')
     .argument('<version>', 'the version that is on trial', parseVersion)
@@ -14,11 +12,10 @@ export function addUpgradeBack(upgrade: Command, io: Io): void {
       'Use this if a new version misbehaves during its trial at the local peer. The peer then runs the previous version again. A rollback can lose changes that were made during the trial. To see which changes would be lost, run instar upgrade plan. The peer does not retry the version until you run instar upgrade resume. A committed version cannot be rolled back.'
     )
     .addHelpText('after', '\nExamples:\n  $ instar upgrade back 2 --data ./one')
-    .action(async (version: number, options: PeerOptions & WriteOptions) => {
-      const output = createOutput(io, options)
+    .run(async (io, version: number, options: PeerOptions & WriteOptions) => {
       const isDry = options.dryRun === true
       await withPeer(options, io, async client => (isDry ? client.status() : client.rollBack(version)))
-      output.result(
+      io.result(
         { back: version, dryRun: isDry },
         () => `This peer ${isDry ? 'would go' : 'goes'} back from v${version}.`
       )

@@ -1,11 +1,10 @@
 import { resolve } from 'node:path'
-import type { Command } from 'commander'
 import { buildSchedule } from '../authoring/build-schedule.js'
 import { buildUpgrade } from '../authoring/build-upgrade.js'
 import { readTrust } from '../authoring/read-trust.js'
 import { writeUpgrade } from '../authoring/write-upgrade.js'
+import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import type { Io } from '../io.js'
 import { addRepairOptions, startModulesOf, type RepairOptions } from '../options/repair.js'
 import { addUpgradeOptions, type UpgradeOptions } from '../options/upgrade.js'
 
@@ -14,7 +13,7 @@ interface Options extends UpgradeOptions, RepairOptions {
   readonly compatible?: true
 }
 
-export function addUpgradeBuild(upgrade: Command, io: Io): void {
+export function addUpgradeBuild(upgrade: Command): void {
   const command = upgrade
     .command('build')
     .argument('<modules...>', 'the upgrade modules, one for each class that changes')
@@ -25,19 +24,16 @@ export function addUpgradeBuild(upgrade: Command, io: Io): void {
     .requiredOption('--title <text>', 'the title that operators see')
     .option('--compatible', 'declare that the contract is unchanged; the new code then answers calls of both versions')
   addRepairOptions(command)
-  addUpgradeOptions(command, io)
-    .addHelpText(
-      'after',
-      `
-Examples:
-  $ instar upgrade build ./color-set.ts --title Colours
-  $ instar upgrade build ./color-set.ts --title Colours --schedule rolling:2 --deadline 3d --stable 10m -o out
-  $ instar upgrade build ./color-set.ts --title Colours --schedule 'canary:1%,10%,50%:soak=1h'
-  $ instar upgrade build ./color-set.ts --title Colours --schedule 'window:sat 02:00-05:00 Europe/Berlin and rolling:2'
-  $ instar upgrade build ./color-set.ts --title Colours --schedule ./europe-first.ts
-  $ instar upgrade build ./mend-3.ts --supersedes 3 --from 2=./from-2.ts --title Repair`
+  addUpgradeOptions(command)
+    .examples(
+      'instar upgrade build ./color-set.ts --title Colours',
+      'instar upgrade build ./color-set.ts --title Colours --schedule rolling:2 --deadline 3d --stable 10m -o out',
+      "instar upgrade build ./color-set.ts --title Colours --schedule 'canary:1%,10%,50%:soak=1h'",
+      "instar upgrade build ./color-set.ts --title Colours --schedule 'window:sat 02:00-05:00 Europe/Berlin and rolling:2'",
+      'instar upgrade build ./color-set.ts --title Colours --schedule ./europe-first.ts',
+      'instar upgrade build ./mend-3.ts --supersedes 3 --from 2=./from-2.ts --title Repair'
     )
-    .action(async (modules: readonly string[], options: Options) => {
+    .run(async (io, modules: readonly string[], options: Options) => {
       const trust = await withPeer(options, io, async client => readTrust(client, io.now()))
       const entries = modules.map(module => resolve(io.cwd, module))
       const from = startModulesOf(options, io)

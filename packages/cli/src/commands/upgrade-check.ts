@@ -1,15 +1,13 @@
 import { defined } from '@instar/core'
 import { relative, resolve } from 'node:path'
-import { Option, type Command } from 'commander'
 import { instarVersion } from '@instar/node/control'
 import type { CheckCounts, CheckGap } from '@instar/simulator-runtime/check'
 import { checkModules, type CheckedModules } from '../authoring/check-modules.js'
 import { writeCheckRecord } from '../authoring/check-record.js'
+import type { Command } from '../command.js'
 import type { Io } from '../io.js'
 import { addJsonOption, type JsonOptions } from '../options/common.js'
-import { parseDuration } from '../options/duration.js'
 import { collect, parseCount } from '../options/numbers.js'
-import { createOutput, type Output } from '../output/output.js'
 import { Refused } from '../refused.js'
 
 interface Options extends JsonOptions {
@@ -22,8 +20,7 @@ interface Options extends JsonOptions {
   readonly out: string
 }
 
-export function addUpgradeCheck(upgrade: Command, io: Io): void {
-  const count = (flags: string, words: string) => new Option(flags, words).argParser(parseCount)
+export function addUpgradeCheck(upgrade: Command): void {
   const command = upgrade
     .command('check')
     .argument('<genesis>', 'the module of version 1')
@@ -37,31 +34,23 @@ export function addUpgradeCheck(upgrade: Command, io: Io): void {
       'the specification of an upgrade; may be repeated (default: <module>.specification.ts next to each module)',
       collect
     )
-    .addOption(count('--seed <number>', 'the random seed, to repeat an earlier run (default: a new seed)'))
+    .option('--seed <number>', 'the random seed, to repeat an earlier run (default: a new seed)', parseCount)
     .option('--path <path>', 'with --seed: repeat only one history; copy the path from the failure report')
-    .addOption(
-      new Option('--budget <duration>', 'start no new history after this time')
-        .argParser(parseDuration)
-        .default(parseDuration('60s'), '60s')
-    )
-    .addOption(count('--histories <number>', 'maximum number of histories to run').default(400))
-    .addOption(count('--workers <number>', 'number of processes (default: one per core)'))
+    .duration('--budget <duration>', 'start no new history after this time', '60s')
+    .option('--histories <number>', 'maximum number of histories to run', parseCount, 400)
+    .option('--workers <number>', 'number of processes (default: one per core)', parseCount)
     .option('-o, --out <dir>', 'the folder of the proposal; if the check passes, the result is saved there', 'upgrade')
-    .addHelpText(
-      'after',
-      `
-Examples:
-  $ instar upgrade check ./counter.ts ./counter-with-history.ts
-  $ instar upgrade check ./v1.ts ./v2.ts ./v3.ts --budget 10m --histories 20000
-  $ instar upgrade check ./v1.ts ./v2.ts --seed 7 --path 12`
+    .examples(
+      'instar upgrade check ./counter.ts ./counter-with-history.ts',
+      'instar upgrade check ./v1.ts ./v2.ts ./v3.ts --budget 10m --histories 20000',
+      'instar upgrade check ./v1.ts ./v2.ts --seed 7 --path 12'
     )
-    .action(async (genesis: string, upgrades: readonly string[], options: Options) => {
-      const output = createOutput(io, options)
+    .run(async (io, genesis: string, upgrades: readonly string[], options: Options) => {
       const stopped = new AbortController()
       const release = io.onInterrupt(() =>
         stopped.abort(new Refused('Stopped before the end, so no record was written.'))
       )
-      const progress = await createProgress(io, output)
+      const progress = await createProgress(io)
       try {
         const checked = await checkModules({
           entries: [genesis, ...upgrades].map(each => resolve(io.cwd, each)),
@@ -74,7 +63,7 @@ Examples:
         progress.done()
         // `--path` replays a single test case. That does not test the whole upgrade, so do not record it as a check for signers.
         if (options.path === undefined) await writeRecords(checked, resolve(io.cwd, options.out), io)
-        await printReport(checked, output, io)
+        await printReport(checked, io)
       } finally {
         progress.done()
         release()
@@ -88,8 +77,8 @@ interface Progress {
   readonly done: () => void
 }
 
-async function createProgress({ openPage }: Io, output: Output): Promise<Progress> {
-  if (openPage === undefined || output.isJson) return { show: () => undefined, done: () => undefined }
+async function createProgress({ openPage, isJson }: Io): Promise<Progress> {
+  if (openPage === undefined || isJson) return { show: () => undefined, done: () => undefined }
   const page = await openPage()
   return {
     show: ({ histories, calls, events }) => page.draw(`${histories} histories, ${calls} calls, ${events} events …`),
@@ -120,10 +109,10 @@ async function writeRecords({ report, bundles }: CheckedModules, out: string, io
   }
 }
 
-async function printReport({ report, bundles, specifications }: CheckedModules, output: Output, io: Io): Promise<void> {
+async function printReport({ report, bundles, specifications }: CheckedModules, io: Io): Promise<void> {
   const { describeReport } = await import('@instar/simulator-runtime/check')
   const files = specifications.map(each => relative(io.cwd, each))
-  output.result({ ...report, bundles, specifications: files }, () => [
+  io.result({ ...report, bundles, specifications: files }, () => [
     ...(files.length === 0 ? [] : [`Specified by ${files.join(', ')}.`]),
     ...describeReport(report).split('\n')
   ])

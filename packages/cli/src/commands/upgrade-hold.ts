@@ -1,21 +1,20 @@
 import type { HoldTarget } from '@instar/node/control'
-import { InvalidArgumentError, type Command } from 'commander'
+import { InvalidArgumentError } from 'commander'
+import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import type { Io } from '../io.js'
 import { addDryRunOption, addPeerOptions, type PeerOptions, type WriteOptions } from '../options/common.js'
 import { parseVersion } from '../options/numbers.js'
-import { createOutput } from '../output/output.js'
 
 /** Adds the commands `upgrade hold` and `upgrade resume`. With them, an operator stops the upgrades of one peer and allows them again. */
-export function addUpgradeHold(upgrade: Command, io: Io): void {
-  addOne(upgrade, io, {
+export function addUpgradeHold(upgrade: Command): void {
+  addOne(upgrade, {
     name: 'hold',
     summary: 'prevent upgrades at this peer',
     description:
       'Prevents the local peer from upgrading until you run instar upgrade resume. You can hold one version or all versions. The hold applies even after the deadline of the upgrade, and survives restarts. The peer continues to run and to serve calls.',
     done: what => `${what} is held`
   })
-  addOne(upgrade, io, {
+  addOne(upgrade, {
     name: 'resume',
     summary: 'allow upgrades at this peer again',
     description:
@@ -31,22 +30,18 @@ interface Words {
   readonly done: (what: string) => string
 }
 
-function addOne(upgrade: Command, io: Io, words: Words): void {
+function addOne(upgrade: Command, words: Words): void {
   const command = upgrade
     .command(words.name)
     .argument('[version]', 'a version, or all', parseTarget, 'all')
     .summary(words.summary)
     .description(words.description)
-    .addHelpText(
-      'after',
-      `\nExamples:\n  $ instar upgrade ${words.name}\n  $ instar upgrade ${words.name} 2 --data ./one`
-    )
-    .action(async (target: HoldTarget, options: PeerOptions & WriteOptions) => {
-      const output = createOutput(io, options)
+    .examples(`instar upgrade ${words.name}`, `instar upgrade ${words.name} 2 --data ./one`)
+    .run(async (io, target: HoldTarget, options: PeerOptions & WriteOptions) => {
       const isDry = options.dryRun === true
       await withPeer(options, io, async client => (isDry ? client.status() : client[words.name](target)))
       const what = target === 'all' ? 'Every version' : `v${target}`
-      output.result({ [words.name]: target, dryRun: isDry }, () =>
+      io.result({ [words.name]: target, dryRun: isDry }, () =>
         isDry ? `Dry run: ${words.done(what)}.` : `${words.done(what)}.`
       )
     })

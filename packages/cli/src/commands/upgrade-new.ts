@@ -2,10 +2,8 @@ import { cp, mkdir, readdir, writeFile } from 'node:fs/promises'
 import { basename, join, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { InstarError } from '@instar/core'
-import type { Command } from 'commander'
-import type { Io } from '../io.js'
+import type { Command } from '../command.js'
 import { addDryRunOption, addJsonOption, type JsonOptions, type WriteOptions } from '../options/common.js'
-import { createOutput } from '../output/output.js'
 import { findPackage, packPackage } from '../project/pack-package.js'
 import { projectSettings } from '../project/project-settings.js'
 
@@ -13,7 +11,7 @@ import { projectSettings } from '../project/project-settings.js'
 const skeleton = fileURLToPath(new URL('../../src/skeleton/', import.meta.url))
 const sources = ['counter.ts', 'counter-with-history.ts', 'counter-with-history.specification.ts', 'counter-test.ts']
 
-export function addUpgradeNew(upgrade: Command, io: Io): void {
+export function addUpgradeNew(upgrade: Command): void {
   const command = upgrade
     .command('new')
     .argument('[folder]', 'a new or empty folder', '.')
@@ -21,12 +19,8 @@ export function addUpgradeNew(upgrade: Command, io: Io): void {
     .description(
       "Creates a small, commented project as a starting point for your own service. The project contains a class, an upgrade of that class, a specification of the upgrade, a test, and a packed copy of Instar's library for authors. The command then prints the steps to the first upgrade."
     )
-    .addHelpText(
-      'after',
-      '\nExample:\n  $ instar upgrade new my-service && cd my-service && npm install && npm run check && npm test'
-    )
-    .action(async (name: string, options: JsonOptions & WriteOptions) => {
-      const output = createOutput(io, options)
+    .examples('instar upgrade new my-service && cd my-service && npm install && npm run check && npm test')
+    .run(async (io, name: string, options: JsonOptions & WriteOptions) => {
       const folder = resolve(io.cwd, name)
       await assertEmpty(folder)
       const library = await findPackage('@instar/simulator-runtime')
@@ -40,7 +34,7 @@ export function addUpgradeNew(upgrade: Command, io: Io): void {
         for (const [file, text] of Object.entries(settings)) await writeFile(join(folder, file), text)
         for (const file of sources) await cp(join(skeleton, file), join(folder, file))
       }
-      output.result({ folder, files, dryRun }, () =>
+      io.result({ folder, files, dryRun }, () =>
         dryRun
           ? [`Would write ${files.join(', ')} to ${folder}.`]
           : [`Created a project in ${folder}.`, ...nextSteps(folder)]

@@ -1,12 +1,11 @@
 import { resolve } from 'node:path'
-import type { Command } from 'commander'
 import { buildSchedule } from '../authoring/build-schedule.js'
 import { buildUpgrade } from '../authoring/build-upgrade.js'
 import { readTrust } from '../authoring/read-trust.js'
 import { runningContracts } from '../authoring/running-contracts.js'
 import { writeUpgrade } from '../authoring/write-upgrade.js'
+import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import type { Io } from '../io.js'
 import { dataDirectoryOf } from '../options/data-directory.js'
 import { addRepairOptions, startModulesOf, type RepairOptions } from '../options/repair.js'
 import { addUpgradeOptions, type UpgradeOptions } from '../options/upgrade.js'
@@ -15,7 +14,7 @@ interface Options extends UpgradeOptions, RepairOptions {
   readonly title: string
 }
 
-export function addUpgradePatch(upgrade: Command, io: Io): void {
+export function addUpgradePatch(upgrade: Command): void {
   const command = upgrade
     .command('patch')
     .argument('<modules...>', 'the modules with the new code (defineClass), one for each patched class')
@@ -25,16 +24,13 @@ export function addUpgradePatch(upgrade: Command, io: Io): void {
     )
     .option('--title <text>', 'the title that operators see', 'Patch')
   addRepairOptions(command)
-  addUpgradeOptions(command, io)
-    .addHelpText(
-      'after',
-      `
-Examples:
-  $ instar upgrade patch ./color-set.ts --title "Count faster"
-  $ instar upgrade patch ./color-set.ts --schedule eager --data ./one
-  $ instar upgrade patch ./color-set.ts --supersedes 3 --from 2=./from-2.ts --title Repair`
+  addUpgradeOptions(command)
+    .examples(
+      'instar upgrade patch ./color-set.ts --title "Count faster"',
+      'instar upgrade patch ./color-set.ts --schedule eager --data ./one',
+      'instar upgrade patch ./color-set.ts --supersedes 3 --from 2=./from-2.ts --title Repair'
     )
-    .action(async (modules: readonly string[], options: Options) => {
+    .run(async (io, modules: readonly string[], options: Options) => {
       const trust = await withPeer(options, io, async client => readTrust(client, io.now()))
       const entries = modules.map(module => resolve(io.cwd, module))
       const contractOf = runningContracts(trust, dataDirectoryOf(options, io))

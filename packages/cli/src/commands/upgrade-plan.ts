@@ -1,16 +1,14 @@
 import { resolve } from 'node:path'
 import { InstarError } from '@instar/core'
-import type { Command } from 'commander'
 import { planUpgrade } from '../authoring/plan-upgrade.js'
 import { readProposal } from '../authoring/proposal-file.js'
 import { readTrust } from '../authoring/read-trust.js'
+import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import type { Io } from '../io.js'
 import { addPeerOptions, type PeerOptions } from '../options/common.js'
-import { createOutput } from '../output/output.js'
 import { planText } from '../output/plan-text.js'
 
-export function addUpgradePlan(upgrade: Command, io: Io): void {
+export function addUpgradePlan(upgrade: Command): void {
   const command = upgrade
     .command('plan')
     .argument('<proposal>', 'a proposal.json from instar upgrade build')
@@ -18,9 +16,8 @@ export function addUpgradePlan(upgrade: Command, io: Io): void {
     .description(
       'Shows the effects of an upgrade before you publish it, and changes nothing. For each class, the command shows which versions are served before and after the upgrade, how the state changes, and what a rollback loses. For each known peer, the command shows whether the peer would upgrade, which versions it would serve, and what would delay the upgrade now.'
     )
-    .addHelpText('after', '\nExample:\n  $ instar upgrade plan upgrade/proposal.json --data ./one')
-    .action(async (file: string, options: PeerOptions) => {
-      const output = createOutput(io, options)
+    .examples('instar upgrade plan upgrade/proposal.json --data ./one')
+    .run(async (io, file: string, options: PeerOptions) => {
       const proposal = await readProposal(resolve(io.cwd, file))
       if (proposal.kind !== 'upgrade')
         throw new InstarError(
@@ -33,7 +30,7 @@ export function addUpgradePlan(upgrade: Command, io: Io): void {
       }))
       const known = trust.upgrades.map(each => each.descriptor)
       const plan = planUpgrade(proposal.change, known, status)
-      output.result(plan, () => planText(plan, output))
+      io.result(plan, () => planText(plan, io))
     })
   addPeerOptions(command)
 }

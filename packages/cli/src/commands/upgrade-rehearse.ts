@@ -1,17 +1,16 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import type { RehearsalReport } from '@instar/node/control'
-import type { Command } from 'commander'
+import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
-import type { Io } from '../io.js'
+import type { Output } from '../io.js'
 import { addPeerOptions, type PeerOptions } from '../options/common.js'
 import { toWords } from '../options/duration.js'
 import { parseVersion } from '../options/numbers.js'
 import type { Lines } from '../output/lines.js'
-import { createOutput, type Output } from '../output/output.js'
 import { toSizeWords } from '../output/size-words.js'
 
-export function addUpgradeRehearse(upgrade: Command, io: Io): void {
+export function addUpgradeRehearse(upgrade: Command): void {
   const command = upgrade
     .command('rehearse')
     .argument('[version]', 'the version to try (default: the next one)', parseVersion)
@@ -19,23 +18,19 @@ export function addUpgradeRehearse(upgrade: Command, io: Io): void {
     .description(
       'Shows how long calls will wait during an upgrade, how much disk space the upgrade needs, and whether the upgrade works with the real data. The peer continues to serve calls during this test. The command copies the state of the peer, and runs the upgrade three times on the copied state. The first run is not interrupted. In the other two runs, the process is killed partway through and restarted. All three runs must give the same result. The command also tests the conversion back to the old state, if the upgrade has one. Peers run this test automatically before each upgrade that converts the state. --timeout has no effect here; Ctrl-C ends the test.'
     )
-    .addHelpText(
-      'after',
-      '\nExamples:\n  $ instar upgrade rehearse --data ./one\n  $ instar upgrade rehearse 2 --json | jq .pauseMs'
-    )
-    .action(async (version: number | undefined, options: PeerOptions) => {
-      const output = createOutput(io, options)
+    .examples('instar upgrade rehearse --data ./one', 'instar upgrade rehearse 2 --json | jq .pauseMs')
+    .run(async (io, version: number | undefined, options: PeerOptions) => {
       const report = await withPeer(
         options,
         io,
         async client => {
           const rehearsing = client.rehearse(version)
-          await showProgress(client, rehearsing, output)
+          await showProgress(client, rehearsing, io)
           return rehearsing
         },
         'endless'
       )
-      output.result(report, () => reportText(report))
+      io.result(report, () => reportText(report))
     })
   addPeerOptions(command)
 }

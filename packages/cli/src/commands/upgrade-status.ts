@@ -1,12 +1,11 @@
 import { InstarError, isFailurePhase, occupiesLimit, type Phase } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
-import type { Command } from 'commander'
+import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import type { Io } from '../io.js'
+import type { Output } from '../io.js'
 import { addPeerOptions, type PeerOptions } from '../options/common.js'
 import { parseVersion } from '../options/numbers.js'
 import type { Lines } from '../output/lines.js'
-import { createOutput, type Output } from '../output/output.js'
 import { shortPeer } from '../output/peer-name.js'
 import { neededText } from '../output/needed-text.js'
 import { colourPhase, inPages, peerRowsMax } from '../output/status-text.js'
@@ -24,7 +23,7 @@ interface At {
   readonly reason: string | undefined
 }
 
-export function addUpgradeStatus(upgrade: Command, io: Io): void {
+export function addUpgradeStatus(upgrade: Command): void {
   const command = upgrade
     .command('status')
     .argument('[version]', 'the version (default: the newest)', parseVersion)
@@ -33,9 +32,8 @@ export function addUpgradeStatus(upgrade: Command, io: Io): void {
       `Shows how many peers already run a version, and how many are in each earlier phase of the upgrade. The command lists up to ${peerRowsMax} peers, and says which phase each is in and why. Failed and upgrading peers come first. For each older version that the local peer still serves, the command also shows who needs that version, and when the local peer will stop serving it.`
     )
     .option('--peers', 'list every peer')
-    .addHelpText('after', '\nExamples:\n  $ instar upgrade status 2\n  $ instar upgrade status 2 --peers --json')
-    .action(async (asked: number | undefined, options: Options) => {
-      const output = createOutput(io, options)
+    .examples('instar upgrade status 2', 'instar upgrade status 2 --peers --json')
+    .run(async (io, asked: number | undefined, options: Options) => {
       const status = await withPeer(options, io, async client => client.wholeStatus())
       const version = asked ?? status.newest
       if (version > status.newest)
@@ -50,10 +48,10 @@ export function addUpgradeStatus(upgrade: Command, io: Io): void {
       const phases = phasesOf(all.filter(each => each.running < version))
       const title = status.versions.find(each => each.version === version)?.title
       const needed = status.needed.filter(each => each.version <= version)
-      output.result({ version, title, running, peersCount: all.length, phases, peers, needed }, () => [
+      io.result({ version, title, running, peersCount: all.length, phases, peers, needed }, () => [
         `v${version}${title === undefined ? '' : ` ${title}`}: ${running} of ${all.length} peers run it or a later one${phaseCounts(phases)}.`,
         '',
-        inPages(peers, page => table(page, version, output)),
+        inPages(peers, page => table(page, version, io)),
         ...(peers.length === all.length
           ? []
           : [`and ${all.length - peers.length} more: instar upgrade status ${version} --peers`]),

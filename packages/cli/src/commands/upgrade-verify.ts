@@ -1,16 +1,14 @@
 import { resolve } from 'node:path'
-import type { Command } from 'commander'
 import { functionsIn, verifyFunction, type VerifiedFunction } from '../authoring/schedule-code.js'
 import { findVersion, verifyBundles } from '../authoring/verify-bundles.js'
 import { verifyPrograms } from '../authoring/verify-programs.js'
-import type { Io } from '../io.js'
+import type { Command } from '../command.js'
 import { addPeerOptions, type PeerOptions } from '../options/common.js'
 import { collect } from '../options/numbers.js'
-import { createOutput } from '../output/output.js'
 import { verifiedProgramsText, verifiedText } from '../output/verified-text.js'
 import { CheckFailed } from '../refused.js'
 
-export function addUpgradeVerify(upgrade: Command, io: Io): void {
+export function addUpgradeVerify(upgrade: Command): void {
   const command = upgrade
     .command('verify')
     .argument('<version>', 'a proposal.json, or the number of a published version')
@@ -35,13 +33,13 @@ Examples:
 
 Exit code 0: all bundles match the source. 1: at least one differs.`
     )
-    .action(
+    .run(
       async (
+        io,
         named: string,
         modules: readonly string[],
         options: PeerOptions & { readonly files?: readonly string[] }
       ) => {
-        const output = createOutput(io, options)
         const found = await findVersion(named, options, io)
         let entries = modules.map(module => resolve(io.cwd, module))
         const functions: VerifiedFunction[] = []
@@ -56,9 +54,9 @@ Exit code 0: all bundles match the source. 1: at least one differs.`
         const programs = await verifyPrograms(found, folders)
         const same = [...classes, ...programs, ...functions].every(each => each.same)
         const { version } = found.descriptor
-        output.result({ version, same, classes, functions, programs }, () => [
-          ...verifiedText(classes, functions, io.cwd, output),
-          ...verifiedProgramsText(programs, io.cwd, output)
+        io.result({ version, same, classes, functions, programs }, () => [
+          ...verifiedText(classes, functions, io.cwd, io),
+          ...verifiedProgramsText(programs, io.cwd, io)
         ])
         if (!same) throw new CheckFailed(`The code of version ${version} does not match this source.`)
       }

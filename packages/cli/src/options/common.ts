@@ -1,5 +1,4 @@
-import { Option, type Command } from 'commander'
-import { parseDuration } from './duration.js'
+import type { Command } from '../command.js'
 
 export interface JsonOptions {
   readonly json?: true
@@ -14,17 +13,15 @@ export interface WriteOptions {
   readonly dryRun?: true
 }
 
+export const dataHelp = 'data directory of the peer (default: $INSTAR_DATA, or .instar in this folder)'
+
 export function addJsonOption(command: Command): Command {
   return command.option('--json', 'print one JSON object per line, for scripts')
 }
 
 export function addPeerOptions(command: Command, timeout = '30s'): Command {
-  command.option('--data <dir>', 'data directory of the peer (default: $INSTAR_DATA, or .instar in this folder)')
-  command.addOption(
-    new Option('--timeout <duration>', 'give up after this time')
-      .argParser(parseDuration)
-      .default(parseDuration(timeout), timeout)
-  )
+  command.option('--data <dir>', dataHelp)
+  command.duration('--timeout <duration>', 'give up after this time', timeout)
   return addJsonOption(command)
 }
 

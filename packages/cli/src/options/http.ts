@@ -1,6 +1,7 @@
 import { defined, InstarError } from '@instar/core'
 import type { PeerOptions } from '@instar/node'
-import { InvalidArgumentError, type Command } from 'commander'
+import { InvalidArgumentError } from 'commander'
+import type { Command } from '../command.js'
 import { parseVersion } from './numbers.js'
 
 export interface HttpOptions {

@@ -1,4 +1,4 @@
-import type { Command } from 'commander'
+import type { Command } from '../command.js'
 import type { PeerOptions } from './common.js'
 import { addPassphraseOption, type PassphraseOptions } from './passphrase.js'
 

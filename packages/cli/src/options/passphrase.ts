@@ -1,7 +1,7 @@
 import { resolve } from 'node:path'
 import { InstarError } from '@instar/core'
 import type { NewProtection, PassphraseSource } from '@instar/signer'
-import type { Command } from 'commander'
+import type { Command } from '../command.js'
 import type { Io } from '../io.js'
 
 export interface PassphraseOptions {

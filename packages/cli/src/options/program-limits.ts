@@ -1,4 +1,5 @@
-import { InvalidArgumentError, type Command } from 'commander'
+import { InvalidArgumentError } from 'commander'
+import type { Command } from '../command.js'
 
 /** The resource limits for external programs. A limit is `false` if the operator removes it. */
 export interface ProgramLimitOptions {

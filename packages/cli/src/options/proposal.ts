@@ -1,5 +1,4 @@
-import { Option, type Command } from 'commander'
-import { parseDuration } from './duration.js'
+import type { Command } from '../command.js'
 import { collect, parseCount } from './numbers.js'
 import { addKeystoreOptions, type KeystoreOptions } from './keystore.js'
 import { addDryRunOption, addPeerOptions, type PeerOptions, type WriteOptions } from './common.js'
@@ -48,9 +47,5 @@ export function addYesOption(command: Command): Command {
 }
 
 export function addWaitOption(command: Command, what: string): Command {
-  return command.addOption(
-    new Option('--wait <duration>', `how long to wait ${what}; 0s skips the wait`)
-      .argParser(parseDuration)
-      .default(parseDuration('10s'), '10s')
-  )
+  return command.duration('--wait <duration>', `how long to wait ${what}; 0s skips the wait`, '10s')
 }

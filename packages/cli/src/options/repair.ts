@@ -1,6 +1,7 @@
 import { resolve } from 'node:path'
-import { InvalidArgumentError, Option, type Command } from 'commander'
+import { InvalidArgumentError } from 'commander'
 import type { StartModule } from '../authoring/superseding.js'
+import type { Command } from '../command.js'
 import type { Io } from '../io.js'
 import { parseVersion } from './numbers.js'
 
@@ -12,17 +13,15 @@ export interface RepairOptions {
 
 export function addRepairOptions(command: Command): Command {
   return command
-    .addOption(
-      new Option(
-        '--supersedes <version>',
-        'replace this bad version and all later versions; peers no longer upgrade to the replaced versions'
-      ).argParser(parseVersion)
+    .option(
+      '--supersedes <version>',
+      'replace this bad version and all later versions; peers no longer upgrade to the replaced versions',
+      parseVersion
     )
-    .addOption(
-      new Option(
-        '--from <version>=<module>',
-        'with --supersedes: use <module> to upgrade the peers that run <version>; may be repeated'
-      ).argParser(collectStart)
+    .option(
+      '--from <version>=<module>',
+      'with --supersedes: use <module> to upgrade the peers that run <version>; may be repeated',
+      collectStart
     )
 }
 

@@ -1,9 +1,9 @@
-import { Option, type Command } from 'commander'
+import { Option } from 'commander'
 import type { UpgradeTerms } from '../authoring/build-upgrade.js'
 import { rollbackModes } from '../authoring/rollback.js'
-import type { Io } from '../io.js'
+import type { Command } from '../command.js'
 import { addDryRunOption, addPeerOptions, type PeerOptions, type WriteOptions } from './common.js'
-import { parseDuration, parseMoment } from './duration.js'
+import { parseMoment } from './duration.js'
 import { healthExample, parseHealth } from './health.js'
 import { needsExample, parseNeeds } from './needs.js'
 import { parseStrategy, type WrittenStrategy } from './schedule.js'
@@ -14,9 +14,8 @@ export interface UpgradeOptions
   readonly out: string
 }
 
-export function addUpgradeOptions(command: Command, io: Io): Command {
-  const duration = (flags: string, words: string, standard: string) =>
-    new Option(flags, words).argParser(parseDuration).default(parseDuration(standard), standard)
+export function addUpgradeOptions(command: Command): Command {
+  const { io } = command
   command
     .option('--notes <text>', 'notes for signers and operators', '')
     .addOption(
@@ -35,49 +34,35 @@ export function addUpgradeOptions(command: Command, io: Io): Command {
         .argParser((text: string) => parseMoment(text, io.now()))
         .default(parseMoment('7d', io.now()), '7d')
     )
-    .addOption(
-      duration(
-        '--deadline-spread <duration>',
-        'spread the upgrades of overdue peers over this period after the deadline',
-        '1h'
-      )
+    .duration(
+      '--deadline-spread <duration>',
+      'spread the upgrades of overdue peers over this period after the deadline',
+      '1h'
     )
-    .addOption(
-      duration('--stable <duration>', 'minimum length of the trial, in which a peer can still roll back', '1m')
+    .duration('--stable <duration>', 'minimum length of the trial, in which a peer can still roll back', '1m')
+    .duration(
+      '--introduce-over <duration>',
+      'spread the loading of the new code over this period, peer by peer; with 0s, all peers load it at once',
+      '10m'
     )
-    .addOption(
-      duration(
-        '--introduce-over <duration>',
-        'spread the loading of the new code over this period, peer by peer; with 0s, all peers load it at once',
-        '10m'
-      )
+    .option(
+      '--health <policy>',
+      `the rules that decide whether a trial passes; overrides the health policy in the module; for example ${healthExample}`,
+      parseHealth
     )
-    .addOption(
-      new Option(
-        '--health <policy>',
-        `the rules that decide whether a trial passes; overrides the health policy in the module; for example ${healthExample}`
-      ).argParser(parseHealth)
+    .duration(
+      '--probation <duration>',
+      'how long a peer watches the newly loaded code for crashes before it serves the version',
+      '1m'
     )
-    .addOption(
-      duration(
-        '--probation <duration>',
-        'how long a peer watches the newly loaded code for crashes before it serves the version',
-        '1m'
-      )
+    .option(
+      '--needs <requirements>',
+      `what a machine must have for this upgrade; for example ${needsExample}`,
+      parseNeeds
     )
-    .addOption(
-      new Option(
-        '--needs <requirements>',
-        `what a machine must have for this upgrade; for example ${needsExample}`
-      ).argParser(parseNeeds)
-    )
-    .addOption(
-      duration('--retire-after <duration>', 'stop serving the old version once it has been unused for this long', '1d')
-    )
-    .addOption(
-      new Option('--retire-by <time>', 'stop serving the old version at this time, even if it is in use').argParser(
-        (text: string) => parseMoment(text, io.now())
-      )
+    .duration('--retire-after <duration>', 'stop serving the old version once it has been unused for this long', '1d')
+    .option('--retire-by <time>', 'stop serving the old version at this time, even if it is in use', (text: string) =>
+      parseMoment(text, io.now())
     )
     .addOption(
       new Option(

@@ -1,5 +1,5 @@
 import type { ControlEvent } from '@instar/node/control'
-import type { Output } from './output.js'
+import type { Output } from '../io.js'
 import { shortPeer } from './peer-name.js'
 import { colourPhase } from './status-text.js'
 

@@ -1,20 +1,9 @@
 import { toPrintableJson } from '@instar/core'
 import Table from 'cli-table3'
-import type { Io } from '../io.js'
-import type { JsonOptions } from '../options/common.js'
+import type { Io, Output } from '../io.js'
 import { cleanLine, paint, type Lines, type Style } from './lines.js'
 
-export interface Output {
-  readonly isJson: boolean
-  /** Prints human-readable text. Prints nothing with `--json`. */
-  line: (text?: Lines) => void
-  /** Prints a result: with `--json` the object, otherwise the text. */
-  result: (record: object, text: () => Lines) => void
-  style: (style: Style, text: string) => string
-  table: (head: readonly string[], rows: ReadonlyArray<readonly string[]>) => Lines
-}
-
-export function createOutput(io: Io, options: JsonOptions): Output {
+export function createOutput(io: Pick<Io, 'out' | 'hasColours'>, options: { readonly json?: true }): Output {
   const isJson = options.json === true
   const style = (format: Style, text: string) => (io.hasColours && text !== '' ? paint(format, text) : text)
   const line = (text: Lines = '') => {

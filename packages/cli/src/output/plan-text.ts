@@ -1,6 +1,6 @@
 import type { ClassPlan, PeerPlan, UpgradePlan } from '../authoring/plan-upgrade.js'
+import type { Output } from '../io.js'
 import type { Lines } from './lines.js'
-import type { Output } from './output.js'
 import { shortPeer } from './peer-name.js'
 import { toSizeWords } from './size-words.js'
 import { peerRowsMax } from './status-text.js'

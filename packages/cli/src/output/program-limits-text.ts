@@ -1,5 +1,5 @@
 import type { PeerStatus } from '@instar/node/control'
-import type { Output } from './output.js'
+import type { Output } from '../io.js'
 
 /** Describes which restrictions the kernel enforces on external programs. */
 export function programLimitsLines({ programLimits }: PeerStatus, output: Output): readonly string[] {

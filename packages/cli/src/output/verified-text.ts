@@ -3,7 +3,7 @@ import type { SourceDifference } from '@instar/bundler'
 import type { VerifiedFunction } from '../authoring/schedule-code.js'
 import type { VerifiedClass } from '../authoring/verify-bundles.js'
 import type { VerifiedProgram } from '../authoring/verify-programs.js'
-import type { Output } from './output.js'
+import type { Output } from '../io.js'
 
 /** Says for each class and scheduling function whether its bundle matches the source. If one differs, the text also lists common causes. */
 export function verifiedText(

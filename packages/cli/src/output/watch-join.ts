@@ -2,10 +2,9 @@ import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
 import type { PeerOptions } from '../options/common.js'
 import { toWords } from '../options/duration.js'
-import type { Output } from './output.js'
 
 /** Waits until a fresh signed timestamp confirms the peer's trust documents. Returns false if that takes longer than `waitMs`. */
-export async function watchJoin(options: PeerOptions, io: Io, output: Output, waitMs: number): Promise<boolean> {
+export async function watchJoin(options: PeerOptions, io: Io, waitMs: number): Promise<boolean> {
   let isWaiting = false
   try {
     return await withPeer({ ...options, timeout: waitMs }, io, async client => {
@@ -13,10 +12,10 @@ export async function watchJoin(options: PeerOptions, io: Io, output: Output, wa
         if (event.type !== 'status') continue
         const { freshUntil } = event.status.trust
         if (freshUntil !== undefined) {
-          output.result({ freshUntil }, () => `The trust documents are fresh until ${freshUntil}.`)
+          io.result({ freshUntil }, () => `The trust documents are fresh until ${freshUntil}.`)
           return true
         }
-        if (!isWaiting) output.line(`Waiting up to ${toWords(waitMs)} for a timestamp from a peer with online keys …`)
+        if (!isWaiting) io.line(`Waiting up to ${toWords(waitMs)} for a timestamp from a peer with online keys …`)
         isWaiting = true
       }
       return false

@@ -4,7 +4,6 @@ import type { ControlClient } from '../control/control-client.js'
 import type { Io } from '../io.js'
 import { eventText } from './event-text.js'
 import type { Lines } from './lines.js'
-import type { Output } from './output.js'
 import { statusText } from './status-text.js'
 
 const recentMax = 8
@@ -15,21 +14,21 @@ const peerRowsWatched = 10
  * Shows the status of a peer until the peer stops. On a terminal, the status is redrawn in place. Otherwise the command prints the phase
  * of the newest version, and then a line for each event.
  */
-export async function watchStatus(client: ControlClient, output: Output, io: Io): Promise<void> {
+export async function watchStatus(client: ControlClient, io: Io): Promise<void> {
   const recent: string[] = []
-  const page = output.isJson ? undefined : await io.openPage?.()
+  const page = io.isJson ? undefined : await io.openPage?.()
   let status: Lines = ''
   for await (const event of client.events()) {
-    const text = eventText(status === '' ? toNewestPhase(event) : event, output)
-    if (output.isJson) output.result(event, () => '')
-    else if (page === undefined && text !== undefined) output.line(text)
+    const text = eventText(status === '' ? toNewestPhase(event) : event, io)
+    if (io.isJson) io.result(event, () => '')
+    else if (page === undefined && text !== undefined) io.line(text)
     if (text !== undefined) recent.push(text)
     if (recent.length > recentMax) recent.shift()
-    if (event.type === 'status') status = statusText(event.status, output, io.now(), peerRowsWatched)
+    if (event.type === 'status') status = statusText(event.status, io, io.now(), peerRowsWatched)
     page?.draw([status, '', ...recent])
   }
   page?.close()
-  output.line('The peer has stopped.')
+  io.line('The peer has stopped.')
 }
 
 /**

@@ -1,7 +1,7 @@
 import type { FaultReason, GateReason, Why } from '@instar/node/control'
+import type { Output } from '../io.js'
 import { toWords } from '../options/duration.js'
 import type { Lines } from './lines.js'
-import type { Output } from './output.js'
 import { shortPeer } from './peer-name.js'
 import { colourPhase } from './status-text.js'
 import { trialLines } from './trial-text.js'

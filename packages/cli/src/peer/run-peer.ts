@@ -2,19 +2,16 @@ import { defined } from '@instar/core'
 import type { Peer, PeerOptions } from '@instar/node'
 import { readControlAccess, type ControlEvent } from '@instar/node/control'
 import { createControlClient } from '../control/control-client.js'
-import type { Io } from '../io.js'
-import type { JsonOptions } from '../options/common.js'
+import type { Io, Output } from '../io.js'
 import { eventText } from '../output/event-text.js'
-import { createOutput, type Output } from '../output/output.js'
 import { countsText } from '../output/status-text.js'
 
 /** Shells use this exit code for a process that Ctrl-C has ended. */
 const interruptedExitCode = 130
 
-export async function runPeer(io: Io, options: JsonOptions, peerOptions: PeerOptions): Promise<void> {
-  const output = createOutput(io, options)
+export async function runPeer(io: Io, peerOptions: PeerOptions): Promise<void> {
   // Install the signal handlers first. In a container this process may be PID 1, which ignores signals that have no handler.
-  const interrupts = new Interrupts(output, io)
+  const interrupts = new Interrupts(io)
   try {
     // Load the large node package only here, so that all other commands start quickly.
     const { createPeer } = await import('@instar/node')
@@ -24,13 +21,13 @@ export async function runPeer(io: Io, options: JsonOptions, peerOptions: PeerOpt
     // Ignore errors of `stop` here, because `peer.stopped` reports them too.
     interrupts.first.then(() => peer.stop()).catch(() => undefined)
     if (!interrupts.wasInterrupted()) {
-      await serve(peer, peerOptions.dataDirectory, output).catch((thrown: unknown) => {
+      await serve(peer, peerOptions.dataDirectory, io).catch((thrown: unknown) => {
         // If Ctrl-C interrupts the start, errors of the start are expected. `peer.stopped` still reports real failures.
         if (!interrupts.wasInterrupted()) throw thrown
       })
     }
     await peer.stopped
-    output.result({ stopped: true }, () => 'Stopped.')
+    io.result({ stopped: true }, () => 'Stopped.')
     // End the process explicitly, because timers of libp2p would keep it alive for another second.
     io.exit(0)
   } finally {
@@ -51,10 +48,10 @@ class Interrupts {
   readonly release: () => void
   #count = 0
 
-  constructor(output: Output, io: Io) {
+  constructor(io: Io) {
     this.release = io.onInterrupt(() => {
       if (++this.#count > 1) return io.exit(interruptedExitCode)
-      output.line('Stopping after the running calls have ended. Press Ctrl-C again to stop immediately.')
+      io.line('Stopping after the running calls have ended. Press Ctrl-C again to stop immediately.')
       this.#first.resolve(undefined)
     })
   }
