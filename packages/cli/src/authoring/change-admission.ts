@@ -11,14 +11,7 @@ export async function changeAdmission(
   io: Io
 ): Promise<void> {
   const { propose } = await import('@instar/signer')
-  await signAndPublish(
-    async (trusted, number) => {
-      const numbered = number === undefined ? {} : { number }
-      return propose('admission', await change(trusted), { trusted, nowMs: io.now(), ...numbered })
-    },
-    options,
-    io
-  )
+  await signAndPublish(async init => propose('admission', await change(init.trusted), init), options, io)
 }
 
 /** Adds the options of a command that changes the admission document. @param out default file name of the proposal */

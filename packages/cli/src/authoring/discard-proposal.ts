@@ -1,13 +1,11 @@
 import { join, resolve } from 'node:path'
 import { descriptorHash, InstarError } from '@instar/core'
 import type { DiscardedProposal, LedgerEntry, Proposal, TrustState } from '@instar/signer'
-import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
 import type { PeerOptions, WriteOptions } from '../options/common.js'
 import { Refused } from '../refused.js'
 import { readProposal } from './proposal-file.js'
-import { catchUp } from './publish-proposals.js'
-import { readTrustState } from './read-trust.js'
+import { readNewestTrust } from './publish-proposals.js'
 
 export interface DiscardOptions extends PeerOptions, WriteOptions {
   readonly keys: string
@@ -31,10 +29,7 @@ export async function discardProposal(file: string, options: DiscardOptions, io:
       `${file} proposes no upgrade (${read.kind}). Its document can have another number: sign it with --rebase --number.`
     )
   const { version } = read.change.descriptor
-  const trusted = await withPeer(options, io, async client => {
-    await catchUp(client, io)
-    return readTrustState(client)
-  })
+  const trusted = await readNewestTrust(options, io)
   await assertUnpublished(read, trusted)
   const ledger = openLedger(join(resolve(io.cwd, options.keys), 'ledger'))
   const { signed } = await ledger.signedFor(read.network, version)

@@ -1,23 +1,20 @@
 import { resolve } from 'node:path'
-import type { Proposal, TrustState } from '@instar/signer'
+import { defined } from '@instar/core'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
 import type { OfferOptions } from '../options/proposal.js'
 import { writeProposal } from './proposal-file.js'
+import type { MakeProposal } from './sign-and-publish.js'
 import { readTrustAfter } from './trust-after.js'
 
 /**
  * Creates a proposal based on the local peer's current trust documents. Shows what the proposal changes, and writes it to a file for the
  * signers.
  */
-export async function offerProposal(
-  make: (trusted: TrustState) => Promise<Proposal>,
-  options: OfferOptions,
-  io: Io
-): Promise<void> {
+export async function offerProposal(make: MakeProposal, options: OfferOptions, io: Io): Promise<void> {
   const { describeProposal } = await import('@instar/signer')
   const trusted = await withPeer(options, io, client => readTrustAfter(client, options.after ?? [], io))
-  const proposal = await make(trusted)
+  const proposal = await make({ trusted, nowMs: io.now(), ...defined({ number: options.number }) })
   const words = describeProposal(proposal, trusted)
   const isDry = options.dryRun === true
   if (!isDry) await writeProposal(resolve(io.cwd, options.out), proposal)

@@ -124,7 +124,7 @@ function planPeer(peer: Known, log: VersionLog, { version, runtime, supersedes }
   const place = { peer: id, class: className, running }
   if (lineage === undefined || upgrade === undefined)
     return { ...place, will: 'renumber', servesBefore: [low, version], servesAfter: [low, version], blockers }
-  const high = servedBefore(log, lineage, { upgrade, version, running, low, first })
+  const high = servedBefore(log, lineage, { version, running, low, first })
   const keepsOld = upgrade.compatible || upgrade.past !== undefined
   return {
     ...place,
@@ -136,7 +136,6 @@ function planPeer(peer: Known, log: VersionLog, { version, runtime, supersedes }
 }
 
 interface Place {
-  readonly upgrade: ClassUpgrade
   readonly version: number
   readonly running: number
   readonly low: number

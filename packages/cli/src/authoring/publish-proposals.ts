@@ -4,7 +4,7 @@ import type { FinishedProposals, OnlineKeys, Proposal, TrustState } from '@insta
 import type { ControlClient } from '../control/control-client.js'
 import { withPeer } from '../control/connect.js'
 import type { Io, Output } from '../io.js'
-import type { WriteOptions } from '../options/common.js'
+import type { PeerOptions, WriteOptions } from '../options/common.js'
 import { toWords } from '../options/duration.js'
 import type { KeystoreOptions } from '../options/keystore.js'
 import type { SpreadingOptions } from '../options/proposal.js'
@@ -15,6 +15,7 @@ import { maybeOnlineKeysOf } from './online-keys.js'
 import { openKeystore } from './open-keystore.js'
 import { readTrustState } from './read-trust.js'
 import { submitDocuments } from './submit-documents.js'
+import { readTrustAfter } from './trust-after.js'
 import { uploadBundles } from './upload-bundles.js'
 import { askIfIrreversible, type IrreversibleOptions } from './rollback.js'
 
@@ -65,7 +66,7 @@ export async function publishProposals(
 }
 
 /** Lets the local peer fetch the newest documents from its neighbours, and prints a note if some neighbours did not answer. */
-export async function catchUp(client: ControlClient, output: Output): Promise<void> {
+async function catchUp(client: ControlClient, output: Output): Promise<void> {
   const peers = await client.catchUp()
   const silent = peers.filter(each => each.heads === undefined)
   if (silent.length === 0) return
@@ -196,4 +197,15 @@ async function tellWhoKnows(version: number, options: PublishOptions, io: Io): P
 
 function upperFirst(text: string): string {
   return text.slice(0, 1).toUpperCase() + text.slice(1)
+}
+
+/** Lets the peer catch up, and returns what it trusts once the proposals of `--after` are published. */
+export function readNewestTrust(
+  options: PeerOptions & { readonly after?: readonly string[] },
+  io: Io
+): Promise<TrustState> {
+  return withPeer(options, io, async client => {
+    await catchUp(client, io)
+    return readTrustAfter(client, options.after ?? [], io)
+  })
 }

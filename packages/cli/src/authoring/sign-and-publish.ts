@@ -1,21 +1,19 @@
 import { resolve } from 'node:path'
-import { InstarError } from '@instar/core'
-import type { Keystore, Proposal, TrustState } from '@instar/signer'
-import { withPeer } from '../control/connect.js'
+import { defined, InstarError } from '@instar/core'
+import type { Keystore, Proposal, ProposeInit, TrustState } from '@instar/signer'
 import type { Io } from '../io.js'
 import type { OfferOptions, SigningOptions, SpreadingOptions } from '../options/proposal.js'
 import { openKeystore } from './open-keystore.js'
 import { writeProposal } from './proposal-file.js'
-import { catchUp, publishProposals } from './publish-proposals.js'
-import { addSignatures, askToSign, showProposal, availableSigners } from './sign-proposal.js'
-import { readTrustAfter } from './trust-after.js'
+import { publishProposals, readNewestTrust } from './publish-proposals.js'
+import { addSignatures, askToSign, availableSigners } from './sign-proposal.js'
 
 export interface SignAndPublishOptions extends OfferOptions, SigningOptions, SpreadingOptions {}
 
 /**
  * Creates a proposal. `number` overrides the document number, in case the keystore has already signed a document with the default number.
  */
-export type MakeProposal = (trusted: TrustState, number?: number) => Promise<Proposal>
+export type MakeProposal = (init: ProposeInit) => Promise<Proposal>
 
 /**
  * Shows a proposal, asks for confirmation and signs it. If the proposal then has enough signatures, it is published. If not, it stays in a
@@ -25,12 +23,10 @@ export type MakeProposal = (trusted: TrustState, number?: number) => Promise<Pro
  * fails, the user can retry with the saved file.
  */
 export async function signAndPublish(make: MakeProposal, options: SignAndPublishOptions, io: Io): Promise<void> {
-  const trusted = await withPeer(options, io, async client => {
-    await catchUp(client, io)
-    return readTrustAfter(client, options.after ?? [], io)
-  })
-  const proposal = await make(trusted, options.number)
-  await showProposal(proposal, trusted, io)
+  const trusted = await readNewestTrust(options, io)
+  const proposal = await make({ trusted, nowMs: io.now(), ...defined({ number: options.number }) })
+  const { describeProposal, isComplete } = await import('@instar/signer')
+  io.line([...describeProposal(proposal, trusted), ''])
   if (options.dryRun === true) {
     io.result({ dryRun: true, kind: proposal.kind, out: options.out }, () => 'Dry run: nothing was signed.')
     return
@@ -38,7 +34,6 @@ export async function signAndPublish(make: MakeProposal, options: SignAndPublish
   const path = resolve(io.cwd, options.out)
   const signed = await sign(make, proposal, trusted, options, io)
   await writeProposal(path, signed)
-  const { isComplete } = await import('@instar/signer')
   const complete = isComplete(signed, trusted)
   const record = { kind: signed.kind, out: options.out, signatures: signed.signatures.length, complete }
   io.result(record, () =>
@@ -92,7 +87,7 @@ async function signOnFreeNumber(
       return await addSignatures(next, trusted, await availableSigners(next, trusted, keystore), keystore, io)
     } catch (thrown) {
       if (!isTaken(thrown) || tried === numbersTried) throw thrown
-      next = await make(trusted, numberOf(next) + 1)
+      next = await make({ trusted, nowMs: io.now(), number: numberOf(next) + 1 })
     }
   }
 }

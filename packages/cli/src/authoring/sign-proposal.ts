@@ -2,8 +2,7 @@ import { existsSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { bundlesOfUpgrade, defined, InstarError, type Descriptor } from '@instar/core'
 import type { Keystore, Ledger, Proposal, Signer, TrustState } from '@instar/signer'
-import { withPeer } from '../control/connect.js'
-import type { Io, Output } from '../io.js'
+import type { Io } from '../io.js'
 import type { WriteOptions } from '../options/common.js'
 import type { SigningOptions } from '../options/proposal.js'
 import { Refused } from '../refused.js'
@@ -11,9 +10,8 @@ import { checksOf } from './check-record.js'
 import { discardedOf } from './discard-proposal.js'
 import { openKeystore } from './open-keystore.js'
 import { readProposal, writeProposal } from './proposal-file.js'
-import { catchUp } from './publish-proposals.js'
+import { readNewestTrust } from './publish-proposals.js'
 import { scheduleCodeOf } from './schedule-code.js'
-import { readTrustAfter } from './trust-after.js'
 import { verifyNamedBundle } from './upload-bundles.js'
 import { askIfIrreversible, type IrreversibleOptions } from './rollback.js'
 
@@ -32,10 +30,7 @@ export async function signProposalFile(file: string, options: SignProposalOption
   const read = await readProposal(path)
   const keystore = await openKeystore(options, io)
   // Fetch the newest documents first, because a newer document at another peer would make this proposal outdated.
-  const trusted = await withPeer(options, io, async client => {
-    await catchUp(client, io)
-    return readTrustAfter(client, options.after ?? [], io)
-  })
+  const trusted = await readNewestTrust(options, io)
   const { number } = options
   if (number !== undefined && options.rebase !== true)
     throw new InstarError(
@@ -130,12 +125,6 @@ async function withDiscarded(proposal: Extract<Proposal, { kind: 'upgrade' }>, l
   const own = discardedOf(entries, proposal)
   const others = (proposal.discarded ?? []).filter(({ hash }) => !own.some(each => each.hash === hash))
   return { ...proposal, discarded: [...others, ...own] }
-}
-
-export async function showProposal(proposal: Proposal, trusted: TrustState, output: Output): Promise<void> {
-  const { describeProposal } = await import('@instar/signer')
-  output.line(describeProposal(proposal, trusted))
-  output.line()
 }
 
 function publishCommand(file: string, { after = [], keys }: SignProposalOptions): string {

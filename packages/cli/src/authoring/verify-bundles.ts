@@ -9,6 +9,7 @@ import type { PeerOptions } from '../options/common.js'
 import { dataDirectoryOf } from '../options/data-directory.js'
 import { readProposal } from './proposal-file.js'
 import { readTrust } from './read-trust.js'
+import { readNamedBundle } from './upload-bundles.js'
 
 /** A proposed or published version, and a function that returns the folder of each of its bundles. */
 export interface NamedVersion {
@@ -120,10 +121,7 @@ async function compare(
 
 /** Returns the code in a bundle after checking the bundle's hash, or undefined if this machine does not have the bundle. */
 async function codeIn(folder: string, bundle: string, entry: string): Promise<Buffer | undefined> {
-  const { readBundle } = await import('@instar/bundler')
   if (!existsSync(folder)) return undefined
-  const held = await readBundle(folder)
-  if (held.bundle !== bundle)
-    throw new InstarError('BundleInvalid', `${folder} contains the bundle ${held.bundle}, not ${bundle}.`)
+  const held = await readNamedBundle(bundle, folder)
   return Buffer.from(held.files.get(entry) ?? [])
 }

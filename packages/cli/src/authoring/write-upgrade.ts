@@ -1,14 +1,39 @@
 import { join, resolve } from 'node:path'
 import { bundleBytes, encodeDescriptor, encodeManifest, type Descriptor } from '@instar/core'
+import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
+import { dataDirectoryOf } from '../options/data-directory.js'
+import type { RepairOptions } from '../options/repair.js'
 import type { UpgradeOptions } from '../options/upgrade.js'
-import type { BuiltUpgrade } from './build-upgrade.js'
+import { buildSchedule } from './build-schedule.js'
+import { buildUpgrade, type BuiltUpgrade } from './build-upgrade.js'
 import { writeProposal } from './proposal-file.js'
+import { readTrust } from './read-trust.js'
+import { runningContracts } from './running-contracts.js'
 import { functionsIn } from './schedule-code.js'
 import { writeAtomically } from './write-atomically.js'
 
-/** Writes the proposal, the descriptor and the bundles to the folder of `--out`, and prints the next command. A dry run writes nothing. */
-export async function writeUpgrade(built: BuiltUpgrade, options: UpgradeOptions, io: Io): Promise<void> {
+export interface BuildOptions extends UpgradeOptions, RepairOptions {
+  readonly title: string
+  readonly compatible?: true
+}
+
+/**
+ * Builds an upgrade or a patch. Writes the proposal, the descriptor and the bundles to the folder of `--out`, and prints the next command.
+ * A dry run writes nothing.
+ */
+export async function writeUpgrade(
+  kind: 'upgrade' | 'patch',
+  modules: readonly string[],
+  options: BuildOptions,
+  io: Io
+): Promise<void> {
+  const trust = await withPeer(options, io, async client => readTrust(client, io.now()))
+  const entries = modules.map(module => resolve(io.cwd, module))
+  const from = options.from?.map(each => ({ ...each, entry: resolve(io.cwd, each.entry) }))
+  const contractOf = runningContracts(trust, dataDirectoryOf(options, io))
+  const schedule = await buildSchedule(options.schedule, io)
+  const built = await buildUpgrade({ ...options, kind, schedule, from, contractOf, entries, trust, nowMs: io.now() })
   const out = resolve(io.cwd, options.out)
   const isDry = options.dryRun === true
   if (!isDry) await writeAll(out, built)

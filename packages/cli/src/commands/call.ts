@@ -1,8 +1,9 @@
 import { inspect } from 'node:util'
 import { InstarError, type Json } from '@instar/core'
-import type { DescribedContract } from '@instar/node/control'
+import type { ContractRequest, DescribedContract } from '@instar/node/control'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
+import type { ControlClient } from '../control/control-client.js'
 import type { Io, Output } from '../io.js'
 import { addPeerOptions, type PeerOptions } from '../options/common.js'
 import { toWords } from '../options/duration.js'
@@ -52,16 +53,8 @@ export function addCall(program: Command): void {
         return
       }
       if (method === undefined) throw new InstarError('BadInput', 'Name a method, or list the methods with --describe.')
-      const outer = { ...options, timeout: options.timeout + graceMs }
-      const answer = await withPeer(outer, io, async client =>
-        client.call({
-          method,
-          args: args.map(parseArgument),
-          timeoutMs: options.timeout,
-          peer: options.peer === undefined ? undefined : resolvePeer(options.peer, await client.wholeStatus()),
-          version: options.atVersion,
-          class: options.class
-        })
+      const answer = await ask(options, io, (client, target) =>
+        client.call({ ...target, method, args: args.map(parseArgument) })
       )
       io.result(answer, () => {
         const where = `v${answer.version} at ${shortPeer(answer.peer)}, ${toWords(answer.durationMs)}`
@@ -76,16 +69,20 @@ export function addCall(program: Command): void {
 }
 
 /** Lists the methods of a version, and why some are disallowed (R8). With `method`, it lists only this method. */
+/** Makes a request to the peer, version and class that the options select. */
+function ask<T>(
+  options: Options,
+  io: Io,
+  request: (client: ControlClient, target: ContractRequest) => Promise<T>
+): Promise<T> {
+  return withPeer({ ...options, timeout: options.timeout + graceMs }, io, async client => {
+    const peer = options.peer === undefined ? undefined : resolvePeer(options.peer, await client.wholeStatus())
+    return request(client, { timeoutMs: options.timeout, peer, version: options.atVersion, class: options.class })
+  })
+}
+
 async function describe(method: string | undefined, options: Options, io: Io): Promise<void> {
-  const outer = { ...options, timeout: options.timeout + graceMs }
-  const contract = await withPeer(outer, io, async client =>
-    client.contract({
-      timeoutMs: options.timeout,
-      peer: options.peer === undefined ? undefined : resolvePeer(options.peer, await client.wholeStatus()),
-      version: options.atVersion,
-      class: options.class
-    })
-  )
+  const contract = await ask(options, io, (client, target) => client.contract(target))
   const methods = contract.methods.filter(({ name }) => method === undefined || name === method)
   io.result({ ...contract, methods }, () => contractText({ ...contract, methods }, io))
 }

@@ -27,21 +27,18 @@ export function addGroupSet(group: Command): void {
       'instar group set north --remove 12D3KooWGzCC… --keys ./keys'
     )
     .run(async (io, name: string, options: Options) => {
-      const { nextGroup } = await import('@instar/signer')
-      await changeAdmission(
-        async trusted => ({ groups: [nextGroup(trusted, await changed(name, options, trusted))] }),
-        options,
-        io
-      )
+      await changeAdmission(async trusted => ({ groups: [await changed(name, options, trusted)] }), options, io)
     })
   addAdmissionOptions(command, 'group.json')
 }
 
-type Next = Pick<GroupConfiguration, 'group' | 'members' | 'limit'>
-
 /** Returns the new members and limit of a group. @throws InstarError BadInput if the options do not fit the group */
-async function changed(group: string, { add = [], remove = [], limit }: Options, trusted: TrustState): Promise<Next> {
-  const { admissionOf } = await import('@instar/signer')
+async function changed(
+  group: string,
+  { add = [], remove = [], limit }: Options,
+  trusted: TrustState
+): Promise<GroupConfiguration> {
+  const { admissionOf, nextGroup } = await import('@instar/signer')
   const known = admissionOf(trusted).groups.get(group)
   const notMember = remove.find(each => known?.members.includes(each) !== true)
   if (notMember !== undefined) throw new InstarError('BadInput', `${notMember} is not in group ${group}.`)
@@ -54,5 +51,5 @@ async function changed(group: string, { add = [], remove = [], limit }: Options,
       'BadInput',
       `The limit of group ${group} must be between 1 and its number of members, ${members.length}.`
     )
-  return next
+  return nextGroup(trusted, next)
 }

@@ -1,4 +1,4 @@
-import { signAndPublish, type SignAndPublishOptions } from '../authoring/sign-and-publish.js'
+import { signAndPublish, type MakeProposal, type SignAndPublishOptions } from '../authoring/sign-and-publish.js'
 import type { Command } from '../command.js'
 import { parseVersion } from '../options/numbers.js'
 import { addOfferOptions, addWaitOption, addYesOption } from '../options/proposal.js'
@@ -49,22 +49,12 @@ function addOne(program: Command, { order, description, examples }: Words): Comm
     .examples(...examples)
     .run(async (io, version: number, options: Options) => {
       const { orderFor, propose } = await import('@instar/signer')
-      await signAndPublish(
-        async (trusted, number) => {
-          const nowMs = io.now()
-          const signedOrder = orderFor(trusted, {
-            version,
-            order,
-            reason: options.reason,
-            unload: options.unload ?? false,
-            nowMs
-          })
-          const numbered = number === undefined ? {} : { number }
-          return propose('halt', { orders: [signedOrder] }, { trusted, nowMs, ...numbered })
-        },
-        options,
-        io
-      )
+      const { reason, unload = false } = options
+      const make: MakeProposal = async init => {
+        const orders = [orderFor(init.trusted, { version, order, reason, unload, nowMs: init.nowMs })]
+        return propose('halt', { orders }, init)
+      }
+      await signAndPublish(make, options, io)
     })
   return addOfferOptions(
     addWaitOption(addYesOption(command), 'until other peers have received the change'),

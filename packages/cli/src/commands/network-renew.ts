@@ -1,9 +1,8 @@
 import { defined, InstarError } from '@instar/core'
-import type { Proposal, TrustState } from '@instar/signer'
+import type { Proposal, ProposeInit } from '@instar/signer'
 import { InvalidArgumentError } from 'commander'
 import { offerProposal } from '../authoring/offer-proposal.js'
 import type { Command } from '../command.js'
-import type { Io } from '../io.js'
 import { parseVersion } from '../options/numbers.js'
 import { addOfferOptions, type OfferOptions } from '../options/proposal.js'
 
@@ -32,17 +31,14 @@ export function addNetworkRenew(network: Command): void {
       'instar network renew --role root -o root.json',
       'instar network renew --role targets --after rotation.json -o targets.json'
     )
-    .run(async (io, options: Options) => {
-      await offerProposal(async trusted => renewal(trusted, options, io), options, io)
-    })
+    .run(async (io, options: Options) => offerProposal(init => renewal(init, options), options, io))
   addOfferOptions(command, 'renewal.json')
 }
 
-async function renewal(trusted: TrustState, { role, upTo, number }: Options, io: Io): Promise<Proposal> {
+async function renewal(init: ProposeInit, { role, upTo }: Options): Promise<Proposal> {
   const { propose } = await import('@instar/signer')
   if (upTo !== undefined && role !== 'targets')
     throw new InstarError('BadInput', '--up-to leaves out versions, so it works only with --role targets.')
-  const init = { trusted, nowMs: io.now(), ...defined({ number }) }
   switch (role) {
     case 'root':
       return propose('root', { roles: {}, decisions: [] }, init)

@@ -1,6 +1,7 @@
 import { InstarError } from '@instar/core'
 import type { TrustState } from '@instar/signer'
 import { offerProposal } from '../authoring/offer-proposal.js'
+import type { MakeProposal } from '../authoring/sign-and-publish.js'
 import type { Command } from '../command.js'
 import { parseVersion } from '../options/numbers.js'
 import { addOfferOptions, type OfferOptions } from '../options/proposal.js'
@@ -24,16 +25,11 @@ export function addNetworkResolve(network: Command): void {
     .examples('instar network resolve 4 --keep 9f31aa20', 'instar network resolve 4 --keep none -o decision.json')
     .run(async (io, version: number, options: Options) => {
       const { propose } = await import('@instar/signer')
-      await offerProposal(
-        async trusted => {
-          const decisions = [{ version, keep: descriptorMeant(options.keep, version, trusted) }]
-          const { number } = options
-          const numbered = number === undefined ? {} : { number }
-          return propose('root', { roles: {}, decisions }, { trusted, nowMs: io.now(), ...numbered })
-        },
-        options,
-        io
-      )
+      const make: MakeProposal = async init => {
+        const decisions = [{ version, keep: descriptorMeant(options.keep, version, init.trusted) }]
+        return propose('root', { roles: {}, decisions }, init)
+      }
+      await offerProposal(make, options, io)
     })
   addOfferOptions(command, 'decision.json')
 }

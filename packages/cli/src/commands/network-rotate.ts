@@ -1,5 +1,5 @@
-import { defined, InstarError } from '@instar/core'
-import type { MetadataRole, Proposal, TrustState } from '@instar/signer'
+import { InstarError } from '@instar/core'
+import type { MetadataRole, Proposal, ProposeInit } from '@instar/signer'
 import { offerProposal } from '../authoring/offer-proposal.js'
 import { roleChangesOf, type RoleChanges, type RotationOptions } from '../authoring/role-changes.js'
 import type { Command } from '../command.js'
@@ -30,15 +30,13 @@ export function addNetworkRotate(network: Command): void {
       'instar network rotate --remove 3fa9c1d2 --add alice.json',
       'instar network rotate --role targets --add bob.json --add carol.json --add dave.json --threshold targets=3 -o authors.json'
     )
-    .run(async (io, options: Options) => {
-      await offerProposal(async trusted => rotation(trusted, options, io), options, io)
-    })
+    .run(async (io, options: Options) => offerProposal(init => rotation(init, options, io), options, io))
   addOfferOptions(command, 'rotation.json')
 }
 
-async function rotation(trusted: TrustState, options: Options, io: Io): Promise<Proposal> {
+async function rotation(init: ProposeInit, options: Options, io: Io): Promise<Proposal> {
   const { propose } = await import('@instar/signer')
-  const changes = await roleChangesOf(options, trusted, io)
+  const changes = await roleChangesOf(options, init.trusted, io)
   const roles = Object.keys(changes) as MetadataRole[]
   const delegated = roles.filter(role => role === 'halt' || role === 'admission')
   if (roles.length === 0)
@@ -48,8 +46,6 @@ async function rotation(trusted: TrustState, options: Options, io: Io): Promise<
       'BadInput',
       `The keys of ${roles.join(', ')} are listed in two documents. Create a first proposal without ${delegated.join(' and ')}, and then a second one for ${delegated.join(' and ')} with --after.`
     )
-  const { number } = options
-  const init = { trusted, nowMs: io.now(), ...defined({ number }) }
   return delegated.length > 0
     ? propose('targets', { roles: pick(changes, ['halt', 'admission']) }, init)
     : propose('root', { roles: pick(changes, ['root', 'targets', 'snapshot', 'timestamp']), decisions: [] }, init)

@@ -1,17 +1,7 @@
-import { resolve } from 'node:path'
-import { buildSchedule } from '../authoring/build-schedule.js'
-import { buildUpgrade } from '../authoring/build-upgrade.js'
-import { readTrust } from '../authoring/read-trust.js'
-import { writeUpgrade } from '../authoring/write-upgrade.js'
+import { writeUpgrade, type BuildOptions } from '../authoring/write-upgrade.js'
 import type { Command } from '../command.js'
-import { withPeer } from '../control/connect.js'
-import { addRepairOptions, startModulesOf, type RepairOptions } from '../options/repair.js'
-import { addUpgradeOptions, type UpgradeOptions } from '../options/upgrade.js'
-
-interface Options extends UpgradeOptions, RepairOptions {
-  readonly title: string
-  readonly compatible?: true
-}
+import { addRepairOptions } from '../options/repair.js'
+import { addUpgradeOptions } from '../options/upgrade.js'
 
 export function addUpgradeBuild(upgrade: Command): void {
   const command = upgrade
@@ -33,12 +23,5 @@ export function addUpgradeBuild(upgrade: Command): void {
       'instar upgrade build ./color-set.ts --title Colours --schedule ./europe-first.ts',
       'instar upgrade build ./mend-3.ts --supersedes 3 --from 2=./from-2.ts --title Repair'
     )
-    .run(async (io, modules: readonly string[], options: Options) => {
-      const trust = await withPeer(options, io, async client => readTrust(client, io.now()))
-      const entries = modules.map(module => resolve(io.cwd, module))
-      const from = startModulesOf(options, io)
-      const schedule = await buildSchedule(options.schedule, io)
-      const built = await buildUpgrade({ ...options, schedule, from, kind: 'upgrade', entries, trust, nowMs: io.now() })
-      await writeUpgrade(built, options, io)
-    })
+    .run(async (io, modules: readonly string[], options: BuildOptions) => writeUpgrade('upgrade', modules, options, io))
 }

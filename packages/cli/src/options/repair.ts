@@ -1,8 +1,6 @@
-import { resolve } from 'node:path'
 import { InvalidArgumentError } from 'commander'
 import type { StartModule } from '../authoring/superseding.js'
 import type { Command } from '../command.js'
-import type { Io } from '../io.js'
 import { parseVersion } from './numbers.js'
 
 /** Options of an upgrade that supersedes bad versions (§4). */
@@ -23,10 +21,6 @@ export function addRepairOptions(command: Command): Command {
       'with --supersedes: use <module> to upgrade the peers that run <version>; may be repeated',
       collectStart
     )
-}
-
-export function startModulesOf({ from }: RepairOptions, io: Io): readonly StartModule[] | undefined {
-  return from?.map(each => ({ ...each, entry: resolve(io.cwd, each.entry) }))
 }
 
 function collectStart(text: string, before: readonly StartModule[] = []): readonly StartModule[] {
