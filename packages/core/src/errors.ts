@@ -94,3 +94,14 @@ export class InvariantViolation extends Error {
 export function invariant(condition: unknown, message: string): asserts condition {
   if (condition === false || condition === null || condition === undefined) throw new InvariantViolation(message)
 }
+
+/** Returns the `code` of a system error, such as `ENOENT`. Empty if the error has no code. */
+export function errorCodeOf(thrown: unknown): string {
+  const code = (thrown as { code?: unknown } | undefined)?.code
+  return typeof code === 'string' ? code : ''
+}
+
+/** Turns the error for a missing file into `undefined`, and throws every other error again. Pass it to `catch`. */
+export function unlessMissing(thrown: unknown): undefined {
+  if (errorCodeOf(thrown) !== 'ENOENT') throw thrown
+}

@@ -1,3 +1,4 @@
+export { closing } from './closing.js'
 export { defined } from './defined.js'
 export { InFlightMap } from './in-flight-map.js'
 export {
@@ -39,6 +40,7 @@ export {
   isHttpAnswer,
   type HttpAnswer,
   isRetryable,
+  toCallError,
   type CallErrorCode,
   type CallErrorDetail
 } from './call/call-error.js'
@@ -46,7 +48,8 @@ export { extendTrail } from './call/call-trail.js'
 export { isTimerCaller, originalCaller, toTimerCaller } from './call/timer-caller.js'
 export { crc32c } from './codec/crc32c.js'
 export { fromHex, sha256Hex, toHex } from './codec/hash.js'
-export { parseBoundedJson, toCanonicalJson, type Json, type JsonLimits } from './codec/json.js'
+export { toIsoTime } from './codec/iso-time.js'
+export { maybeParseJson, parseBoundedJson, toCanonicalJson, type Json, type JsonLimits } from './codec/json.js'
 export { toOneLine, toPrintableJson } from './codec/printable.js'
 export {
   bundlesOfUpgrade,
@@ -86,11 +89,13 @@ export { canRun } from './descriptor/runtime.js'
 export { startOf, startsOf } from './descriptor/starts.js'
 export { stateWords, upgradeWords, type UpgradeWords } from './descriptor/upgrade-words.js'
 export {
+  errorCodeOf,
   errorCodes,
   InstarError,
   invariant,
   InvariantViolation,
   messageOf,
+  unlessMissing,
   type ErrorCode,
   type ErrorDetail
 } from './errors.js'

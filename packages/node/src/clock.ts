@@ -2,8 +2,3 @@
 // never runs backwards.
 export const wallMs = (): number => Date.now()
 export const monoMs = (): number => performance.now()
-
-/** Formats a wall-clock time as ISO 8601, in UTC. */
-export function toIsoTime(ms: number): string {
-  return new Date(ms).toISOString()
-}

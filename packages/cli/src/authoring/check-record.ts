@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Descriptor } from '@instar/core'
+import { maybeParseJson, type Descriptor } from '@instar/core'
 import { writeAtomically } from './write-atomically.js'
 
 /**
@@ -33,12 +33,9 @@ export async function writeCheckRecord(out: string, record: CheckRecord): Promis
 async function readCheckRecord(out: string, bundle: string): Promise<CheckRecord | undefined> {
   // A damaged record counts as missing, because the only consequence is a warning.
   const text = await readFile(pathOf(out, bundle), 'utf8').catch(() => '')
-  try {
-    const record = JSON.parse(text) as Partial<CheckRecord> | null
-    return record?.format === 1 && record.bundle === bundle ? (record as CheckRecord) : undefined
-  } catch {
-    return undefined
-  }
+  const record = maybeParseJson(text) as Partial<CheckRecord> | null | undefined
+
+  return record?.format === 1 && record.bundle === bundle ? (record as CheckRecord) : undefined
 }
 
 function checkWords(

@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { InstarError, messageOf } from '@instar/core'
+import { errorCodeOf, InstarError, messageOf } from '@instar/core'
 import type { Proposal } from '@instar/signer'
 import { writeAtomically } from './write-atomically.js'
 
@@ -8,7 +8,7 @@ import { writeAtomically } from './write-atomically.js'
 export async function readProposal(path: string): Promise<Proposal> {
   const { parseProposal } = await import('@instar/signer')
   const bytes = await readFile(path).catch((cause: unknown) => {
-    const isFolder = (cause as NodeJS.ErrnoException).code === 'EISDIR'
+    const isFolder = errorCodeOf(cause) === 'EISDIR'
     const message = isFolder
       ? `${path} is a folder: give the proposal file in it, ${join(path, 'proposal.json')}.`
       : `The proposal ${path} cannot be read: ${messageOf(cause)}.`

@@ -1,4 +1,4 @@
-import { defined } from '@instar/core'
+import { defined, toIsoTime } from '@instar/core'
 import type { RestoreOffer } from '@instar/node'
 import type { Command } from '../command.js'
 import { addDryRunOption, addJsonOption, dataHelp, type JsonOptions, type WriteOptions } from '../options/common.js'
@@ -41,7 +41,7 @@ export function addPeerRestore(peer: Command): void {
       if (isOnlyLook) {
         io.result({ ...offer, restored: false }, () => [
           `${offer.peer} runs version ${offer.running}. Available states:`,
-          ...offer.states.map(each => `  version ${each.version}, from ${time(each.sinceMs)}`),
+          ...offer.states.map(each => `  version ${each.version}, from ${toIsoTime(each.sinceMs)}`),
           `To restore version ${offer.version}: instar peer restore ${offer.version}. ${lossOf(offer)}`
         ])
         return
@@ -50,7 +50,7 @@ export function addPeerRestore(peer: Command): void {
       io.result(
         { ...offer, restored: true },
         () =>
-          `Restored the state of version ${offer.version} from ${time(offer.sinceMs)} at ${offer.peer}. The peer will run version ${offer.version} and will not upgrade until you run instar upgrade resume. To undo the restore: instar peer restore ${offer.running}.`
+          `Restored the state of version ${offer.version} from ${toIsoTime(offer.sinceMs)} at ${offer.peer}. The peer will run version ${offer.version} and will not upgrade until you run instar upgrade resume. To undo the restore: instar peer restore ${offer.running}.`
       )
     })
   addJsonOption(addDryRunOption(command))
@@ -58,9 +58,5 @@ export function addPeerRestore(peer: Command): void {
 
 function lossOf({ running, version, sinceMs }: RestoreOffer): string {
   const back = running > version ? ` The peer goes from version ${running} back to ${version}.` : ''
-  return `All calls that this peer has answered since ${time(sinceMs)} will be LOST.${back} Peers that have retired version ${version} will refuse its calls.`
-}
-
-function time(wallMs: number): string {
-  return new Date(wallMs).toISOString()
+  return `All calls that this peer has answered since ${toIsoTime(sinceMs)} will be LOST.${back} Peers that have retired version ${version} will refuse its calls.`
 }

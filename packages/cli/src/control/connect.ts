@@ -1,4 +1,4 @@
-import { InstarError } from '@instar/core'
+import { errorCodeOf, InstarError } from '@instar/core'
 import { readControlAccess, toPathError } from '@instar/node/control'
 import type { Io } from '../io.js'
 import type { PeerOptions } from '../options/common.js'
@@ -38,19 +38,15 @@ function notRunning(directory: string, cause: unknown): InstarError {
 }
 
 function isNotListening(thrown: unknown): boolean {
-  const code = codeOf(thrown)
+  const code = errorCodeOf(thrown)
   return code === 'ENOENT' || code === 'ECONNREFUSED' || code === 'ENOTDIR'
 }
 
 /** Whether the error is a permission error from connecting to the peer or from reading its data directory. */
 function isAccessDenied(directory: string, thrown: unknown): boolean {
-  if (codeOf(thrown) !== 'EACCES') return false
+  if (errorCodeOf(thrown) !== 'EACCES') return false
   const { syscall, path = '' } = thrown as NodeJS.ErrnoException
   return syscall === 'connect' || path.startsWith(directory)
-}
-
-function codeOf(thrown: unknown): unknown {
-  return (thrown as { code?: unknown } | undefined)?.code
 }
 
 /** Whether a request was aborted or timed out. Node reports a timeout in the middle of a response as a connection reset. */

@@ -6,7 +6,7 @@ export function importText(
   dryRun = false
 ): Lines {
   const verb = dryRun ? 'would accept' : 'accepted'
-  const lines = [
+  return [
     `The peer ${verb} ${count(documents, 'new document')}. It knew ${known} already.`,
     ...(unused === 0
       ? []
@@ -17,7 +17,6 @@ export function importText(
       : [`It ${dryRun ? 'would receive' : 'received'} ${count(bundles.length, 'bundle')}.`]),
     ...missingBundles.map(id => `The bundle ${id.slice(0, 16)} is missing, so the peer will fetch it from other peers.`)
   ]
-  return lines
 }
 
 export function count(amount: number, what: string): string {

@@ -1,4 +1,4 @@
-import { InstarError } from '@instar/core'
+import { closing, InstarError } from '@instar/core'
 import type { CarriedPeer } from '@instar/node/mirror'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
@@ -30,10 +30,5 @@ export async function withAnyPeer<T>(
     if (asked.done || !(thrown instanceof InstarError) || thrown.code !== 'PeerNotRunning') throw thrown
   }
   const { openStoppedPeer } = await import('@instar/node/mirror')
-  const peer = await openStoppedPeer(dataDirectoryOf(options, io))
-  try {
-    return await operation(peer)
-  } finally {
-    await peer.close()
-  }
+  return closing(await openStoppedPeer(dataDirectoryOf(options, io)), operation)
 }

@@ -1,3 +1,5 @@
+import { messageOf } from '../errors.js'
+
 /**
  * The reasons why a call can fail. Callers receive these codes. Each code shows whether the call was executed, and whether a retry can
  * help.
@@ -128,4 +130,10 @@ const known: ReadonlySet<string> = new Set(callErrorCodes)
 /** Whether a text is an error code that this release knows. */
 export function isCallErrorCode(text: string): text is CallErrorCode {
   return known.has(text)
+}
+
+/** Turns any other error into the CallError `Failed`, whose message begins with `prefix`. It is unknown whether such a call has run. */
+export function toCallError(thrown: unknown, prefix = ''): CallError {
+  if (thrown instanceof CallError) return thrown
+  return new CallError('Failed', { message: `${prefix}${messageOf(thrown)}`, executed: 'unknown' })
 }

@@ -91,3 +91,12 @@ export function isSameJson<T>(a: T, b: T): boolean {
   }
   return keys === Object.keys(b).length
 }
+
+/** Parses JSON without limits. Returns `undefined` if the text is not JSON. For bytes from a peer, use {@link parseBoundedJson}. */
+export function maybeParseJson(text: string): unknown {
+  try {
+    return JSON.parse(text)
+  } catch {
+    return undefined
+  }
+}

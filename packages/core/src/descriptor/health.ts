@@ -1,4 +1,6 @@
 import * as z from 'zod'
+import { maybeParseJson } from '../codec/json.js'
+import { defined } from '../defined.js'
 import { durationWords } from './duration-words.js'
 
 const milliseconds = z
@@ -8,7 +10,10 @@ const milliseconds = z
 const percent = z.int().min(1).max(100)
 
 /** A probe's arguments are stored as text, because they can contain non-integer numbers, which canonical JSON forbids. */
-const jsonArray = z.string().max(1000).refine(isJsonArray, 'not a JSON array')
+const jsonArray = z
+  .string()
+  .max(1000)
+  .refine(text => Array.isArray(maybeParseJson(text)), 'not a JSON array')
 
 const probeSchema = z.strictObject({
   /** A query of the new class that the peer calls regularly, to check the version's health even when there are no callers. */
@@ -90,14 +95,9 @@ export function healthPolicyOf(upgrade: { readonly health?: Health | undefined }
   const { probe, ...given } = upgrade?.health ?? {}
   return {
     ...defaults,
-    ...withoutUndefined(given),
-    probe:
-      probe === undefined ? undefined : { ...probeDefaults, ...(withoutUndefined(probe) as Complete<typeof probe>) }
+    ...defined(given),
+    probe: probe === undefined ? undefined : { ...probeDefaults, ...(defined(probe) as Complete<typeof probe>) }
   } as HealthPolicy
-}
-
-function withoutUndefined<T extends object>(given: T): Partial<T> {
-  return Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined)) as Partial<T>
 }
 
 /** Returns in words why a value is not a valid health policy, or undefined if it is valid. */
@@ -132,12 +132,4 @@ export function healthWords(upgrade: {
     ...(waitMs === 0 ? [] : [`the first ${durationWords(waitMs)} do not count`]),
     ...(retry === 0 ? [] : [`retried automatically up to ${retry} times, ${durationWords(retryAfterMs)} later`])
   ].join('; ')
-}
-
-function isJsonArray(text: string): boolean {
-  try {
-    return Array.isArray(JSON.parse(text))
-  } catch {
-    return false
-  }
 }

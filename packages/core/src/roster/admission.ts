@@ -1,3 +1,4 @@
+import { toIsoTime } from '../codec/iso-time.js'
 import { findLineage, type VersionLog } from '../version-log/version-log.js'
 
 /** Whether a peer's announcements affect decisions, and why (R21). The calling code derives this from the signed admission documents. */
@@ -35,8 +36,8 @@ export function flawOfCertificate(
   certificate: Extract<Admission, { by: 'certificate' }>,
   wallMs: number
 ): string | undefined {
-  if (wallMs < certificate.fromMs) return `its certificate is not valid before ${time(certificate.fromMs)}`
-  if (wallMs >= certificate.untilMs) return `its certificate expired at ${time(certificate.untilMs)}`
+  if (wallMs < certificate.fromMs) return `its certificate is not valid before ${toIsoTime(certificate.fromMs)}`
+  if (wallMs >= certificate.untilMs) return `its certificate expired at ${toIsoTime(certificate.untilMs)}`
   return isOfClass(log, runs, certificate.class)
     ? undefined
     : `its certificate is for class ${certificate.class}, and it runs ${runs.class}`
@@ -51,8 +52,4 @@ function isOfClass(log: VersionLog, { class: name, running }: Runs, certified: s
   const runs = findLineage(log, name, running.version)
   const may = findLineage(log, certified)
   return runs === undefined || may === undefined || (runs.since === may.since && runs.className === may.className)
-}
-
-function time(ms: number): string {
-  return new Date(ms).toISOString()
 }

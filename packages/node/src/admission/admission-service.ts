@@ -1,4 +1,4 @@
-import { InstarError, invariant, type Admission, type Announcement, type Verdict } from '@instar/core'
+import { InstarError, invariant, toIsoTime, type Admission, type Announcement, type Verdict } from '@instar/core'
 import {
   acceptInvitation,
   admissionOf,
@@ -10,7 +10,6 @@ import {
   type Certificate,
   type TrustState
 } from '@instar/signer'
-import { toIsoTime } from '../clock.js'
 import type { TrustService } from '../trust/trust-service.js'
 import { Mailbox } from './mailbox.js'
 import { OwnCertificates, type OwnCertificate, type OwnCertificatesInit } from './own-certificates.js'

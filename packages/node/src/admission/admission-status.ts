@@ -1,15 +1,15 @@
 import {
-  defined,
   classAt,
+  defined,
   flawOfCertificate,
   isAdmitted,
   isAlone,
+  toIsoTime,
   type Admission,
   type Now,
   type PeerState
 } from '@instar/core'
 import { admissionOf, type Exclusion, type TrustState } from '@instar/signer'
-import { toIsoTime } from '../clock.js'
 import type { AdmissionStatus, CertificateStatus } from '../control/schema/status.js'
 import { toAdmission } from './admission-checker.js'
 import type { AdmissionService } from './admission-service.js'

@@ -1,6 +1,6 @@
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { unlessMissing } from '../store/disk-errors.js'
+import { unlessMissing } from '@instar/core'
 import { claimedHash, noHash, readLine, type AuditLine } from './audit-line.js'
 
 /** One file of the audit log. The file's name contains the number of its first line. */

@@ -1,6 +1,6 @@
 import { mkdir, open, rename, rm } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import { defined } from '@instar/core'
+import { closing, defined } from '@instar/core'
 import { AppendOnlyFile } from '../store/append-only-file.js'
 import { onDisk } from '../store/disk-errors.js'
 import { syncDirectory, writeAllSynced } from '../store/durable-file.js'
@@ -174,14 +174,11 @@ export class AuditLog {
     const first = { ...entry, ...defined({ before: seq === 0 ? undefined : hash }), set: this.#set }
     const { text, head } = this.#encode([first])
     await onDisk(path, async () => {
-      const next = await open(temporaryPath(path), 'w', 0o600)
-      try {
+      await closing(await open(temporaryPath(path), 'w', 0o600), async next => {
         await writeAllSynced(next, Buffer.from(text))
         await rename(temporaryPath(path), path)
         await syncDirectory(this.#init.directory)
-      } finally {
-        await next.close()
-      }
+      })
       await this.#file.switchTo(path, await open(path, 'a', 0o600), Buffer.byteLength(text))
     })
     this.#newest = head

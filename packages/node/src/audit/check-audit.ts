@@ -1,4 +1,4 @@
-import { InstarError } from '@instar/core'
+import { closing, InstarError } from '@instar/core'
 import { dataPaths } from '../store/data-paths.js'
 import { isLocked, onDisk, toDiskError } from '../store/disk-errors.js'
 import { isThere } from '../store/path-errors.js'
@@ -44,9 +44,5 @@ async function storedHead(path: string): Promise<AuditHead | undefined> {
     const message = `${path} is in use by a peer that is starting, stopping or not answering: try again when it runs or has ended.`
     throw new InstarError('DataDirectoryInUse', message, { detail: { path }, cause: thrown })
   })
-  try {
-    return await store.readAuditHead()
-  } finally {
-    await store.close()
-  }
+  return closing(store, () => store.readAuditHead())
 }

@@ -2,8 +2,7 @@ import { createHash } from 'node:crypto'
 import type { Stats } from 'node:fs'
 import { open, readlink, stat } from 'node:fs/promises'
 import { join, posix, resolve, sep } from 'node:path'
-import { chunkBytes, invariant, type Manifest, type ManifestFile } from '@instar/core'
-import { errorCodeOf } from '../store/disk-errors.js'
+import { chunkBytes, closing, invariant, unlessMissing, type Manifest, type ManifestFile } from '@instar/core'
 
 /** One part of a file, as the manifest lists it. Bundles are sent in such parts (chunks). */
 export interface ChunkRef {
@@ -68,18 +67,12 @@ export async function readChunkAt(folder: string, ref: ChunkRef): Promise<Uint8A
 
 /** Reads up to `bytesMax` bytes of a file. Undefined if the file is missing. */
 export async function readRange(path: string, offset: number, bytesMax: number): Promise<Uint8Array | undefined> {
-  try {
-    const file = await open(path, 'r')
-    try {
-      const { bytesRead, buffer } = await file.read(Buffer.allocUnsafe(bytesMax), 0, bytesMax, offset)
-      return bytesRead === bytesMax ? buffer : Buffer.from(buffer.subarray(0, bytesRead))
-    } finally {
-      await file.close()
-    }
-  } catch (thrown) {
-    if (errorCodeOf(thrown) === 'ENOENT') return undefined
-    throw thrown
-  }
+  const file = await open(path, 'r').catch(unlessMissing)
+  if (file === undefined) return undefined
+  return closing(file, async () => {
+    const { bytesRead, buffer } = await file.read(Buffer.allocUnsafe(bytesMax), 0, bytesMax, offset)
+    return bytesRead === bytesMax ? buffer : Buffer.from(buffer.subarray(0, bytesRead))
+  })
 }
 
 /** Verifies every byte of a bundle. Describes the first defect found, or returns undefined if the bundle is intact. */

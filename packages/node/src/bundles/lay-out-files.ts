@@ -1,8 +1,7 @@
 import { constants, existsSync } from 'node:fs'
 import { chmod, copyFile, lstat, mkdir, open, rm, statfs, symlink } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { bundleBytes, InstarError, type Manifest, type ManifestFile } from '@instar/core'
-import { errorCodeOf } from '../store/disk-errors.js'
+import { bundleBytes, errorCodeOf, InstarError, type Manifest, type ManifestFile } from '@instar/core'
 import { chunksOf, forEachFile, linkText, pathInside, readChunkAt, sha256, type ChunkRef } from './bundle-folder.js'
 
 /** Paths of local files, keyed by file hash. A new bundle can copy these files instead of downloading them. */

@@ -1,6 +1,6 @@
-import { mkdir, open, readdir, rename, rm, type FileHandle } from 'node:fs/promises'
+import { mkdir, open, readdir, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { bundleBytes, InstarError, type Manifest, type ManifestFile } from '@instar/core'
+import { bundleBytes, closing, InstarError, type Manifest, type ManifestFile } from '@instar/core'
 import { onDisk } from '../store/disk-errors.js'
 import { replaceFile, syncDirectory } from '../store/durable-file.js'
 import {
@@ -85,7 +85,7 @@ export class PartialBundle {
   async write(ref: ChunkRef, bytes: Uint8Array): Promise<boolean> {
     if (bytes.byteLength !== ref.bytes || sha256(bytes) !== ref.sha256) return false
     await onDisk(this.#folder, async () => {
-      await withFile(pathInside(this.#folder, ref.path), 'r+', async file => {
+      await closing(await open(pathInside(this.#folder, ref.path), 'r+'), async file => {
         for (let at = 0; at < bytes.byteLength;) {
           at += (await file.write(bytes, at, bytes.byteLength - at, ref.offset + at)).bytesWritten
         }
@@ -123,7 +123,9 @@ export class PartialBundle {
       throw new InstarError('BundleInvalid', `The bundle ${bundle} cannot be used: ${flaw}.`, { detail: { bundle } })
     }
     await onDisk(folder, async () => {
-      await forEachFile(manifest.files, file => withFile(pathInside(folder, file.path), 'r', each => each.sync()))
+      await forEachFile(manifest.files, async file =>
+        closing(await open(pathInside(folder, file.path), 'r'), each => each.sync())
+      )
       await syncTree(folder)
       await rm(join(directory, bundle), { recursive: true, force: true })
       await rename(folder, join(directory, bundle))
@@ -131,15 +133,6 @@ export class PartialBundle {
       await syncDirectory(directory)
     })
     onFinished(bundle, verified)
-  }
-}
-
-async function withFile(path: string, flags: string, use: (file: FileHandle) => Promise<void>): Promise<void> {
-  const file = await open(path, flags)
-  try {
-    await use(file)
-  } finally {
-    await file.close()
   }
 }
 

@@ -1,7 +1,6 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Manifest, ManifestFile } from '@instar/core'
-import { unlessMissing } from '../store/disk-errors.js'
+import { unlessMissing, type Manifest, type ManifestFile } from '@instar/core'
 import { firstFlaw, firstFlawOfProgram, sha256, type VerifiedFiles } from './bundle-folder.js'
 
 interface Listing {

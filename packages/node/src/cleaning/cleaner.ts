@@ -1,12 +1,11 @@
 import { lstat, readdir, rm } from 'node:fs/promises'
 import { basename, join, relative } from 'node:path'
-import { messageOf, type OldState } from '@instar/core'
+import { messageOf, unlessMissing, type OldState } from '@instar/core'
 import type { Logger } from 'pino'
 import type { BundleStore } from '../bundles/bundle-store.js'
 import type { HostManager } from '../host/host-manager.js'
 import { sizeWithin } from '../store/folder-size.js'
 import type { DataPaths } from '../store/data-paths.js'
-import { unlessMissing } from '../store/disk-errors.js'
 import type { ScratchFolder } from '../store/scratch-folder.js'
 import { UnneededRecord } from './unneeded-record.js'
 

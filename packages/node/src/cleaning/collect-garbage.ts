@@ -5,13 +5,13 @@ import {
   effectivePolicy,
   InstarError,
   previewCleanUp,
+  toIsoTime,
   whyNotCleaned,
   type Fact,
   type PeerState,
   type Staying
 } from '@instar/core'
 import type { BundleStore } from '../bundles/bundle-store.js'
-import { toIsoTime } from '../clock.js'
 import type { Garbage, GarbageReport } from '../control/control-types.js'
 import type { HostManager } from '../host/host-manager.js'
 import type { DataPaths } from '../store/data-paths.js'

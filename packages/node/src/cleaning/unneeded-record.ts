@@ -1,4 +1,5 @@
 import { readFile } from 'node:fs/promises'
+import { maybeParseJson } from '@instar/core'
 import { replaceFile } from '../store/durable-file.js'
 
 /**
@@ -14,13 +15,8 @@ export class UnneededRecord {
 
   async read(): Promise<ReadonlyMap<string, number>> {
     const text = await readFile(this.#path, 'utf8').catch(() => '[]')
-    try {
-      const parsed: unknown = JSON.parse(text)
-      const entries = Array.isArray(parsed) ? (parsed as unknown[]) : []
-      return new Map(entries.filter(isEntry))
-    } catch {
-      return new Map()
-    }
+    const parsed = maybeParseJson(text)
+    return new Map(Array.isArray(parsed) ? (parsed as unknown[]).filter(isEntry) : [])
   }
 
   /** Adds newly unused bundles to the record, and drops bundles that are needed again. */

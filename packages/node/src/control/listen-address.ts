@@ -1,7 +1,6 @@
 import { once } from 'node:events'
 import type { AddressInfo, Server } from 'node:net'
-import { InstarError, messageOf } from '@instar/core'
-import { errorCodeOf } from '../store/disk-errors.js'
+import { errorCodeOf, InstarError, messageOf } from '@instar/core'
 
 /** The address of an HTTP server of the peer. `host` is a name, or an IP address without brackets. */
 export interface ListenAddress {

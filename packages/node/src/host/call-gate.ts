@@ -1,4 +1,4 @@
-import { defined, CallError, messageOf } from '@instar/core'
+import { CallError, defined, toCallError } from '@instar/core'
 import type { Cancellation, Channel } from '@instar/rpc'
 import type { HealthWatch } from '../health/health-watch.js'
 import { CallQueue, type HoldLimits, type PendingCall } from './call-queue.js'
@@ -296,9 +296,4 @@ export class CallGate {
     if (error.detail.retryAfterMs !== undefined) return error
     return new CallError(error.code, { ...error.detail, retryAfterMs: this.#init.retryAfterMs })
   }
-}
-
-function toCallError(thrown: unknown): CallError {
-  if (thrown instanceof CallError) return thrown
-  return new CallError('Failed', { message: messageOf(thrown), executed: 'unknown' })
 }

@@ -2,7 +2,7 @@ import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { mkdir, readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
-import { messageOf } from '@instar/core'
+import { errorCodeOf, messageOf } from '@instar/core'
 import type { Logger } from 'pino'
 
 interface Entry {
@@ -86,7 +86,7 @@ async function end(pid: number, recorded: string): Promise<void> {
   try {
     process.kill(pid, 'SIGKILL')
   } catch (thrown) {
-    if ((thrown as NodeJS.ErrnoException).code !== 'ESRCH') throw thrown
+    if (errorCodeOf(thrown) !== 'ESRCH') throw thrown
   }
   for (let waitedMs = 0; waitedMs < goneMs && isSame(pid, recorded); waitedMs += checkEveryMs)
     await setTimeout(checkEveryMs)

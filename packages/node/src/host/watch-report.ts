@@ -1,4 +1,4 @@
-import { defined } from '@instar/core'
+import { defined, maybeParseJson } from '@instar/core'
 import { writeSync } from 'node:fs'
 import type { ServedCall } from './served-call.js'
 
@@ -72,12 +72,8 @@ const nameCharactersMax = 120
 /** Parses a report line from a host process. The service's code can write to the same pipe, so the line can contain anything. */
 export function parseReport(line: string): WatchReport | undefined {
   if (line.length > lineCharactersMax) return undefined
-  let value: unknown
-  try {
-    value = JSON.parse(line)
-  } catch {
-    return undefined
-  }
+  const value = maybeParseJson(line)
+  if (value === undefined) return undefined
   const { type, frames, call, silentMs, isMixed, usedMiB, limitMiB } = (value ?? {}) as Record<string, unknown>
   const served = toServedCall(call)
   const snapshot = { frames: toFrames(frames), ...defined({ call: served }) }

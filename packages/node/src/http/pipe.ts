@@ -1,7 +1,6 @@
 import { request as send, type Agent, type ClientRequest, type IncomingMessage } from 'node:http'
 import type { Socket } from 'node:net'
-import { CallError } from '@instar/core'
-import { errorCodeOf } from '../store/disk-errors.js'
+import { CallError, errorCodeOf } from '@instar/core'
 import type { Exchange } from './exchange.js'
 import { ownHeaders, without } from './headers.js'
 import type { HttpLimits } from './limits.js'

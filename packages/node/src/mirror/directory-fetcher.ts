@@ -1,8 +1,7 @@
 import { constants } from 'node:fs'
 import { open, realpath, type FileHandle } from 'node:fs/promises'
 import { join, sep } from 'node:path'
-import { chunkBytes, InstarError, messageOf } from '@instar/core'
-import { errorCodeOf } from '../store/disk-errors.js'
+import { chunkBytes, closing, errorCodeOf, InstarError, messageOf } from '@instar/core'
 import { toMirrorFetcher, type MirrorFetcher, type MirrorPlace } from './mirror-place.js'
 
 /**
@@ -24,14 +23,12 @@ export function createDirectoryFetcher(directories: Readonly<Record<MirrorPlace,
       ['ENOENT', 'ENOTDIR'].includes(errorCodeOf(thrown)) ? undefined : fail(thrown)
     )
     if (file === undefined) return undefined
-    try {
+    return closing(file, async () => {
       const stat = await file.stat().catch(fail)
       if (!stat.isFile()) throw refused(shown, 'it is not an ordinary file')
       if (stat.size > bytesMax) throw refused(shown, `it is longer than the ${bytesMax} bytes that are allowed`)
       return await use(readAtMost(file, stat.size, fail))
-    } finally {
-      await file.close()
-    }
+    })
   })
 }
 

@@ -2,7 +2,7 @@ import { constants } from 'node:fs'
 import { chmod, copyFile, mkdir, readFile, rename, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
-import { InstarError, parseManifest } from '@instar/core'
+import { InstarError, maybeParseJson, parseManifest } from '@instar/core'
 import { RepositoryClient, repositoryOf, restoreTrust } from '@instar/signer'
 import { firstFlaw, pathInside } from '../bundles/bundle-folder.js'
 import type { TrustDocuments } from '../control/control-types.js'
@@ -76,11 +76,8 @@ async function writeConstant(directory: string, path: string, bytes: Uint8Array,
 }
 
 function signedPartOf(bytes: Uint8Array | undefined): unknown {
-  try {
-    return (JSON.parse(Buffer.from(bytes ?? []).toString()) as { readonly signed?: unknown }).signed
-  } catch {
-    return undefined
-  }
+  return (maybeParseJson(Buffer.from(bytes ?? []).toString()) as { readonly signed?: unknown } | null | undefined)
+    ?.signed
 }
 
 async function writeChanged(path: string, bytes: Uint8Array, dryRun: boolean): Promise<boolean> {

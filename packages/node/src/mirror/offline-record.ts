@@ -1,4 +1,4 @@
-import { bundlePathLengthMax, InstarError, manifestBytesMax } from '@instar/core'
+import { bundlePathLengthMax, InstarError, manifestBytesMax, maybeParseJson } from '@instar/core'
 import * as z from 'zod'
 
 /** The first line of an offline file. It contains the number of the file format (§16). Files of format 1 have no announcements. */
@@ -53,12 +53,7 @@ export function encodeOfflineRecord(header: OfflineHeader, body: Uint8Array = ne
 }
 
 export function parseOfflineHeader(bytes: Uint8Array): OfflineHeader | undefined {
-  try {
-    const parsed = headerSchema.safeParse(JSON.parse(Buffer.from(bytes).toString('utf8')))
-    return parsed.success ? parsed.data : undefined
-  } catch {
-    return undefined
-  }
+  return headerSchema.safeParse(maybeParseJson(Buffer.from(bytes).toString('utf8'))).data
 }
 
 export function offlineFileInvalid(path: string, flaw: string): InstarError {

@@ -1,7 +1,7 @@
 import { closeSync, fstatSync, mkdirSync, openSync, renameSync, writeSync } from 'node:fs'
 import { open } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { toPrintableJson } from '@instar/core'
+import { closing, toPrintableJson } from '@instar/core'
 import { pino, type Logger } from 'pino'
 
 /** When the log is larger than this, it is renamed to `log.1`. An older `log.1` is deleted. */
@@ -71,7 +71,7 @@ export async function tailOf(path: string, linesMax: number): Promise<readonly s
 async function lastLines(path: string, linesMax: number): Promise<readonly string[]> {
   const file = await open(path, 'r').catch(() => undefined)
   if (file === undefined) return []
-  try {
+  return closing(file, async () => {
     const { size } = await file.stat()
     const length = Math.min(size, tailBytesMax)
     const { buffer } = await file.read(Buffer.alloc(length), 0, length, size - length)
@@ -80,7 +80,5 @@ async function lastLines(path: string, linesMax: number): Promise<readonly strin
       .split('\n')
       .filter(line => line !== '')
     return lines.slice(-linesMax)
-  } finally {
-    await file.close()
-  }
+  })
 }

@@ -1,9 +1,8 @@
 import { readFile, statfs } from 'node:fs/promises'
 import { freemem } from 'node:os'
 import { dirname, join } from 'node:path'
-import { defined, type MachineFacts } from '@instar/core'
+import { defined, errorCodeOf, type MachineFacts } from '@instar/core'
 import type { Logger } from 'pino'
-import { errorCodeOf } from '../store/disk-errors.js'
 import type { StateSize } from '../store/state-size.js'
 
 /** The operating system and processor of this machine, for example `linux-x64`. */

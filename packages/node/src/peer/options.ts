@@ -2,8 +2,9 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import {
-  defined,
   defaultTiming,
+  defined,
+  errorCodeOf,
   flawOfLabels,
   InstarError,
   messageOf,
@@ -287,7 +288,7 @@ async function readConfig(path: string): Promise<StoredConfig | undefined> {
   try {
     text = await readFile(path, 'utf8')
   } catch (thrown) {
-    if ((thrown as NodeJS.ErrnoException).code === 'ENOENT') return undefined
+    if (errorCodeOf(thrown) === 'ENOENT') return undefined
     throw (
       toPathError(path, thrown) ??
       new InstarError('BadConfig', `${path} cannot be read: ${messageOf(thrown)}.`, { cause: thrown })

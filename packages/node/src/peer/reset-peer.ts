@@ -1,11 +1,11 @@
 import { mkdir, rename } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import { InstarError } from '@instar/core'
+import { closing, errorCodeOf, InstarError } from '@instar/core'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { toRecord } from '../engine/engine.js'
 import { openDataDirectory } from '../store/data-directory.js'
 import { dataPaths } from '../store/data-paths.js'
-import { errorCodeOf, onDisk } from '../store/disk-errors.js'
+import { onDisk } from '../store/disk-errors.js'
 import { syncDirectory } from '../store/durable-file.js'
 import { Journal } from '../store/journal.js'
 import { isThere } from '../store/path-errors.js'
@@ -39,9 +39,8 @@ export async function resetPeer({ dataDirectory, now = Date.now }: ResetInit): P
       `${dataDirectory} holds no peer that has ever started: there is nothing to reset.`
     )
   }
-  const directory = await openDataDirectory(dataDirectory, { now })
-  try {
-    const { paths, store, audit, identity } = directory
+
+  return closing(await openDataDirectory(dataDirectory, { now }), async ({ paths, store, audit, identity }) => {
     const at = new Date(now())
     const aside = join(paths.aside, at.toISOString().replaceAll(':', '-'))
     const moved: string[] = []
@@ -55,19 +54,11 @@ export async function resetPeer({ dataDirectory, now = Date.now }: ResetInit): P
       await syncDirectory(paths.root)
     })
     const joinsAsNewcomer = (await store.readKnownPeers()).length > 0
-    if (joinsAsNewcomer) {
-      const journal = await Journal.open(paths.journal)
-      try {
-        await journal.append([toRecord({ type: 'reset', atMs: at.getTime() })])
-      } finally {
-        await journal.close()
-      }
-    }
+    const reset = toRecord({ type: 'reset', atMs: at.getTime() })
+    if (joinsAsNewcomer) await closing(await Journal.open(paths.journal), journal => journal.append([reset]))
     await audit.append({ event: 'reset', aside, moved })
     return { peer: peerIdFromPrivateKey(identity).toString(), aside, moved, joinsAsNewcomer }
-  } finally {
-    await directory.close()
-  }
+  })
 }
 
 /** @returns false if the path does not exist */

@@ -1,7 +1,8 @@
 import {
-  defined,
   classAt,
+  closing,
   createPeerState,
+  defined,
   InstarError,
   step,
   whyNotRestored,
@@ -57,11 +58,10 @@ export async function restorePeer(
   const { dataDirectory, version, confirm, now = Date.now } = init
   const seed = await readGenesisSeed(dataDirectory)
   const config = await settleConfig({ dataDirectory }, seed?.network)
-  const directory = await openDataDirectory(dataDirectory, { now })
+
   const tables = new TableVerifier()
-  try {
-    const journal = await Journal.open(directory.paths.journal)
-    try {
+  return closing(await openDataDirectory(dataDirectory, { now }), async directory =>
+    closing(await Journal.open(directory.paths.journal), async journal => {
       const peer = peerIdFromPrivateKey(directory.identity).toString()
       const { state, entries } = await settled({ peer, config, seed, directory, journal, tables, nowMs: now() })
       const states = await statesOf(directory, tables)
@@ -86,12 +86,8 @@ export async function restorePeer(
         sinceMs: chosen.sinceMs
       })
       return { offer, done: true }
-    } finally {
-      await journal.close()
-    }
-  } finally {
-    await directory.close()
-  }
+    })
+  )
 }
 
 interface SettledInit {

@@ -1,4 +1,4 @@
-import { CallError, messageOf, type CallErrorCode, type Routes } from '@instar/core'
+import { CallError, toCallError, type CallErrorCode, type Routes } from '@instar/core'
 import type { CallHeader, Cancellation } from '@instar/rpc'
 import { contractMethod, openSessionMethod } from '@instar/simulator-runtime/codec'
 import type { HostPort } from '../host/host-port.js'
@@ -95,7 +95,7 @@ export function createRouter(init: RouterInit, count = createCountCall(init)): R
       count(caller, header, 'ok')
       return result
     } catch (thrown) {
-      throw failed(caller, header, toCallError(thrown))
+      throw failed(caller, header, toCallError(thrown, 'the host failed: '))
     }
   }
 }
@@ -103,9 +103,4 @@ export function createRouter(init: RouterInit, count = createCountCall(init)): R
 function tooManyHops({ className, method, hops, trail }: CallHeader): CallError {
   const message = `${className}.${method} was called through ${hops} peers, at most ${hopsMax} are allowed: ${trail ?? ''} → ${className}.${method}`
   return new CallError('TooManyHops', { message })
-}
-
-function toCallError(thrown: unknown): CallError {
-  if (thrown instanceof CallError) return thrown
-  return new CallError('Failed', { message: `the host failed: ${messageOf(thrown)}`, executed: 'unknown' })
 }

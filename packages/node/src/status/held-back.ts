@@ -2,14 +2,14 @@ import {
   deadlineOf,
   firstClosed,
   healthGate,
-  isStopped,
   isFailurePhase,
+  isStopped,
   overdueVersions,
+  toIsoTime,
   type Now,
   type PeerState,
   type VersionProgress
 } from '@instar/core'
-import { toIsoTime } from '../clock.js'
 import { revokeCommand } from './silent-peers.js'
 
 /** The status may start warning about a pending upgrade this long before the upgrade's deadline. */

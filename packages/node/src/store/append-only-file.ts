@@ -1,6 +1,6 @@
 import type { FileHandle } from 'node:fs/promises'
-import { InstarError, messageOf } from '@instar/core'
-import { errorCodeOf, toDiskError } from './disk-errors.js'
+import { errorCodeOf, InstarError, messageOf } from '@instar/core'
+import { toDiskError } from './disk-errors.js'
 import { writeAllSynced } from './durable-file.js'
 
 /**

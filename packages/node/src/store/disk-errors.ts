@@ -1,4 +1,4 @@
-import { InstarError, messageOf } from '@instar/core'
+import { errorCodeOf, InstarError, messageOf } from '@instar/core'
 import { toPathError } from './path-errors.js'
 
 /** Runs a file operation. If it fails, throws an `InstarError` that names the path. */
@@ -24,16 +24,6 @@ export function toDiskError(path: string, thrown: unknown): InstarError {
     toPathError(path, thrown) ??
     new InstarError('DataDirectoryDamaged', `${path} could not be read or written: ${messageOf(thrown)}.`, options)
   )
-}
-
-export function errorCodeOf(thrown: unknown): string {
-  const code = (thrown as { code?: unknown } | undefined)?.code
-  return typeof code === 'string' ? code : ''
-}
-
-/** Turns the error for a missing file into `undefined`, and throws every other error again. Pass it to `catch`. */
-export function unlessMissing(thrown: unknown): undefined {
-  if (errorCodeOf(thrown) !== 'ENOENT') throw thrown
 }
 
 /** Whether another process has the database open. */

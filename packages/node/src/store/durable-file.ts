@@ -1,5 +1,6 @@
 import { open, rename, rm, type FileHandle } from 'node:fs/promises'
 import { dirname } from 'node:path'
+import { closing } from '@instar/core'
 
 /** Writes all bytes at the current position, and waits until they are on disk. */
 export async function writeAllSynced(file: FileHandle, bytes: Uint8Array): Promise<void> {
@@ -9,12 +10,7 @@ export async function writeAllSynced(file: FileHandle, bytes: Uint8Array): Promi
 
 /** Runs fsync on a directory. Otherwise a power cut could undo the creation or renaming of a file in it. */
 export async function syncDirectory(path: string): Promise<void> {
-  const directory = await open(path, 'r')
-  try {
-    await directory.sync()
-  } finally {
-    await directory.close()
-  }
+  await closing(await open(path, 'r'), handle => handle.sync())
 }
 
 /**
@@ -25,11 +21,7 @@ export async function replaceFile(path: string, bytes: Uint8Array, mode: number)
   const temporary = `${path}.new`
   const file = await open(temporary, 'w', mode)
   try {
-    try {
-      await writeAllSynced(file, bytes)
-    } finally {
-      await file.close()
-    }
+    await closing(file, () => writeAllSynced(file, bytes))
     await rename(temporary, path)
   } catch (thrown) {
     // Ignore a failed cleanup, because the original error is more useful.

@@ -1,6 +1,6 @@
 import { lstat, opendir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { errorCodeOf, unlessMissing } from './disk-errors.js'
+import { errorCodeOf, unlessMissing } from '@instar/core'
 
 /**
  * Returns the total size of all files in a folder and its subfolders. If files appear or disappear in the meantime, they may or may not be

@@ -1,8 +1,8 @@
 import { readFile, stat } from 'node:fs/promises'
-import { InstarError } from '@instar/core'
+import { InstarError, unlessMissing } from '@instar/core'
 import { generateKeyPair, privateKeyFromProtobuf, privateKeyToProtobuf } from '@libp2p/crypto/keys'
 import type { PrivateKey } from '@libp2p/interface'
-import { onDisk, unlessMissing } from './disk-errors.js'
+import { onDisk } from './disk-errors.js'
 import { replaceFile } from './durable-file.js'
 
 /**

@@ -1,8 +1,8 @@
 import { open, readFile, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { decodeJournal, encodeJournalRecord, InstarError, type Json } from '@instar/core'
+import { decodeJournal, encodeJournalRecord, InstarError, unlessMissing, type Json } from '@instar/core'
 import { AppendOnlyFile } from './append-only-file.js'
-import { onDisk, unlessMissing } from './disk-errors.js'
+import { onDisk } from './disk-errors.js'
 import { syncDirectory, writeAllSynced } from './durable-file.js'
 
 /** The format number of the entries that this release writes (§16). */

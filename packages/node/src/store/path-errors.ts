@@ -1,7 +1,7 @@
 import { readFileSync, statSync } from 'node:fs'
 import { access } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
-import { InstarError, messageOf } from '@instar/core'
+import { errorCodeOf, InstarError, messageOf } from '@instar/core'
 
 /**
  * Explains why this process cannot use a path. Possible reasons are its owner, its mode, a read-only file system, a mount point, or a file
@@ -49,7 +49,7 @@ export async function isThere(path: string): Promise<boolean> {
     await access(path)
     return true
   } catch (thrown) {
-    if ((thrown as NodeJS.ErrnoException).code === 'ENOENT') return false
+    if (errorCodeOf(thrown) === 'ENOENT') return false
     throw toPathError(path, thrown) ?? thrown
   }
 }

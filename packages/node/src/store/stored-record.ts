@@ -1,4 +1,4 @@
-import { crc32c, InstarError, toCanonicalJson, type Json } from '@instar/core'
+import { crc32c, InstarError, maybeParseJson, toCanonicalJson, type Json } from '@instar/core'
 
 /** The format number of stored records (§16). */
 const recordFormat = 1
@@ -38,12 +38,9 @@ export function decodeRecord(key: string, bytes: Uint8Array): DecodedRecord | st
 
 /** Parses the fields. They can contain anything, because a valid checksum does not prove that this peer wrote them. */
 function fieldsOf(text: string): DecodedRecord['fields'] | undefined {
-  try {
-    const value: unknown = JSON.parse(text)
-    return typeof value === 'object' && value !== null ? (value as DecodedRecord['fields']) : undefined
-  } catch {
-    return undefined
-  }
+  const value = maybeParseJson(text)
+
+  return typeof value === 'object' && value !== null ? (value as DecodedRecord['fields']) : undefined
 }
 
 function checksum(key: string, record: Buffer): number {

@@ -1,4 +1,4 @@
-import { CallError, messageOf, InFlightMap } from '@instar/core'
+import { CallError, InFlightMap, messageOf, toCallError } from '@instar/core'
 import { callHeaderBytesMax, decodeCallHeader, type CallHeader } from '../call/call-header.js'
 import { encodeFailure } from '../call/failure.js'
 import { frameKind, type Frame, type ProtocolFault } from '../frame/frame.js'
@@ -106,7 +106,7 @@ export class IncomingCalls {
     }
     result.then(
       value => this.#finish(id, call, body, value, undefined),
-      (thrown: unknown) => this.#finish(id, call, body, undefined, toCallError(thrown, header))
+      (thrown: unknown) => this.#finish(id, call, body, undefined, toCallError(thrown, `${nameOf(header)} failed: `))
     )
   }
 
@@ -212,11 +212,6 @@ function ownBytes(payload: Uint8Array, from: number): Uint8Array {
   return body.byteLength <= copiedBytesMax ? Buffer.from(body) : body
 }
 const copiedBytesMax = 16 * 1024
-
-function toCallError(thrown: unknown, header: CallHeader): CallError {
-  if (thrown instanceof CallError) return thrown
-  return new CallError('Failed', { message: `${nameOf(header)} failed: ${messageOf(thrown)}`, executed: 'unknown' })
-}
 
 function tooLarge(header: CallHeader, value: Uint8Array): CallError {
   return new CallError('OutOfContract', {

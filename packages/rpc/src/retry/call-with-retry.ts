@@ -1,4 +1,4 @@
-import { CallError, isRetryable, messageOf, type CallErrorCode } from '@instar/core'
+import { CallError, isRetryable, toCallError, type CallErrorCode } from '@instar/core'
 import type { OpenSession, RequestId, Session, SessionRequest } from './session.js'
 
 export interface Attempt {
@@ -211,11 +211,6 @@ function delayBefore(retry: number, error: CallError, remainingMs: number, rando
   if (wantedMs + attemptMsMin <= remainingMs) return wantedMs
   // The pause would end after the deadline. Make one last attempt just before the deadline, because it is cheap and often succeeds.
   return remainingMs > 2 * attemptMsMin ? remainingMs - attemptMsMin : undefined
-}
-
-function toCallError(thrown: unknown): CallError {
-  if (thrown instanceof CallError) return thrown
-  return new CallError('Failed', { message: messageOf(thrown), executed: 'unknown' })
 }
 
 function limited(signal: AbortSignal | undefined, ms: number): AbortSignal {

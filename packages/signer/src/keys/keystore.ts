@@ -1,7 +1,7 @@
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createPrivateKey } from 'node:crypto'
-import { InstarError, messageOf } from '@instar/core'
+import { errorCodeOf, InstarError, messageOf } from '@instar/core'
 import { metadataRoles, type MetadataRole } from '../metadata/document.js'
 import { commandTimeoutMs } from './command-signer.js'
 import { commandPart, encodeKeyFile, labelOf, readKeyFile, type PrivatePart, type StoredKey } from './key-file.js'
@@ -118,7 +118,7 @@ async function writeKey(directory: string, role: MetadataRole, key: PublicKey, p
   try {
     await writePrivateFile(file, encodeKeyFile(role, key, part))
   } catch (cause) {
-    if ((cause as NodeJS.ErrnoException).code !== 'EEXIST') throw cause
+    if (errorCodeOf(cause) !== 'EEXIST') throw cause
     throw new InstarError('BadInput', `${file} is there already: keys are never replaced.`, { detail: { path: file } })
   }
   return file

@@ -1,6 +1,6 @@
 import { open, readFile } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { InstarError, messageOf } from '@instar/core'
+import { closing, errorCodeOf, InstarError, messageOf } from '@instar/core'
 import { assertPrivate, syncDirectory } from './private-file.js'
 
 /**
@@ -14,7 +14,7 @@ export async function readLineFile(file: string): Promise<string> {
     await assertPrivate(file)
     return text
   } catch (cause) {
-    if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return ''
+    if (errorCodeOf(cause) === 'ENOENT') return ''
     throw cause instanceof InstarError
       ? cause
       : new InstarError('BadInput', `The ledger ${file} cannot be read: ${messageOf(cause)}`, { cause })
@@ -46,13 +46,10 @@ export function parseLines<T>(
  */
 export async function appendLines(file: string, text: string, values: readonly object[]): Promise<void> {
   const whole = text.slice(0, text.lastIndexOf('\n') + 1)
-  const handle = await open(file, 'a', 0o600)
-  try {
+  await closing(await open(file, 'a', 0o600), async handle => {
     if (whole.length < text.length) await handle.truncate(Buffer.byteLength(whole))
     await handle.appendFile(values.map(each => `${JSON.stringify(each)}\n`).join(''))
     await handle.sync()
-  } finally {
-    await handle.close()
-  }
+  })
   await syncDirectory(dirname(file))
 }

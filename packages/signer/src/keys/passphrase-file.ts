@@ -1,5 +1,5 @@
 import { open } from 'node:fs/promises'
-import { InstarError, messageOf } from '@instar/core'
+import { closing, InstarError, messageOf } from '@instar/core'
 import { assertPrivate } from './private-file.js'
 
 const bytesMax = 8192
@@ -23,8 +23,7 @@ export async function readPassphraseFile(path: string): Promise<string> {
 async function readStart(path: string): Promise<string> {
   try {
     await assertPrivate(path)
-    const file = await open(path, 'r')
-    try {
+    return await closing(await open(path, 'r'), async file => {
       // Read in a loop: the file may be a pipe, which has no size and delivers its content in pieces.
       const bytes = Buffer.alloc(bytesMax)
       let length = 0
@@ -34,9 +33,7 @@ async function readStart(path: string): Promise<string> {
         length += bytesRead
       }
       return bytes.toString('utf8', 0, length)
-    } finally {
-      await file.close()
-    }
+    })
   } catch (cause) {
     if (cause instanceof InstarError) throw cause
     throw new InstarError('BadInput', `The passphrase file ${path} cannot be read: ${messageOf(cause)}.`, {

@@ -1,6 +1,6 @@
-import { chmod, mkdir, open, stat, type FileHandle } from 'node:fs/promises'
+import { chmod, mkdir, open, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { InstarError } from '@instar/core'
+import { closing, InstarError } from '@instar/core'
 
 /** The permission bits of group and others. A private file has none of them. */
 const othersMask = 0o077
@@ -26,22 +26,14 @@ export async function makePrivateDirectory(path: string): Promise<void> {
 
 /** Writes a new file (mode 0600) and syncs it to disk. Never replaces a file. */
 export async function writePrivateFile(path: string, text: string): Promise<void> {
-  const file = await open(path, 'wx', 0o600)
-  try {
+  await closing(await open(path, 'wx', 0o600), async file => {
     await file.writeFile(text)
     await file.sync()
-  } finally {
-    await file.close()
-  }
+  })
   await syncDirectory(dirname(path))
 }
 
 /** Syncs a directory. Otherwise a crash can lose a new file in it, even if the file itself was synced. */
 export async function syncDirectory(path: string): Promise<void> {
-  const directory: FileHandle = await open(path, 'r')
-  try {
-    await directory.sync()
-  } finally {
-    await directory.close()
-  }
+  await closing(await open(path, 'r'), handle => handle.sync())
 }

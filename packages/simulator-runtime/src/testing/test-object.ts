@@ -1,4 +1,4 @@
-import { assertNodeVersion, defined, type StateMeta, type Rollback } from '@instar/core'
+import { assertNodeVersion, defined, errorCodeOf, type Rollback, type StateMeta } from '@instar/core'
 import { cp, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { decodeValue, encodeValue, openSessionMethod, parseSessionName } from '../codec/index.js'
@@ -316,7 +316,7 @@ async function copyAtRest(from: string, to: string): Promise<void> {
     const before = await readdir(from)
     await rm(to, { recursive: true, force: true })
     const gone = await cp(from, to, { recursive: true }).catch((error: unknown) => {
-      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
+      if (errorCodeOf(error) !== 'ENOENT') throw error
       return 'a file'
     })
     if (gone === undefined && (await readdir(from)).join() === before.join()) return

@@ -8,7 +8,7 @@
 
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { messageOf } from '@instar/core'
+import { errorCodeOf, messageOf } from '@instar/core'
 import type { ProgramLimits } from './limits.js'
 import { findProcess, readProc } from './process-table.js'
 
@@ -92,7 +92,7 @@ export class Cgroups {
     try {
       work()
     } catch (thrown) {
-      const isDenied = ['EACCES', 'EPERM', 'EROFS'].includes((thrown as NodeJS.ErrnoException).code ?? '')
+      const isDenied = ['EACCES', 'EPERM', 'EROFS'].includes(errorCodeOf(thrown))
       this.failures.set(controller, isDenied ? 'the peer may not change its cgroup' : messageOf(thrown))
     }
   }
@@ -113,7 +113,7 @@ function move(pid: number, folder: string): void {
   try {
     writeFileSync(join(folder, 'cgroup.procs'), String(pid))
   } catch (thrown) {
-    if ((thrown as NodeJS.ErrnoException).code !== 'ESRCH') throw thrown
+    if (errorCodeOf(thrown) !== 'ESRCH') throw thrown
   }
 }
 

@@ -3,8 +3,7 @@
 
 import { chmod, lstat, mkdir, open, opendir, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { InstarError, invariant } from '@instar/core'
-import { unlessMissing } from './unless-missing.js'
+import { closing, errorCodeOf, InstarError, invariant, unlessMissing } from '@instar/core'
 
 const folder = 'files'
 const ownerOnly = 0o700
@@ -44,7 +43,7 @@ export async function openDirectory(stateDirectory: string, space: string): Prom
 
 /** Syncs a directory with everything in it. After that it survives a power loss, and can become the current state. */
 export async function syncDirectory(path: string, signal: AbortSignal): Promise<void> {
-  for await (const each of opendirEach(path)) {
+  for await (const each of await opendir(path)) {
     signal.throwIfAborted()
     const inside = join(path, each.name)
     if (each.isDirectory()) await syncDirectory(inside, signal)
@@ -71,7 +70,7 @@ export async function removeDirectory(path: string): Promise<void> {
   try {
     await rm(path, { recursive: true, force: true })
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'EACCES') throw error
+    if (errorCodeOf(error) !== 'EACCES') throw error
     await makeWritable(path)
     await rm(path, { recursive: true, force: true })
   }
@@ -83,7 +82,7 @@ async function makeWritable(path: string): Promise<void> {
     for (const each of await directoriesIn(path)) await makeWritable(join(path, each))
   } catch (error) {
     // Ignore a missing folder: an `rm` that has failed may still be deleting other folders in the background.
-    if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
+    if (errorCodeOf(error) !== 'ENOENT') throw error
   }
 }
 
@@ -91,15 +90,7 @@ async function directoriesIn(path: string): Promise<string[]> {
   return (await readdir(path, { withFileTypes: true })).filter(each => each.isDirectory()).map(each => each.name)
 }
 
-async function* opendirEach(path: string) {
-  yield* await opendir(path)
-}
-
-async function syncOne(path: string): Promise<void> {
-  const handle = await open(path, 'r')
-  try {
-    await handle.sync()
-  } finally {
-    await handle.close()
-  }
+/** Syncs one file, or the list of one directory. */
+export async function syncOne(path: string): Promise<void> {
+  await closing(await open(path, 'r'), handle => handle.sync())
 }

@@ -1,7 +1,7 @@
-import { InstarError, sha256Hex, type StateMeta } from '@instar/core'
+import { closing, InstarError, sha256Hex, unlessMissing, type StateMeta } from '@instar/core'
 import { open, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { unlessMissing } from '../directory/unless-missing.js'
+import { syncOne } from '../directory/directories.js'
 import { toBytes, type ByteKey, type Layer } from '../state/layer.js'
 import type { Database, Snapshot } from '../state/merged-entries.js'
 
@@ -46,19 +46,11 @@ export function putMeta(layer: Layer, { className, meta }: StoredMeta): void {
 /** Creates the marker file. From then on, an empty database in this directory is treated as damaged. */
 export async function markDirectory(directory: string): Promise<void> {
   if (await isMarked(directory)) return
-  const file = await open(join(directory, markName), 'w')
-  try {
+  await closing(await open(join(directory, markName), 'w'), async file => {
     await file.writeFile('This directory contains the state of an Instar object.\n')
     await file.sync()
-  } finally {
-    await file.close()
-  }
-  const folder = await open(directory, 'r')
-  try {
-    await folder.sync()
-  } finally {
-    await folder.close()
-  }
+  })
+  await syncOne(directory)
 }
 
 async function isMarked(directory: string): Promise<boolean> {

@@ -1,7 +1,6 @@
-import type { StateMeta } from '@instar/core'
+import { closing, unlessMissing, type StateMeta } from '@instar/core'
 import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { unlessMissing } from '../directory/unless-missing.js'
 import { openDatabase } from './database.js'
 import { TableVerifier } from './level-table/table-verifier.js'
 import { readMeta } from './meta.js'
@@ -15,10 +14,5 @@ import { readMeta } from './meta.js'
 export async function readStateMeta(directory: string, tables = new TableVerifier()): Promise<StateMeta | undefined> {
   // A database exists only if LevelDB's file CURRENT exists. Check that first, because opening a missing database would create one.
   if ((await stat(join(directory, 'CURRENT')).catch(unlessMissing)) === undefined) return undefined
-  const db = await openDatabase(directory, { tables })
-  try {
-    return (await readMeta(db, directory))?.meta
-  } finally {
-    await db.close()
-  }
+  return closing(await openDatabase(directory, { tables }), async db => (await readMeta(db, directory))?.meta)
 }

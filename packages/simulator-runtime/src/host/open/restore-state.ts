@@ -1,4 +1,4 @@
-import { InstarError, type StateMeta } from '@instar/core'
+import { closing, InstarError, type StateMeta } from '@instar/core'
 import { undoneAnswers } from '../call/session-records.js'
 import { toOperations } from '../state/store.js'
 import { openDatabase } from './database.js'
@@ -32,8 +32,7 @@ export async function restoreState({
   nowMs,
   tables = new TableVerifier()
 }: RestoreInit): Promise<StateMeta> {
-  const db = await openDatabase(directory, { tables })
-  try {
+  return closing(await openDatabase(directory, { tables }), async db => {
     const stored = await readMeta(db, directory)
     const chosen = stored?.meta.kept?.find(each => each.generation === generation)
     if (stored === undefined || chosen === undefined)
@@ -60,7 +59,5 @@ export async function restoreState({
     putMeta(layer, { className, meta: keep(meta, left, nowMs) })
     await db.batch(toOperations(layer), { sync: true })
     return meta
-  } finally {
-    await db.close()
-  }
+  })
 }

@@ -5,7 +5,7 @@ import { findDirectory } from '../directory/directories.js'
 import type { Database } from '../state/merged-entries.js'
 import { afterPrefix } from '../state/view.js'
 import { sizeOnDisk } from './database.js'
-import { prefixOf } from './spaces.js'
+import { listSpaces, prefixOf } from './spaces.js'
 
 /**
  * Lists the old states that are kept for the operator, with their size on disk. The size is exact for files, and an estimate for the
@@ -26,7 +26,7 @@ export async function oldStates(
 
 async function bytesOf(db: Database, directory: string, { spaces }: KeptState): Promise<number> {
   let bytes = 0
-  for (const space of [spaces.object, ...Object.values(spaces.past), ...Object.values(spaces.future)]) {
+  for (const space of listSpaces(spaces)) {
     const prefix = prefixOf(space)
     bytes += await sizeOnDisk(db, prefix, afterPrefix(prefix))
     const files = await findDirectory(directory, space)

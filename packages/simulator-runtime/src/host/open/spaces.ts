@@ -38,16 +38,11 @@ export function timerUndoSpaceOf({ spaces }: StateMeta): string {
 }
 
 export function spacesOf(meta: StateMeta): ReadonlySet<string> {
-  const list = (spaces: StateSpaces): string[] => [
-    spaces.object,
-    ...Object.values(spaces.past),
-    ...Object.values(spaces.future)
-  ]
   const { before, prepared, walked, kept = [] } = meta
   return new Set([
-    ...list(meta.spaces),
-    ...(before === undefined ? [] : [...list(before.spaces), timerUndoSpaceOf(meta)]),
-    ...kept.flatMap(each => list(each.spaces)),
+    ...listSpaces(meta.spaces),
+    ...(before === undefined ? [] : [...listSpaces(before.spaces), timerUndoSpaceOf(meta)]),
+    ...kept.flatMap(each => listSpaces(each.spaces)),
     ...(prepared === undefined ? [] : [prepared.object, prepared.past]),
     ...(walked === undefined ? [] : spacesOf(walked.meta))
   ])
@@ -94,4 +89,9 @@ async function nextSpace(db: Database, from: ByteKey): Promise<string | undefine
   if (key === undefined) return undefined
   const text = key.toString('latin1', dataPrefix.length)
   return text.slice(0, text.indexOf('!'))
+}
+
+/** Lists the spaces of the object and of its simulation objects. */
+export function listSpaces({ object, past, future }: StateSpaces): string[] {
+  return [object, ...Object.values(past), ...Object.values(future)]
 }

@@ -6,8 +6,8 @@ import type { StateMapping } from '../build/state-mapping.js'
 import { MappingRun } from '../build/mapping-run.js'
 import { withCopyOf } from '../directory/copy-directory.js'
 import { syncDirectory } from '../directory/directories.js'
-import type { Database } from '../state/merged-entries.js'
-import { afterPrefix, View } from '../state/view.js'
+import { partsOf, type Database } from '../state/merged-entries.js'
+import { prefixRange, View } from '../state/view.js'
 import { stateError } from './database.js'
 import { machineFaultIn } from './machine-fault.js'
 import { prefixOf } from './spaces.js'
@@ -82,18 +82,12 @@ export function entryByEntry(stateMapping: StateMapping): TransformWork {
     for (const [key, value] of stateMapping.initial.entries) built.gather(key, value)
     const cursor = new Cursor(stateMapping.sources)
     for (const prefix of stateMapping.sources) {
-      const range = { lower: prefix, lowerInside: true, upper: afterPrefix(prefix), upperInside: false }
-      const source = old.entries(range, false, -1)
-      try {
-        for (let part = await source.next(500); part.length > 0; part = await source.next(500)) {
-          for (const [key, value] of part) {
-            await run.map(key, value, cursor.isBehind)
-            cursor.mapped(key)
-          }
-          if (built.isFull) await built.flush()
+      for await (const part of partsOf(old.entries(prefixRange(prefix), false, -1))) {
+        for (const [key, value] of part) {
+          await run.map(key, value, cursor.isBehind)
+          cursor.mapped(key)
         }
-      } finally {
-        await source.close()
+        if (built.isFull) await built.flush()
       }
       cursor.next()
     }

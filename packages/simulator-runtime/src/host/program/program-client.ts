@@ -1,5 +1,5 @@
 import type { Agent, IncomingMessage } from 'node:http'
-import { defined, CallError, messageOf, type ObjectPlan, type StateMeta } from '@instar/core'
+import { CallError, defined, errorCodeOf, messageOf, type ObjectPlan, type StateMeta } from '@instar/core'
 import { toHttpRequest, type HttpRoute } from '../../contract/route-url.js'
 import { HttpFailed } from '../../definition/call-refusal.js'
 import { upgrading } from '../call/failures.js'
@@ -59,8 +59,7 @@ export class ProgramClient {
       const what = `the program did not answer ${verb} ${route.path}: ${messageOf(error)}`
       // Some servers close the connection when a handler throws. Do not report a dropped connection as "not executed": the peer's HTTP
       // listener would then retry a GET for many seconds.
-      const isDropped =
-        http !== undefined && !signal.aborted && (error as NodeJS.ErrnoException).code !== 'ECONNREFUSED'
+      const isDropped = http !== undefined && !signal.aborted && errorCodeOf(error) !== 'ECONNREFUSED'
       if (!isDropped) throw upgrading(what, verb === 'GET' ? 'no' : 'unknown')
       // Use status 502, so that the trial's health check counts this failure as an error. Requests forwarded unchanged are counted the same
       // way.

@@ -1,5 +1,6 @@
 import { constants, copyFile, lstat, mkdir, open, opendir, readlink, rm, symlink } from 'node:fs/promises'
 import { join } from 'node:path'
+import { closing, unlessMissing } from '@instar/core'
 import { findDirectory, makeDirectory } from '../directory/directories.js'
 import type { Pace } from './pace.js'
 
@@ -86,17 +87,19 @@ class DirectoryCopy {
         seen.set(path, directoryMark)
         // Some databases refuse a folder that other users can read.
         await mkdir(join(this.#to, path), { recursive: true, mode: 0o700 })
-        changed += await whileItIsThere(0, () => this.#walk(path, seen, run))
+        changed += (await this.#walk(path, seen, run).catch(unlessMissing)) ?? 0
         continue
       }
-      changed += await whileItIsThere(0, async () => {
+      const copyIfChanged = async (): Promise<number> => {
         const mark = await markOf(join(this.#from, path))
         seen.set(path, mark)
         if (before === mark) return 0
         if (each.isSymbolicLink()) await this.#copyLink(path)
         else if (each.isFile()) await this.#copyFile(path, run)
         return 1
-      })
+      }
+      // Ignore a file that disappears while it is copied. The next round deletes its copy.
+      changed += (await copyIfChanged().catch(unlessMissing)) ?? 0
     }
     return changed
   }
@@ -113,10 +116,8 @@ class DirectoryCopy {
   async #copyFile(path: string, run: Run): Promise<void> {
     const [from, to] = [join(this.#from, path), join(this.#to, path)]
     if (await isShared(from, to)) return
-    const source = await open(from, 'r')
-    try {
-      const copy = await open(to, 'w', (await source.stat()).mode & 0o777)
-      try {
+    await closing(await open(from, 'r'), async source =>
+      closing(await open(to, 'w', (await source.stat()).mode & 0o777), async copy => {
         const buffer = Buffer.allocUnsafe(chunkBytes)
         let at = 0
         let count = chunkBytes
@@ -129,12 +130,8 @@ class DirectoryCopy {
             this.#init.progress.bytes += count
           })
         }
-      } finally {
-        await copy.close()
-      }
-    } finally {
-      await source.close()
-    }
+      })
+    )
   }
 }
 
@@ -169,15 +166,5 @@ async function isShared(from: string, to: string): Promise<boolean> {
   } catch {
     // Ignore the error, because most file systems cannot clone files. Any other problem will show when the file is read.
     return false
-  }
-}
-
-/** Ignores a file that disappears while it is copied. The next round deletes its copy. */
-async function whileItIsThere<T>(otherwise: T, work: () => Promise<T>): Promise<T> {
-  try {
-    return await work()
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return otherwise
-    throw error
   }
 }

@@ -1,4 +1,4 @@
-import { invariant, type StateMeta } from '@instar/core'
+import { closing, invariant, type StateMeta } from '@instar/core'
 import type { Lane } from '../call/lane.js'
 import { rest, restFactor } from '../build/rest.js'
 import { openDatabase } from '../open/database.js'
@@ -112,7 +112,7 @@ async function copyEntries({ db, snapshot, copy, pace, progress }: EntriesCopy, 
     const prefix = prefixOf(space)
     const range = { gte: toBytes(prefix), lt: toBytes(afterPrefix(prefix)) }
     const iterator = db.iterator({ ...range, snapshot, highWaterMarkBytes: bytesAtOnce } as typeof range)
-    try {
+    await closing(iterator, async () => {
       let count = entriesAtOnce
       while (count > 0) {
         await pace.beside(async () => {
@@ -123,8 +123,6 @@ async function copyEntries({ db, snapshot, copy, pace, progress }: EntriesCopy, 
           for (const [key, value] of part) progress.bytes += key.byteLength + value.byteLength
         })
       }
-    } finally {
-      await iterator.close()
-    }
+    })
   }
 }

@@ -1,12 +1,12 @@
 import { open, opendir, lstat, readlink } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { StateSpaces } from '@instar/core'
+import { closing, type StateSpaces } from '@instar/core'
 import { shown } from '../build/mapping-run.js'
 import { findDirectory } from '../directory/directories.js'
 import { prefixOf } from '../open/spaces.js'
 import type { EntrySource } from '../state/access.js'
 import { storedEntries, type Database } from '../state/merged-entries.js'
-import { afterPrefix } from '../state/view.js'
+import { prefixRange } from '../state/view.js'
 import type { Place } from './examine-state.js'
 
 /** The differences between the states that two runs of the same transform have built. */
@@ -96,8 +96,7 @@ class EntryCursor {
 
   constructor(db: Database, space: string) {
     this.#prefix = prefixOf(space)
-    const range = { lower: this.#prefix, lowerInside: true, upper: afterPrefix(this.#prefix), upperInside: false }
-    this.#source = storedEntries(db, range, { reverse: false, limit: -1 })
+    this.#source = storedEntries(db, prefixRange(this.#prefix))
   }
 
   async next(): Promise<{ readonly key: string; readonly value: Buffer } | undefined> {
@@ -147,10 +146,8 @@ async function isSame(kind: Kind, one: string, other: string): Promise<boolean> 
   if (kind === 'folder') return true
   if (kind === 'link') return (await readlink(one)) === (await readlink(other))
   if ((await lstat(one)).size !== (await lstat(other)).size) return false
-  const a = await open(one, 'r')
-  try {
-    const b = await open(other, 'r')
-    try {
+  return closing(await open(one, 'r'), async a =>
+    closing(await open(other, 'r'), async b => {
       const [left, right] = [Buffer.alloc(chunkBytes), Buffer.alloc(chunkBytes)]
       for (let at = 0; ; at += chunkBytes) {
         const { bytesRead } = await a.read(left, 0, chunkBytes, at)
@@ -158,10 +155,6 @@ async function isSame(kind: Kind, one: string, other: string): Promise<boolean> 
         if (!left.subarray(0, bytesRead).equals(right.subarray(0, bytesRead))) return false
         if (bytesRead < chunkBytes) return true
       }
-    } finally {
-      await b.close()
-    }
-  } finally {
-    await a.close()
-  }
+    })
+  )
 }

@@ -10,8 +10,8 @@ import { machineFaultIn } from '../open/machine-fault.js'
 import { bytesIn } from '../open/size-of-state.js'
 import { prefixOf, withinSpace } from '../open/spaces.js'
 import { assertKind } from '../open/transform.js'
-import { storedEntries, type Database } from '../state/merged-entries.js'
-import { afterPrefix, View } from '../state/view.js'
+import { partsOf, storedEntries, type Database } from '../state/merged-entries.js'
+import { prefixRange, View } from '../state/view.js'
 
 /** A state database and its directory, which also contains the files of classes. */
 export interface Place {
@@ -93,21 +93,15 @@ export async function examineSpace(
   maker = 'The upgrade'
 ): Promise<Examined> {
   const prefix = prefixOf(space)
-  const range = { lower: prefix, lowerInside: true, upper: afterPrefix(prefix), upperInside: false }
-  const source = storedEntries(db, range, { reverse: false, limit: -1 })
   let entries = 0
   let bytes = 0
-  try {
-    for (let part = await source.next(500); part.length > 0; part = await source.next(500)) {
-      signal.throwIfAborted()
-      for (const [key, value] of part) {
-        entries++
-        bytes += key.length - prefix.length + value.byteLength
-        if (code.readEntry !== undefined) await readOne(code, key, value, maker)
-      }
+  for await (const part of partsOf(storedEntries(db, prefixRange(prefix)))) {
+    signal.throwIfAborted()
+    for (const [key, value] of part) {
+      entries++
+      bytes += key.length - prefix.length + value.byteLength
+      if (code.readEntry !== undefined) await readOne(code, key, value, maker)
     }
-  } finally {
-    await source.close()
   }
   const files = await findDirectory(directory, space)
   if (files !== undefined) bytes += await bytesIn(files)

@@ -10,7 +10,10 @@ type Writes = ReadonlyArray<[key: ByteKey, value: Buffer | null]>
 export function storedEntries(
   db: Database,
   range: KeyRange,
-  options: { readonly reverse: boolean; readonly limit: number; readonly snapshot?: Snapshot | undefined }
+  options: { readonly reverse: boolean; readonly limit: number; readonly snapshot?: Snapshot | undefined } = {
+    reverse: false,
+    limit: -1
+  }
 ): EntrySource {
   const iterator = db.iterator({
     [range.lowerInside ? 'gte' : 'gt']: toBytes(range.lower),
@@ -70,5 +73,14 @@ export class MergedEntries implements EntrySource {
 
   close(): Promise<void> {
     return this.#stored.close()
+  }
+}
+
+/** Reads a source to its end, in parts. Closes the source afterwards, even if the reader stops early. */
+export async function* partsOf(source: EntrySource): AsyncGenerator<Array<[key: ByteKey, value: Buffer]>> {
+  try {
+    for (let part = await source.next(500); part.length > 0; part = await source.next(500)) yield part
+  } finally {
+    await source.close()
   }
 }

@@ -189,6 +189,11 @@ export function afterPrefix(prefix: ByteKey): ByteKey {
   return `${prefix.slice(0, -1)}"`
 }
 
+/** Returns the range of all keys with the prefix. The prefix must end with `!`. */
+export function prefixRange(prefix: ByteKey): KeyRange {
+  return { lower: prefix, lowerInside: true, upper: afterPrefix(prefix), upperInside: false }
+}
+
 /**
  * Checks the name of a sublevel as abstract-level does. Removes `!` at both ends. Allows only characters that keep the entries of different
  * sublevels apart.

@@ -1,11 +1,11 @@
 import type { StateMeta } from '@instar/core'
 import { prefixOf, timerUndoSpaceOf } from '../open/spaces.js'
 import type { EntrySource } from '../state/access.js'
-import { Layer, type ByteKey, type KeyRange } from '../state/layer.js'
+import { Layer, type ByteKey } from '../state/layer.js'
 import { storedEntries, type Database } from '../state/merged-entries.js'
 import { CommandAccess } from '../state/request-access.js'
 import type { Store } from '../state/store.js'
-import { afterPrefix } from '../state/view.js'
+import { prefixRange } from '../state/view.js'
 import { decodeTimer, encodeTimer, type Timer } from './timer.js'
 
 interface Summary {
@@ -69,7 +69,7 @@ export class TimerTable {
 
   /** Reads the timers of a contract version, earliest first. */
   async *queue(revision: number): AsyncGenerator<Timer> {
-    const source = new CommandAccess(this.#store).entries(rangeOf(queuePrefix(revision)), false, -1)
+    const source = new CommandAccess(this.#store).entries(prefixRange(queuePrefix(revision)), false, -1)
     for await (const [, value] of eachOf(source)) {
       const timer = decodeTimer(value)
       if (timer !== undefined) yield timer
@@ -95,7 +95,7 @@ export class TimerTable {
 export async function undoneTimers(db: Database, meta: StateMeta): Promise<Layer> {
   const prefix = prefixOf(timerUndoSpaceOf(meta))
   const layer = new Layer()
-  for await (const [key, value] of eachOf(storedEntries(db, rangeOf(prefix), { reverse: false, limit: -1 })))
+  for await (const [key, value] of eachOf(storedEntries(db, prefixRange(prefix), { reverse: false, limit: -1 })))
     layer.entries.set(key.slice(prefix.length), value.length === 0 ? null : value)
   return layer
 }
@@ -106,10 +106,6 @@ async function* eachOf(source: EntrySource): AsyncGenerator<[ByteKey, Buffer]> {
   } finally {
     await source.close()
   }
-}
-
-function rangeOf(prefix: ByteKey): KeyRange {
-  return { lower: prefix, lowerInside: true, upper: afterPrefix(prefix), upperInside: false }
 }
 
 function indexKey(name: string): ByteKey {

@@ -1,7 +1,6 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { InstarError } from '@instar/core'
-import { unlessMissing } from '../../directory/unless-missing.js'
+import { unlessMissing, type InstarError } from '@instar/core'
 import { parseManifest, type Manifest } from './manifest.js'
 
 /** Returns the error for a damaged database file. */

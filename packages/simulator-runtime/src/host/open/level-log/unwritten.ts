@@ -1,7 +1,6 @@
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { InstarError } from '@instar/core'
-import { unlessMissing } from '../../directory/unless-missing.js'
+import { errorCodeOf, InstarError, unlessMissing } from '@instar/core'
 import type { Database } from '../../state/merged-entries.js'
 import { parseBatch, type LoggedBatch } from './batches.js'
 import { readManifest, type Damaged } from './current.js'
@@ -22,7 +21,7 @@ export async function readUnwritten(directory: string, damaged: Damaged): Promis
   try {
     return await readLogs(directory, damaged)
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
+    if (errorCodeOf(error) !== 'ENOENT') throw error
     throw new InstarError(
       'DataDirectoryInUse',
       `The state in ${directory} is being changed by another process. Stop that process first.`,

@@ -1,7 +1,7 @@
 import { readFile, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
-import { unlessMissing } from '../../directory/unless-missing.js'
+import { unlessMissing } from '@instar/core'
 import { readManifest, type Damaged } from '../level-log/current.js'
 import { scanTable } from './check-table.js'
 
