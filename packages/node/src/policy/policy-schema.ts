@@ -7,43 +7,39 @@ const windowSchema = z.strictObject({
   days: z
     .array(z.enum(weekdays, { error: `a day is one of ${weekdays.join(', ')}` }))
     .min(1, 'a window needs at least one day')
-    .meta({ description: 'The days on which the window begins.' }),
+    .describe('The days on which the window begins.'),
   from: z.string().regex(timeOfDay, 'a time of the day looks like 22:00'),
   to: z
     .string()
     .regex(/^(([01]\d|2[0-3]):[0-5]\d|24:00)$/, 'a time of the day looks like 06:00, at most 24:00')
-    .meta({ description: 'If it is not after `from`, the window lasts into the next day.' }),
+    .describe('If it is not after `from`, the window lasts into the next day.'),
   zone: z
     .string()
     .refine(isTimeZone, {
       error: ({ input }) => `there is no time zone ${JSON.stringify(input)}: write for example Europe/Berlin or UTC`
     })
-    .meta({ description: 'A name of the IANA time zone database, or UTC.' })
+    .describe('A name of the IANA time zone database, or UTC.')
 })
 
 const fields = {
-  hold: z.boolean().meta({ description: 'The peer upgrades to no new version.' }),
-  approve: z
-    .boolean()
-    .meta({ description: 'Every version counts as approved, for schedules that wait for an approval.' }),
-  goNow: z.boolean().meta({ description: 'The peer does not wait for the schedule of a version.' }),
-  highestVersion: z.int().min(1).meta({ description: 'The peer upgrades to no version above this one.' }),
-  keepOut: z
-    .boolean()
-    .meta({ description: 'The peer loads no code of a version that `hold` or `highestVersion` stops.' }),
+  hold: z.boolean().describe('The peer upgrades to no new version.'),
+  approve: z.boolean().describe('Every version counts as approved, for schedules that wait for an approval.'),
+  goNow: z.boolean().describe('The peer does not wait for the schedule of a version.'),
+  highestVersion: z.int().min(1).describe('The peer upgrades to no version above this one.'),
+  keepOut: z.boolean().describe('The peer loads no code of a version that `hold` or `highestVersion` stops.'),
   windows: z
     .array(windowSchema)
     .min(1, 'the list of windows is empty: add a window, or remove the field to allow upgrades at any time')
     .max(32)
-    .meta({ description: 'Upgrades begin only during one of these windows.' }),
+    .describe('Upgrades begin only during one of these windows.'),
   oldStates: z
     .strictObject({ keepMs: z.int().min(0), bytesMax: z.int().min(0) })
-    .meta({ description: 'How long the peer keeps old states after an upgrade, and up to how many bytes in total.' }),
+    .describe('How long the peer keeps old states after an upgrade, and up to how many bytes in total.'),
   restartLimit: z
     .int()
     .min(3, 'the restart limit is at least 3')
     .max(1000)
-    .meta({ description: 'After this many crashes in a row of a committed version, the host stays down.' })
+    .describe('After this many crashes in a row of a committed version, the host stays down.')
 }
 
 /** The field `policy` of `config.json`. */

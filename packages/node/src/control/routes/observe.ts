@@ -22,7 +22,7 @@ export const observeRoutes: readonly Route[] = [
         .string()
         .min(1)
         .optional()
-        .meta({ description: 'The value of `next` from the previous page. Absent: the first page.' }),
+        .describe('The value of `next` from the previous page. Absent: the first page.'),
       limit: z.coerce.number().int().min(1).max(500).default(100)
     }),
     answer: 'PeerPage',
@@ -34,7 +34,7 @@ export const observeRoutes: readonly Route[] = [
     name: 'why',
     summary:
       'Why a peer does not upgrade: each failing check (closed gate), its rule, and the peers that it waits for.',
-    query: z.object({ peer: z.string().min(1).optional().meta({ description: 'A peer id; absent: this peer.' }) }),
+    query: z.object({ peer: z.string().min(1).optional().describe('A peer id; absent: this peer.') }),
     answer: 'Why',
     handle: (control, { query }) => control.why(query.peer)
   }),

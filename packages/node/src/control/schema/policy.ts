@@ -3,9 +3,9 @@ import { policyFieldSchema, policyOverridesSchema } from '../../policy/policy-sc
 import { jsonSchema } from './requests.js'
 
 export const policyChangeSchema = z.strictObject({
-  set: policyOverridesSchema.optional().meta({
-    description: 'Rules that replace those of the configuration file until they are unset. `null` removes a rule.'
-  }),
+  set: policyOverridesSchema
+    .optional()
+    .describe('Rules that replace those of the configuration file until they are unset. `null` removes a rule.'),
   unset: z.array(policyFieldSchema).max(16).optional()
 })
 
@@ -15,8 +15,8 @@ export const policySchema = z.object({
       rule: policyFieldSchema,
       value: jsonSchema
         .optional()
-        .meta({ description: 'Has the same form as in `policy` of `config.json`. Absent if the rule is not set.' }),
-      from: z.enum(['default', 'file', 'operator']).meta({ description: '`operator`: set while the peer was running.' })
+        .describe('Has the same form as in `policy` of `config.json`. Absent if the rule is not set.'),
+      from: z.enum(['default', 'file', 'operator']).describe('`operator`: set while the peer was running.')
     })
   )
 })

@@ -4,91 +4,92 @@ import { certificateStatusSchema } from './status.js'
 import { roundTripSchema } from './round-trip.js'
 
 const version = z.int().min(1)
+const count = z.int().min(0)
 export const jsonSchema = z.json() as z.ZodType<Json>
-const bytes = z.base64().meta({ description: 'base64' })
+const bytes = z.base64().describe('base64')
 
 export const approvalSchema = z.object({
   version,
-  now: z.boolean().optional().meta({ description: 'Do not wait for the schedule.' })
+  now: z.boolean().optional().describe('Do not wait for the schedule.')
 })
 
 export const trialSchema = z.object({ version })
 
 export const holdTargetSchema = z.object({
-  version: version.optional().meta({ description: 'Absent: all versions.' })
+  version: version.optional().describe('Absent: all versions.')
 })
 
 export const rehearsalRequestSchema = z.object({
-  version: version.optional().meta({ description: 'Absent: the next version.' })
+  version: version.optional().describe('Absent: the next version.')
 })
 
 export const rehearsalSchema = z.object({
   version,
-  stateVersion: version.meta({ description: 'The version whose state was copied.' }),
-  entries: z.int().min(0).meta({ description: 'Entries of the copied state.' }),
-  files: z.int().min(0),
-  bytesBefore: z.int().min(0),
-  entriesAfter: z.int().min(0),
-  bytesAfter: z.int().min(0),
-  diskBytes: z.int().min(0).meta({
-    description: 'The additional disk space that the upgrade needs, including its rollback by a reverse transform.'
-  }),
+  stateVersion: version.describe('The version whose state was copied.'),
+  entries: count.describe('Entries of the copied state.'),
+  files: count,
+  bytesBefore: count,
+  entriesAfter: count,
+  bytesAfter: count,
+  diskBytes: count.describe(
+    'The additional disk space that the upgrade needs, including its rollback by a reverse transform.'
+  ),
   copyMs: z.number(),
-  transformMs: z.number().meta({ description: 'The longest time of all runs.' }),
-  pauseMs: z.number().meta({ description: 'An estimate of how long calls will wait.' }),
+  transformMs: z.number().describe('The longest time of all runs.'),
+  pauseMs: z.number().describe('An estimate of how long calls will wait.'),
   elapsedMs: z.number(),
-  runs: z.int().min(1).meta({
-    description:
-      'The number of completed runs. Each run after the first is a restart of a deliberately interrupted run.'
-  }),
+  runs: z
+    .int()
+    .min(1)
+    .describe('The number of completed runs. Each run after the first is a restart of a deliberately interrupted run.'),
   back: z
     .object({
-      pauseMs: z.number().meta({ description: 'How long calls would wait during the rollback.' }),
-      entries: z.int().min(0).meta({ description: 'Entries of the state after the rollback.' }),
-      differs: z.int().min(0).meta({ description: 'Entries and files that differ from those before the upgrade.' })
+      pauseMs: z.number().describe('How long calls would wait during the rollback.'),
+      entries: count.describe('Entries of the state after the rollback.'),
+      differs: count.describe('Entries and files that differ from those before the upgrade.')
     })
     .optional()
-    .meta({ description: 'The rollback by a reverse transform, which was tried right after the upgrade.' }),
+    .describe('The rollback by a reverse transform, which was tried right after the upgrade.'),
   roundTrip: roundTripSchema.optional(),
-  unread: z.array(z.string()).meta({
-    description:
+  unread: z
+    .array(z.string())
+    .describe(
       'States whose class does not define how to decode an entry. Their entries were counted and compared, but not decoded.'
-  })
+    )
 })
 
 export const garbageRequestSchema = z.object({
-  dryRun: z.boolean().optional().meta({ description: 'List what would be removed, but remove nothing.' })
+  dryRun: z.boolean().optional().describe('List what would be removed, but remove nothing.')
 })
 
 const garbage = z.object({
   kind: z.enum(['bundle', 'state', 'file']),
-  name: z.string().meta({
-    description:
+  name: z
+    .string()
+    .describe(
       'Depending on the kind: a bundle id, the version and date of an old state, a path in the data directory, or a number of files.'
-  }),
-  bytes: z.int().min(0),
+    ),
+  bytes: count,
   because: z.string()
 })
 
 export const garbageSchema = z.object({
   dryRun: z.boolean(),
-  removed: z.array(garbage).meta({ description: 'What was removed, or would be removed.' }),
+  removed: z.array(garbage).describe('What was removed, or would be removed.'),
   later: z
     .array(garbage.extend({ from: z.iso.datetime() }))
-    .meta({ description: 'Unused, but too new. It can be removed after `from`.' }),
+    .describe('Unused, but too new. It can be removed after `from`.'),
   kept: z.array(garbage),
-  failed: z.array(garbage).meta({ description: 'What could not be removed.' })
+  failed: z.array(garbage).describe('What could not be removed.')
 })
 
 export const submissionSchema = z.object({
-  documents: z.array(bytes).max(200).meta({ description: 'TUF metadata, in any order.' }),
+  documents: z.array(bytes).max(200).describe('TUF metadata, in any order.'),
   descriptor: bytes.optional()
 })
 
 export const announcementsSchema = z.object({
-  announcements: z.array(
-    z.object({ envelope: bytes, ageMs: z.int().min(0).meta({ description: 'How long ago the peer announced it.' }) })
-  )
+  announcements: z.array(z.object({ envelope: bytes, ageMs: count.describe('How long ago the peer announced it.') }))
 })
 
 export const certificateSchema = z.object({
@@ -96,12 +97,13 @@ export const certificateSchema = z.object({
 })
 
 export const certificateAnswerSchema = z.object({
-  peer: z.string().meta({ description: 'The peer that the certificate admits.' }),
+  peer: z.string().describe('The peer that the certificate admits.'),
   certificate: certificateStatusSchema,
-  outcome: z.enum(['kept', 'handedOver', 'waits']).meta({
-    description:
+  outcome: z
+    .enum(['kept', 'handedOver', 'waits'])
+    .describe(
       '`kept`: the certificate is for this peer. `handedOver`: this peer has sent it to the peer that it admits. `waits`: this peer sends it when the other one connects.'
-  })
+    )
 })
 
 export const verdictsSchema = z.object({
@@ -114,10 +116,9 @@ export const verdictsSchema = z.object({
         detail: z.string().optional()
       })
     )
-    .meta({
-      description:
-        'One verdict for each document or announcement, in the order of the request. The verdict for the descriptor comes last.'
-    })
+    .describe(
+      'One verdict for each document or announcement, in the order of the request. The verdict for the descriptor comes last.'
+    )
 })
 
 export const caughtUpSchema = z.object({
@@ -127,20 +128,17 @@ export const caughtUpSchema = z.object({
       heads: z
         .record(z.string(), z.object({ version, hash: z.string() }))
         .optional()
-        .meta({
-          description:
-            'The newest document of each role, with the hash of its canonical body. Absent if the peer did not answer.'
-        }),
+        .describe(
+          'The newest document of each role, with the hash of its canonical body. Absent if the peer did not answer.'
+        ),
       failure: z.string().optional()
     })
   )
 })
 
 export const trustDocumentsSchema = z.object({
-  documents: z
-    .array(bytes)
-    .meta({ description: 'In the order in which they can be verified, beginning with the chain of roots.' }),
-  descriptors: z.array(bytes).meta({ description: 'The descriptors of all versions, ascending from 1.' })
+  documents: z.array(bytes).describe('In the order in which they can be verified, beginning with the chain of roots.'),
+  descriptors: z.array(bytes).describe('The descriptors of all versions, ascending from 1.')
 })
 
 export const bundleStateSchema = z.object({
@@ -148,7 +146,7 @@ export const bundleStateSchema = z.object({
   complete: z.boolean(),
   missing: z
     .array(z.string())
-    .meta({ description: 'Paths of missing files. If this is empty and `complete` is false, the manifest is missing.' })
+    .describe('Paths of missing files. If this is empty and `complete` is false, the manifest is missing.')
 })
 
 export const callRequestSchema = z.object({
@@ -178,9 +176,9 @@ export const contractSchema = z.object({
   peer: z.string(),
   className: z.string(),
   version,
-  role: z.enum(['object', 'past', 'future']).meta({
-    description: 'The object itself, or a simulation object for an older or newer version than the peer runs.'
-  }),
+  role: z
+    .enum(['object', 'past', 'future'])
+    .describe('The object itself, or a simulation object for an older or newer version than the peer runs.'),
   methods: z.array(
     z.object({
       name: z.string(),
@@ -188,7 +186,7 @@ export const contractSchema = z.object({
       disallowed: z
         .string()
         .optional()
-        .meta({ description: 'Why this peer refuses all calls of the method (R8). Absent if it does not.' })
+        .describe('Why this peer refuses all calls of the method (R8). Absent if it does not.')
     })
   )
 })
@@ -201,7 +199,7 @@ export const doneSchema = z.object({ done: z.literal(true) })
 export const errorSchema = z.object({
   error: z.object({
     code: z.string(),
-    message: z.string().meta({ description: 'One human-readable sentence.' }),
+    message: z.string().describe('One human-readable sentence.'),
     detail: z.record(z.string(), jsonSchema)
   })
 })

@@ -2,14 +2,10 @@ import * as z from 'zod'
 
 export const roundTripSchema = z
   .object({
-    calls: z.int().min(0).meta({ description: 'The number of calls whose answers were compared.' }),
-    unchecked: z.array(z.string()).readonly().meta({ description: 'The queries that returned no data to compare.' }),
-    failures: z
-      .array(z.string())
-      .readonly()
-      .meta({ description: 'Empty if the test passed. Otherwise the peer uses `back: copy`.' })
+    calls: z.int().min(0).describe('The number of calls whose answers were compared.'),
+    unchecked: z.array(z.string()).readonly().describe('The queries that returned no data to compare.'),
+    failures: z.array(z.string()).readonly().describe('Empty if the test passed. Otherwise the peer uses `back: copy`.')
   })
-  .meta({
-    description:
-      'The test of `back: exact` for state in files. It runs the old, the new and then the old version on a copy of the state.'
-  })
+  .describe(
+    'The test of `back: exact` for state in files. It runs the old, the new and then the old version on a copy of the state.'
+  )

@@ -12,18 +12,16 @@ export const configValuesSchema = z.record(name, z.string().max(configCharacters
 export const configChangeSchema = z.strictObject({
   set: configValuesSchema.optional(),
   unset: z.array(name).optional(),
-  dryRun: z.boolean().optional().meta({ description: 'Only check the change.' })
+  dryRun: z.boolean().optional().describe('Only check the change.')
 })
 
 export const configReportSchema = z.object({
-  names: z.array(z.string()).meta({ description: 'The names of the stored values. The API never returns a value.' }),
-  unread: z.array(z.string()).optional().meta({
-    description: 'The names in this change that the running code does not read. Absent if none are known.'
-  }),
-  pending: z
-    .string()
+  names: z.array(z.string()).describe('The names of the stored values. The API never returns a value.'),
+  unread: z
+    .array(z.string())
     .optional()
-    .meta({ description: 'Why the service does not use the stored values yet. Absent if it does.' })
+    .describe('The names in this change that the running code does not read. Absent if none are known.'),
+  pending: z.string().optional().describe('Why the service does not use the stored values yet. Absent if it does.')
 })
 
 /** A change of the service's configuration. All its parts take effect together. */

@@ -3,12 +3,13 @@ import * as z from 'zod'
 const timerSchema = z.object({
   name: z.string(),
   method: z.string(),
-  version: z.int().optional().meta({
-    description: 'The first version with the contract that the timer calls. Absent if it calls the running version.'
-  }),
-  next: z.iso.datetime().meta({ description: 'The time of the next attempt.' }),
+  version: z
+    .int()
+    .optional()
+    .describe('The first version with the contract that the timer calls. Absent if it calls the running version.'),
+  next: z.iso.datetime().describe('The time of the next attempt.'),
   everyMs: z.int().optional(),
-  attempts: z.int().meta({ description: 'How often the peer has tried to run the command since it was due.' })
+  attempts: z.int().describe('How often the peer has tried to run the command since it was due.')
 })
 
 export const timerListSchema = z.object({ timers: z.array(timerSchema) })

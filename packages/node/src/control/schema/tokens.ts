@@ -5,13 +5,13 @@ export const tokenNamePattern = /^[A-Za-z][\w.-]{0,39}$/
 
 export const tokenNameSchema = z.strictObject({ name: z.string().regex(tokenNamePattern) })
 export const tokenRequestSchema = tokenNameSchema.extend({
-  class: z.string().min(1).max(255).optional().meta({ description: 'The only class that the token can call.' }),
+  class: z.string().min(1).max(255).optional().describe('The only class that the token can call.'),
   methods: z
     .array(z.string().min(1).max(255))
     .min(1)
     .max(256)
     .optional()
-    .meta({ description: 'The only methods that the token can call.' })
+    .describe('The only methods that the token can call.')
 })
 const tokenSchema = z.object({ ...tokenRequestSchema.shape, created: z.iso.datetime() })
 export const tokenListSchema = z.object({ tokens: z.array(tokenSchema) })

@@ -4,42 +4,40 @@ const count = z.int().min(0)
 
 /** The progress of a trial at this peer. A trial is the period after an upgrade in which the peer can still roll back (§15). */
 export const trialReportSchema = z.object({
-  calls: count.meta({
-    description:
-      'Calls that the object has answered in the trial, within the measured window. Refused calls do not count.'
-  }),
-  errors: count.meta({ description: 'How many of these calls failed because of the object.' }),
+  calls: count.describe(
+    'Calls that the object has answered in the trial, within the measured window. Refused calls do not count.'
+  ),
+  errors: count.describe('How many of these calls failed because of the object.'),
   callers: count,
   failingCallers: count,
   worst: z
     .array(z.object({ caller: z.string(), calls: count, errors: count }))
-    .meta({ description: 'The callers with the most errors.' }),
-  answered: count.meta({ description: 'Successful calls since the beginning of the trial.' }),
-  answeredMin: count.meta({
-    description:
-      'How many successful calls are needed for a commit. Without them, the version is committed only after `idleLeftMs`.'
-  }),
+    .describe('The callers with the most errors.'),
+  answered: count.describe('Successful calls since the beginning of the trial.'),
+  answeredMin: count.describe(
+    'How many successful calls are needed for a commit. Without them, the version is committed only after `idleLeftMs`.'
+  ),
   before: z
     .object({ calls: count, callers: count, errorPercent: z.number() })
     .optional()
-    .meta({ description: 'The same measurements from before the upgrade. Absent if there are none.' }),
-  crashes: z.object({ byCallers: count, otherwise: count }).meta({
-    description:
+    .describe('The same measurements from before the upgrade. Absent if there are none.'),
+  crashes: z
+    .object({ byCallers: count, otherwise: count })
+    .describe(
       'How often the object crashed its host process. `byCallers` is the number of callers whose own call caused a crash.'
-  }),
+    ),
   probes: z.object({ method: z.string(), answered: count, missedInARow: count }).optional(),
-  stableLeftMs: z.number().meta({ description: 'How long the version must still run without problems.' }),
+  stableLeftMs: z.number().describe('How long the version must still run without problems.'),
   timeoutLeftMs: z
     .number()
     .optional()
-    .meta({ description: 'How long until the trial fails, unless the version is committed before.' }),
-  idleLeftMs: z
-    .number()
+    .describe('How long until the trial fails, unless the version is committed before.'),
+  idleLeftMs: z.number().optional().describe('How long until the version is committed even without enough calls.'),
+  remarks: z.array(z.string()).describe('Criteria that are not checked, and why.'),
+  failure: z
+    .string()
     .optional()
-    .meta({ description: 'How long until the version is committed even without enough calls.' }),
-  remarks: z.array(z.string()).meta({ description: 'Criteria that are not checked, and why.' }),
-  failure: z.string().optional().meta({
-    description:
+    .describe(
       'Why the trial failed. Present if the peer still runs the version, so that the operator must decide what to do.'
-  })
+    )
 })
