@@ -1,6 +1,8 @@
 export { closing } from './closing.js'
 export { defined } from './defined.js'
 export { InFlightMap } from './in-flight-map.js'
+export { setNewest } from './set-newest.js'
+export { unlessAborted } from './unless-aborted.js'
 export {
   announcementBytesMax,
   certificateBytesMax,

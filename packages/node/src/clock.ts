@@ -1,4 +1,9 @@
+import type { Now } from '@instar/core'
+
 // A peer uses two clocks (§11). The wall clock is for dates. The monotonic clock is for durations: it starts at 0 with the process and
 // never runs backwards.
 export const wallMs = (): number => Date.now()
 export const monoMs = (): number => performance.now()
+
+/** Reads both clocks, for the functions of the core. */
+export const readNow = (): Now => ({ wallMs: wallMs(), monoMs: monoMs() })

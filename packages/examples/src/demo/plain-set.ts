@@ -5,7 +5,6 @@ import type { Colour } from '../int-set/contracts.js'
  * correct answer predictable, even though two clients call concurrently and retry.
  */
 export class PlainSet {
-  readonly #span: number
   readonly #colours = new Map<number, Colour>()
   readonly #tainted = new Set<number>()
   /** The locked elements. Each has a queue of the callers that wait for its lock. */
@@ -14,8 +13,7 @@ export class PlainSet {
   readonly span: number
 
   constructor(span: number) {
-    this.#span = span
-    this.span = this.#span
+    this.span = span
   }
 
   colourOf(x: number): Colour | undefined {

@@ -1,5 +1,5 @@
 import { fileURLToPath } from 'node:url'
-import { CallError } from '@instar/core'
+import { CallError, unlessAborted } from '@instar/core'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { createCaller } from './callers.js'
 import { checkState, type StateCheck } from './check-state.js'
@@ -82,13 +82,13 @@ export async function runScenario(given: ScenarioInit): Promise<Outcome> {
   log('version 2 runs everywhere; comparing state, as both versions show it')
   const before = await checkAll(init, testbed, [1, 2], 'before retirement')
 
-  await unlessAborted(init.signal, testbed.clients[1].client.stop())
+  await unlessAborted(testbed.clients[1].client.stop(), init.signal)
   log(`the client of version 1 has gone; version 1 retires once quiet for ${settings.retireAfter}`)
   await until(init, 'version 1 is retired', () => watch.peers.every(({ status }) => status?.served?.[0] === 2))
   const retired = await Promise.all(testbed.peers.map(({ name }) => askRetired(testbed, name)))
   log('version 1 is retired everywhere; comparing state once more')
   const after = await checkAll(init, testbed, [2], 'after retirement')
-  await unlessAborted(init.signal, testbed.clients[2].client.stop())
+  await unlessAborted(testbed.clients[2].client.stop(), init.signal)
   return {
     kill: { peer: victim, signal, versionAfterRestart, awayMs },
     latecomer: { peer: latecomer, joinedAtVersion },
@@ -116,7 +116,7 @@ async function startNetwork(init: ScenarioContext): Promise<Testbed> {
   init.onTestbed(testbed)
   log(`${settings.peers.length} peers run; putting ${settings.elementsPerPeer} elements into each`)
   const fillings = settings.peers.map(name => fill(testbed, name, settings.elementsPerPeer, settings.callDeadlineMs))
-  await unlessAborted(signal, Promise.all(fillings))
+  await unlessAborted(Promise.all(fillings), signal)
   for (const name of settings.peers) testbed.startCalls(1, name)
   log('a client of version 1 calls all of them from now on')
   return testbed
@@ -184,7 +184,7 @@ async function checkAll(
       return { peer: name, version, when, ...(await checkState(testbed.setOf(name), caller, version)) }
     })
   )
-  return unlessAborted(init.signal, Promise.all(checks))
+  return unlessAborted(Promise.all(checks), init.signal)
 }
 
 async function askRetired(testbed: Testbed, name: string): Promise<RetiredAnswer> {
@@ -196,16 +196,6 @@ async function askRetired(testbed: Testbed, name: string): Promise<RetiredAnswer
     if (!(thrown instanceof CallError)) throw thrown
     return { peer: name, code: thrown.code, served: thrown.detail.served }
   }
-}
-
-/** Rejects as soon as the signal aborts, without waiting for `work`, which may keep retrying calls to stopped peers. */
-function unlessAborted<T>(signal: AbortSignal, work: Promise<T>): Promise<T> {
-  return new Promise((resolve, reject) => {
-    const onAbort = (): void => reject(signal.reason as Error)
-    signal.addEventListener('abort', onAbort, { once: true })
-    if (signal.aborted) onAbort()
-    work.then(resolve, reject).finally(() => signal.removeEventListener('abort', onAbort))
-  })
 }
 
 function until(init: ScenarioContext, what: string, condition: () => boolean): Promise<void> {

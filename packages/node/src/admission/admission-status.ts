@@ -116,11 +116,6 @@ function admitCommand({ certificate }: AdmissionStatus, state: Readonly<PeerStat
   return `a holder of an admission key runs \`instar admit ${peer} --class ${className(state) ?? '<name>'}${all.join('')} --keys <dir>\``
 }
 
-interface Ending {
-  readonly peer: string
-  readonly untilMs: number
-}
-
 /** Warns about certificates that expire soon. Other peers' certificates are included, so that any peer's status shows all due renewals. */
 function renewal({ certificate }: AdmissionStatus, state: Readonly<PeerState>, now: Now): readonly string[] {
   const own = certificate === undefined ? [] : [{ peer: state.config.peer, ...timesOf(certificate) }]
@@ -143,7 +138,10 @@ function renewal({ certificate }: AdmissionStatus, state: Readonly<PeerState>, n
   ]
 }
 
-function named(ending: readonly Ending[], self: string): { readonly certificates: string; readonly their: string } {
+function named(
+  ending: ReadonlyArray<{ readonly peer: string }>,
+  self: string
+): { readonly certificates: string; readonly their: string } {
   const names = ending.slice(0, 3).map(({ peer }) => (peer === self ? 'this peer' : `…${peer.slice(-8)}`))
   if (ending.length === 1) return { certificates: `The certificate of ${names.join()} ends`, their: 'its' }
   const more = ending.length > names.length ? ` and ${ending.length - names.length} more` : ''

@@ -1,6 +1,7 @@
-import { messageOf } from '@instar/core'
+import { messageOf, setNewest } from '@instar/core'
 import { isRevoked, verifyCertificate, type Certificate, type TrustState } from '@instar/signer'
 import type { Logger } from 'pino'
+import { fromBase64 } from '../control/base64.js'
 import type { Store } from '../store/store.js'
 
 export interface MailboxInit {
@@ -24,10 +25,7 @@ export class Mailbox {
 
   async start(): Promise<void> {
     try {
-      const stored = await this.#init.store.readValue(storeKey)
-      const texts: unknown = stored === undefined ? [] : JSON.parse(Buffer.from(stored).toString('utf8'))
-      for (const text of Array.isArray(texts) ? texts : []) {
-        const bytes = new Uint8Array(Buffer.from(String(text), 'base64'))
+      for (const bytes of await readCertificates(this.#init, storeKey)) {
         const verified = verifyCertificate(this.#init.trusted(), bytes)
         if (verified.verdict === 'accept')
           this.#waiting.set(verified.value.peer, { certificate: verified.value, bytes })
@@ -44,9 +42,7 @@ export class Mailbox {
     this.#waiting = new Map(
       [...this.#waiting].filter(([peer, each]) => peer !== certificate.peer && this.#counts(each))
     )
-    const oldest = this.#waiting.keys().next().value
-    if (this.#waiting.size >= waitingMax && oldest !== undefined) this.#waiting.delete(oldest)
-    this.#waiting.set(certificate.peer, { certificate, bytes })
+    setNewest(this.#waiting, certificate.peer, { certificate, bytes }, waitingMax)
     await this.#save()
   }
 
@@ -82,4 +78,11 @@ export class Mailbox {
       this.#init.log.warn({ cause: messageOf(thrown) }, 'could not delete a certificate that was delivered')
     })
   }
+}
+
+/** Reads a list of certificates from the store, without verifying them. */
+export async function readCertificates({ store }: MailboxInit, key: string): Promise<Uint8Array[]> {
+  const stored = await store.readValue(key)
+  const texts: unknown = stored === undefined ? [] : JSON.parse(Buffer.from(stored).toString('utf8'))
+  return Array.isArray(texts) ? texts.map(text => fromBase64(String(text))) : []
 }

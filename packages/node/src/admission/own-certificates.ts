@@ -1,6 +1,6 @@
 import { InstarError, ignore, messageOf, reject, type Verdict } from '@instar/core'
 import { isRevoked, parseCertificate, verifyCertificate, type Certificate, type TrustState } from '@instar/signer'
-import type { MailboxInit } from './mailbox.js'
+import { readCertificates, type MailboxInit } from './mailbox.js'
 
 /** A certificate for this peer. */
 export interface OwnCertificate {
@@ -41,11 +41,7 @@ export class OwnCertificates {
 
   async start(): Promise<void> {
     try {
-      const stored = await this.#init.store.readValue(storeKey)
-      if (stored === undefined) return
-      const texts: unknown = JSON.parse(Buffer.from(stored).toString('utf8'))
-      if (!Array.isArray(texts)) return
-      this.#kept = texts.map(text => new Uint8Array(Buffer.from(String(text), 'base64')))
+      this.#kept = await readCertificates(this.#init, storeKey)
     } catch (thrown) {
       // Continue without the stored certificates. The peer can receive them again.
       this.#init.log.error({ cause: messageOf(thrown) }, 'the stored certificates of this peer cannot be read')

@@ -94,7 +94,7 @@ export function encodeLine(before: string, seq: number, at: string, entry: Audit
  */
 export function readLine(before: Pick<AuditHead, 'hash'> & Partial<AuditHead>, bytes: Buffer): AuditLine | string {
   if (bytes.length > lineBytesMax) return 'it is longer than any line that a peer writes'
-  const hash = ending.exec(bytes.toString('latin1', Math.max(0, bytes.length - endingLength)))?.[1]
+  const hash = claimedHash(bytes)
   if (hash === undefined) return 'it does not end with a hash'
   if (hash !== hashOf(before.hash, bytes.subarray(0, bytes.length - endingLength)))
     return 'its hash does not match its text and the line before'

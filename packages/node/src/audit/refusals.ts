@@ -1,3 +1,4 @@
+import { setNewest } from '@instar/core'
 import type { AuditEntry } from './audit-line.js'
 
 /** Refusals are rate-limited to a burst of 16 lines, then one line every 5 minutes. A constant attack adds only about 40 MB a year. */
@@ -39,10 +40,7 @@ export class Refusals {
       return []
     }
     this.#tokens--
-    this.#shownAtMs.delete(key)
-    const oldest = this.#shownAtMs.keys().next().value
-    if (this.#shownAtMs.size >= keysMax && oldest !== undefined) this.#shownAtMs.delete(oldest)
-    this.#shownAtMs.set(key, nowMs)
+    setNewest(this.#shownAtMs, key, nowMs, keysMax)
     return [...this.counted(), { event: 'refused', from, code, detail }]
   }
 

@@ -98,22 +98,12 @@ export class BundleExchange {
    * @throws InstarError DiskFull, BundleInvalid (the manifest is inconsistent), Stopped
    */
   async fetch(bundle: string, options: FetchOptions): Promise<void> {
-    const { store, overlay } = this.#init
+    const limits = this.#limits
     invariant(!this.#fetching.has(bundle), 'no two fetches of the same bundle run at once')
     const signal = AbortSignal.any([options.signal, this.#stopping.signal])
     this.#fetching.add(bundle)
     try {
-      await fetchRounds({
-        bundle,
-        store,
-        overlay,
-        limits: this.#limits,
-        signal,
-        options,
-        record: this.#record,
-        refusals: this.#init.refusals,
-        liars: new Set()
-      })
+      await fetchRounds({ ...this.#init, bundle, limits, signal, options, record: this.#record, liars: new Set() })
     } catch (thrown) {
       if (signal.aborted)
         throw new InstarError('Stopped', `The fetch of the bundle ${bundle} was stopped.`, { cause: thrown })
@@ -124,15 +114,12 @@ export class BundleExchange {
   }
 }
 
-interface Fetch {
+interface Fetch extends Pick<BundleExchangeInit, 'store' | 'overlay' | 'refusals'> {
   readonly bundle: string
-  readonly store: BundleStore
-  readonly overlay: Pick<Overlay, 'openStream'>
   readonly limits: FetchLimits
   readonly signal: AbortSignal
   readonly options: FetchOptions
   readonly record: ProviderRecord
-  readonly refusals: Refusals | undefined
   readonly liars: Set<string>
 }
 

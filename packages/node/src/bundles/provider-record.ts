@@ -1,3 +1,4 @@
+import { setNewest } from '@instar/core'
 import { bundleLimits } from '../overlay/limits.js'
 
 interface Experience {
@@ -32,27 +33,20 @@ export class ProviderRecord {
   }
 
   gave(peer: string): void {
-    this.#set(peer, { ...this.#of(peer), failures: 0 })
+    setNewest(this.#peers, peer, { ...this.#of(peer), failures: 0 }, peersMax)
   }
 
   gaveNothing(peer: string): void {
     const { failures, liarUntilMs } = this.#of(peer)
-    this.#set(peer, { failures: failures + 1, liarUntilMs })
+    setNewest(this.#peers, peer, { failures: failures + 1, liarUntilMs }, peersMax)
   }
 
   lied(peer: string): void {
-    this.#set(peer, { ...this.#of(peer), liarUntilMs: this.#now() + bundleLimits.liarMs })
+    setNewest(this.#peers, peer, { ...this.#of(peer), liarUntilMs: this.#now() + bundleLimits.liarMs }, peersMax)
   }
 
   #of(peer: string): Experience {
     return this.#peers.get(peer) ?? { failures: 0, liarUntilMs: 0 }
-  }
-
-  #set(peer: string, experience: Experience): void {
-    this.#peers.delete(peer)
-    const oldest = this.#peers.keys().next().value
-    if (this.#peers.size >= peersMax && oldest !== undefined) this.#peers.delete(oldest)
-    this.#peers.set(peer, experience)
   }
 }
 

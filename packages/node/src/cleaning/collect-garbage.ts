@@ -6,6 +6,7 @@ import {
   InstarError,
   previewCleanUp,
   toIsoTime,
+  unlessAborted,
   whyNotCleaned,
   type Fact,
   type PeerState,
@@ -50,20 +51,8 @@ export class GarbageCollection {
     if (dryRun) return report(this.#init, stays, true, await cleaner.preview(keep))
     const cleaned = cleaner.nextAsked()
     input({ fact: 'clean' })
-    return report(this.#init, stays, false, await unlessAborted(cleaned, signal))
-  }
-}
-
-async function unlessAborted<T>(result: Promise<T>, signal: AbortSignal): Promise<T> {
-  const cancelled = Promise.withResolvers<never>()
-  const cancel = (): void =>
-    cancelled.reject(new InstarError('Stopped', 'The request was cancelled; the cleanup itself continues.'))
-  signal.addEventListener('abort', cancel, { once: true })
-  if (signal.aborted) cancel()
-  try {
-    return await Promise.race([result, cancelled.promise])
-  } finally {
-    signal.removeEventListener('abort', cancel)
+    const cancelled = () => new InstarError('Stopped', 'The request was cancelled; the cleanup itself continues.')
+    return report(this.#init, stays, false, await unlessAborted(cleaned, signal, cancelled))
   }
 }
 

@@ -1,6 +1,7 @@
 import type { Announcement, Verdict } from '@instar/core'
 import type { CarriedAnnouncement, DocumentVerdict } from './control-types.js'
 import type { Announcements } from '../overlay/announcements.js'
+import { toDocumentVerdict } from './trust-documents.js'
 
 /**
  * The maximum number of announcements in an export. A sample is enough: the importing peer needs commit reports from only half of a class's
@@ -28,15 +29,7 @@ export async function submitAnnouncements(
   const verdicts: DocumentVerdict[] = []
   for (const [i, { envelope, ageMs }] of announcements.entries()) {
     const verdict = await submit(envelope, ageMs)
-    if (verdict.verdict === 'accept')
-      verdicts.push({ document: `announcement of ${verdict.value.peer}`, verdict: 'accept' })
-    else
-      verdicts.push({
-        document: `announcement ${i + 1}`,
-        verdict: verdict.verdict,
-        code: verdict.code,
-        detail: verdict.detail
-      })
+    verdicts.push(toDocumentVerdict(verdict, ({ peer }) => `announcement of ${peer}`, `announcement ${i + 1}`))
   }
   return verdicts
 }

@@ -1,4 +1,4 @@
-import { messageOf } from '@instar/core'
+import { messageOf, unlessAborted } from '@instar/core'
 import type { Heads } from '@instar/signer'
 import type { NeighbourHeads } from './control-types.js'
 import type { Overlay } from '../overlay/overlay.js'
@@ -12,9 +12,6 @@ export interface CatchUpInit {
 /** Fetches missing trust documents from all neighbours at the same time, and waits for all of them. */
 export async function catchUp({ overlay, sync }: CatchUpInit, signal: AbortSignal): Promise<readonly NeighbourHeads[]> {
   signal.throwIfAborted()
-  const gone = new Promise<never>((_, reject) =>
-    signal.addEventListener('abort', () => reject(signal.reason as Error), { once: true })
-  )
   const asked = [...overlay.neighbours()].map(async (peer): Promise<NeighbourHeads> => {
     try {
       return { peer, heads: headsByRole(await sync.pullFrom(peer)) }
@@ -23,7 +20,7 @@ export async function catchUp({ overlay, sync }: CatchUpInit, signal: AbortSigna
       return { peer, failure: messageOf(thrown) }
     }
   })
-  return Promise.race([Promise.all(asked), gone])
+  return unlessAborted(Promise.all(asked), signal)
 }
 
 function headsByRole(heads: Heads): NonNullable<NeighbourHeads['heads']> {

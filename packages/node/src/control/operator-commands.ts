@@ -19,12 +19,13 @@ export function assertCanRollBack({ state }: Engine, version: number): void {
 
 /** Passes an operator's command to the core, and waits until it is stored. @throws InstarError UnknownVersion */
 export async function operate(engine: Engine, word: OperatorCommand, version: number | undefined): Promise<void> {
-  if (version !== undefined && version > engine.state.log.length) {
-    throw new InstarError(
-      'UnknownVersion',
-      `Version ${version} is not known here; the newest is ${engine.state.log.length}.`
-    )
-  }
+  if (version !== undefined) assertKnown(engine, version)
   engine.input({ fact: 'operator', word, ...defined({ version }) })
   await engine.kept()
+}
+
+/** @throws InstarError `UnknownVersion` */
+export function assertKnown({ state: { log } }: Engine, version: number): void {
+  if (version > log.length)
+    throw new InstarError('UnknownVersion', `Version ${version} is not known here; the newest is ${log.length}.`)
 }

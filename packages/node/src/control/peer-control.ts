@@ -4,7 +4,7 @@ import { certificateStatus } from '../admission/admission-status.js'
 import { toAdmission } from '../admission/admission-checker.js'
 import type { BundleStore } from '../bundles/bundle-store.js'
 import type { GarbageCollection } from '../cleaning/collect-garbage.js'
-import { monoMs, wallMs } from '../clock.js'
+import { readNow, wallMs } from '../clock.js'
 import type { FaultRecord } from '../host/fault-record.js'
 import type { Tokens } from '../http/tokens.js'
 import type { PeerMetrics } from '../metrics/peer-metrics.js'
@@ -102,13 +102,13 @@ export class PeerController {
 
   peers(query: PeerQuery): PeerPage {
     const { engine, overlay } = this.#init
-    return pageOfPeers(engine.state, overlay.contacts(), { wallMs: wallMs(), monoMs: monoMs() }, query)
+    return pageOfPeers(engine.state, overlay.contacts(), readNow(), query)
   }
 
   /** Explains what this peer or another one is waiting for. @throws InstarError `BadInput` for an unknown peer */
   why(peer?: string): Why {
     const { engine, faultRecord, admission } = this.#init
-    const now = { wallMs: wallMs(), monoMs: monoMs() }
+    const now = readNow()
     return whyOf(engine.state, now, faultRecord.list(), admission.ownAdmission(), peer)
   }
 

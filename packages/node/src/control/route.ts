@@ -26,6 +26,11 @@ interface RouteInput<Params, Query, Body> {
   readonly signal: AbortSignal
 }
 
+/** An answer is only serialized, so its lists may be read-only. */
+type Answered<Answer> = {
+  readonly [Field in keyof Answer]: Answer[Field] extends Array<infer Each> ? readonly Each[] : Answer[Field]
+}
+
 type BodyOf<Body> = Body extends 'bytes' ? Readable : Body extends ComponentName ? Component<Body> : undefined
 
 interface TypedRoute<
@@ -41,7 +46,7 @@ interface TypedRoute<
   readonly handle: (
     control: PeerControl,
     input: RouteInput<z.output<Params>, z.output<Query>, BodyOf<Body>>
-  ) => Component<Answer> | Promise<Component<Answer>>
+  ) => Answered<Component<Answer>> | Promise<Answered<Component<Answer>>>
 }
 
 /** Defines a route. The compiler checks that the handler fits the schemas. The handler gets only valid input. */

@@ -1,4 +1,5 @@
-import { documentsOf, type TrustState } from '@instar/signer'
+import type { Verdict } from '@instar/core'
+import { documentsOf, type DocumentInfo, type TrustState } from '@instar/signer'
 import type { DocumentVerdict, Submission, TrustDocuments } from './control-types.js'
 import type { TrustService } from '../trust/trust-service.js'
 
@@ -23,21 +24,19 @@ export async function submitAll(
   for (const [i, bytes] of [...documents, ...(descriptor === undefined ? [] : [descriptor])].entries()) {
     const verdict = await trust.submit(bytes, 'operator')
     const isDescriptor = i === documents.length
-    if (verdict.verdict === 'accept') {
-      const { role, version } = verdict.value
-      verdicts.push({
-        document: isDescriptor ? `descriptor of version ${version}` : `${role} ${version}`,
-        verdict: 'accept'
-      })
-    } else {
-      const { code, detail } = verdict
-      verdicts.push({
-        document: isDescriptor ? 'descriptor' : `document ${i + 1}`,
-        verdict: verdict.verdict,
-        code,
-        detail
-      })
-    }
+    const accepted = ({ role, version }: DocumentInfo) =>
+      isDescriptor ? `descriptor of version ${version}` : `${role} ${version}`
+    verdicts.push(toDocumentVerdict(verdict, accepted, isDescriptor ? 'descriptor' : `document ${i + 1}`))
   }
   return verdicts
+}
+
+/** Converts a verdict for the control API. An accepted document is named by its content, and a refused one by `refused`. */
+export function toDocumentVerdict<T>(
+  verdict: Verdict<T>,
+  accepted: (value: T) => string,
+  refused: string
+): DocumentVerdict {
+  if (verdict.verdict === 'accept') return { document: accepted(verdict.value), verdict: 'accept' }
+  return { document: refused, verdict: verdict.verdict, code: verdict.code, detail: verdict.detail }
 }

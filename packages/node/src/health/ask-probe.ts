@@ -1,5 +1,5 @@
 import { setTimeout as pause } from 'node:timers/promises'
-import { CallError, defined, messageOf, type Effect, type Json, type ProbeOutcome } from '@instar/core'
+import { CallError, defined, messageOf, unlessAborted, type Effect, type Json, type ProbeOutcome } from '@instar/core'
 import { contractMethod, encodeValue } from '@instar/simulator-runtime/codec'
 import type { HostPort } from '../host/host-port.js'
 import { overloadStatuses } from './health-watch.js'
@@ -26,12 +26,7 @@ export async function askProbe(
   const body = encodeValue(JSON.parse(args) as Json[])
   const late = AbortSignal.timeout(timeoutMs)
   const signal = AbortSignal.any([stopping, late])
-  const deadline = new Promise<never>((_resolve, reject) => {
-    const tooLate = (): void =>
-      reject(new CallError('DeadlineExceeded', { message: `it did not answer within ${timeoutMs} ms` }))
-    if (late.aborted) tooLate()
-    else late.addEventListener('abort', tooLate, { once: true })
-  })
+  const tooLate = () => new CallError('DeadlineExceeded', { message: `it did not answer within ${timeoutMs} ms` })
   const call = {
     version,
     className,
@@ -46,7 +41,7 @@ export async function askProbe(
   const trivial = () => host.call({ ...call, revision, method: contractMethod }, encodeValue([]), stopping)
   const isPrompt = staysPrompt(trivial, promptShare * timeoutMs, () => isOver || signal.aborted)
   try {
-    await Promise.race([host.call({ ...call, revision, method }, body, signal), deadline])
+    await unlessAborted(host.call({ ...call, revision, method }, body, signal), late, tooLate)
     return { of: 'probe', ok: true }
   } catch (thrown) {
     const isLate = thrown instanceof CallError && thrown.code === 'DeadlineExceeded'

@@ -1,3 +1,4 @@
+import { setNewest } from '@instar/core'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 
 /** A failure of one method at one version, for `instar why`. Repeated failures of the same kind are counted. */
@@ -29,10 +30,8 @@ export class FaultRecord {
 
   add(fault: Omit<Fault, 'count' | 'lastWallMs'>): void {
     const key = `${fault.revision} ${fault.method} ${fault.kind}`
-    const before = this.#faults.get(key)
-    this.#faults.delete(key)
-    if (this.#faults.size >= faultsMax) this.#faults.delete(this.#faults.keys().next().value as string)
-    this.#faults.set(key, { ...fault, count: (before?.count ?? 0) + 1, lastWallMs: this.#wallMs() })
+    const count = (this.#faults.get(key)?.count ?? 0) + 1
+    setNewest(this.#faults, key, { ...fault, count, lastWallMs: this.#wallMs() }, faultsMax)
   }
 
   /** Returns the newest failure first. */

@@ -1,4 +1,4 @@
-import { CallError, originalCaller } from '@instar/core'
+import { CallError, originalCaller, setNewest } from '@instar/core'
 import type { HostCallHeader } from './host-port.js'
 import type { Running } from './host-ending.js'
 
@@ -79,14 +79,15 @@ export class MethodBans {
   add({ revision, method, caller }: Running & { readonly caller?: string }, cause: string, isFuture: boolean): void {
     if (caller !== undefined) {
       const key = keyOf(revision, method, caller)
-      put(this.#callerBans, key, this.#prolong(this.#callerBans.get(key), cause, longestMs))
+      setNewest(this.#callerBans, key, this.#prolong(this.#callerBans.get(key), cause, longestMs), bansMax)
     }
     const key = isFuture ? keyOf(revision) : keyOf(revision, method)
     const general = this.#generalBans.get(key) ?? { callers: new Set(), ban: undefined }
     if (caller !== undefined && general.callers.size < callersMax) general.callers.add(originalCaller(caller))
     const isForAll = caller === undefined || general.callers.size === callersMax
     const maxMs = isFuture ? longestMs : longestForAllMs
-    put(this.#generalBans, key, isForAll ? { ...general, ban: this.#prolong(general.ban, cause, maxMs) } : general)
+    const next = isForAll ? { ...general, ban: this.#prolong(general.ban, cause, maxMs) } : general
+    setNewest(this.#generalBans, key, next, bansMax)
   }
 
   /** Lifts all bans. Call it when the host switches to different code. */
@@ -107,12 +108,6 @@ export class MethodBans {
 
 function keyOf(revision: number, ...rest: readonly string[]): string {
   return [revision, ...rest].join(' ')
-}
-
-function put<T>(map: Map<string, T>, key: string, value: T): void {
-  map.delete(key)
-  if (map.size >= bansMax) map.delete(map.keys().next().value as string)
-  map.set(key, value)
 }
 
 function seconds(ms: number): string {

@@ -52,20 +52,7 @@ export async function rehearse(init: RehearsalInit): Promise<RehearsalResult> {
 }
 
 async function rehearsePlan(init: RehearsalInit, plan: HostPlan, scratch: string): Promise<void> {
-  const modules = new Map<string, string>()
-  for (const ref of codeOfPlan(plan)) modules.set(moduleKey(ref), await init.modulePath(ref))
-  const host = new HostProcess({
-    ...init,
-    plan,
-    modulePath: ref => modules.get(moduleKey(ref)) ?? init.modulePath(ref),
-    stateDirectory: join(scratch, 'state'),
-    scratch: {
-      execArgv: confinement(
-        [...modules.values()].map(path => dirname(path)),
-        [scratch]
-      )
-    }
-  })
+  const host = await startRehearsalHost({ ...init, plan }, scratch)
   try {
     await host.load(init.signal)
     await host.open({ signal: init.signal })
@@ -74,4 +61,22 @@ async function rehearsePlan(init: RehearsalInit, plan: HostPlan, scratch: string
   } finally {
     await host.kill()
   }
+}
+
+/** Starts a process with its state in `folder`. The process can read only the code of its plans, and write only to that folder. */
+export async function startRehearsalHost(
+  init: Omit<HostProcessInit, 'stateDirectory' | 'scratch'>,
+  folder: string,
+  kind: Omit<NonNullable<HostProcessInit['scratch']>, 'execArgv'> = {}
+): Promise<HostProcess> {
+  const modules = new Map<string, string>()
+  const plans = kind.back === undefined ? [init.plan] : [init.plan, kind.back]
+  for (const ref of plans.flatMap(codeOfPlan)) modules.set(moduleKey(ref), await init.modulePath(ref))
+  const readable = [...modules.values()].map(path => dirname(path))
+  return new HostProcess({
+    ...init,
+    modulePath: ref => modules.get(moduleKey(ref)) ?? init.modulePath(ref),
+    stateDirectory: join(folder, 'state'),
+    scratch: { ...kind, execArgv: confinement(readable, [folder]) }
+  })
 }

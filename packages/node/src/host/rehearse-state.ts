@@ -1,8 +1,7 @@
 import { constants, setPriority } from 'node:os'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import {
   defined,
-  codeOfPlan,
   InstarError,
   messageOf,
   type ErrorCode,
@@ -17,10 +16,9 @@ import { createRedaction } from '../service-config/redaction.js'
 import { sizeOfFolder } from '../store/folder-size.js'
 import { spareBytes, FreeSpaceWatch, type FreeSpace } from '../store/free-space.js'
 import type { ScratchFolder } from '../store/scratch-folder.js'
-import { confinement } from './confinement.js'
 import type { HostProcessInit } from './host-process-init.js'
 import { HostProcess, type CopyOptions } from './host-process.js'
-import { moduleKey } from './host-protocol.js'
+import { startRehearsalHost } from './rehearsal.js'
 import { toReport, withRoundTrip, type Runs, type StateRehearsalReport } from './state-rehearsal-report.js'
 
 export interface StateRehearsalInit extends Pick<
@@ -244,28 +242,11 @@ async function startConfined(
   scratch: string,
   runs: 'transform' | 'queries'
 ): Promise<HostProcess> {
-  const modules = new Map<string, string>()
   const { plan, back } = init
-  const refs = [plan, ...(back === undefined ? [] : [back])].flatMap(codeOfPlan)
-  for (const ref of refs) modules.set(moduleKey(ref), await init.modulePath(ref))
-  const host = new HostProcess({
-    plan,
-    network: init.network,
-    log: init.log,
-    now: init.now,
-    programs: init.programs,
-    modulePath: ref => modules.get(moduleKey(ref)) ?? init.modulePath(ref),
-    stateDirectory: join(scratch, 'state'),
-    ...defined({ watch: init.watch, record: init.record, locked: init.locked, config: init.config }),
-    scratch: {
-      isCopy: runs === 'transform',
-      callsProgram: runs === 'queries' && plan.object.program !== undefined,
-      ...defined({ back }),
-      execArgv: confinement(
-        [...modules.values()].map(path => dirname(path)),
-        [scratch]
-      )
-    }
+  const host = await startRehearsalHost(init, scratch, {
+    isCopy: runs === 'transform',
+    callsProgram: runs === 'queries' && plan.object.program !== undefined,
+    ...defined({ back })
   })
   try {
     // Lower the priority, so that the host that answers calls stays fast.

@@ -1,19 +1,10 @@
-import { defined, type RoundTrip } from '@instar/core'
+import { defined, type RehearsedState, type RoundTrip } from '@instar/core'
 import type { CopiedState, RehearsalRun } from '@instar/simulator-runtime/host'
 
 /** The measurements of a rehearsal. `diskBytes` is actual disk usage. All other sizes add up the lengths of keys, values and files. */
-export interface StateRehearsalReport {
-  readonly stateVersion: number
-  readonly entries: number
-  readonly files: number
-  readonly bytesBefore: number
+export interface StateRehearsalReport extends Omit<RehearsedState, 'atMs'> {
   readonly entriesAfter: number
-  readonly bytesAfter: number
-  /** The additional disk space that the upgrade needs. */
-  readonly diskBytes: number
   readonly copyMs: number
-  readonly transformMs: number
-  readonly pauseMs: number
   readonly elapsedMs: number
   readonly runs: number
   /** The states whose entries were counted but not validated, because the class cannot decode individual entries. */
@@ -23,7 +14,6 @@ export interface StateRehearsalReport {
    * rolling back.
    */
   readonly back?: { readonly pauseMs: number; readonly entries: number; readonly differs: number }
-  readonly roundTrip?: RoundTrip
 }
 
 export interface Runs {

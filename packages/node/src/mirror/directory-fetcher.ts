@@ -2,7 +2,7 @@ import { constants } from 'node:fs'
 import { open, realpath, type FileHandle } from 'node:fs/promises'
 import { join, sep } from 'node:path'
 import { chunkBytes, closing, errorCodeOf, InstarError, messageOf } from '@instar/core'
-import { toMirrorFetcher, type MirrorFetcher, type MirrorPlace } from './mirror-place.js'
+import { fileRefused, toMirrorFetcher, type MirrorFetcher, type MirrorPlace } from './mirror-place.js'
 
 /**
  * Reads a mirror from an untrusted directory, such as a USB stick. Refuses symbolic links that point outside the directory. Also refuses
@@ -13,7 +13,7 @@ export function createDirectoryFetcher(directories: Readonly<Record<MirrorPlace,
     const directory = directories[place]
     const shown = join(directory, ...path)
     if (path.some(name => name === '' || name === '.' || name === '..' || /[/\\\0]/.test(name))) {
-      throw refused(shown, 'its path is not valid')
+      throw fileRefused(shown, 'its path is not valid')
     }
     const fail = (cause: unknown): never => {
       if (cause instanceof InstarError) throw cause
@@ -25,8 +25,8 @@ export function createDirectoryFetcher(directories: Readonly<Record<MirrorPlace,
     if (file === undefined) return undefined
     return closing(file, async () => {
       const stat = await file.stat().catch(fail)
-      if (!stat.isFile()) throw refused(shown, 'it is not an ordinary file')
-      if (stat.size > bytesMax) throw refused(shown, `it is longer than the ${bytesMax} bytes that are allowed`)
+      if (!stat.isFile()) throw fileRefused(shown, 'it is not an ordinary file')
+      if (stat.size > bytesMax) throw fileRefused(shown, `it is longer than the ${bytesMax} bytes that are allowed`)
       return await use(readAtMost(file, stat.size, fail))
     })
   })
@@ -35,7 +35,7 @@ export function createDirectoryFetcher(directories: Readonly<Record<MirrorPlace,
 async function openInside(directory: string, path: readonly string[]): Promise<FileHandle> {
   const found = await realpath(join(directory, ...path))
   const inside = (await realpath(directory)) + sep
-  if (!found.startsWith(inside)) throw refused(found, 'a link leads out of the mirror')
+  if (!found.startsWith(inside)) throw fileRefused(found, 'a link leads out of the mirror')
   // Without `O_NONBLOCK`, opening a pipe would wait for a writer.
   return open(found, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK)
 }
@@ -52,8 +52,4 @@ async function* readAtMost(
     at += bytesRead
     yield part.subarray(0, bytesRead)
   }
-}
-
-function refused(file: string, flaw: string): InstarError {
-  return new InstarError('MirrorRefused', `The file ${file} of the mirror was refused: ${flaw}.`, { detail: { file } })
 }

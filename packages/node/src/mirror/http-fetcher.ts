@@ -1,5 +1,5 @@
 import { InstarError, messageOf } from '@instar/core'
-import { toMirrorFetcher, type MirrorFetcher } from './mirror-place.js'
+import { fileRefused, toMirrorFetcher, type MirrorFetcher } from './mirror-place.js'
 
 export interface HttpFetcherInit {
   /** The address of the metadata directory, with or without a final slash. */
@@ -72,7 +72,7 @@ const missingStatus = [403, 404, 410]
 
 function assertSuccess(response: Response, url: URL): void {
   if (response.status >= 300 && response.status < 400) {
-    throw refused(url, 'it answers with a redirect, which is not followed; give the address that it leads to')
+    throw fileRefused(url.href, 'it answers with a redirect, which is not followed; give the address that it leads to')
   }
   if (response.status !== 200) {
     throw new InstarError(
@@ -96,7 +96,7 @@ async function* partsOf(response: Response, { url, bytesMax, onData, toError }: 
     for await (const part of body ?? []) {
       onData()
       total += part.byteLength
-      if (total > bytesMax) throw refused(url, `it is longer than the ${bytesMax} bytes that are allowed`)
+      if (total > bytesMax) throw fileRefused(url.href, `it is longer than the ${bytesMax} bytes that are allowed`)
       yield part
     }
   } catch (thrown) {
@@ -119,11 +119,5 @@ function toFetchError(thrown: unknown, url: URL, stopped: boolean, late: boolean
   const cause = thrown instanceof Error && thrown.cause instanceof Error ? thrown.cause : thrown
   return new InstarError('Unreachable', `The mirror cannot be reached at ${url.href}: ${messageOf(cause)}.`, {
     cause: thrown
-  })
-}
-
-function refused(url: URL, flaw: string): InstarError {
-  return new InstarError('MirrorRefused', `The file ${url.href} of the mirror was refused: ${flaw}.`, {
-    detail: { file: url.href }
   })
 }

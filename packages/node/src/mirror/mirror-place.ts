@@ -1,4 +1,5 @@
 import { buffer } from 'node:stream/consumers'
+import { InstarError } from '@instar/core'
 import type { RepositoryFetcher } from '@instar/signer'
 
 /**
@@ -22,4 +23,8 @@ export interface MirrorFetcher extends RepositoryFetcher {
 export function toMirrorFetcher(stream: MirrorFetcher['stream']): MirrorFetcher {
   const join = async (parts: AsyncIterable<Uint8Array>): Promise<Uint8Array> => new Uint8Array(await buffer(parts))
   return { stream, fetch: (place, path, bytesMax) => stream(place, path, bytesMax, join) }
+}
+
+export function fileRefused(file: string, flaw: string): InstarError {
+  return new InstarError('MirrorRefused', `The file ${file} of the mirror was refused: ${flaw}.`, { detail: { file } })
 }

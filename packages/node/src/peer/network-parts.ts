@@ -8,9 +8,8 @@ import { NeighbourClocks } from '../sync/neighbour-clocks.js'
 import { Sync } from '../sync/sync.js'
 import { Renewal } from '../trust/renewal.js'
 import { TrustService } from '../trust/trust-service.js'
-import { monoMs, wallMs } from '../clock.js'
+import { monoMs, readNow, wallMs } from '../clock.js'
 import type { Foundation } from './foundation.js'
-import { toCoreFact } from './facts.js'
 import { HistoryWatch } from '../sync/history-watch.js'
 
 export type NetworkParts = Awaited<ReturnType<typeof createNetworkParts>>
@@ -28,10 +27,7 @@ export async function createNetworkParts(foundation: Foundation) {
     audit,
     now: wallMs,
     log,
-    onFact: fact => {
-      const known = toCoreFact(fact)
-      if (known !== undefined) input(known)
-    }
+    onFact: input
   })
 
   const clocks = new NeighbourClocks({
@@ -51,8 +47,7 @@ export async function createNetworkParts(foundation: Foundation) {
           clockDifference: () => clocks.difference(),
           onChange: () => events.emit('statusChanged')
         })
-  const isVouched = (peer: string): boolean =>
-    isVouchedCaller(engine.state, peer, { wallMs: wallMs(), monoMs: monoMs() })
+  const isVouched = (peer: string): boolean => isVouchedCaller(engine.state, peer, readNow())
   const run = await RunRecord.open({
     ...{ store, log },
     // Only trusted neighbours may correct the start time, because upgrades do not wait for a peer that started later (decision 78).

@@ -21,7 +21,7 @@ import { CallerRecord } from '../rpc/caller-record.js'
 import { Rpc } from '../rpc/rpc.js'
 import { ScratchFolder } from '../store/scratch-folder.js'
 import { TimerRunner } from '../timers/timer-runner.js'
-import { monoMs, wallMs } from '../clock.js'
+import { monoMs, readNow, wallMs } from '../clock.js'
 import type { Foundation } from './foundation.js'
 import { helloOf } from './hello.js'
 import { measureMachine } from './machine.js'
@@ -90,7 +90,7 @@ function createHostParts(foundation: Foundation, { run }: NetworkParts) {
         ...defined({ crash: kind && (true as const), suspect: blame?.revision, by })
       }),
     refuseCommands: () => run.refusal(),
-    isVouched: caller => isVouchedCaller(engine.state, caller, { wallMs: wallMs(), monoMs: monoMs() }),
+    isVouched: caller => isVouchedCaller(engine.state, caller, readNow()),
     onFault: fault => events.emit('fault', fault),
     watch: config.timing,
     queue: config.queue,

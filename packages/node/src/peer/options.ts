@@ -1,5 +1,4 @@
 import { readFile } from 'node:fs/promises'
-import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import {
   defaultTiming,
@@ -24,6 +23,7 @@ import { parseListenAddress, type ListenAddress } from '../control/listen-addres
 import { assertAddresses, isBootstrapAddress } from '../overlay/address-forms.js'
 import { policyFileSchema } from '../policy/policy-schema.js'
 import { limitsSchema, mergeLimits, type ProgramLimits } from '../program/process/limits.js'
+import { dataPaths } from '../store/data-paths.js'
 import { onDisk } from '../store/disk-errors.js'
 import { replaceFile } from '../store/durable-file.js'
 import { toPathError } from '../store/path-errors.js'
@@ -160,7 +160,7 @@ export interface SettledConfiguration extends PeerConfiguration {
  * if the network is unknown
  */
 export async function settleConfig(options: PeerOptions, seed: string | undefined): Promise<SettledConfiguration> {
-  const path = join(options.dataDirectory, 'config.json')
+  const path = dataPaths(options.dataDirectory).config
   const stored = await readConfig(path)
   const ticket = options.ticket === undefined ? undefined : parseTicket(options.ticket)
   const known = stored?.network ?? seed

@@ -19,7 +19,7 @@ import { readGenesisSeed } from '../seed/genesis-seed.js'
 import { openDataDirectory, type DataDirectory } from '../store/data-directory.js'
 import { Journal } from '../store/journal.js'
 import { TrustService } from '../trust/trust-service.js'
-import { coreConfig, toCoreFact } from './facts.js'
+import { coreConfig } from './facts.js'
 import { openLog } from './log.js'
 import { settleConfig } from './options.js'
 
@@ -120,10 +120,7 @@ async function settled({ peer, config, seed, directory, journal, tables, nowMs }
     audit,
     now: () => nowMs,
     log,
-    onFact: fact => {
-      const known = toCoreFact(fact)
-      if (known !== undefined) take(known)
-    }
+    onFact: take
   })
   await trust.start()
   const found = await readStateVersion(paths.state, tables)

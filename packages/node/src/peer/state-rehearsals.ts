@@ -9,9 +9,10 @@ import {
   type RehearsalOutcome
 } from '@instar/core'
 import type { RehearsalReport } from '../control/control-types.js'
+import { assertKnown } from '../control/operator-commands.js'
 import type { Engine } from '../engine/engine.js'
 import type { StateRehearsalProgress, StateRehearsalResult } from '../host/rehearse-state.js'
-import { monoMs, wallMs } from '../clock.js'
+import { readNow, wallMs } from '../clock.js'
 
 type Plans = Pick<RehearsedPlans, 'plan' | 'back' | 'roundTrip'>
 
@@ -116,12 +117,8 @@ export async function rehearseForOperator(
 ): Promise<RehearsalReport> {
   const version = asked ?? nextVersion(engine.state)
   if (version === undefined) throw new InstarError('BadInput', 'No version is known that this peer could upgrade to.')
-  if (version > engine.state.log.length)
-    throw new InstarError(
-      'UnknownVersion',
-      `Version ${version} is not known here; the newest is ${engine.state.log.length}.`
-    )
-  const plan = rehearsalPlan(engine.state, version, { wallMs: wallMs(), monoMs: monoMs() })
+  assertKnown(engine, version)
+  const plan = rehearsalPlan(engine.state, version, readNow())
   if ('refused' in plan)
     throw new InstarError('BadInput', `The upgrade to version ${version} cannot be rehearsed now: ${plan.refused}.`)
   const result = await stateRehearsals.run(version, plan, signal)

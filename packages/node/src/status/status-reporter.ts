@@ -3,7 +3,7 @@ import type { Logger } from 'pino'
 import type { AdmissionService } from '../admission/admission-service.js'
 import { admissionProblems, admissionStatus } from '../admission/admission-status.js'
 import type { AuditLog } from '../audit/audit-log.js'
-import { monoMs, wallMs } from '../clock.js'
+import { monoMs, readNow, wallMs } from '../clock.js'
 import type { ControlEvent } from '../control/schema/events.js'
 import type { PeerStatus } from '../control/schema/status.js'
 import type { Engine } from '../engine/engine.js'
@@ -104,7 +104,7 @@ export class StatusReporter {
         init.run.problem(),
         ...timerProblems(engine),
         ...configProblems(engine.state),
-        ...admissionProblems(admission, engine.state, { wallMs: wallMs(), monoMs: monoMs() })
+        ...admissionProblems(admission, engine.state, readNow())
       ].filter(each => each !== undefined),
       banned: overlay.banned(),
       fetches: init.performer.fetches,

@@ -39,7 +39,7 @@ import type { FetchProgress } from '../bundles/bundle-exchange.js'
 import type { AuditHead } from '../audit/audit-line.js'
 import type { CallerRecord } from '../rpc/caller-record.js'
 import type { BannedPeer } from '../overlay/ban-list.js'
-import { monoMs, wallMs } from '../clock.js'
+import { monoMs, readNow } from '../clock.js'
 import type { Contacts } from '../overlay/contacts.js'
 import { heldBackProblems } from './held-back.js'
 import { surveyPeers } from './known-peers.js'
@@ -78,7 +78,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources): PeerS
   const running = Math.max(state.running, 1)
   const served = servedRange(state)
   const diverged = divergedAt(state)
-  const now = { wallMs: wallMs(), monoMs: monoMs() }
+  const now = readNow()
   const held = { waits: peerWaits(state, now), needs: servedOldVersions(state, now) }
   const needed = neededVersions(state, now, from.callers, held.needs)
   const awaited = new Set([...held.waits, ...needed.flatMap(({ peers }) => peers)].map(({ peer }) => peer))
@@ -230,7 +230,7 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
   for (const { version, phase, cause, lack, trial, attempt, reason, leftOut } of state.versions.values()) {
     if (version > state.running && leftOut?.untilMonoMs !== undefined)
       problems.push(
-        `Version ${version}: ${leftOutWords(leftOut, { wallMs: wallMs(), monoMs: monoMs() })}. \`instar upgrade resume ${version}\` serves it again.`
+        `Version ${version}: ${leftOutWords(leftOut, readNow())}. \`instar upgrade resume ${version}\` serves it again.`
       )
     if (phase === 'introduceFailed' || phase === 'failed' || phase === 'rolledBack') {
       problems.push(
@@ -265,7 +265,7 @@ function whyNotJoined(state: Readonly<PeerState>, { policy }: AdmissionStatus): 
   if (state.log.length === 0) return 'It has no trust documents yet: it waits for a neighbour to send them.'
   if (!isAlone(state) && !state.synced)
     return 'It has not joined yet: it waits for the first complete exchange with a neighbour.'
-  const now = { wallMs: wallMs(), monoMs: monoMs() }
+  const now = readNow()
   if (!isAlone(state) && guides(state, now).length === 0)
     return policy === 'open'
       ? 'It has not joined yet: none of the peers that its ticket names has announced which version it runs. Stop this peer and start it with `instar join` and a ticket of a peer that runs.'

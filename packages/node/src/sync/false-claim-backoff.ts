@@ -1,3 +1,4 @@
+import { setNewest } from '@instar/core'
 import { syncLimits } from '../overlay/limits.js'
 
 interface Doubt {
@@ -20,10 +21,7 @@ export class FalseClaimBackoff {
   add(peer: string): void {
     const times = (this.#doubts.get(peer)?.times ?? 0) + 1
     const waitMs = Math.min(syncLimits.doubtLongestMs, syncLimits.doubtFirstMs * 2 ** Math.min(times - 1, 20))
-    this.#doubts.delete(peer)
-    const oldest = this.#doubts.keys().next().value
-    if (this.#doubts.size >= peersMax && oldest !== undefined) this.#doubts.delete(oldest)
-    this.#doubts.set(peer, { times, untilMs: this.#now() + waitMs })
+    setNewest(this.#doubts, peer, { times, untilMs: this.#now() + waitMs }, peersMax)
   }
 
   clear(peer: string): void {

@@ -74,10 +74,6 @@ export class Frames {
     this.#stream.close().catch((thrown: unknown) => this.#stream.abort(thrown as Error))
   }
 
-  abort(cause: Error): void {
-    this.#stream.abort(cause)
-  }
-
   async #bounded<T>(operation: (signal: AbortSignal) => Promise<T>): Promise<T> {
     const timeout = AbortSignal.timeout(this.#messageTimeoutMs)
     try {

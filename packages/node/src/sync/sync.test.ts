@@ -182,7 +182,7 @@ test('a new timestamp reaches all peers and extends how long their metadata are 
   const before = peers[1]!.trust.freshUntilMs()
   for (const document of await refresh()) await peers[0]!.trust.submit(document, 'the operator')
   await until(() => peers.every(each => each.trust.freshUntilMs() > before), 'everyone trusts for longer')
-  expect(peers[2]!.facts.at(-1)).toMatchObject({ type: 'freshUntil', untilMs: peers[0]!.trust.freshUntilMs() })
+  expect(peers[2]!.facts.at(-1)).toMatchObject({ fact: 'freshUntil', untilMs: peers[0]!.trust.freshUntilMs() })
 })
 
 test('does not relay refused messages', async () => {

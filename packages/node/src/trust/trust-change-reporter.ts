@@ -1,4 +1,4 @@
-import { parseDescriptor, type Descriptor } from '@instar/core'
+import { parseDescriptor, type Descriptor, type Fact } from '@instar/core'
 import {
   decisionsOf,
   freshUntilMs,
@@ -13,36 +13,10 @@ import type { Logger } from 'pino'
  * A change in trust, as reported to the engine. After the peer starts, each version is reported once, in order from version 1. If a fork
  * decision replaces a descriptor, that version and all later versions are reported again.
  */
-export type TrustFact =
-  | {
-      readonly type: 'versionTrusted'
-      readonly version: number
-      readonly chainId: string
-      readonly descriptorHash: string
-      readonly descriptor: Descriptor
-    }
-  /** The wall-clock time until which the trust documents count as current. 0 if they have no valid timestamp. */
-  | { readonly type: 'freshUntil'; readonly untilMs: number }
-  /** There are two signed descriptors for this version, so no peer upgrades to it (R20). */
-  | { readonly type: 'forked'; readonly version: number; readonly hashes: readonly [string, string] }
-  /**
-   * The holders of the root keys have resolved a fork (two descriptors for one version). `keep` is the hash of the valid descriptor, or
-   * `none` (§6).
-   */
-  | { readonly type: 'decided'; readonly version: number; readonly keep: string }
-  /**
-   * The version is halted. A halt takes effect immediately, even if no valid timestamp confirms that the trust documents are current (§4).
-   */
-  | { readonly type: 'halted'; readonly version: number; readonly unload: boolean; readonly reason: string }
-  /**
-   * A halt has ended. `order` identifies the document that ended it. The event is repeated after a restart, and `order` lets the core apply
-   * it only once.
-   */
-  | { readonly type: 'resumed'; readonly version: number; readonly order: string }
-  /** A fork has ended without a decision, because the keys that signed one of the descriptors were replaced. */
-  | { readonly type: 'unforked'; readonly version: number }
-  /** The rules for admitting peers have changed. `admissionOf(state())` returns the new ones. */
-  | { readonly type: 'admissionChanged' }
+export type TrustFact = Extract<
+  Fact,
+  { fact: 'versionTrusted' | 'freshUntil' | 'forked' | 'unforked' | 'decided' | 'halt' | 'resume' }
+>
 
 interface TrustNewsInit {
   readonly network: string
@@ -70,13 +44,12 @@ export class TrustChangeReporter {
    */
   reportAll(state: TrustState): void {
     const init = this.#init
-    for (const { version, hashes } of state.named.forks) init.onFact({ type: 'forked', version, hashes })
-    for (const [version, keep] of decisionsOf(state)) init.onFact({ type: 'decided', version, keep })
+    for (const { version } of state.named.forks) init.onFact({ fact: 'forked', version })
+    for (const [version, keep] of decisionsOf(state)) init.onFact({ fact: 'decided', version, keep })
     for (const { version, order, unload, reason, at } of haltsOf(state).values()) {
-      if (order === 'halt') init.onFact({ type: 'halted', version, unload, reason })
-      else init.onFact({ type: 'resumed', version, order: at })
+      if (order === 'halt') init.onFact({ fact: 'halt', version, unload, reason })
+      else init.onFact({ fact: 'resume', version, order: at })
     }
-    init.onFact({ type: 'admissionChanged' })
     this.#reportVersions(state)
     this.#reportFreshness(state)
   }
@@ -88,20 +61,18 @@ export class TrustChangeReporter {
     for (const fact of facts) {
       switch (fact.fact) {
         case 'forked':
-          init.onFact({ type: 'forked', version: fact.version, hashes: fact.hashes })
+          init.onFact({ fact: 'forked', version: fact.version })
           break
         case 'decided':
-          init.onFact({ type: 'decided', version: fact.version, keep: fact.keep })
+          init.onFact({ fact: 'decided', version: fact.version, keep: fact.keep })
           break
         case 'halted':
-          init.onFact({ type: 'halted', version: fact.version, unload: fact.unload, reason: fact.reason })
+          init.onFact({ fact: 'halt', version: fact.version, unload: fact.unload, reason: fact.reason })
           break
         case 'resumed':
-          late.push({ type: 'resumed', version: fact.version, order: endOfHalt(state, fact.version) })
+          late.push({ fact: 'resume', version: fact.version, order: endOfHalt(state, fact.version) })
           break
         case 'admissionChanged':
-          late.push({ type: 'admissionChanged' })
-          break
         case 'rootRotated':
         case 'versionTrusted':
         case 'freshUntil':
@@ -111,7 +82,7 @@ export class TrustChangeReporter {
     for (const { version } of before.named.forks) {
       const { forks, decisions } = state.named
       if (!decisions.has(version) && !forks.some(each => each.version === version))
-        init.onFact({ type: 'unforked', version })
+        init.onFact({ fact: 'unforked', version })
     }
     this.#reportVersions(state)
     for (const fact of late) init.onFact(fact)
@@ -138,13 +109,7 @@ export class TrustChangeReporter {
         return
       }
       this.#reported.push({ version: named.version, chainId: named.chainId })
-      this.#init.onFact({
-        type: 'versionTrusted',
-        version: named.version,
-        chainId: named.chainId,
-        descriptorHash: named.hash,
-        descriptor: parsed.value
-      })
+      this.#init.onFact({ fact: 'versionTrusted', descriptor: parsed.value })
     }
   }
 
@@ -159,7 +124,7 @@ export class TrustChangeReporter {
     const untilMs = freshUntilMs(state)
     if (untilMs === this.#freshUntil) return
     this.#freshUntil = untilMs
-    this.#init.onFact({ type: 'freshUntil', untilMs })
+    this.#init.onFact({ fact: 'freshUntil', untilMs })
   }
 }
 

@@ -58,7 +58,7 @@ test('a peer that floods others with invalid gossip gets a low score and a ban, 
   await until(() => refusalsOf(victim, 'connection')['Banned'] === 1, 'its new connection is refused')
   const rejected = Object.values(refusalsOf(victim, 'gossip')).reduce((sum, count) => sum + count, 0)
   expect(rejected).toBeGreaterThan(gossipLimits.rejectsMax)
-  expect(victim.facts.filter(fact => fact.type === 'versionTrusted')).toHaveLength(1)
+  expect(victim.facts.filter(fact => fact.fact === 'versionTrusted')).toHaveLength(1)
 
   victim.announcements.announce(contentAt(1, { groups: ['unharmed'] }))
   for (const document of await next()) await victim.trust.submit(document, 'the operator')

@@ -174,7 +174,7 @@ test('a forged document ends the sync, and its sender is refused', async () => {
   )
   await claim(attacker, helloOf(network, victim))
   await until(() => refusalsOf(victim, 'sync')['Lied'] === 1, 'it has lied')
-  expect(victim.facts.filter(fact => fact.type === 'versionTrusted')).toEqual([])
+  expect(victim.facts.filter(fact => fact.fact === 'versionTrusted')).toEqual([])
 })
 
 test('many sync peers that never answer do not keep a peer from learning from others', async () => {

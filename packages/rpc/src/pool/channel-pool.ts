@@ -1,4 +1,4 @@
-import { CallError, messageOf } from '@instar/core'
+import { CallError, messageOf, unlessAborted } from '@instar/core'
 import type { Greeted } from '../hello/greet.js'
 
 export interface ChannelPoolInit {
@@ -50,7 +50,8 @@ export class ChannelPool {
     if (this.#stopping.signal.aborted) throw new CallError('Unreachable', { message: 'this process is stopping' })
     const attempt = this.#openOnce(peer)
     const limit = limitOf(signal, withinMs)
-    return limit === undefined ? attempt : unlessAborted(attempt, peer, limit)
+    const late = () => new CallError('DeadlineExceeded', { message: `the deadline passed while ${peer} was dialled` })
+    return limit === undefined ? attempt : unlessAborted(attempt, limit, late)
   }
 
   peers(): readonly string[] {
@@ -135,14 +136,4 @@ function limitOf(signal: AbortSignal | undefined, withinMs: number | undefined):
   if (withinMs === undefined) return signal
   const timeout = AbortSignal.timeout(Math.max(0, Math.ceil(withinMs)))
   return signal === undefined ? timeout : AbortSignal.any([signal, timeout])
-}
-
-function unlessAborted(attempt: Promise<Greeted>, peer: string, signal: AbortSignal): Promise<Greeted> {
-  return new Promise((resolve, reject) => {
-    const onAbort = (): void =>
-      reject(new CallError('DeadlineExceeded', { message: `the deadline passed while ${peer} was dialled` }))
-    if (signal.aborted) onAbort()
-    signal.addEventListener('abort', onAbort, { once: true })
-    attempt.then(resolve, reject).finally(() => signal.removeEventListener('abort', onAbort))
-  })
 }

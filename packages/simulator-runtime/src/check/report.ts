@@ -1,13 +1,9 @@
 import { describeAttempts } from '../confinement/attempt.js'
 import { describeGaps, type CheckGap } from './coverage/gaps.js'
-import type { FlawKind } from './flaw.js'
+import type { Flaw } from './flaw.js'
 
 /** A mistake that a check has found, and how to reproduce it. */
-export interface CheckFailure {
-  readonly kind: FlawKind
-  readonly text: string
-  readonly expected?: string
-  readonly actual?: string
+export interface CheckFailure extends Flaw {
   /** The shortest known sequence of calls and events that shows the mistake, with all states and the first wrong answer. */
   readonly transcript: string
   readonly seed: number

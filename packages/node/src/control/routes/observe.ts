@@ -45,10 +45,7 @@ export const observeRoutes: readonly Route[] = [
     summary: 'The contract of a version at a peer: its methods, and which of them the peer disallows and why.',
     query: contractQuerySchema,
     answer: 'Contract',
-    handle: async (control, { query, signal }) => {
-      const { methods, ...contract } = await control.contract(query, signal)
-      return { ...contract, methods: methods.map(method => ({ ...method })) }
-    }
+    handle: (control, { query, signal }) => control.contract(query, signal)
   }),
   defineRoute({
     method: 'GET',
@@ -65,6 +62,6 @@ export const observeRoutes: readonly Route[] = [
     summary: "The last lines of the peer's log, oldest first.",
     query: z.object({ lines: z.coerce.number().int().min(1).max(10_000).default(100) }),
     answer: 'Log',
-    handle: async (control, { query }) => ({ lines: [...(await control.log(query.lines))] })
+    handle: async (control, { query }) => ({ lines: await control.log(query.lines) })
   })
 ]

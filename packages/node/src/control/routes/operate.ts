@@ -1,4 +1,5 @@
 import * as z from 'zod'
+import { fromBase64 } from '../base64.js'
 import { defineRoute, type Route } from '../route.js'
 
 const done = { done: true } as const
@@ -13,10 +14,7 @@ export const operateRoutes: readonly Route[] = [
       'Approve a version at this peer, or skip the wait for its schedule. The trust, health and limit checks still apply.',
     body: 'Approval',
     answer: 'Done',
-    handle: async (control, { body }) => {
-      await control.approve(body.version, { now: body.now ?? false })
-      return done
-    }
+    handle: (control, { body }) => control.approve(body.version, { now: body.now ?? false }).then(() => done)
   }),
   defineRoute({
     method: 'POST',
@@ -25,10 +23,7 @@ export const operateRoutes: readonly Route[] = [
     summary: 'Hold a version or all versions: this peer does not upgrade until it is resumed, even after a deadline.',
     body: 'HoldTarget',
     answer: 'Done',
-    handle: async (control, { body }) => {
-      await control.hold(body.version ?? 'all')
-      return done
-    }
+    handle: (control, { body }) => control.hold(body.version ?? 'all').then(() => done)
   }),
   defineRoute({
     method: 'POST',
@@ -37,10 +32,7 @@ export const operateRoutes: readonly Route[] = [
     summary: 'End a hold, and retry versions that failed at this peer.',
     body: 'HoldTarget',
     answer: 'Done',
-    handle: async (control, { body }) => {
-      await control.resume(body.version ?? 'all')
-      return done
-    }
+    handle: (control, { body }) => control.resume(body.version ?? 'all').then(() => done)
   }),
   defineRoute({
     method: 'GET',
@@ -48,7 +40,7 @@ export const operateRoutes: readonly Route[] = [
     name: 'policy',
     summary: 'The rules of the local policy, and where each comes from.',
     answer: 'Policy',
-    handle: control => ({ rules: [...control.policy()] })
+    handle: control => ({ rules: control.policy() })
   }),
   defineRoute({
     method: 'POST',
@@ -57,7 +49,7 @@ export const operateRoutes: readonly Route[] = [
     summary: 'Set rules of the local policy, or unset them. The change survives a restart.',
     body: 'PolicyChange',
     answer: 'Policy',
-    handle: async (control, { body }) => ({ rules: [...(await control.changePolicy(body))] })
+    handle: async (control, { body }) => ({ rules: await control.changePolicy(body) })
   }),
   defineRoute({
     method: 'GET',
@@ -102,10 +94,7 @@ export const operateRoutes: readonly Route[] = [
     summary: 'Roll back a version that is on trial at this peer (§15).',
     body: 'Trial',
     answer: 'Done',
-    handle: async (control, { body }) => {
-      await control.rollBack(body.version)
-      return done
-    }
+    handle: (control, { body }) => control.rollBack(body.version).then(() => done)
   }),
   defineRoute({
     method: 'POST',
@@ -115,10 +104,7 @@ export const operateRoutes: readonly Route[] = [
       'Try the upgrade to a version on a copy of the state, while the peer answers calls (R13). The answer comes when the rehearsal has ended. It is cancelled if the caller disconnects.',
     body: 'RehearsalRequest',
     answer: 'Rehearsal',
-    handle: async (control, { body, signal }) => {
-      const { unread, ...rest } = await control.rehearse(body.version, signal)
-      return { ...rest, unread: [...unread] }
-    }
+    handle: (control, { body, signal }) => control.rehearse(body.version, signal)
   }),
   defineRoute({
     method: 'POST',
@@ -128,13 +114,7 @@ export const operateRoutes: readonly Route[] = [
       'Remove unused bundles, states and files at once, without waiting until they are old enough. With `dryRun`, only list them.',
     body: 'GarbageRequest',
     answer: 'Garbage',
-    handle: async (control, { body, signal }) => {
-      const { dryRun, removed, later, kept, failed } = await control.collectGarbage(
-        { dryRun: body.dryRun ?? false },
-        signal
-      )
-      return { dryRun, removed: [...removed], later: [...later], kept: [...kept], failed: [...failed] }
-    }
+    handle: (control, { body, signal }) => control.collectGarbage({ dryRun: body.dryRun ?? false }, signal)
   }),
   defineRoute({
     method: 'POST',
@@ -143,10 +123,7 @@ export const operateRoutes: readonly Route[] = [
     summary: 'Submit an admission certificate. If it is for another peer, this peer forwards it.',
     body: 'Certificate',
     answer: 'CertificateAnswer',
-    handle: async (control, { body }) => {
-      const answer = await control.submitCertificate(new Uint8Array(Buffer.from(body.certificate, 'base64')))
-      return { ...answer }
-    }
+    handle: (control, { body }) => control.submitCertificate(fromBase64(body.certificate))
   }),
   defineRoute({
     method: 'POST',

@@ -25,7 +25,7 @@ export const publishRoutes: readonly Route[] = [
     name: 'catchUp',
     summary: 'Pull missing trust documents from all connected peers now, and list the newest documents of each.',
     answer: 'CaughtUp',
-    handle: async (control, { signal }) => ({ peers: [...(await control.catchUp(signal))] })
+    handle: async (control, { signal }) => ({ peers: await control.catchUp(signal) })
   }),
   defineRoute({
     method: 'POST',
@@ -36,8 +36,7 @@ export const publishRoutes: readonly Route[] = [
     answer: 'Verdicts',
     handle: async (control, { body }) => {
       const descriptor = body.descriptor === undefined ? {} : { descriptor: fromBase64(body.descriptor) }
-      const verdicts = await control.submit({ documents: body.documents.map(fromBase64), ...descriptor })
-      return { verdicts: [...verdicts] }
+      return { verdicts: await control.submit({ documents: body.documents.map(fromBase64), ...descriptor }) }
     }
   }),
   defineRoute({
@@ -61,7 +60,7 @@ export const publishRoutes: readonly Route[] = [
     answer: 'Verdicts',
     handle: async (control, { body }) => {
       const heard = body.announcements.map(({ envelope, ageMs }) => ({ envelope: fromBase64(envelope), ageMs }))
-      return { verdicts: [...(await control.hear(heard))] }
+      return { verdicts: await control.hear(heard) }
     }
   }),
   defineRoute({

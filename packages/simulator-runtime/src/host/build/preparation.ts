@@ -1,23 +1,18 @@
 import { messageOf, type StateMeta, type UpgradeStep } from '@instar/core'
-import type { Deadlines } from '../call/deadlines.js'
-import type { Lane } from '../call/lane.js'
 import type { Simulations } from '../call/simulations.js'
 import type { BuildProgress, HostLog, HostRuntimeInit } from '../host-types.js'
 import type { StepCode } from '../open/load-code.js'
 import { putMeta } from '../open/meta.js'
 import { spaceNamer } from '../open/spaces.js'
 import { stepMapping } from '../open/upgrade-step.js'
-import type { Store } from '../state/store.js'
-import { BackgroundBuild, type BuildLimits } from './background-build.js'
+import { BackgroundBuild, type BackgroundBuildInit } from './background-build.js'
 
-export interface PreparationInit {
-  readonly store: Store
-  readonly lane: Lane
-  readonly deadlines: Deadlines
+export interface PreparationInit extends Pick<
+  BackgroundBuildInit,
+  'store' | 'lane' | 'deadlines' | 'limits' | 'calls'
+> {
   readonly simulations: Simulations
-  readonly limits: BuildLimits
   readonly random: HostRuntimeInit['random']
-  readonly calls: () => number
   readonly log: HostLog
   readonly onProgress: (progress: BuildProgress) => void
   readonly step: UpgradeStep
