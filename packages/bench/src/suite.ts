@@ -11,7 +11,7 @@ export interface SuiteOptions {
 }
 
 /** Options and callbacks of a suite. The suite must stop everything that it has started before `run` settles, even after an abort. */
-interface SuiteContext extends SuiteOptions {
+export interface SuiteContext extends SuiteOptions {
   readonly signal: AbortSignal
   readonly report: (measurement: Measurement) => void
   readonly progress: (text: string) => void

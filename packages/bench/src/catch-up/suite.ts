@@ -1,6 +1,7 @@
-import { fileURLToPath } from 'node:url'
 import { createLocalNetwork, type LocalPeer } from '@instar/local-network'
+import { fixture } from '../fixture.js'
 import { store } from '../fixtures/store.js'
+import { measureCases } from '../measurement/cases.js'
 import { compare } from '../measurement/measurement.js'
 import type { Suite } from '../suite.js'
 import { fill } from '../switch/fill.js'
@@ -12,35 +13,32 @@ const deadlineMs = 60_000
 const patienceMs = 3_600_000
 /** The two kinds of upgrade that are measured. `as-it-is` keeps the state unchanged. `whole` pauses calls and builds a new state. */
 const shapes = ['as-it-is', 'whole'] as const
+type Shape = (typeof shapes)[number]
 const units = { total: 's', 'per version': 'ms' } as const
 type CatchUpSample = Record<keyof typeof units, number>
 
 export const catchUpSuite: Suite = {
   name: 'catch-up',
   summary: 'the time that a peer with 10 MB of state needs to catch up on 50 missed versions',
-  async run({ runs, quick, only, signal, report, progress }) {
+  async run(context) {
+    const { runs, quick, signal, report, progress } = context
     const count = quick ? versions.quick : versions.full
-    const samples = new Map<string, CatchUpSample[]>()
-    for (let round = 0; round < (runs ?? runsDefault); round++) {
-      for (const shape of shapes) {
-        const name = `${count} versions, state ${shape === 'whole' ? 'rebuilt by each' : 'unchanged'}`
-        if (only?.test(name) === false) continue
-        const sample = await catchUp(count, shape, signal, text => progress(`${name}: ${text}`))
-        samples.set(name, [...(samples.get(name) ?? []), sample])
-      }
-    }
-    for (const figure of compare({ suite: 'catch-up', samples, units, baselines: [], caseOf: name => name }))
-      report(figure)
+    const nameOf = (shape: Shape) => `${count} versions, state ${shape === 'whole' ? 'rebuilt by each' : 'unchanged'}`
+    const samples = await measureCases(context, {
+      subjects: shapes.map(shape => ({ shape, name: nameOf(shape) })),
+      rounds: runs ?? runsDefault,
+      measure: ({ shape, name }) => catchUp(count, shape, signal, text => progress(`${name}: ${text}`))
+    })
+    compare({ suite: 'catch-up', samples, units }).forEach(report)
   }
 }
 
 async function catchUp(
   count: number,
-  shape: (typeof shapes)[number],
+  shape: Shape,
   signal: AbortSignal,
   progress: (text: string) => void
 ): Promise<CatchUpSample> {
-  const fixture = (name: string): string => fileURLToPath(new URL(`../fixtures/${name}.js`, import.meta.url))
   const network = await createLocalNetwork({ classes: [fixture('store')] })
   try {
     const timing = { introduceGraceMs: 0 }

@@ -1,5 +1,5 @@
+import { measureCases } from '../measurement/cases.js'
 import { compare } from '../measurement/measurement.js'
-import { measureInTurns } from '../measurement/rounds.js'
 import benchClass from '../fixtures/bench-class.js'
 import type { Suite } from '../suite.js'
 import { chainOf, twin } from './versions.js'
@@ -35,7 +35,8 @@ const subjects: readonly Subject[] = [
 export const hostSuite: Suite = {
   name: 'host',
   summary: 'the cost per call of a simulation object and of a twin, in one process',
-  async run({ runs, quick, only, signal, report, progress }) {
+  async run(context) {
+    const { runs, quick, report } = context
     const rounds = runs ?? (quick ? 3 : runsDefault)
     const count = quick ? counts.quick : counts.full
     const objects: Record<Subject['object'], BenchObject> = {
@@ -43,20 +44,15 @@ export const hostSuite: Suite = {
       twin: await BenchObject.start([benchClass, twin])
     }
     try {
-      const samples = await measureInTurns({
-        subjects: subjects.filter(({ name }) => only?.test(name) ?? true),
-        rounds: rounds + 1,
-        async measure({ name, object, method, version }, round) {
-          signal.throwIfAborted()
-          progress(`${name}, ${round === 0 ? 'warming up' : `run ${round} of ${rounds}`}`)
-          return objects[object].measure({ method, version, count: count[method] })
-        }
+      const samples = await measureCases(context, {
+        subjects,
+        rounds,
+        warmUps: 1,
+        measure: ({ object, method, version }) => objects[object].measure({ method, version, count: count[method] })
       })
-      const measured = new Map([...samples].map(([subject, all]) => [subject.name, all.slice(1)]))
-      addHop(measured, 'one hop of a query', query.name, queryFar.name)
-      addHop(measured, 'one hop of a command', command.name, commandFar.name)
-      const init = { suite: 'host', samples: measured, units: hostUnits, caseOf: (name: string) => name }
-      for (const figure of compare({ ...init, baselines: [command.name] })) report(figure)
+      addHop(samples, 'one hop of a query', query.name, queryFar.name)
+      addHop(samples, 'one hop of a command', command.name, commandFar.name)
+      compare({ suite: 'host', samples, units: hostUnits, baselines: [command.name] }).forEach(report)
     } finally {
       await Promise.all(Object.values(objects).map(object => object.stop()))
     }

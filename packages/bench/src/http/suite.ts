@@ -1,7 +1,7 @@
-import { fileURLToPath } from 'node:url'
 import { createLocalNetwork } from '@instar/local-network'
+import { fixture } from '../fixture.js'
+import { measureCases } from '../measurement/cases.js'
 import { compare } from '../measurement/measurement.js'
-import { measureInTurns } from '../measurement/rounds.js'
 import { cpuTimeMs } from '../processes/usage.js'
 import { Worker } from '../processes/worker.js'
 import { drive } from '../rpc/driver/drive.js'
@@ -28,11 +28,10 @@ const loads = [
 export const httpSuite: Suite = {
   name: 'http',
   summary: 'requests that a peer pipes to a program, compared with http-proxy-3',
-  async run({ runs, quick, only, signal, report, progress }) {
+  async run(context) {
+    const { runs, quick, signal, report, progress } = context
     progress('starting a peer with a program')
-    const network = await createLocalNetwork({
-      classes: [fileURLToPath(new URL('../fixtures/bench-program.js', import.meta.url))]
-    })
+    const network = await createLocalNetwork({ classes: [fixture('bench-program')] })
     const proxy = new Worker<number, number>(new URL('proxy/main.js', import.meta.url), signal)
     try {
       const peer = network.addPeer('one')
@@ -48,16 +47,13 @@ export const httpSuite: Suite = {
       ]
       for (const load of loads) {
         const caseOf = (subject: string): string => `${load.line}, ${load.inFlight} in flight: ${subject}`
-        const all = await measureInTurns({
-          subjects: subjects.filter(({ name }) => only?.test(caseOf(name)) ?? true),
-          rounds: 1 + (runs ?? (quick ? 3 : 5)),
-          measure(subject, round) {
-            signal.throwIfAborted()
-            progress(`${caseOf(subject.name)}, ${round === 0 ? 'warming up' : `run ${round}`}`)
-            return measure(subject, load, (quick ? 200 : 800) * (round === 0 ? 2 : 1))
-          }
+        const samples = await measureCases(context, {
+          subjects,
+          caseOf,
+          rounds: runs ?? (quick ? 3 : 5),
+          warmUps: 1,
+          measure: (subject, isWarmUp) => measure(subject, load, (quick ? 200 : 800) * (isWarmUp ? 2 : 1))
         })
-        const samples = new Map([...all].map(([{ name }, each]) => [name, each.slice(1)]))
         compare({ suite: 'http', samples, units: loadUnits, baselines: [baseline], caseOf }).forEach(report)
       }
     } finally {

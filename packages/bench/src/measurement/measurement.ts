@@ -21,15 +21,16 @@ export interface Compared {
   readonly suite: string
   readonly samples: ReadonlyMap<string, readonly Sample[]>
   readonly units: Readonly<Record<string, string>>
-  readonly baselines: readonly string[]
-  readonly caseOf: (subject: string) => string
+  readonly baselines?: readonly string[]
+  /** Default: a case has the name of its subject. */
+  readonly caseOf?: (subject: string) => string
 }
 
 /**
  * Computes medians, and ratios to the baselines. Each ratio compares two values of the same run, because the load of the machine changes
  * from run to run.
  */
-export function compare({ suite, samples, units, baselines, caseOf }: Compared): Measurement[] {
+export function compare({ suite, samples, units, baselines = [], caseOf = name => name }: Compared): Measurement[] {
   const measurements: Measurement[] = []
   for (const [subject, own] of samples) {
     for (const [metric, unit] of Object.entries(units)) {

@@ -15,7 +15,7 @@ export function toTable(measurements: readonly Measurement[]): string {
     colAligns: ['left', ...[...metrics, ...baselines].map(() => 'right' as const)],
     style: { head: [], border: [], compact: true }
   })
-  for (const [name, ofCase] of byCase(measurements)) {
+  for (const [name, ofCase] of Map.groupBy(measurements, each => each.case)) {
     table.push([
       name,
       ...metrics.map(([metric]) => toFigure(ofCase.find(each => each.metric === metric)?.value)),
@@ -23,16 +23,6 @@ export function toTable(measurements: readonly Measurement[]): string {
     ])
   }
   return table.toString()
-}
-
-function byCase(measurements: readonly Measurement[]): Map<string, Measurement[]> {
-  const cases = new Map<string, Measurement[]>()
-  for (const each of measurements) {
-    const ofCase = cases.get(each.case)
-    if (ofCase === undefined) cases.set(each.case, [each])
-    else ofCase.push(each)
-  }
-  return cases
 }
 
 function ratiosOf(

@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { measureCases } from '../measurement/cases.js'
 import { compare } from '../measurement/measurement.js'
-import { measureInTurns } from '../measurement/rounds.js'
 import { importFrom, ofOtherBuild } from '../other-build.js'
 import type { Suite } from '../suite.js'
 import {
@@ -24,7 +24,8 @@ const baseline = 'bare Node'
 export const peerSuite: Suite = {
   name: 'peer',
   summary: 'start, memory and idle cost of a peer, compared with bare libp2p and bare Node (Linux only)',
-  async run({ runs, quick, only, against, signal, report, progress }) {
+  async run(context) {
+    const { runs, quick, against, signal, report } = context
     const own = await buildOf(ownClone)
     const other = against === undefined ? undefined : await buildOf(against)
     const eachBuild = (name: string, measure: (build: Build) => Sample | Promise<Sample>): Subject[] => [
@@ -34,17 +35,13 @@ export const peerSuite: Suite = {
 
     async function measureGroup(group: string, units: Record<string, string>, rounds: number, all: readonly Subject[]) {
       const caseOf = (name: string): string => `${group}: ${name}`
-      const results = await measureInTurns({
-        subjects: all.filter(([name]) => only?.test(caseOf(name)) ?? true),
+      const samples = await measureCases(context, {
+        subjects: all.map(([name, measure]) => ({ name, measure })),
+        caseOf,
         rounds: runs ?? (quick ? 1 : rounds),
-        async measure([name, measure], round) {
-          signal.throwIfAborted()
-          progress(`${caseOf(name)}, run ${round + 1}`)
-          return measure()
-        }
+        measure: subject => subject.measure()
       })
-      const samples = new Map([...results].map(([[name], each]) => [name, each]))
-      for (const figure of compare({ suite: 'peer', samples, units, baselines: [baseline], caseOf })) report(figure)
+      compare({ suite: 'peer', samples, units, baselines: [baseline], caseOf }).forEach(report)
     }
 
     const rest = { restMs: quick ? 1000 : 15_000, signal }

@@ -1,4 +1,3 @@
-import { fileURLToPath } from 'node:url'
 import { chainIdPrefixLength, invariant, parseTicket } from '@instar/core'
 import { createLocalNetwork, runInstar, type LocalPeer } from '@instar/local-network'
 import { readStoredAnnouncement, sealAnnouncement } from '@instar/node'
@@ -6,6 +5,7 @@ import { acceptInvitation } from '@instar/signer'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import type { PrivateKey } from '@libp2p/interface'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
+import { fixture } from '../fixture.js'
 import { cpuTimeMs } from '../processes/usage.js'
 import { announcementOf, wholeUpgrade } from './crowd.js'
 
@@ -17,7 +17,6 @@ const batchLength = 100
  * announcement over the control API, verifying it, processing it and storing it.
  */
 export async function measurePeer(size: number, count: number, signal: AbortSignal): Promise<number> {
-  const fixture = (name: string): string => fileURLToPath(new URL(`../fixtures/${name}.js`, import.meta.url))
   const local = await createLocalNetwork({ classes: [fixture('store')] })
   try {
     const [peer] = (await local.startPeers(['measured'])) as [LocalPeer]

@@ -1,5 +1,5 @@
-import { fileURLToPath } from 'node:url'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { fixture } from '../fixture.js'
 
 /**
  * The kinds of peers that are measured.
@@ -14,8 +14,6 @@ interface StartedPeer {
   readonly peer: string
   readonly pid: number
 }
-
-const fixture = (name: string): string => fileURLToPath(new URL(`../fixtures/${name}.js`, import.meta.url))
 
 const kinds: Readonly<Record<PeerKind, { durability: 'os' | 'disk'; upgrade?: string; upgrades: number }>> = {
   chain: { durability: 'os', upgrade: fixture('bench-upgrade'), upgrades: 8 },

@@ -1,5 +1,5 @@
+import { measureCases } from '../measurement/cases.js'
 import { compare } from '../measurement/measurement.js'
-import { measureInTurns } from '../measurement/rounds.js'
 import { importFrom, ofOtherBuild } from '../other-build.js'
 import type { Suite } from '../suite.js'
 import { loads, loadUnits, type Load } from './load.js'
@@ -19,7 +19,8 @@ const callsUntilOptimized = { full: 60_000, quick: 5_000 }
 export const rpcSuite: Suite = {
   name: 'rpc',
   summary: 'calls, compared with grpc-js, HTTP/2, a plain stream, and Instar without versions',
-  async run({ runs, quick, only, against, signal, report, progress }) {
+  async run(context) {
+    const { runs, quick, only, against, signal, report, progress } = context
     const rounds = runs ?? (quick ? 3 : runsDefault)
     const lastingMs = quick ? durationMs.quick : durationMs.full
     const wanted = (load: Load, name: string): boolean => only?.test(caseName(load, name)) ?? true
@@ -44,26 +45,23 @@ export const rpcSuite: Suite = {
       }
       for (const load of loads) {
         const wantedOf = (started?: Subjects) => started?.all.filter(({ name }) => wanted(load, name)) ?? []
-        const samples = await measureInTurns({
-          subjects: [
-            ...wantedOf(subjects),
-            ...wantedOf(others).map(each => ({ ...each, name: ofOtherBuild(each.name) }))
-          ],
-          rounds: rounds + warmUps,
-          async measure(subject, round) {
-            progress(`${load.name}: ${subject.name}, ${round < warmUps ? 'warming up' : `run ${round} of ${rounds}`}`)
-            return subject.drive(load, lastingMs)
+        const caseOf = (subject: string): string => caseName(load, subject)
+        // `wantedOf` has applied `--only` already, before the subjects of the other build got their longer names.
+        const samples = await measureCases(
+          { ...context, only: undefined },
+          {
+            subjects: [
+              ...wantedOf(subjects),
+              ...wantedOf(others).map(each => ({ ...each, name: ofOtherBuild(each.name) }))
+            ],
+            rounds,
+            warmUps,
+            caseOf,
+            measure: subject => subject.drive(load, lastingMs)
           }
-        })
-        const measured = new Map([...samples].map(([subject, all]) => [subject.name, all.slice(warmUps)]))
-        const figures = compare({
-          suite: 'rpc',
-          samples: measured,
-          units: unitsOf(measured.values()),
-          baselines: [grpcName, bareName],
-          caseOf: subject => caseName(load, subject)
-        })
-        for (const figure of figures) report(figure)
+        )
+        const units = unitsOf(samples.values())
+        compare({ suite: 'rpc', samples, units, baselines: [grpcName, bareName], caseOf }).forEach(report)
       }
     } finally {
       progress('stopping')

@@ -1,9 +1,10 @@
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as wait } from 'node:timers/promises'
-import { fileURLToPath } from 'node:url'
 import { createLocalNetwork, type LocalPeer } from '@instar/local-network'
+import { fixture } from '../fixture.js'
 import { store } from '../fixtures/store.js'
+import { measureCases } from '../measurement/cases.js'
 import { compare } from '../measurement/measurement.js'
 import type { Suite } from '../suite.js'
 import { fill } from '../switch/fill.js'
@@ -24,23 +25,18 @@ type Sample = Record<keyof typeof units, number>
 
 const callsPerSecond = 500
 const warmUpMs = 3000
-const fixture = (name: string): string => fileURLToPath(new URL(`../fixtures/${name}.js`, import.meta.url))
 
 export const scheduleSuite: Suite = {
   name: 'schedule',
   summary: 'latencies of calls while a scheduling function loops or hangs',
-  async run({ runs, quick, only, signal, report, progress }) {
-    const rounds = runs ?? (quick ? 1 : 3)
-    const samples = new Map<string, Sample[]>()
-    for (let round = 1; round <= rounds; round++) {
-      for (const [name, body] of Object.entries(subjects)) {
-        if (only?.test(name) === false) continue
-        progress(`${name}, run ${round} of ${rounds}`)
-        samples.set(name, [...(samples.get(name) ?? []), await measure(body, quick ? 5000 : 15_000, signal)])
-      }
-    }
-    for (const figure of compare({ suite: 'schedule', samples, units, baselines: [baseline], caseOf: name => name }))
-      report(figure)
+  async run(context) {
+    const { runs, quick, signal, report } = context
+    const samples = await measureCases(context, {
+      subjects: Object.entries(subjects).map(([name, body]) => ({ name, body })),
+      rounds: runs ?? (quick ? 1 : 3),
+      measure: ({ body }) => measure(body, quick ? 5000 : 15_000, signal)
+    })
+    compare({ suite: 'schedule', samples, units, baselines: [baseline] }).forEach(report)
   }
 }
 

@@ -1,13 +1,13 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { fixture } from '../fixture.js'
 import { spreadTimes, type SpreadSample } from './spread-times.js'
 import { writeUpgradeModule } from './upgrade-module.js'
 import { watchPhases } from './watch-phases.js'
 
-const benchClass = fileURLToPath(new URL('../fixtures/bench-class.js', import.meta.url))
+const benchClass = fixture('bench-class')
 
 export function spreadNetworkName(peers: number): string {
   return `${peers} peers`

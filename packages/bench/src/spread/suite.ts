@@ -1,5 +1,5 @@
+import { measureCases } from '../measurement/cases.js'
 import { compare } from '../measurement/measurement.js'
-import { measureInTurns } from '../measurement/rounds.js'
 import type { Suite } from '../suite.js'
 import { spreadNetworkName, SpreadNetwork } from './spread-network.js'
 import { spreadUnits } from './spread-times.js'
@@ -27,22 +27,11 @@ export const spreadSuite: Suite = {
         networks.push(await SpreadNetwork.start(size, signal))
       }
       for (const bundle of bundles) {
-        const samples = await measureInTurns({
-          subjects: networks,
-          rounds,
-          async measure(network, round) {
-            progress(`${bundle.name}: ${network.name}, run ${round + 1} of ${rounds}`)
-            return network.publish(bundle.bytes)
-          }
-        })
-        const figures = compare({
-          suite: 'spread',
-          samples: new Map([...samples].map(([network, all]) => [network.name, all])),
-          units: spreadUnits,
-          baselines: [spreadNetworkName(alone)],
-          caseOf: network => `${bundle.name}: ${network}`
-        })
-        for (const figure of figures) report(figure)
+        const caseOf = (network: string): string => `${bundle.name}: ${network}`
+        const measure = (network: SpreadNetwork) => network.publish(bundle.bytes)
+        const samples = await measureCases({ quick, signal, progress }, { subjects: networks, rounds, caseOf, measure })
+        const baselines = [spreadNetworkName(alone)]
+        compare({ suite: 'spread', samples, units: spreadUnits, baselines, caseOf }).forEach(report)
       }
     } finally {
       progress('stopping')

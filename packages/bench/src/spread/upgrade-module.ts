@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
+import { fixture } from '../fixture.js'
 
-const upgrade = fileURLToPath(new URL('../fixtures/bench-upgrade.js', import.meta.url))
+const upgrade = fixture('bench-upgrade')
 
 /**
  * Writes an upgrade module whose bundle contains about this many random bytes. They are random so that no peer

@@ -1,8 +1,8 @@
 import { setTimeout as wait } from 'node:timers/promises'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { defined } from '@instar/core'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { fixture } from '../fixture.js'
 import { store } from '../fixtures/store.js'
 import { fill } from './fill.js'
 import { PacedCaller, type Mark } from './paced-caller.js'
@@ -32,7 +32,6 @@ interface EventSample {
   readonly building?: SwitchSample
 }
 
-const fixture = (name: string): string => fileURLToPath(new URL(`../fixtures/${name}.js`, import.meta.url))
 /** Duration of the baseline measurement. Shorter measurements vary by up to a third. */
 const restMs = 10_000
 /** How long the measurement continues after an event such as an upgrade has finished. */

@@ -1,5 +1,5 @@
+import { measureCases } from '../measurement/cases.js'
 import { compare } from '../measurement/measurement.js'
-import { measureInTurns } from '../measurement/rounds.js'
 import type { Suite } from '../suite.js'
 import {
   createTrustNetwork,
@@ -35,12 +35,12 @@ interface Subject {
 export const trustSuite: Suite = {
   name: 'trust',
   summary: 'the cost of verifying a new, known or forged trust document, and the size of all documents',
-  async run({ runs, quick, only, signal, report, progress }) {
-    const wanted = (name: string) => only?.test(name) ?? true
+  async run(context) {
+    const { runs, quick, only, signal, report, progress } = context
     for (const versions of sizes) {
       signal.throwIfAborted()
       const name = `metadata at ${versions} versions`
-      if (!wanted(name)) continue
+      if (only?.test(name) === false) continue
       progress(name)
       for (const [metric, value] of Object.entries(weigh(await createTrustNetwork(versions)))) {
         report({ suite: 'trust', case: name, metric, unit: 'B', value, baseline: null, ratio: null })
@@ -48,19 +48,13 @@ export const trustSuite: Suite = {
     }
     const rounds = runs ?? (quick ? 3 : runsDefault)
     const lastingMs = quick ? durationMs.quick : durationMs.full
-    const samples = await measureInTurns({
-      subjects: (await createSubjects()).filter(({ name }) => wanted(name)),
-      rounds: rounds + warmUps,
-      measure(subject, round) {
-        signal.throwIfAborted()
-        progress(`${subject.name}, ${round < warmUps ? 'warming up' : `run ${round - warmUps + 1} of ${rounds}`}`)
-        return Promise.resolve(measure(subject, lastingMs))
-      }
+    const samples = await measureCases(context, {
+      subjects: await createSubjects(),
+      rounds,
+      warmUps,
+      measure: subject => measure(subject, lastingMs)
     })
-    const measured = new Map([...samples].map(([{ name }, all]) => [name, all.slice(warmUps)]))
-    for (const figure of compare({ suite: 'trust', samples: measured, units, baselines: [], caseOf: name => name })) {
-      report(figure)
-    }
+    compare({ suite: 'trust', samples, units }).forEach(report)
   }
 }
 

@@ -1,0 +1,28 @@
+import type { SuiteContext } from '../suite.js'
+import type { Compared } from './measurement.js'
+import { measureInTurns } from './rounds.js'
+
+interface Cases<Subject, Sample> extends Pick<Compared, 'caseOf'> {
+  readonly subjects: readonly Subject[]
+  readonly rounds: number
+  /** Number of runs before `rounds` whose results are dropped. They let V8 optimize the code. Default: 0. */
+  readonly warmUps?: number
+  readonly measure: (subject: Subject, isWarmUp: boolean) => Sample | Promise<Sample>
+}
+
+/** Measures the subjects that `--only` selects in turns, and shows the progress. Returns the samples by the names of the subjects. */
+export async function measureCases<Subject extends { readonly name: string }, Sample>(
+  { only, signal, progress }: Omit<SuiteContext, 'report'>,
+  { subjects, rounds, warmUps = 0, caseOf = name => name, measure }: Cases<Subject, Sample>
+): Promise<Map<string, readonly Sample[]>> {
+  const samples = await measureInTurns({
+    subjects: subjects.filter(({ name }) => only?.test(caseOf(name)) ?? true),
+    rounds: warmUps + rounds,
+    async measure(subject, round) {
+      signal.throwIfAborted()
+      progress(`${caseOf(subject.name)}, ${round < warmUps ? 'warming up' : `run ${round - warmUps + 1} of ${rounds}`}`)
+      return measure(subject, round < warmUps)
+    }
+  })
+  return new Map([...samples].map(([{ name }, all]) => [name, all.slice(warmUps)]))
+}
