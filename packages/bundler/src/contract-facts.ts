@@ -9,7 +9,7 @@ export interface ContractFacts {
   readonly methods: readonly MethodFacts[]
 }
 
-export interface MethodFacts {
+interface MethodFacts {
   readonly name: string
   readonly kind: MethodKind
   /** The HTTP method and path of a route, such as `GET /notes`. */

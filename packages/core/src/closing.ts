@@ -1,5 +1,9 @@
+interface Closable {
+  close(): Promise<void>
+}
+
 /** Runs `use` with an open resource, such as a file or a database. Closes the resource afterwards, even if `use` fails. */
-export async function closing<Resource extends { close(): Promise<void> }, Result>(
+export async function closing<Resource extends Closable, Result>(
   resource: Resource,
   use: (resource: Resource) => Promise<Result>
 ): Promise<Result> {

@@ -74,10 +74,9 @@ export {
   type ProgramPlan
 } from './descriptor/program.js'
 export { peerIdText } from './descriptor/fields.js'
-export { flawOfHealth, healthPolicyOf, type Health, type HealthPolicy } from './descriptor/health.js'
+export { flawOfHealth, healthPolicyOf, type Health } from './descriptor/health.js'
 export {
   functionsOf,
-  needsApproval,
   partsOf,
   soakMsOf,
   type FunctionStrategy,
@@ -122,7 +121,6 @@ export {
   switchStages,
   transformKinds,
   type CodeRef,
-  type HostLimits,
   type HostPlan,
   type KeptState,
   type ObjectPlan,
@@ -138,16 +136,9 @@ export {
   type Rollback
 } from './host-plan/host-plan.js'
 export { canExtendChain } from './host-plan/can-extend-chain.js'
-export {
-  decodeJournal,
-  encodeJournalRecord,
-  journalRecordBytesMax,
-  type JournalContents,
-  type JournalRecord
-} from './journal/record.js'
+export { decodeJournal, encodeJournalRecord } from './journal/record.js'
 export {
   comparePhases,
-  isIntroduced,
   isStopped,
   isSwitching,
   isFailurePhase,
@@ -162,7 +153,7 @@ export { healthGate } from './gates/health-gate.js'
 export { gates, namePeers, type GateName, type GateState } from './gates/gate.js'
 export { weekdays, type MaintenanceWindow } from './gates/maintenance-window.js'
 export { timeIn, type LocalTime } from './gates/local-time.js'
-export { deadlineOf, overdueVersions, type Deadline, type Overdue } from './gates/overdue.js'
+export { deadlineOf, overdueVersions } from './gates/overdue.js'
 export { peerWaits, type PeerWait } from './gates/peer-waits.js'
 export { isJournalEntry, type JournalEntry, type OperatorCommand } from './journal/entries.js'
 export { floorOf } from './lifecycle/announce.js'
@@ -170,8 +161,8 @@ export { isVouchedCaller } from './lifecycle/trial/evidence.js'
 export { leftOutWords } from './lifecycle/introduce/leave-out.js'
 export { guides, hasSyncedWithTrustedPeer, isAlone } from './lifecycle/versions/join.js'
 export { compactEntries } from './lifecycle/start/compact.js'
-export { conflictAt, divergedAt } from './lifecycle/versions/history.js'
-export { haltOrForkOf, divergedWords, type Stop } from './lifecycle/versions/stop.js'
+export { divergedAt } from './lifecycle/versions/history.js'
+export { haltOrForkOf, divergedWords } from './lifecycle/versions/stop.js'
 export { defaultTiming, type PeerConfig, type Timing } from './lifecycle/config.js'
 export {
   defaultPolicy,
@@ -180,30 +171,20 @@ export {
   type PolicyOverrides
 } from './lifecycle/policy/local-policy.js'
 export { effectivePolicy } from './lifecycle/policy/policy.js'
-export { crashLoopOf, crashLoopWords, type CrashLoop } from './lifecycle/host/supervise.js'
+export { crashLoopOf, crashLoopWords } from './lifecycle/host/supervise.js'
 export type { Effect } from './lifecycle/effect.js'
-export type { CallFigures, CallerFigures, TrialWatch } from './lifecycle/trial/health.js'
-export type {
-  CausedBy,
-  Fact,
-  FoundState,
-  Input,
-  Now,
-  Outcome,
-  ProbeOutcome,
-  RehearsalOutcome
-} from './lifecycle/input.js'
+export type { CallFigures, CallerFigures } from './lifecycle/trial/health.js'
+export type { CausedBy, Fact, FoundState, Now, Outcome, ProbeOutcome, RehearsalOutcome } from './lifecycle/input.js'
 export { introduceOverMsDefault } from './lifecycle/introduce/ramp.js'
 export type { MachineFacts } from './lifecycle/introduce/machine.js'
 export { servedOldVersions, type Need } from './lifecycle/retire/retire.js'
 export { routesOf, servedRange, type Route, type Routes } from './lifecycle/host/routes.js'
-export { createPeerState, type Halt, type PeerState, type VersionProgress } from './lifecycle/state.js'
-export { type Goal, type HostState, type SwitchPurpose } from './lifecycle/host/host-state.js'
+export { createPeerState, type PeerState, type VersionProgress } from './lifecycle/state.js'
 export { nextVersion } from './lifecycle/host/goal.js'
 export { effectiveBack, needsRoundTrip } from './lifecycle/upgrade/round-trip.js'
 export type { RehearsedState, RoundTrip, RoundTripPlans } from './lifecycle/upgrade/rehearsed-state.js'
 export { rehearsalPlan, type RehearsedPlans } from './lifecycle/upgrade/rehearse-state.js'
-export { step, type Step } from './lifecycle/step.js'
+export { step } from './lifecycle/step.js'
 export { trialPolicy } from './lifecycle/trial/trial-policy.js'
 export { trialReport, type TrialReport } from './lifecycle/trial/trial-report.js'
 export { flawOfCertificate, openAdmission, type Admission } from './roster/admission.js'
@@ -222,7 +203,7 @@ export {
 } from './roster/entry.js'
 export { differsFrom } from './roster/count.js'
 export { admittedMax, strangersMax, type Roster } from './roster/roster.js'
-export { firstOf, type Sequence } from './roster/sorted-list.js'
+export { firstOf } from './roster/sorted-list.js'
 export { isVouchedFor } from './roster/vouched.js'
 export { flawInHistory } from './version-log/flaw-in-history.js'
 export {
@@ -234,16 +215,12 @@ export {
   classesAt,
   entryOf,
   findLineage,
-  supersederOf,
   upgradeAt,
-  versionBefore,
   upgradePathTo,
-  type ClassAt,
   type Lineage,
-  type VersionEntry,
   type VersionLog
 } from './version-log/version-log.js'
 export { previewCleanUp, whyNotCleaned, type Staying } from './lifecycle/retire/clean.js'
 export type { OldState } from './lifecycle/retire/old-state.js'
-export { retainedStates, whyNotRestored } from './lifecycle/retire/old-states.js'
+export { whyNotRestored } from './lifecycle/retire/old-states.js'
 export { refusedProgram } from './lifecycle/host/programs.js'

@@ -147,7 +147,7 @@ export function programsOfPlan({ object, steps, reverse = [], rollback }: HostPl
 }
 
 /** The limits of a host process. */
-export interface HostLimits {
+interface HostLimits {
   /** The time limit for starting the process and loading its code. */
   readonly loadMs: number
   /** Running calls get this much time to finish, while new calls wait. */

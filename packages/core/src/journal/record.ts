@@ -13,7 +13,7 @@ import { invariant } from '../errors.js'
 const headerBytes = 24
 const typeBytesMax = 64
 /** The size limit for the type and the body of a record together. */
-export const journalRecordBytesMax = 16 * 1024 * 1024
+const journalRecordBytesMax = 16 * 1024 * 1024
 
 /** The size of a disk sector. Disks write whole sectors, so an interrupted write leaves zeros from a sector boundary onwards. */
 const sectorBytes = 512

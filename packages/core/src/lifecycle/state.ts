@@ -109,7 +109,7 @@ export interface PeerState {
 }
 
 /** A signed order that stops the roll-out of one version (§4). */
-export interface Halt {
+interface Halt {
   /** Whether peers must also unload the version's simulation objects, and so stop serving the version. */
   readonly unload: boolean
   readonly reason: string

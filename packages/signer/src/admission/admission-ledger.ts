@@ -16,7 +16,7 @@ const issuedSchema = z.strictObject({
 })
 
 /** One certificate or invitation that was signed with keys of this keystore. */
-export type Issued = Readonly<Omit<z.infer<typeof issuedSchema>, 'format'>>
+type Issued = Readonly<Omit<z.infer<typeof issuedSchema>, 'format'>>
 
 /**
  * Records every certificate and invitation signed with a keystore's admission keys. Operators search this ledger for documents to revoke,

@@ -21,7 +21,7 @@ export interface Ledger {
 }
 
 /** The ledger's records of signed and discarded upgrades for one version. */
-export interface SignedForVersion {
+interface SignedForVersion {
   readonly signed: readonly LedgerEntry[]
   readonly discarded: readonly LedgerEntry[]
 }

@@ -2,7 +2,7 @@ import { InstarError } from '@instar/core'
 import { deriveKey, openSealedKey, type Kdf, type SealedKey } from './sealed-key.js'
 
 /** The key that needs a passphrase, and how many wrong passphrases were given so far. */
-export interface PassphraseQuestion {
+interface PassphraseQuestion {
   readonly file: string
   readonly wrong: number
 }

@@ -10,7 +10,7 @@ export interface ForkEvidence extends Fork {
  * One of the two conflicting descriptors of a forked version. `revision` is the number of the newest targets document that lists the
  * descriptor. `signedBy` holds the ids of that document's signing keys.
  */
-export interface ForkSide {
+interface ForkSide {
   readonly hash: string
   readonly revision: number
   readonly signedBy: readonly string[]

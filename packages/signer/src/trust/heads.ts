@@ -37,7 +37,7 @@ const headsSchema = z.object({
 /** A summary of the trust documents that a peer holds: a few hundred bytes of JSON, sent in hello and gossip messages. */
 export type Heads = Readonly<z.infer<typeof headsSchema>>
 /** The number and the hash of a role's newest document. */
-export type Head = Readonly<z.infer<typeof head>>
+type Head = Readonly<z.infer<typeof head>>
 
 /** Summarises the trust documents of this peer. */
 export function headsOf(state: TrustState): Heads {

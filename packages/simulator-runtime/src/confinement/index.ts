@@ -1,5 +1,5 @@
 // Runs an author's code without access to the network, to keys and to other files.
-export { forkConfined, type ConfinedInit, type ConfinedProcess } from './fork-confined.js'
+export { forkConfined } from './fork-confined.js'
 export { hideDescriptors } from './descriptors.js'
 export { lockDown } from './lock-down.js'
 export { dependenciesAbove } from './packages.js'

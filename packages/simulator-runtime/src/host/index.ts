@@ -2,10 +2,7 @@ export type {
   BuildProgress,
   CallRequest,
   FacadeDescription,
-  HostLog,
   HostRuntimeInit,
-  HostRuntimeLimits,
-  HostStats,
   OutboxStats,
   OutgoingCall,
   SimulationFailed,
@@ -20,10 +17,10 @@ export type { DueTimers, TimerControl, TimerInfo, TimerSelection } from './timer
 export { rest, restFactor } from './build/rest.js'
 export { damagedState, stateError } from './open/database.js'
 export { readManifest } from './open/level-log/current.js'
-export { TableVerifier, type TablesRead } from './open/level-table/table-verifier.js'
+export { TableVerifier } from './open/level-table/table-verifier.js'
 export { openVerified } from './open/open-verified.js'
 export { readStateMeta } from './open/read-state-meta.js'
-export { restoreState, type RestoreInit } from './open/restore-state.js'
+export { restoreState } from './open/restore-state.js'
 export type { HttpExchange } from './call/http-answer.js'
 export { adoptDirectory } from './directory/adopted.js'
 export { copyDirectory } from './directory/copy-directory.js'

@@ -24,7 +24,7 @@ export interface BackgroundBuildInit {
   readonly onProgress: (progress: BuildState) => void
 }
 
-export interface BuildLimits {
+interface BuildLimits {
   readonly buildSliceMs: number
   /** When at most this many changed entries remain, the build blocks commands and converts those entries in one final round. */
   readonly buildLastRoundMax: number
