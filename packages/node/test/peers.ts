@@ -236,7 +236,7 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
     refusals,
     id: overlay.peerId,
     address: overlay.addresses()[0] ?? '',
-    versions: () => facts.flatMap(fact => (fact.type === 'versionTrusted' ? [fact.version] : [])),
+    versions: () => facts.flatMap(fact => (fact.fact === 'versionTrusted' ? [fact.descriptor.version] : [])),
     stop
   }
 }

@@ -1,6 +1,6 @@
 import type { Why } from '@instar/node/control'
 import { expect, it } from 'vitest'
-import type { Output } from './output.js'
+import type { Output } from '../io.js'
 import { whyText } from './why-text.js'
 
 const output = { style: (_: string, text: string) => text } as unknown as Output

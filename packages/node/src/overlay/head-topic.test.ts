@@ -32,9 +32,9 @@ async function startGossiping(count: number, network: TestNetwork): Promise<Test
 }
 
 const isHalted = ({ facts }: TestPeer, version: number) =>
-  facts.some(each => each.type === 'halted' && each.version === version)
+  facts.some(each => each.fact === 'halt' && each.version === version)
 const isForked = ({ facts }: TestPeer, version: number) =>
-  facts.some(each => each.type === 'forked' && each.version === version)
+  facts.some(each => each.fact === 'forked' && each.version === version)
 
 test('every peer that receives a halt obeys it, even with expired metadata and without pulling other documents', async () => {
   const network = await makeNetwork()
