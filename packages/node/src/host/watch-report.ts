@@ -73,7 +73,6 @@ const nameCharactersMax = 120
 export function parseReport(line: string): WatchReport | undefined {
   if (line.length > lineCharactersMax) return undefined
   const value = maybeParseJson(line)
-  if (value === undefined) return undefined
   const { type, frames, call, silentMs, isMixed, usedMiB, limitMiB } = (value ?? {}) as Record<string, unknown>
   const served = toServedCall(call)
   const snapshot = { frames: toFrames(frames), ...defined({ call: served }) }

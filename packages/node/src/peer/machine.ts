@@ -1,8 +1,9 @@
-import { readFile, statfs } from 'node:fs/promises'
+import { readFile } from 'node:fs/promises'
 import { freemem } from 'node:os'
 import { dirname, join } from 'node:path'
 import { defined, errorCodeOf, type MachineFacts } from '@instar/core'
 import type { Logger } from 'pino'
+import { freeBytes } from '../store/free-space.js'
 import type { StateSize } from '../store/state-size.js'
 
 /** The operating system and processor of this machine, for example `linux-x64`. */
@@ -28,11 +29,7 @@ export async function measureMachine({ directory, stateSize, log }: MachineInit)
     }
   }
   const [freeDiskBytes, stateBytes, freeMemoryBytes] = await Promise.all([
-    known('the free disk space', async () => {
-      // `bavail` does not include the space that is reserved for the superuser.
-      const { bavail, bsize } = await statfs(directory)
-      return bavail * bsize
-    }),
+    known('the free disk space', () => freeBytes(directory)),
     known('the size of the state', () => stateSize.measureNow()),
     known('the free memory', async () => Math.min(freemem(), await freeInGroup()))
   ])

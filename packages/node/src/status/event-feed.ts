@@ -1,4 +1,4 @@
-import { defined, type PeerState, type Phase } from '@instar/core'
+import { defined, setNewest, type PeerState, type Phase } from '@instar/core'
 import type { ControlEvent } from '../control/schema/events.js'
 import type { NeighbourStatus, PeerStatus } from '../control/schema/status.js'
 
@@ -88,10 +88,7 @@ export class EventFeed {
   readonly #reportPeer = (peer: NeighbourStatus): void => {
     const shown = newsOf(peer)
     if (this.#peers.get(peer.peer) === shown) return
-    this.#peers.delete(peer.peer)
-    this.#peers.set(peer.peer, shown)
-    const [oldest] = this.#peers.keys()
-    if (this.#peers.size > rememberedMax && oldest !== undefined) this.#peers.delete(oldest)
+    setNewest(this.#peers, peer.peer, shown, rememberedMax)
     this.#send({ type: 'peer', at: this.#now(), peer })
   }
 

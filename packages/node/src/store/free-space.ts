@@ -62,6 +62,7 @@ export async function spareBytes(folder: string): Promise<number> {
   return Math.min(64 * mebibyte, Math.floor((blocks * bsize) / 8))
 }
 
+/** The free space on the disk of `folder`, without the space that is reserved for the superuser. */
 export async function freeBytes(folder: string): Promise<number> {
   const { bavail, bsize } = await statfs(folder)
   return bavail * bsize

@@ -17,11 +17,6 @@ export class Deadlines {
 
   constructor(readonly monotonicMs: () => number) {}
 
-  /** The number of pending deadline groups. Deadlines within the same 10 ms form one group. */
-  get size(): number {
-    return this.#buckets.size
-  }
-
   add(remainingMs: number, overrun: () => void): Deadline {
     const bucket = Math.ceil((this.monotonicMs() + remainingMs) / granularityMs)
     let members = this.#buckets.get(bucket)
