@@ -97,7 +97,7 @@ export function healthPolicyOf(upgrade: { readonly health?: Health | undefined }
     ...defaults,
     ...defined(given),
     probe: probe === undefined ? undefined : { ...probeDefaults, ...(defined(probe) as Complete<typeof probe>) }
-  } as HealthPolicy
+  }
 }
 
 /** Returns in words why a value is not a valid health policy, or undefined if it is valid. */

@@ -9,7 +9,7 @@ import {
   type StateSpaces,
   type SwitchStage
 } from '@instar/core'
-import { Channel } from '@instar/rpc'
+import type { Channel } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type {
   BuildProgress,

@@ -17,7 +17,7 @@ import { sizeOfFolder } from '../store/folder-size.js'
 import { spareBytes, FreeSpaceWatch, type FreeSpace } from '../store/free-space.js'
 import type { ScratchFolder } from '../store/scratch-folder.js'
 import type { HostProcessInit } from './host-process-init.js'
-import { HostProcess, type CopyOptions } from './host-process.js'
+import type { CopyOptions, HostProcess } from './host-process.js'
 import { startRehearsalHost } from './rehearsal.js'
 import { toReport, withRoundTrip, type Runs, type StateRehearsalReport } from './state-rehearsal-report.js'
 
