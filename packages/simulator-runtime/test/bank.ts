@@ -267,6 +267,8 @@ export class Post {
   after: (call: OutgoingCall) => void | Promise<void> = () => undefined
   /** Called after a session was opened. `sent` does not contain the calls that open sessions. */
   afterOpening: () => void = () => undefined
+  /** Called first for every call, even for one that opens a session. If it throws, the call does not reach the receiver. */
+  onTheWay: () => void = () => undefined
 
   deliverTo(peer: string, object: TestObject): void {
     this.#objects.set(peer, object)
@@ -275,6 +277,7 @@ export class Post {
   readonly outgoing = async (call: OutgoingCall): Promise<Uint8Array> => {
     const { request, signal, version, method, args, remainingMs } = call
     const isOpening = method === openSessionMethod
+    this.onTheWay()
     if (!isOpening) {
       this.sent.push(call)
       await this.before(call)

@@ -265,6 +265,29 @@ describe('a call in the outbox', () => {
     expect(stats()).toMatchObject({ delivered: 2, givenUp: 0 })
   })
 
+  it.each(['Unreachable', 'MethodBanned'] as const)(
+    'runs once if its sender upgrades while it gets %s, and other callers have evicted its session',
+    async code => {
+      await receiver.close()
+      receiver = await open('crowded', { sessionsMax: 2 })
+      post.deliverTo('other', receiver)
+      await pay(1)
+      await settled()
+      for (const caller of ['a', 'b']) await receiver.openSession(caller)
+      let refusals = 0
+      post.onTheWay = () => {
+        refusals++
+        throw new CallError(code, { message: 'not now' })
+      }
+      await pay(2)
+      await until(() => refusals > 1)
+      await sender.upgrade()
+      post.onTheWay = () => undefined
+      await settled()
+      expect(await deposits()).toEqual([1, 2])
+    }
+  )
+
   it('is abandoned if the receiver has lost the session and the call may have run', async () => {
     await pay(1)
     await settled()

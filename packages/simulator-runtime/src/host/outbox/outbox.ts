@@ -256,6 +256,7 @@ export class Outbox {
         this.#warn(waiting, error, 'it is unknown whether a call to another peer has run; it is not sent again')
         return 'givenUp'
       case 'renumber':
+        if (!isNumbered) break
         waiting.renumbered++
         await this.#renumber(receiver, undefined)
         break

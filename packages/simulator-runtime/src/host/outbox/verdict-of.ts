@@ -7,7 +7,7 @@ import { CallError, isRetryable } from '@instar/core'
  * - `refused`: the call has not run and never will
  * - `retry`: send it again with the same number
  * - `retryOnce`: send it again with the same number, but only once, because the call itself may make the receiver fail
- * - `renumber`: the call has not run, but its number or its session is no longer valid. Send it with a new number.
+ * - `renumber`: the call has not run. Send it later with a new number.
  * - `lost`: it is impossible to find out whether the call has run, so it must not be sent again (§12)
  */
 export type SendVerdict = 'delivered' | 'refused' | 'retry' | 'retryOnce' | 'renumber' | 'lost'
@@ -18,7 +18,10 @@ export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
   const isTemporary = isRetryable(thrown.code) || thrown.code === 'DeadlineExceeded'
   // The receiver has stored a temporary error, so every retry with this sequence number would get the same error.
   if (isTemporary && thrown.detail.isStored === true) return thrown.detail.executed === 'no' ? 'renumber' : 'lost'
-  if (isRetryable(thrown.code)) return 'retry'
+  // A call that has not run waits without a number. After a restart, the sender must assume that a numbered call may have run. It would
+  // then drop the call if the receiver had evicted the session.
+  const later = maybeRan || thrown.detail.executed === 'unknown' ? 'retry' : 'renumber'
+  if (isRetryable(thrown.code)) return later
   switch (thrown.code) {
     case 'SessionLost':
       return maybeRan ? 'lost' : 'renumber'
@@ -26,11 +29,11 @@ export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
       return 'delivered'
     case 'MethodBanned':
       // The receiver has temporarily banned this caller from the method because of an earlier call. Retry, because the ban will expire.
-      return 'retry'
+      return later
     case 'DeadlineExceeded':
       // The receiver may have stored this timeout under the current sequence number, so use a new one. Exception: if the call may have run,
       // keep the number, so that it cannot run twice.
-      return maybeRan || thrown.detail.executed === 'unknown' ? 'retry' : 'renumber'
+      return later
     case 'Retired':
     case 'Superseded':
     case 'UnknownVersion':
