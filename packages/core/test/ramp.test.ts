@@ -32,6 +32,20 @@ function hasPassed(peer: SimulatedPeer): boolean {
   return phase !== undefined && comparePhases(phase, 'introduced') >= 0 && comparePhases(phase, 'retired') <= 0
 }
 
+/** Makes the program of version 1 exit. The peer cannot tell which request has caused the exit. */
+function crash(peer: SimulatedPeer): void {
+  const { status, switching, plan } = peer.state.host
+  if (status === 'up' && switching === undefined)
+    peer.input({ fact: 'hostExited', plan: plan!.plan, cause: 'it exited', crash: true, suspect: 1, by: 'unknown' })
+}
+
+function crashOften(simulation: Simulation, peers: readonly SimulatedPeer[]): void {
+  simulation.run(() => {
+    peers.forEach(crash)
+    return peers.every(peer => peer.state.host.committedCrashes >= 5)
+  })
+}
+
 describe('the gradual introduction of a version (§2b)', () => {
   it('lets one peer introduce the version alone, and the others one by one after its probation', () => {
     const [simulation, , publish] = network(8)
@@ -101,6 +115,45 @@ describe('the gradual introduction of a version (§2b)', () => {
     const waiting = simulation.peers.filter(peer => phaseOf(peer, 2) === 'rehearsing')
     expect(waiting).toHaveLength(10)
     for (const peer of waiting) expect(reasonOf(peer)).toMatch(/version 2 failed at 2 of 2 peers/)
+  })
+
+  it('waits for a real probation if a caller has made the first peer skip it by a crash loop', () => {
+    const [simulation, first, publish] = network(3)
+    crashOften(simulation, [first])
+    publish()
+    const from = simulation.nowMs
+    simulation.run(() => phaseOf(first, 2) === 'waiting')
+    let probationMs: number | undefined
+    simulation.run(() => {
+      if (phaseOf(first, 2) === 'probation') probationMs ??= simulation.nowMs
+      return simulation.peers.some(peer => peer !== first && isTrying(peer))
+    }, 20 * minute)
+    expect(probationMs).toBeGreaterThan(from)
+    expect(simulation.nowMs).toBeGreaterThanOrEqual(probationMs! + minute)
+  })
+
+  it('does not follow a first peer at which a caller has made the simulation object fail', () => {
+    const [simulation, first, publish] = network(3)
+    publish()
+    simulation.run(() => {
+      const { plan, switching } = first.state.host
+      const by = { caller: 'stranger', revision: 1 }
+      if (phaseOf(first, 2) === 'probation' && switching === undefined && plan!.future.length > 0)
+        first.input({ fact: 'simulationFailed', plan: plan!.plan, revision: 2, cause: 'its shadow threw', by })
+      return simulation.peers.some(peer => peer !== first && isTrying(peer))
+    }, 30 * minute)
+    // The first peer keeps its place until it has been silent for ten minutes.
+    expect(simulation.nowMs).toBeGreaterThan(10 * minute)
+  })
+
+  it('does not delay a repair if all peers keep crashing', () => {
+    const [simulation, , publish] = network(3)
+    crashOften(simulation, simulation.peers)
+    publish()
+    simulation.run(() => {
+      for (const peer of simulation.peers) if (peer.state.running === 1) crash(peer)
+      return simulation.peers.every(peer => peer.state.running === 2)
+    }, 11 * minute)
   })
 
   it('does not delay the only peer of a network', () => {

@@ -105,14 +105,15 @@ export function line(state: PeerState, version: number, now: Now) {
     if (!isReachable(entry, now.monoMs, state.config.timing.unreachableAfterMs)) return 'gone'
     if (entry.announcement.floor >= version) return isVouched ? 'committed' : 'gone'
     if (comparePhases(phase, 'retired') > 0) return 'gone'
-    if (comparePhases(phase, 'introduced') >= 0) return isVouched ? 'passed' : 'gone'
+    if (comparePhases(phase, 'introduced') >= 0 && !isVouched) return 'gone'
+    if (comparePhases(phase, 'introduced') >= 0) return serves(entry.announcement, version) ? 'passed' : 'skipped'
     return comparePhases(phase, 'introducing') >= 0 ? 'trying' : 'inLine'
   })
   const inFront = (by.inLine ?? []).map(idOf).filter(peer => hashOf(peer) < hashOf(state.config.peer))
   return {
     committed: by.committed?.length ?? 0,
     passed: by.passed?.length ?? 0,
-    trying: (by.trying ?? []).map(idOf),
+    trying: [...(by.trying ?? []), ...(by.skipped ?? [])].map(idOf),
     inFront: inFront.sort((a, b) => (hashOf(a) < hashOf(b) ? -1 : 1))
   }
 }

@@ -69,6 +69,7 @@ export function newProgress(version: number, phase: Phase, wallMs: number): Vers
     waited: newWaited(),
     isRehearsed: false,
     isSuspected: false,
+    skippedInCrashLoop: false,
     witnesses: new Set(),
     leftOut: undefined,
     ramp: undefined,

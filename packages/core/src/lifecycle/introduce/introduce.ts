@@ -28,6 +28,7 @@ import { nextEffectId, setPhase, wakeAtMono, type Turn } from '../turn.js'
  */
 export function introduceVersions(turn: Turn): void {
   const { state } = turn
+  restartAfterCrashLoop(turn)
   for (let version = state.running + 1; version <= state.log.length; version++) {
     const progress = state.versions.get(version)
     if (progress === undefined) return
@@ -35,6 +36,18 @@ export function introduceVersions(turn: Turn): void {
     introduce(turn, progress)
     if (!isSettledIntroduction(progress)) prefetchAbove(turn, version)
     if (!isSettledIntroduction(progress)) return
+  }
+}
+
+/**
+ * Starts an introduction over if a crash loop made the peer skip the probation, and the loop has ended. A caller can cause a crash loop,
+ * and must not get new code into the host that way.
+ */
+function restartAfterCrashLoop(turn: Turn): void {
+  for (const progress of turn.state.versions.values()) {
+    if (!progress.skippedInCrashLoop || isLooping(turn)) continue
+    progress.skippedInCrashLoop = false
+    if (progress.phase === 'introduced' || progress.phase === 'waiting') setPhase(turn, progress.version, 'known')
   }
 }
 
@@ -106,15 +119,19 @@ function introduce(turn: Turn, progress: VersionProgress): void {
       isLeftOut(progress) && leftOut !== undefined
         ? leftOutWords(leftOut, now)
         : (closedGate(turn, version) ?? pauseOfHost(turn))
-    // If no simulation object can serve the version before the upgrade, there is nothing to load, so skip the probation.
-    const isServable =
-      isServableBefore(state, state.lineage, version) &&
-      !isLooping(turn) &&
-      !isStuckRollingBack(state) &&
-      !isLeftOutPermanently(state, version)
-    if (upgrade !== undefined && !isServable) setPhase(turn, version, 'introduced')
+    if (upgrade !== undefined && skipsProbation(turn, version)) {
+      progress.skippedInCrashLoop = isLooping(turn)
+      setPhase(turn, version, 'introduced')
+    }
   }
   if (progress.phase === 'probation') watch(turn, progress, upgrade?.probationMs ?? 0)
+}
+
+/** Whether no simulation object can serve the version before the upgrade. The peer then has nothing to load, and skips the probation. */
+function skipsProbation(turn: Turn, version: number): boolean {
+  const { state } = turn
+  const isServable = state.lineage !== undefined && isServableBefore(state, state.lineage, version)
+  return !isServable || isLooping(turn) || isStuckRollingBack(state) || isLeftOutPermanently(state, version)
 }
 
 /**
@@ -126,7 +143,7 @@ function maybeBegin(turn: Turn, progress: VersionProgress, upgrade: ClassUpgrade
   const gate = closedGate(turn, progress.version)
   // Reset the timeout for the peers ahead in the queue. The closed gate probably blocks them too, so their delay is not their fault.
   if (gate !== undefined) progress.ramp = undefined
-  const wait = gate ?? (upgrade === undefined ? undefined : waitForTurn(turn, progress, upgrade))
+  const wait = gate ?? (upgrade && waitForTurn(turn, progress, upgrade, skipsProbation(turn, progress.version)))
   if (wait !== undefined) progress.reason = `its rehearsal passed: ${wait}`
   else if (isClear(turn, progress, 'introduce')) setPhase(turn, progress.version, 'introducing')
 }

@@ -3,8 +3,8 @@ import { namePeers } from '../../gates/gate.js'
 import { isPlacedBefore, placeOf } from '../../gates/roll-out-position.js'
 import { countPeers, vouchedOfOwnClass } from '../../roster/count.js'
 import { rollOutPositionOf, type CountedPeer } from '../../roster/counted-peer.js'
-import { phaseAt } from '../../roster/entry.js'
-import type { Sequence } from '../../roster/sorted-list.js'
+import { phaseAt, serves } from '../../roster/entry.js'
+import { joined, type Sequence } from '../../roster/sorted-list.js'
 import { byId } from '../../roster/tally.js'
 import { entryOf } from '../../version-log/version-log.js'
 import type { Now } from '../input.js'
@@ -19,6 +19,7 @@ import { wakeAtMono, type Turn } from '../turn.js'
 //
 // - A peer that fails leaves the queue. Enough failures close the health gate, which stops the remaining peers.
 // - A peer that has already begun counts as a canary, whatever its position.
+// - A peer that has skipped the probation proves nothing, and keeps its place. A caller can cause the skip by crashing the service.
 // - A peer that is silent for `unreachableAfterMs` leaves the queue.
 // - Peers that never begin cannot block the queue, because the canary group doubles after each period (`introduceOverMs` plus the
 //   probation). So a thousand such peers delay the others by ten periods.
@@ -43,7 +44,7 @@ export interface Line {
   readonly committed: number
   /** How many trusted peers have passed probation but not committed yet. */
   readonly passed: number
-  /** The peers that are loading the version or have it on probation. */
+  /** The peers that are loading the version, have it on probation, or have skipped the probation. */
   readonly trying: Sequence<string>
   /** The peers ahead of this peer in the queue that have not started to load the version, in queue order. */
   readonly inFront: Sequence<{ readonly peer: string }>
@@ -93,8 +94,17 @@ export function firstGroupSize(vouched: number): number {
   return Math.max(1, Math.floor(firstShare * vouched))
 }
 
-/** Explains why the staggered roll-out does not let this peer introduce the version yet. Returns undefined if the peer can begin. */
-export function waitForTurn(turn: Turn, progress: VersionProgress, upgrade: ClassUpgrade): string | undefined {
+/**
+ * Explains why the staggered roll-out does not let this peer introduce the version yet. Returns undefined if the peer can begin.
+ *
+ * @param skipsProbation see `LineOptions`
+ */
+export function waitForTurn(
+  turn: Turn,
+  progress: VersionProgress,
+  upgrade: ClassUpgrade,
+  skipsProbation: boolean
+): string | undefined {
   const { state, now } = turn
   const overMs = upgrade.introduceOverMs ?? introduceOverMsDefault
   // Without a future simulation object, no code of the version runs before the upgrade. So there is no reason to wait.
@@ -105,7 +115,8 @@ export function waitForTurn(turn: Turn, progress: VersionProgress, upgrade: Clas
   const first = firstGroupSize(vouchedOfOwnClass(state, progress.version, now) + 1)
   const placeSince = (line: Line, monoMs: number) =>
     placeInLine(line, first, Math.floor((now.monoMs - monoMs) / periodMs))
-  const [all, vouched] = [lineOf(state, progress.version, now), lineOf(state, progress.version, now, true)]
+  const all = lineOf(state, progress.version, now, { skipsProbation })
+  const vouched = lineOf(state, progress.version, now, { skipsProbation, onlyVouched: true })
   const amongAll = placeSince(all, ramp.sinceMonoMs)
   // Start the timeout for the trusted peers ahead only when no untrusted peer delays this peer. Until then, those trusted peers may
   // themselves be waiting for the untrusted ones.
@@ -138,8 +149,18 @@ function lengthOf({ trying, inFront }: Line): number {
   return trying.length + inFront.length
 }
 
+interface LineOptions {
+  readonly onlyVouched?: boolean
+  /**
+   * Whether this peer will skip the probation itself. If so, it follows other peers that have skipped the probation. Otherwise a repair
+   * would be slow in a network whose peers all keep crashing.
+   */
+  readonly skipsProbation?: boolean
+}
+
 /** Returns the other peers' progress in introducing a version. */
-export function lineOf(state: Readonly<PeerState>, version: number, now: Now, onlyVouched = false): Line {
+export function lineOf(state: Readonly<PeerState>, version: number, now: Now, options: LineOptions = {}): Line {
+  const { onlyVouched = false, skipsProbation = false } = options
   const standingOf = (peer: CountedPeer): Standing =>
     onlyVouched && !peer.isVouched ? 'gone' : standing(peer, version)
   const { descriptorHash } = entryOf(state.log, version)
@@ -149,7 +170,7 @@ export function lineOf(state: Readonly<PeerState>, version: number, now: Now, on
     version,
     keyOf(peer) {
       const is = standingOf(peer)
-      return is === 'trying' || (peer.isVouched && (is === 'committed' || is === 'passed')) ? is : undefined
+      return is === 'trying' || (peer.isVouched && is !== 'inLine' && is !== 'gone') ? is : undefined
     },
     listing: byId
   })
@@ -165,16 +186,17 @@ export function lineOf(state: Readonly<PeerState>, version: number, now: Now, on
       isBefore: isPlacedBefore
     }
   })
+  const skipped = begun.get('skipped') ?? []
   return {
     committed: begun.get('committed')?.length ?? 0,
-    passed: begun.get('passed')?.length ?? 0,
-    trying: begun.get('trying') ?? [],
+    passed: (begun.get('passed')?.length ?? 0) + (skipsProbation ? skipped.length : 0),
+    trying: joined<string>([begun.get('trying') ?? [], skipsProbation ? [] : skipped]),
     inFront: waiting.get('inFront') ?? []
   }
 }
 
 /** Another peer's announced progress in loading the version. `gone` means that the peer is ignored. */
-export type Standing = 'committed' | 'passed' | 'trying' | 'inLine' | 'gone'
+export type Standing = 'committed' | 'passed' | 'skipped' | 'trying' | 'inLine' | 'gone'
 
 function standing({ announcement, isOwnClass, isReachable }: CountedPeer, version: number): Standing {
   if (!isOwnClass || !isReachable) return 'gone'
@@ -182,7 +204,7 @@ function standing({ announcement, isOwnClass, isReachable }: CountedPeer, versio
   const phase = phaseAt(announcement, version)
   if (phase === undefined) return 'inLine'
   if (isFailurePhase(phase) || isStopped(phase) || isGivenUp(phase)) return 'gone'
-  if (comparePhases(phase, 'introduced') >= 0) return 'passed'
+  if (comparePhases(phase, 'introduced') >= 0) return serves(announcement, version) ? 'passed' : 'skipped'
   return comparePhases(phase, 'introducing') >= 0 ? 'trying' : 'inLine'
 }
 
