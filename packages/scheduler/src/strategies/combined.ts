@@ -53,9 +53,10 @@ function joined(waits: readonly Wait[], word: 'and' | 'or'): ScheduleDecision {
   const moments = waits.map(each => each.untilMs ?? Infinity)
   const untilMs = word === 'and' ? Math.max(...moments) : Math.min(...moments)
   const named = [...new Set(waits.flatMap(each => each.waitsFor ?? []))]
+  const listed = waits.map(each => new Set(each.waitsFor))
   // A peer listed in `waitsFor` is skipped if it does not act before a timeout. With `and`, list a peer only if every waiting schedule
   // lists it. Otherwise the peer could time out while it is blocked by another schedule, such as a closed time window.
-  const waitsFor = word === 'or' ? named : named.filter(peer => waits.every(each => each.waitsFor?.includes(peer)))
+  const waitsFor = word === 'or' ? named : named.filter(peer => listed.every(peers => peers.has(peer)))
   return wait(waits.map(each => each.reason).join(`, ${word} `), {
     kind: first.kind,
     waitsFor,

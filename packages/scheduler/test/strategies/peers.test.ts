@@ -95,6 +95,13 @@ describe('combined strategies', () => {
     expect(ask(all(eager(), one), self(), []).decision).toBe('upgrade')
   })
 
+  it('`all` needs less than a second of processor time if a part waits for 40,000 peers', () => {
+    const many = Array.from({ length: 40_000 }, (_, i) => other(`${100_000 + i}`.padStart(52, 'p'), 'trial'))
+    const before = process.cpuUsage()
+    expect(ask(all(one, later), self(), many).decision).toBe('wait')
+    expect(process.cpuUsage(before).user).toBeLessThan(1_000_000)
+  })
+
   it('`any` upgrades if one part allows it', () => {
     expect(ask(any(later, eager()), self()).decision).toBe('upgrade')
     expect(ask(any(later, one), self(), busy).reason).toMatch(/^at: .*, or rolling: /)
