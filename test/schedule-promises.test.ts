@@ -3,6 +3,7 @@
 import { openAdmission, timeIn, type ClassUpgrade, type PeerState, type Strategy } from '@instar/core'
 import { evaluate } from '@instar/scheduler'
 import { describe, expect, it } from 'vitest'
+import { placeOf } from '../packages/core/src/gates/roll-out-position.js'
 import { certificate, claim, hear } from '../packages/core/test/claims.js'
 import { classUpgrade, versions } from '../packages/core/test/descriptors.js'
 import { phaseOf } from '../packages/core/test/one-peer.js'
@@ -192,6 +193,22 @@ describe('unvouched peers', () => {
     expect(peer.state.running, 'without strangers').toBe(1)
     for (let i = 0; i < 80; i++) hear(peer, claim(peer, `stranger ${i}`, 2, 'waiting'), openAdmission)
     wait(simulation, minute)
+    expect(peer.state.running).toBe(1)
+  })
+
+  it('cannot displace an unvouched canary that has failed, to end the pause of the roll-out', () => {
+    const simulation = network(1, canary)
+    const peer = simulation.peers[0]!
+    const placeAt = (id: string): number => placeOf(id, peer.state.log[1]!.chainId)
+    const [stranger, honest] = Array.from({ length: 80 }, (_, i) => `peer ${i}`)
+      .map(name => ({ name, place: placeAt(claim(peer, name, 2, 'known').peer) }))
+      .filter(({ place }) => place > 0.01 && place < placeAt(peer.id))
+      .sort((a, b) => a.place - b.place)
+    hear(peer, claim(peer, honest!.name, 2, 'rolledBack'), openAdmission)
+    wait(simulation, hour)
+    expect(peer.state.running, 'without strangers').toBe(1)
+    hear(peer, claim(peer, stranger!.name, 2, 'waiting'), openAdmission)
+    wait(simulation, hour)
     expect(peer.state.running).toBe(1)
   })
 

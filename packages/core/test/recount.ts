@@ -153,9 +153,10 @@ export function schedulePeers(
 ) {
   const others = peersAt(state, progress.version, now).flatMap(entry => factsOf(state, progress, entry, now) ?? [])
   const vouched = others.filter(each => each.vouched)
+  const vouchedOrFailed = others.filter(each => each.vouched || isFailurePhase(each.phase ?? 'known'))
   const first = new Set([
     ...firstOfEachClass(self, others),
-    ...firstOfEachClass(self, vouched).filter(each => each !== self)
+    ...[vouched, vouchedOrFailed].flatMap(some => firstOfEachClass(self, some)).filter(each => each !== self)
   ])
   const placed = <T extends PeerFacts | SelfFacts>(each: T): T => (first.has(each) ? { ...each, place: 0 } : each)
   const isMember = (each: PeerFacts): boolean =>

@@ -31,7 +31,8 @@ interface CommonFacts {
   readonly phase?: Phase
   /**
    * The peer's position in the roll-out order, from 0 to 1, evenly distributed by a hash. The first reachable peer of each class gets
-   * position 0. So does the first trusted (`vouched`) peer, unless the local peer is ahead of it in the order.
+   * position 0. So does the first trusted (`vouched`) peer, unless the local peer is ahead of it in the order. An untrusted peer with a
+   * failure also gets position 0, if only untrusted peers without a failure are ahead of it.
    */
   readonly place: number
 }

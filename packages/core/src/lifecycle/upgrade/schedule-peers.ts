@@ -14,7 +14,7 @@ import { prefixLength, type SortedList } from '../../roster/sorted-list.js'
 import { byId, type RosterQuery } from '../../roster/tally.js'
 import { classNameAt, entryOf } from '../../version-log/version-log.js'
 import type { Now } from '../input.js'
-import { occupiesLimit, type Phase } from '../phase.js'
+import { isFailurePhase, occupiesLimit, type Phase } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { turnMs, waitedMs } from './wait-times.js'
 
@@ -45,11 +45,7 @@ export function schedulePeers(
   const [beginMs, upgradeMs] = [turnMs(state, version, 'waiting'), turnMs(state, version, 'trial')]
   const overstays: Overstays = (phase, ms) => ms > (phase !== undefined && occupiesLimit(phase) ? upgradeMs : beginMs)
   const questions = questionsOf(state, progress, { self, isWholeClass }, overstays)
-  const firsts = firstsOf(
-    self,
-    countPeers(state, now, questions.order(true)),
-    countPeers(state, now, questions.order(false))
-  )
+  const firsts = firstsOf(self, kind => countPeers(state, now, questions.order(kind)))
 
   const members = countPeers(state, now, questions.members).get('members')?.toArray() ?? []
   for (const { peer } of firsts) amend(members, peer, facts => ({ ...facts, place: 0 }))
@@ -63,21 +59,33 @@ export function schedulePeers(
   return { self: firsts.some(each => each.class === self.class) ? self : { ...self, place: 0 }, members, counts }
 }
 
-type First = Pick<PeerFacts, 'peer' | 'place' | 'class' | 'vouched'>
+type First = Pick<PeerFacts, 'peer' | 'place' | 'class'>
 type Order = ReadonlyMap<string, SortedList<Placed>>
 
+/** The kinds of peers that each have a first peer in the roll-out order. Only the first kind is trusted. */
+const kinds = ['vouched', 'failed others', 'others'] as const
+type Kind = (typeof kinds)[number]
+
+function kindOf({ isVouched, announcement }: CountedPeer, version: number): Kind {
+  if (isVouched) return 'vouched'
+  return isFailurePhase(phaseAt(announcement, version) ?? 'known') ? 'failed others' : 'others'
+}
+
 /**
- * Returns the other peers that get roll-out position 0: the first peer and the first trusted (vouched) peer of each class. The first stage
- * must contain a trusted peer, because later stages wait only for trusted peers.
+ * Returns the other peers that get roll-out position 0. These are the first peer of each class, and the peers that a fake peer may have
+ * pushed out of that position:
+ *
+ * - The first trusted (vouched) peer, because later stages wait only for trusted peers.
+ * - The first untrusted peer with a failure, because a failure in the first stage pauses the roll-out.
  */
-function firstsOf(self: SelfFacts, vouched: Order, others: Order): readonly First[] {
+function firstsOf(self: SelfFacts, orderOf: (kind: Kind) => Order): readonly First[] {
   const firsts: First[] = []
   const lowest = new Map([[self.class, self.place]])
-  for (const order of [vouched, others]) {
-    for (const [name, [first]] of order) {
+  for (const kind of kinds) {
+    for (const [name, [first]] of orderOf(kind)) {
       if (first === undefined || first.place >= (lowest.get(name) ?? 1)) continue
       lowest.set(name, first.place)
-      firsts.push({ peer: first.peer, place: first.place, class: name, vouched: order === vouched })
+      firsts.push({ peer: first.peer, place: first.place, class: name })
     }
   }
   return firsts
@@ -88,7 +96,7 @@ type Overstays = (phase: Phase | undefined, waitedMs: number) => boolean
 
 interface Questions {
   /** The reachable peers of each class, in the order of the roll-out. */
-  readonly order: (isVouched: boolean) => RosterQuery<Placed>
+  readonly order: (kind: Kind) => RosterQuery<Placed>
   readonly members: RosterQuery<PeerFacts>
   /** All peers that are not in the schedule's `members` input, grouped by their attributes. The map's keys are the attributes as JSON. */
   readonly rows: RosterQuery<string>
@@ -105,10 +113,10 @@ function questionsOf(
   const isMember = (peer: CountedPeer): boolean =>
     (isWholeClass || groupsOf(peer.entry).some(group => self.groups.includes(group))) && classOf(peer) === self.class
   return {
-    order: isVouched => ({
-      name: isVouched ? 'order of vouched' : 'order of others',
+    order: kind => ({
+      name: `order of ${kind}`,
       version,
-      keyOf: peer => (peer.isReachable && peer.isVouched === isVouched ? classOf(peer) : undefined),
+      keyOf: peer => (peer.isReachable && kindOf(peer, version) === kind ? classOf(peer) : undefined),
       listing: {
         itemOf: peer => rollOutPositionOf(chainId, peer),
         isBefore: isPlacedBefore
@@ -196,8 +204,8 @@ function countsOf(lists: Lists, firsts: readonly First[]): PeerCount[] {
   const counts: PeerCount[] = []
   const split: PeerCount[] = []
   for (const { count: row, peers } of currentRows(lists)) {
-    const first = firsts.find(each => each.class === row.class && each.vouched === row.vouched)
-    if (first === undefined || stepOf(first.place) !== row.place || !peers.has(first.peer)) {
+    const first = firsts.find(each => stepOf(each.place) === row.place && peers.has(each.peer))
+    if (first === undefined) {
       counts.push(row)
       continue
     }
