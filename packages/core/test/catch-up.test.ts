@@ -319,3 +319,26 @@ describe('a peer that returns after the others have upgraded', () => {
 const manual = {
   schedule: { strategy: { type: 'manual' }, deadline: '2100-01-01T00:00:00.000Z', deadlineSpreadMs: 0 }
 } as const
+
+describe('a peer that returns', () => {
+  it('still waits ten seconds for a trusted neighbour after it has synced with a stranger', () => {
+    const simulation = new Simulation({ peers: 2, seed: 1, timing: { introduceGraceMs: 1000 } })
+    const [other, returning] = simulation.peers as [SimulatedPeer, SimulatedPeer]
+    const [first, ...later] = versions(3)
+    for (const peer of simulation.peers) peer.boot()
+    simulation.publish(first!.descriptor)
+    simulation.run(() => returning.isSettledAt(1))
+    returning.kill()
+    for (const { descriptor } of later) simulation.publish(descriptor)
+    simulation.run(() => other.isCommittedAt(3))
+
+    const input = returning.input.bind(returning)
+    returning.input = fact => input(fact.fact === 'synced' ? { ...fact, peer: 'stranger' } : fact)
+    const startedMs = simulation.nowMs
+    returning.boot()
+    returning.input({ fact: 'announcement', announcement: other.announced!, ageMs: 0, admission: simulation.admission })
+    simulation.run(() => returning.state.running > 1)
+    expect(returning.state.running).toBe(3)
+    expect(simulation.nowMs - startedMs).toBeGreaterThanOrEqual(10_000)
+  })
+})

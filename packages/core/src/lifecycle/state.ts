@@ -54,7 +54,7 @@ export interface PeerState {
   admissionChangesAtMs: number
   /** Whether this peer has completed a sync with a neighbour since its start. */
   synced: boolean
-  /** The neighbours with which this peer has completed a sync. Recorded only until it joins the network; see `hasSyncedWithTrustedPeer`. */
+  /** The neighbours with which this peer has completed a sync since its start; see `hasSyncedWithTrustedPeer`. */
   readonly asked: Set<string>
 
   // This peer's own state

@@ -13,7 +13,7 @@ import { goalAt, planOf } from '../host/goal.js'
 import type { Now } from '../input.js'
 import { preflight } from '../introduce/preflight.js'
 import { comparePhases, isStopped, isSwitching, isFailurePhase } from '../phase.js'
-import { isAlone } from '../versions/join.js'
+import { hasSyncedWithTrustedPeer, isAlone } from '../versions/join.js'
 import { isLooping } from '../host/supervise.js'
 import type { PeerState, VersionProgress, Walk } from '../state.js'
 import { nextEffectId, progressOf, setPhase, wakeAtMono, type Turn } from '../turn.js'
@@ -91,7 +91,9 @@ const answerMs = 10_000
 
 function isStillAsking(turn: Turn): boolean {
   const { state, now } = turn
-  if (state.synced || isAlone(state) || now.monoMs - state.startedMonoMs >= answerMs) return false
+  if (isAlone(state) || now.monoMs - state.startedMonoMs >= answerMs) return false
+  // An untrusted neighbour could end the wait with an empty answer, before any fresh announcement arrives.
+  if (hasSyncedWithTrustedPeer(state, now)) return false
   wakeAtMono(turn, state.startedMonoMs + answerMs)
   return true
 }

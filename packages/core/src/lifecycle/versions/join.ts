@@ -68,9 +68,8 @@ export function hasSyncedWithTrustedPeer(state: Readonly<PeerState>, now: Now): 
 
 const askedMax = 1000
 
-/** Records a neighbour with which this peer has completed a sync. This is needed only until the peer joins the network. */
-export function recordSyncedPeer({ lineage, asked }: PeerState, peer: string): void {
-  if (lineage !== undefined) return
+/** Records a neighbour with which this peer has completed a sync. See {@link hasSyncedWithTrustedPeer}. */
+export function recordSyncedPeer({ asked }: PeerState, peer: string): void {
   const [oldest] = asked
   if (asked.size >= askedMax && oldest !== undefined) asked.delete(oldest)
   asked.add(peer)
