@@ -62,6 +62,16 @@ test('a neighbour cannot make a peer look silent by relaying its next announceme
   expect(announcements.heardOf(peer)).toMatchObject({ statement: { seq: 2 }, receivedAtMs })
 })
 
+test('a sync does not check the signatures of announcements that are already known', async () => {
+  const { announcements } = await startPeer({ network })
+  const key = await generateKeyPair('Ed25519')
+  const signedBy = (signer: PrivateKey, seq: number) => sealAnnouncement(statementOf(key, { seq }), signer)
+  await announcements.submit(await signedBy(key, 1), 'x')
+  const forger = await generateKeyPair('Ed25519')
+  expect(await announcements.hearFrom('x', await signedBy(forger, 1), 0)).toMatchObject({ code: 'Known' })
+  expect(await announcements.hearFrom('x', await signedBy(forger, 2), 0)).toMatchObject({ verdict: 'reject' })
+})
+
 test('an absurd age does not give an announcement a time that the status cannot print', async () => {
   const { announcements } = await startPeer({ network })
   const key = await generateKeyPair('Ed25519')

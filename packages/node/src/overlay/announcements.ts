@@ -62,6 +62,8 @@ export interface AnnouncementsInit extends Pick<
   onAnnouncement(statement: Announcement): void
 }
 
+const alreadyKnown = ignore('Known', 'the same or a newer announcement of this peer is known')
+
 /** `rejudge` yields to the event loop after checking this many announcements. */
 const judgedAtOnce = 64
 /**
@@ -236,8 +238,7 @@ export class Announcements {
     const nowMs = this.#now()
     if (statement.peer === this.#init.overlay.peerId) return this.#publisher.receiveOwn(statement)
     const before = this.#roster.get(statement.peer)
-    if (before !== undefined && !isNewer(statement, before.announcement))
-      return ignore('Known', 'the same or a newer announcement of this peer is known')
+    if (before !== undefined && !isNewer(statement, before.announcement)) return alreadyKnown
     const signed = this.#signedOf(statement.peer)
     const paces = signed?.paces ?? {}
     const source = from === statement.peer || this.#isVouched(from) ? 'direct' : 'hearsay'
@@ -264,8 +265,12 @@ export class Announcements {
    */
   async hearFrom(neighbour: string, envelope: Uint8Array, ageMs: number): Promise<Verdict<Announcement>> {
     const { namedPeers, overlay } = this.#init
+    const claimed = readStoredAnnouncement(envelope)
+    const known = claimed && this.#roster.get(claimed.peer)?.announcement
+    // In a large network, each sync repeats up to a thousand known announcements. Checking their signatures would keep an idle peer busy.
+    if (claimed !== undefined && known !== undefined && !isNewer(claimed, known)) return alreadyKnown
     const counts = countsAt(this.#judge(neighbour), this.#now())
-    const about = this.#isVouched(neighbour) ? undefined : readStoredAnnouncement(envelope)?.peer
+    const about = this.#isVouched(neighbour) ? undefined : claimed?.peer
     if (about !== undefined && about !== neighbour && about !== overlay.peerId && (!counts || namedPeers.has(about)))
       return ignore('Hearsay', 'its sender is not trusted to report about this peer')
     const verdict = await this.submit(envelope, neighbour, ageMs)
