@@ -13,7 +13,7 @@ const megabyte = 1024 * 1024
 const stateBytes = 32 * megabyte
 
 describe.runIf(process.platform === 'linux')('the memory of a process', () => {
-  it('includes allocated memory, but not the tables of a state that it has read', async () => {
+  it('does not include the tables of a state that it has read', async () => {
     const directory = await mkdtemp(join(tmpdir(), 'instar-memory-'))
     const db = new Level<string, Buffer>(directory, { valueEncoding: 'buffer' })
     const mapped = (): number => process.memoryUsage.rss() - ownMemory()
@@ -22,12 +22,19 @@ describe.runIf(process.platform === 'linux')('the memory of a process', () => {
     for (let at = 0; at < stateBytes; at += megabyte) await db.put(`${at}`, randomBytes(megabyte))
     for await (const [, value] of db.iterator()) expect(value).toHaveLength(megabyte)
     expect(mapped() - before).toBeGreaterThan(stateBytes / 2)
-    const held = ownMemory()
-    // Allocate much more than the garbage collector could free in the meantime.
-    const buffer = Buffer.alloc(4 * stateBytes, 1)
-    expect(ownMemory() - held).toBeGreaterThan(buffer.length / 2)
     await db.close()
     await rm(directory, { recursive: true })
+  })
+
+  it('includes allocated memory', async () => {
+    // Measure in a new process. In this one, the garbage collector may free the memory of other tests at the same time.
+    const code = `
+      const { ownMemory } = await import('${new URL('own-memory.ts', import.meta.url).href}')
+      const before = ownMemory()
+      globalThis.kept = Buffer.alloc(${stateBytes}, 1)
+      process.stdout.write(String(ownMemory() - before))`
+    const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=module', '-e', code])
+    expect(Number(stdout)).toBeGreaterThan(stateBytes / 2)
   })
 
   it('can be read by a confined host', async () => {
