@@ -23,6 +23,7 @@ export const driven: Readonly<Record<string, string>> = {
   'node:readIfThere': 'returns bytes of a file without interpreting them',
   'node:readChunkAt': 'compares bytes with their digest',
   'node:readStateVersion': opens,
+  'node:readCertificates': 'a list that this peer wrote into its own store',
   'node:readProc': 'returns a text of the kernel unchanged',
   'node:readOrMakeIdentity': 'the key that this peer made; the tests of the data directory damage it',
   'node:readGenesisSeed': 'what `instar network create` left here; its tests damage it',
