@@ -1,3 +1,4 @@
+import { isAtLeast } from './descriptor/runtime.js'
 import { InstarError } from './errors.js'
 
 const nodeVersionMin = [22, 22, 2]
@@ -9,9 +10,7 @@ const nodeVersionMin = [22, 22, 2]
  * @throws InstarError NodeTooOld
  */
 export function assertNodeVersion(version: string): void {
-  const parts = version.split('.').map(Number)
-  const difference = nodeVersionMin.map((min, i) => (parts[i] ?? 0) - min).find(each => each !== 0) ?? 0
-  if (difference < 0)
+  if (!isAtLeast(version, nodeVersionMin))
     throw new InstarError(
       'NodeTooOld',
       `Instar needs Node.js ${nodeVersionMin.join('.')} or newer; this is ${version}.`

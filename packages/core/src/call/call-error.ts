@@ -115,14 +115,7 @@ export class CallError extends Error {
 
 /** Whether a retry of the same request can succeed. The retry must use the same session and the same sequence number. */
 export function isRetryable(code: CallErrorCode): boolean {
-  return (
-    code === 'NotYet' ||
-    code === 'Upgrading' ||
-    code === 'Busy' ||
-    code === 'Unreachable' ||
-    code === 'HostDown' ||
-    code === 'Copied'
-  )
+  return ['NotYet', 'Upgrading', 'Busy', 'Unreachable', 'HostDown', 'Copied'].includes(code)
 }
 
 const known: ReadonlySet<string> = new Set(callErrorCodes)

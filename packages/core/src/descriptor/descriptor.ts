@@ -3,7 +3,7 @@ import { parseBoundedJson, toCanonicalJson, type Json } from '../codec/json.js'
 import { sha256Hex } from '../codec/hash.js'
 import { simulationModels, stateKinds, transformKinds, type CodeRef } from '../host-plan/host-plan.js'
 import { accept, reject, type Verdict } from '../verdict.js'
-import { className, hexDigest, isoTime, versionNumber } from './fields.js'
+import { className, durationUpTo, hexDigest, isoTime, versionNumber } from './fields.js'
 import { healthSchema } from './health.js'
 import { needsSchema } from './needs.js'
 import { flawOfReplicated, programSchema } from './program.js'
@@ -70,26 +70,19 @@ const classUpgradeSchema = z.strictObject({
   loses: z.string().min(1).max(losesLengthMax).optional(),
   schedule: scheduleSchema,
   /** How long the new version's code must stay loaded without a failure before the peer accepts calls to that version (§2). */
-  probationMs: z.int().min(0).max(86_400_000),
+  probationMs: durationUpTo(1),
   /** The period over which peers, one after another, start to serve the version (§2b). With 0, all start at once. Default: 10 minutes. */
-  introduceOverMs: z
-    .int()
-    .min(0)
-    .max(30 * 86_400_000)
-    .optional(),
+  introduceOverMs: durationUpTo(30).optional(),
   /** The upgrade's extra system requirements. The peer already estimates basic requirements from the size of its state. */
   needs: needsSchema.optional(),
   /** How long the new object must run without a crash before the upgrade is committed. */
-  stableMs: z.int().min(0).max(86_400_000),
+  stableMs: durationUpTo(1),
   /** The health checks that decide whether the trial succeeds (§15). If omitted, the defaults apply. */
   health: healthSchema.optional(),
   /** When peers stop serving the previous version (§14). */
   retirement: z.strictObject({
     /** The version can be retired after this time without a call. */
-    quietMs: z
-      .int()
-      .min(0)
-      .max(366 * 86_400_000),
+    quietMs: durationUpTo(366),
     /** After this date, a peer retires the previous version even if callers still use it. Only a possible rollback delays this. */
     notAfter: isoTime.optional()
   })

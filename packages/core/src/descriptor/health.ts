@@ -2,11 +2,9 @@ import * as z from 'zod'
 import { maybeParseJson } from '../codec/json.js'
 import { defined } from '../defined.js'
 import { durationWords } from './duration-words.js'
+import { durationUpTo } from './fields.js'
 
-const milliseconds = z
-  .int()
-  .min(0)
-  .max(86_400_000 * 366)
+const milliseconds = durationUpTo(366)
 const percent = z.int().min(1).max(100)
 
 /** A probe's arguments are stored as text, because they can contain non-integer numbers, which canonical JSON forbids. */

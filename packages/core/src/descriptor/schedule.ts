@@ -1,7 +1,7 @@
 import * as z from 'zod'
 import { labelsSchema } from '../announcement/labels.js'
 import { weekdays } from '../gates/maintenance-window.js'
-import { className, groupName, hexDigest, isoTime, peerIdText } from './fields.js'
+import { className, durationUpTo, groupName, hexDigest, isoTime, peerIdText } from './fields.js'
 
 const timeOfDay = z.string().regex(/^([01]\d|2[0-3]):[0-5]\d$/)
 
@@ -38,19 +38,13 @@ const simpleStrategySchema = z.discriminatedUnion('type', [
     zone: z.string().regex(/^[A-Za-z][A-Za-z0-9_+/-]{0,63}$/)
   }),
   /** Spread the upgrades evenly over this time. */
-  z.strictObject({
-    type: z.literal('gradual'),
-    overMs: z
-      .int()
-      .min(1)
-      .max(366 * 86_400_000)
-  }),
+  z.strictObject({ type: z.literal('gradual'), overMs: durationUpTo(366).min(1) }),
   /** Upgrade in stages. A stage begins when the trials of all earlier stages have succeeded. The remaining peers form a final stage. */
   z.strictObject({
     type: z.literal('canary'),
     stages: z.array(stageSchema).min(1).max(16),
     /** The minimum duration of each trial. The class upgrade's `stableMs` must be at least this long. */
-    soakMs: z.int().min(0).max(86_400_000).optional()
+    soakMs: durationUpTo(1).optional()
   }),
   /** All peers upgrade together, once this time has come and every peer is ready. */
   z.strictObject({ type: z.literal('bigFlip'), time: isoTime }),
@@ -87,10 +81,7 @@ export const scheduleSchema = z.strictObject({
   /** After this time, a peer upgrades even if the strategy says to wait. The trust, health and limit checks still apply (§1). */
   deadline: isoTime,
   /** Peers that have not upgraded by the deadline spread their upgrades over this period (R16). */
-  deadlineSpreadMs: z
-    .int()
-    .min(0)
-    .max(30 * 86_400_000)
+  deadlineSpreadMs: durationUpTo(30)
 })
 
 /** The rule that decides when a peer upgrades. The trust, health and limit checks must also pass. */

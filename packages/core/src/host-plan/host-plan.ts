@@ -95,17 +95,11 @@ export interface UpgradeStep extends CodeRef {
 }
 
 /** A rollback step, which undoes one upgrade by running its reverse transform (§8). */
-export interface ReverseStep extends CodeRef {
+export interface ReverseStep extends Omit<UpgradeStep, 'transform'> {
   /** The external program of version `from`, if there is one. The step runs the program's `reverse` command. */
   readonly program?: ProgramPlan
   /** The version that the object rolls back from. `to` is the version that it rolls back to. */
   readonly from: number
-  readonly to: number
-  /** The chain id prefix of version `to`. */
-  readonly chainId: string
-  /** The revisions of the contract at both versions. They are equal if the upgrade did not change the contract. */
-  readonly fromRevision: number
-  readonly toRevision: number
 }
 
 /**
@@ -187,12 +181,7 @@ export interface StateMeta {
    */
   readonly walked?: { readonly className: string; readonly meta: Omit<StateMeta, 'walked'> }
   /** The state before the upgrade, if the upgrade can roll back by `copy`. It is kept until the commit. */
-  readonly before?: {
-    readonly current: number
-    readonly chainId: string
-    readonly revision: number
-    readonly spaces: StateSpaces
-  }
+  readonly before?: VersionState
   /**
    * After a twin upgrade, the old class keeps running on its own state. This field records the version that wrote each of these old states,
    * keyed by the revision of the old class's contract.
@@ -202,14 +191,13 @@ export interface StateMeta {
   readonly kept?: readonly KeptState[]
 }
 
+/** The stored state of one version. */
+type VersionState = Pick<StateMeta, 'current' | 'chainId' | 'revision' | 'spaces'>
+
 /** A backup of the state of an earlier version, which the operator can restore. */
-export interface KeptState {
+export interface KeptState extends VersionState {
   /** The id of this backup. It is the `generation` number of the first `StateMeta` record that listed the backup. */
   readonly generation: number
-  readonly current: number
-  readonly chainId: string
-  readonly revision: number
-  readonly spaces: StateSpaces
   /** The wall clock time at which the object stopped using this state. The backup lacks all later changes. */
   readonly sinceMs: number
 }
