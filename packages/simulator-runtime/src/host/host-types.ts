@@ -1,4 +1,5 @@
 import type { CausedBy, CodeRef, ErrorCode, HostPlan, InstarError, StateMeta } from '@instar/core'
+import type { ServedMethod } from '../codec/served-contract.js'
 import type { Method, MethodKind } from '../contract/contract.js'
 import type { HttpExchange } from './call/http-answer.js'
 import type { ConfigValues } from '../definition/config.js'
@@ -219,9 +220,7 @@ export interface FacadeDescription {
   readonly className: string
   /** The name of the implementing class as it appears in stack traces. Empty for an anonymous class. */
   readonly implementation: string
-  readonly methods: ReadonlyArray<
-    { readonly name: string; readonly kind: MethodKind; readonly disallowed?: string } & Pick<Method, 'http'>
-  >
+  readonly methods: ReadonlyArray<ServedMethod & Pick<Method, 'http'>>
 }
 
 /** The counters of one host. `running`, `waiting` and `sessions` are current values. All others are totals since the host started. */

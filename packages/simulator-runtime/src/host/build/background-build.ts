@@ -1,10 +1,11 @@
 import { messageOf } from '@instar/core'
 import type { Deadlines } from '../call/deadlines.js'
 import type { Lane } from '../call/lane.js'
+import type { HostRuntimeLimits } from '../host-types.js'
 import type { ByteKey, Layer } from '../state/layer.js'
 import { CommandAccess } from '../state/request-access.js'
 import { toOperations, type Store } from '../state/store.js'
-import { afterPrefix } from '../state/view.js'
+import { prefixRange } from '../state/view.js'
 import { BuildAccess } from './build-access.js'
 import { BuildGauge, type BuildState } from './build-gauge.js'
 import { Cursor } from './cursor.js'
@@ -17,19 +18,12 @@ export interface BackgroundBuildInit {
   readonly lane: Lane
   readonly deadlines: Deadlines
   readonly stateMapping: StateMapping
-  readonly limits: BuildLimits
+  /** One call to the author's conversion function blocks commands, so the build fails if the call exceeds `simulationMsMax` (P2). */
+  readonly limits: Pick<HostRuntimeLimits, 'buildSliceMs' | 'buildLastRoundMax' | 'simulationMsMax'>
   /** Returns a counter of incoming calls. While the counter stays the same, the host is idle and the build runs without pauses. */
   readonly calls: () => number
   readonly signal: AbortSignal
   readonly onProgress: (progress: BuildState) => void
-}
-
-interface BuildLimits {
-  readonly buildSliceMs: number
-  /** When at most this many changed entries remain, the build blocks commands and converts those entries in one final round. */
-  readonly buildLastRoundMax: number
-  /** Time limit for one call to the author's conversion function, which blocks commands. Exceeding the limit fails the build (P2). */
-  readonly simulationMsMax: number
 }
 
 /** The maximum number of rounds that reconvert changed entries. A final round then blocks commands and converts all remaining entries. */
@@ -143,12 +137,7 @@ export class BackgroundBuild {
   /** Continues the initial pass over the entries until the current time slice ends. */
   async #nextEntries(until: number): Promise<void> {
     const { last, source: prefix = '' } = this.#cursor
-    const range = {
-      lower: last ?? prefix,
-      lowerInside: last === undefined,
-      upper: afterPrefix(prefix),
-      upperInside: false
-    }
+    const range = { ...prefixRange(prefix), lower: last ?? prefix, lowerInside: last === undefined }
     const entries = new CommandAccess(this.#init.store).entries(range, false, -1)
     try {
       for (;;) {
@@ -221,10 +210,11 @@ export class BackgroundBuild {
 
   /** Does one time slice of work while no command runs. Then writes the results to the disk, and pauses. */
   async #slice<T>(work: (until: number) => Promise<T>): Promise<T> {
-    const { limits, signal, calls, onProgress } = this.#init
+    const { lane, limits, signal, calls, onProgress } = this.#init
     const before = calls()
     let tookMs = 0
-    const result = await this.#alone(async () => {
+    const result = await lane.alone(async () => {
+      signal.throwIfAborted()
       const begun = performance.now()
       const done = await this.#inTime(work(begun + limits.buildSliceMs))
       tookMs = performance.now() - begun
@@ -236,14 +226,6 @@ export class BackgroundBuild {
     await rest(tookMs, calls() === before ? 0 : restFactor)
     signal.throwIfAborted()
     return result
-  }
-
-  #alone<T>(work: () => Promise<T>): Promise<T> {
-    const { lane, signal } = this.#init
-    return lane.alone(async () => {
-      signal.throwIfAborted()
-      return work()
-    })
   }
 
   /** Fails the build if the author's function blocks commands for too long (P2). */

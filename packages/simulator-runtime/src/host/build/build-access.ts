@@ -132,10 +132,8 @@ export class BuildAccess implements Access {
 
   async flush(): Promise<void> {
     while (this.#writing !== undefined) await this.#writing.done
-    const layer = this.#gathered
-    if (layer.entries.size === 0) return
-    this.#gathered = new Layer()
-    this.#gatheredBytes = 0
+    if (this.#gathered.entries.size === 0) return
+    const layer = this.take()
     const done = this.#write(layer)
     this.#writing = { layer, done }
     try {

@@ -1,42 +1,26 @@
-import { CallError, messageOf } from '@instar/core'
-import type { Outbox } from '../outbox/outbox.js'
+import { CallError, errorCodeOf, messageOf } from '@instar/core'
 import type { StagedSends } from '../outbox/staged-sends.js'
 import { CommandAccess } from '../state/request-access.js'
 import { Layer } from '../state/layer.js'
-import type { Store } from '../state/store.js'
 import type { StagedTimers } from '../timers/staged-timers.js'
 import type { Timer } from '../timers/timer.js'
-import { timerGone, type Timers } from '../timers/timers.js'
+import { timerGone } from '../timers/timers.js'
 import type { Chain } from './chain.js'
 import type { Deadline } from './deadlines.js'
-import { currentFacade, withdrawn, type Arguments } from './dispatch.js'
-import type { Facade, FacadeMethod } from './facade.js'
-import { encodeAnswer } from './encode-answer.js'
+import { currentFacade, withdrawn } from './dispatch.js'
+import { encodeAnswer, validAnswer } from './encode-answer.js'
 import { deadlineExceeded, disallowed, isFault, outOfContract, toCallError, upgrading } from './failures.js'
 import type { LaneJob } from './lane.js'
-import { Scope, type ScopeInit } from './scope.js'
+import type { RequestInit } from './requests.js'
+import { Scope } from './scope.js'
 import type { Outcome } from './session-records.js'
 import type { Turn } from './sessions.js'
 import type { SimulationFailure } from './simulation-failure.js'
-import type { Simulations } from './simulations.js'
-import { validate } from './validate.js'
 
-export interface CommandInit {
-  readonly store: Store
-  readonly simulations: Simulations
-  readonly outbox: Outbox
-  readonly timers: Timers
+export interface CommandInit extends RequestInit {
   /** The timer that runs this command, if there is one. */
   readonly timer: Timer | undefined
-  /**
-   * The code that served the command's version when the command arrived. The host may stop serving that version while the command is
-   * queued.
-   */
-  readonly facade: Facade
-  readonly method: FacadeMethod
-  readonly args: Arguments
   readonly turn: Turn | undefined
-  readonly scope: Omit<ScopeInit, 'kind' | 'access'>
   readonly futureCommandMsMax: number
   /** Returns whether the caller has stopped waiting. Such a command is dropped if it has not started yet and belongs to no session. */
   readonly abandoned: () => boolean
@@ -48,10 +32,10 @@ export interface CommandInit {
  * then stored in one batch with the answer. Until this batch is written, the command can be undone completely.
  */
 export class Command implements LaneJob {
+  readonly #settle = Promise.withResolvers<Uint8Array>()
   /** Settles when the answer is stored with the durability that the class requires. */
-  readonly answer: Promise<Uint8Array>
+  readonly answer = this.#settle.promise
   readonly #init: CommandInit
-  readonly #settle: { resolve(answer: Uint8Array): void; reject(error: unknown): void }
   #state: 'waiting' | 'running' | 'committing' = 'waiting'
   #scope: Scope | undefined
   #methodRuns = false
@@ -59,12 +43,9 @@ export class Command implements LaneJob {
 
   constructor(init: CommandInit) {
     this.#init = init
-    const { promise, resolve, reject } = Promise.withResolvers<Uint8Array>()
-    this.answer = promise
-    this.#settle = { resolve, reject }
     // The caller may already have stopped waiting. The handler here prevents an unhandled rejection in that case.
-    promise.catch(() => undefined)
-    init.turn?.answeredBy(promise)
+    this.answer.catch(() => undefined)
+    init.turn?.answeredBy(this.answer)
   }
 
   async start(): Promise<void> {
@@ -73,7 +54,7 @@ export class Command implements LaneJob {
       this.cut(deadlineExceeded('the caller stopped waiting before the command began', 'no'))
       return
     }
-    if (this.#init.timer !== undefined && !this.#init.timers.isUnchanged(this.#init.timer)) {
+    if (this.#init.timer !== undefined && !this.#init.serving.timers.isUnchanged(this.#init.timer)) {
       this.cut(timerGone())
       return
     }
@@ -91,8 +72,8 @@ export class Command implements LaneJob {
    * version would delay the commands of the running version (P2).
    */
   #boundBeforeUpgrade(): Deadline | undefined {
-    const { facade, simulations, scope, futureCommandMsMax } = this.#init
-    const isFuture = facade.role === 'future' && currentFacade(simulations.chain, facade)?.role === 'future'
+    const { facade, serving, scope, futureCommandMsMax } = this.#init
+    const isFuture = facade.role === 'future' && currentFacade(serving.simulations.chain, facade)?.role === 'future'
     return isFuture ? scope.deadlines.add(futureCommandMsMax, () => this.overrun()) : undefined
   }
 
@@ -129,7 +110,7 @@ export class Command implements LaneJob {
   }
 
   get #ownsFiles(): boolean {
-    return this.#init.simulations.code.object.directory !== undefined
+    return this.#init.serving.simulations.code.object.directory !== undefined
   }
 
   /**
@@ -137,18 +118,12 @@ export class Command implements LaneJob {
    * would change the files twice (§8). Returns whether the command is allowed to run.
    */
   async #begin(): Promise<boolean> {
-    const { turn, timer, timers, store } = this.#init
+    const { turn, timer, serving } = this.#init
     if (turn === undefined && timer === undefined) return true
     const layer = new Layer()
     turn?.begin(layer)
-    if (timer !== undefined) timers.finish(layer, timer)
-    const isWritten = await new Promise<boolean>(resolve =>
-      store.commit(
-        layer,
-        () => resolve(true),
-        () => resolve(false)
-      )
-    )
+    if (timer !== undefined) serving.timers.finish(layer, timer)
+    const isWritten = await serving.store.tryCommit(layer)
     if (this.#state !== 'running') return false
     if (!isWritten) this.cut(upgrading('the state cannot be written, so the command cannot begin'))
     return isWritten
@@ -163,7 +138,7 @@ export class Command implements LaneJob {
   }
 
   async #run(): Promise<void> {
-    const { simulations } = this.#init
+    const { simulations } = this.#init.serving
     const failures: SimulationFailure[] = []
     let attempt = await this.#attempt(simulations.chain)
     failures.push(...attempt.failures)
@@ -193,9 +168,9 @@ export class Command implements LaneJob {
   }
 
   async #attempt(chain: Chain): Promise<Attempt> {
-    const { store, outbox, args, method: asked } = this.#init
-    const access = new CommandAccess(store)
-    const scope = new Scope(this.#init.scope, { kind: 'command', access, outbox })
+    const { serving, args, method: asked } = this.#init
+    const access = new CommandAccess(serving.store)
+    const scope = new Scope(this.#init.scope, { kind: 'command', access, outbox: serving.outbox })
     this.#scope = scope
     const facade = currentFacade(chain, this.#init.facade)
     this.#methodRuns = true
@@ -207,13 +182,7 @@ export class Command implements LaneJob {
       // method.
       if (method.disallowed !== undefined) throw disallowed(facade, method.name, method.disallowed)
       const encode = async (value: unknown): Promise<Uint8Array> =>
-        encodeAnswer(
-          facade,
-          method,
-          await validate(method.output, value, flaw =>
-            outOfContract(facade, method.name, `its answer is invalid: ${flaw}`)
-          )
-        )
+        encodeAnswer(facade, method, await validAnswer(facade, method, value))
       // Encode the answer before the command is mirrored to other versions, so that their code cannot change the answer (P2).
       let answer: Uint8Array | undefined
       const valid = args()
@@ -258,7 +227,8 @@ export class Command implements LaneJob {
 
   #commit(outcome: Outcome, attempt?: Attempt, failures: readonly SimulationFailure[] = []): void {
     this.#state = 'committing'
-    const { simulations, store, outbox, turn } = this.#init
+    const { serving, turn } = this.#init
+    const { simulations, store, outbox } = serving
     // If the command failed, ignore failures of shadow methods, because they had no change to mirror. Still remove failed interceptors,
     // which are marked with `again`.
     const given = outcome instanceof CallError ? failures.filter(each => each.again) : failures
@@ -285,7 +255,8 @@ export class Command implements LaneJob {
   }
 
   #changeTimers(outcome: Outcome, staged: StagedTimers | undefined, layer: Layer): void {
-    const { timer, timers } = this.#init
+    const { timer } = this.#init
+    const { timers } = this.#init.serving
     const hasRun = !(outcome instanceof CallError) || outcome.code === 'Failed'
     // First mark the timer that fired as finished, then apply the command's timer changes, which may set the same timer again. If the class
     // keeps its state in files, `#begin` has already marked the timer.
@@ -316,7 +287,7 @@ function withUnknown({ code, detail }: CallError): CallError {
 
 /** Returns whether the error is a disk failure. Such an error is not the fault of the class, and a retry can succeed. */
 function isDiskError(error: unknown): boolean {
-  return ['ENOSPC', 'EDQUOT', 'EROFS', 'EIO'].includes(String((error as { code?: unknown } | undefined)?.code))
+  return ['ENOSPC', 'EDQUOT', 'EROFS', 'EIO'].includes(errorCodeOf(error))
 }
 
 interface Attempt {

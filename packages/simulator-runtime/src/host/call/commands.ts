@@ -65,7 +65,7 @@ export class Commands {
   }
 
   #begin(
-    { store, simulations, outbox, timers }: Serving,
+    serving: Serving,
     facade: Facade,
     method: FacadeMethod,
     request: CallRequest,
@@ -77,14 +77,11 @@ export class Commands {
     const args = admit(facade, method, request, turn !== undefined)
     const id = this.begun++
     const command = new Command({
-      store,
-      simulations,
-      outbox,
+      serving,
       facade,
       method,
       args,
       turn,
-      timers,
       timer,
       scope: this.#requests.scope(request, remainingMs),
       futureCommandMsMax: this.#requests.limits.futureCommandMsMax,

@@ -9,16 +9,11 @@ import type { Serving } from './requests.js'
 import type { Sessions, Turn } from './sessions.js'
 
 /** Creates a session for the caller. Returns the session's name when its record is stored (§12). @throws CallError */
-export function createSession({ store, sessions }: Serving, { caller }: CallRequest): Promise<Uint8Array> {
+export async function createSession({ store, sessions }: Serving, { caller }: CallRequest): Promise<Uint8Array> {
   const layer = new Layer()
   const name = sessions.open(caller, layer)
-  return new Promise((resolve, reject) => {
-    store.commit(
-      layer,
-      () => resolve(encodeValue(name)),
-      () => reject(upgrading('the state cannot be written, so no session can be opened'))
-    )
-  })
+  if (await store.tryCommit(layer)) return encodeValue(name)
+  throw upgrading('the state cannot be written, so no session can be opened')
 }
 
 /**

@@ -1,9 +1,15 @@
 import { encodeValue } from '../../codec/codec.js'
 import type { FacadeCode, FacadeMethod } from './facade.js'
 import { outOfContract } from './failures.js'
+import { validate } from './validate.js'
 
 /** The largest answer that can be sent in one message. */
 const answerBytesMax = 4 * 1024 * 1024
+
+/** Validates the result of a method. Returns a promise only if the validator is asynchronous. @throws CallError OutOfContract */
+export function validAnswer(facade: FacadeCode, method: FacadeMethod, result: unknown): unknown {
+  return validate(method.output, result, flaw => outOfContract(facade, method.name, `its answer is invalid: ${flaw}`))
+}
 
 /**
  * Encodes a validated answer. Commands encode before they commit, so that a command with an oversized answer has no effect.

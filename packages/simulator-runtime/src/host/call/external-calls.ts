@@ -1,20 +1,24 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Contract } from '../../contract/contract.js'
-import type { OutgoingCall } from '../host-types.js'
 import type { Outbox } from '../outbox/outbox.js'
 import { StagedSends } from '../outbox/staged-sends.js'
 import type { CommandAccess } from '../state/request-access.js'
-import type { ChainedRequest } from './call-chain.js'
 import type { Facade, FacadeMethod } from './facade.js'
 import { outOfContract, RequestOver } from './failures.js'
-import { assertMayCall, callPeer, mayNotSend, stubOfPeer, toSend, type PeerCall, type ScopeKind } from './peer-calls.js'
+import {
+  assertMayCall,
+  callPeer,
+  mayNotSend,
+  stubOfPeer,
+  toSend,
+  type PeerCall,
+  type PeerCallInit,
+  type ScopeKind
+} from './peer-calls.js'
 
-export interface ExternalCallsInit {
+export interface ExternalCallsInit extends PeerCallInit {
   readonly kind: ScopeKind
   readonly access: unknown
-  readonly request: ChainedRequest
-  readonly remainingMs: () => number
-  readonly outgoing: (call: OutgoingCall) => Promise<Uint8Array>
   /** Queues the calls that are sent to other peers after the commit. Present only for a command. */
   readonly outbox?: Outbox
   /** Runs the steps of a flow, which is a multi-step method. Present only for a flow. */

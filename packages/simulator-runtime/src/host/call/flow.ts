@@ -1,24 +1,17 @@
 import { CallError, isRetryable } from '@instar/core'
 import { FlowAccess } from '../state/flow-access.js'
 import { Layer } from '../state/layer.js'
-import type { Store } from '../state/store.js'
-import { withoutInterceptor, type Arguments } from './dispatch.js'
-import type { Facade, FacadeMethod } from './facade.js'
-import { encodeAnswer } from './encode-answer.js'
-import { outOfContract, toCallError, upgrading } from './failures.js'
+import { withoutInterceptor } from './dispatch.js'
+import { encodeAnswer, validAnswer } from './encode-answer.js'
+import { toCallError, upgrading } from './failures.js'
 import type { FlowSteps } from './external-calls.js'
-import { Scope, type ScopeInit } from './scope.js'
+import type { RequestInit } from './requests.js'
+import { Scope } from './scope.js'
 import type { Outcome } from './session-records.js'
 import type { Turn } from './sessions.js'
-import { validate } from './validate.js'
 
-export interface FlowInit {
-  readonly store: Store
-  readonly facade: Facade
-  readonly method: FacadeMethod
-  readonly args: Arguments
+export interface FlowInit extends RequestInit {
   readonly turn: Turn | undefined
-  readonly scope: Omit<ScopeInit, 'kind' | 'access' | 'steps'>
   readonly steps: Omit<FlowSteps, 'begin'>
 }
 
@@ -30,20 +23,17 @@ export interface FlowInit {
  * that may have an effect. If a retry finds this record but no result, the retry fails with an unknown outcome (§12).
  */
 export class Flow {
-  readonly answer: Promise<Uint8Array>
+  readonly #settle = Promise.withResolvers<Uint8Array>()
+  readonly answer = this.#settle.promise
   readonly #init: FlowInit
   readonly #scope: Scope
-  readonly #settle: { resolve(answer: Uint8Array): void; reject(error: unknown): void }
   #begun: Promise<void> | undefined
   #over = false
 
   constructor(init: FlowInit) {
-    const { promise, resolve, reject } = Promise.withResolvers<Uint8Array>()
-    this.answer = promise
     this.#init = init
-    this.#settle = { resolve, reject }
-    promise.catch(() => undefined)
-    init.turn?.answeredBy(promise)
+    this.answer.catch(() => undefined)
+    init.turn?.answeredBy(this.answer)
     const steps = { ...init.steps, begin: () => (this.#begun ??= this.#begin()) }
     this.#scope = new Scope(init.scope, { kind: 'flow', access: new FlowAccess(), steps })
     void this.#run()
@@ -71,10 +61,7 @@ export class Flow {
     try {
       const valid = args()
       const value = await this.#scope.execute(facade, method, valid instanceof Promise ? await valid : valid)
-      const answer = await validate(method.output, value, flaw =>
-        outOfContract(facade, method.name, `its answer is invalid: ${flaw}`)
-      )
-      this.#answer(encodeAnswer(facade, method, answer))
+      this.#answer(encodeAnswer(facade, method, await validAnswer(facade, method, value)))
     } catch (thrown) {
       const error = toCallError(thrown, withoutInterceptor(facade), method.name)
       if (this.#scope.isAborted && !this.#over) {
@@ -90,7 +77,7 @@ export class Flow {
   #answer(outcome: Outcome): void {
     if (this.#over) return
     this.#end()
-    const { turn, store } = this.#init
+    const { turn, serving } = this.#init
     const settle = (): void => {
       if (outcome instanceof CallError) this.#settle.reject(outcome)
       else this.#settle.resolve(outcome)
@@ -101,7 +88,7 @@ export class Flow {
     }
     const layer = new Layer()
     turn.keep(outcome, layer)
-    store.commit(
+    serving.store.commit(
       layer,
       () => {
         turn.committed()
@@ -116,14 +103,13 @@ export class Flow {
     )
   }
 
-  #begin(): Promise<void> {
-    const { turn, store } = this.#init
-    if (turn === undefined) return Promise.resolve()
+  async #begin(): Promise<void> {
+    const { turn, serving } = this.#init
+    if (turn === undefined) return
     const layer = new Layer()
     turn.begin(layer)
-    return new Promise((resolve, reject) => {
-      store.commit(layer, resolve, () => reject(upgrading('the state cannot be written, so the flow cannot begin')))
-    })
+    if (!(await serving.store.tryCommit(layer)))
+      throw upgrading('the state cannot be written, so the flow cannot begin')
   }
 
   #end(): void {

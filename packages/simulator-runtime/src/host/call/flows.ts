@@ -50,7 +50,7 @@ export class Flows {
     const ended = new AbortController()
     const scope = this.#requests.scope(request, remainingMs)
     const steps = this.#steps(serving, request, scope.remainingMs, ended.signal)
-    const flow = new Flow({ store: serving.store, facade, method, args, turn: once, scope, steps })
+    const flow = new Flow({ serving, facade, method, args, turn: once, scope, steps })
     this.#underWay.add(flow)
     const abandon = (): void => {
       // Abort the flow only if it has no session. A flow with a session keeps running, because the caller can still fetch its answer by

@@ -1,7 +1,7 @@
 import { CallError } from '@instar/core'
 import { decodeValue, encodeValue } from '../../codec/codec.js'
 import type { Contract, Method, MethodKind } from '../../contract/contract.js'
-import type { OutgoingCall } from '../host-types.js'
+import type { HostRuntimeInit } from '../host-types.js'
 import type { Send } from '../outbox/send.js'
 import { onward, type ChainedRequest } from './call-chain.js'
 import { nameOf, type Facade } from './facade.js'
@@ -53,16 +53,14 @@ export function assertMayCall(kind: ScopeKind, { facade, peer, contract, name, m
   throw outOfContract(facade, name, `a query called the ${method.kind} ${what}: make the method that calls it a flow`)
 }
 
+/** What a request needs in order to call other peers. */
+export interface PeerCallInit extends Pick<HostRuntimeInit, 'outgoing'> {
+  readonly request: ChainedRequest
+  readonly remainingMs: () => number
+}
+
 /** @throws CallError */
-export async function callPeer(
-  call: PeerCall,
-  init: {
-    readonly outgoing: (call: OutgoingCall) => Promise<Uint8Array>
-    readonly remainingMs: () => number
-    readonly request: ChainedRequest
-  },
-  signal: AbortSignal
-): Promise<unknown> {
+export async function callPeer(call: PeerCall, init: PeerCallInit, signal: AbortSignal): Promise<unknown> {
   const { facade, peer, contract, name, method, args } = call
   const bytes = await init
     .outgoing({

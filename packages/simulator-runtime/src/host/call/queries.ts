@@ -6,7 +6,7 @@ import { busy, deadlineExceeded, disallowed } from './failures.js'
 import type { Lane } from './lane.js'
 import { Query } from './query.js'
 import type { Requests, Serving } from './requests.js'
-import { Withdrawal } from './withdrawal.js'
+import { withdrawFailed } from './withdrawal.js'
 
 /** Runs all queries of a host, up to a limit. Each query ends at its deadline, or when its caller stops waiting. */
 export class Queries {
@@ -32,16 +32,14 @@ export class Queries {
     const args = argumentsOf(facade, method, request)
     const remainingMs = this.#requests.remainingMs(request)
     if (request.signal.aborted) throw abandoned()
-    const { store, simulations } = serving
     const id = this.begun++
     const query = new Query({
-      store,
-      simulations,
+      serving,
       facade,
       method,
       args,
       scope: this.#requests.scope(request, remainingMs),
-      onFailures: failures => this.#lane.push(new Withdrawal(store, simulations, failures))
+      onFailures: failures => this.#lane.push({ start: () => withdrawFailed(serving, failures) })
     })
     // A synchronous query has ended already, so it needs no deadline and cannot be cancelled.
     if (query.isOver) return query.answer

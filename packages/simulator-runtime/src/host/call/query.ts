@@ -1,22 +1,14 @@
 import { QueryAccess } from '../state/request-access.js'
-import type { Store } from '../state/store.js'
 import type { CallError } from '@instar/core'
-import { withdrawn, type Arguments } from './dispatch.js'
-import type { Facade, FacadeMethod } from './facade.js'
-import { encodeAnswer } from './encode-answer.js'
-import { outOfContract, toCallError, upgrading } from './failures.js'
-import { Scope, type ScopeInit } from './scope.js'
+import { withdrawn } from './dispatch.js'
+import type { Facade } from './facade.js'
+import { encodeAnswer, validAnswer } from './encode-answer.js'
+import { toCallError, upgrading } from './failures.js'
+import type { RequestInit } from './requests.js'
+import { Scope } from './scope.js'
 import type { SimulationFailure } from './simulation-failure.js'
-import type { Simulations } from './simulations.js'
-import { validate } from './validate.js'
 
-export interface QueryInit {
-  readonly store: Store
-  readonly simulations: Simulations
-  readonly facade: Facade
-  readonly method: FacadeMethod
-  readonly args: Arguments
-  readonly scope: Omit<ScopeInit, 'kind' | 'access'>
+export interface QueryInit extends RequestInit {
   /** Called if an interceptor has failed in this query. */
   readonly onFailures: (failures: readonly SimulationFailure[]) => void
 }
@@ -31,7 +23,7 @@ export class Query {
 
   constructor(init: QueryInit) {
     this.#init = init
-    this.#access = new QueryAccess(init.store)
+    this.#access = new QueryAccess(init.serving.store)
     this.#scope = this.#newScope()
     void this.#run(init.facade, [])
   }
@@ -64,9 +56,7 @@ export class Query {
       const valid = args()
       const result = this.#scope.execute(facade, method, valid instanceof Promise ? await valid : valid)
       const value = isThenable(result) ? await result : result
-      const answer = validate(method.output, value, flaw =>
-        outOfContract(facade, method.name, `its answer is invalid: ${flaw}`)
-      )
+      const answer = validAnswer(facade, method, value)
       const bytes = encodeAnswer(facade, method, answer instanceof Promise ? await answer : answer)
       if (this.#over || this.#scope.failures.length > 0) {
         await this.#withoutFailed(facade, failures)
@@ -87,9 +77,9 @@ export class Query {
   /** Takes the failed interceptor out of service, and runs the query again without it (§7). */
   async #withoutFailed(facade: Facade, before: readonly SimulationFailure[]): Promise<void> {
     if (this.#over) return
-    const { simulations, onFailures } = this.#init
+    const { simulations } = this.#init.serving
     const failures = [...before, ...this.#scope.failures]
-    onFailures(this.#scope.failures)
+    this.#init.onFailures(this.#scope.failures)
     if (failures.some(each => simulations.endsTrial(each))) {
       this.cut(upgrading(`${failures[0]?.cause ?? ''}; the call has not taken effect`))
       return

@@ -5,6 +5,8 @@ import type { ProgramClient } from '../program/program-client.js'
 import type { Store } from '../state/store.js'
 import type { Timers } from '../timers/timers.js'
 import type { Deadlines } from './deadlines.js'
+import type { Arguments } from './dispatch.js'
+import type { Facade, FacadeMethod } from './facade.js'
 import { deadlineExceeded } from './failures.js'
 import { Moment } from './moment.js'
 import type { ScopeInit } from './scope.js'
@@ -43,7 +45,7 @@ export class Requests {
     return Math.min(remainingMs, this.limits.remainingMsMax)
   }
 
-  scope(request: CallRequest, remainingMs: number): Omit<ScopeInit, 'kind' | 'access'> {
+  scope(request: CallRequest, remainingMs: number): RequestInit['scope'] {
     const { now, random, outgoing, stateDirectory, configs, program } = this.#init
     const { deadlines } = this
     const endsAt = deadlines.monotonicMs() + remainingMs
@@ -60,4 +62,14 @@ export class Requests {
       simulationMsMax: this.limits.simulationMsMax
     }
   }
+}
+
+/** What a query, a command and a flow all need in order to run. */
+export interface RequestInit {
+  readonly serving: Serving
+  /** The code that served the request's version when the request arrived. The host may stop serving that version in the meantime. */
+  readonly facade: Facade
+  readonly method: FacadeMethod
+  readonly args: Arguments
+  readonly scope: Omit<ScopeInit, 'kind' | 'access'>
 }

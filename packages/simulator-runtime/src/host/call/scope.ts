@@ -11,6 +11,7 @@ import { StagedTimers } from '../timers/staged-timers.js'
 import { FacadeContext, type RequestScope } from './context.js'
 import type { Deadlines } from './deadlines.js'
 import { withoutInterceptor } from './dispatch.js'
+import { validAnswer } from './encode-answer.js'
 import type { Facade, FacadeCode, FacadeMethod, ShadowCode } from './facade.js'
 import { disallowed, isContractual, outOfContract, RequestOver } from './failures.js'
 import type { Moment } from './moment.js'
@@ -225,10 +226,7 @@ export class Scope implements RequestScope {
     const asGiven = isolated(args)
     const result = await this.#run(facade, method, args)
     if (beforeShadows !== undefined) await beforeShadows(result)
-    else
-      await validate(method.output, result, flaw =>
-        outOfContract(facade, method.name, `its answer is invalid: ${flaw}`)
-      )
+    else await validAnswer(facade, method, result)
     await runShadows(this, { facade, method, args: asGiven, result, mark }, maker)
     return result
   }

@@ -33,20 +33,18 @@ export interface Without {
  * (§7). The request's batch also removes that object's state from the `meta` record, so that a restarted host cannot use the stale state.
  */
 export class Simulations {
-  readonly #onFailed: (failed: SimulationFailed) => void
-  readonly #onChange: () => void
+  readonly #init: SimulationsInit
   #served: Served
   #meta: StateMeta
   #chain: Chain
 
   constructor(init: SimulationsInit) {
-    this.#onFailed = init.onFailed
-    this.#onChange = init.onChange
+    this.#init = init
     this.#served = init
     this.#meta = init.meta
     this.#chain = chainOf(init.code, init.meta)
     for (const [revision, { role, cause }] of this.#chain.withdrawn)
-      this.#onFailed({ revision, role, cause, by: 'unknown' })
+      this.#init.onFailed({ revision, role, cause, by: 'unknown' })
   }
 
   get chain(): Chain {
@@ -70,7 +68,7 @@ export class Simulations {
     this.#served = served
     this.#meta = served.meta
     this.#chain = chainOf(served.code, served.meta)
-    this.#onChange()
+    this.#init.onChange()
   }
 
   /**
@@ -109,7 +107,7 @@ export class Simulations {
     const before = this.#chain
     this.#meta = without.meta
     this.#chain = without.chain
-    this.#onChange()
+    this.#init.onChange()
     for (const [revision, facade] of before.facades) {
       if (without.chain.facades.has(revision)) continue
       for (const key of layer.entries.keys()) if (key.startsWith(facade.prefix)) layer.entries.delete(key)
@@ -124,7 +122,7 @@ export class Simulations {
       if (facade.role === 'object') continue
       // If an old version's simulation object fails, report no particular caller, because the failure affects all callers of that version.
       const by = facade.role === 'past' && !this.endsTrial(failure) ? 'unknown' : failure.by
-      this.#onFailed({ revision: revisionOf(facade), role: facade.role, cause, ...defined({ by }) })
+      this.#init.onFailed({ revision: revisionOf(facade), role: facade.role, cause, ...defined({ by }) })
     }
   }
 }

@@ -79,15 +79,12 @@ export async function removeDirectory(path: string): Promise<void> {
 async function makeWritable(path: string): Promise<void> {
   try {
     await chmod(path, ownerOnly)
-    for (const each of await directoriesIn(path)) await makeWritable(join(path, each))
+    for (const each of await readdir(path, { withFileTypes: true }))
+      if (each.isDirectory()) await makeWritable(join(path, each.name))
   } catch (error) {
     // Ignore a missing folder: an `rm` that has failed may still be deleting other folders in the background.
     if (errorCodeOf(error) !== 'ENOENT') throw error
   }
-}
-
-async function directoriesIn(path: string): Promise<string[]> {
-  return (await readdir(path, { withFileTypes: true })).filter(each => each.isDirectory()).map(each => each.name)
 }
 
 /** Syncs one file, or the list of one directory. */

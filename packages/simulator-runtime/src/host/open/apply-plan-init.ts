@@ -1,21 +1,18 @@
-import type { HostPlan, StateMeta, UpgradeStep } from '@instar/core'
-import type { StateProgress } from '../host-types.js'
-import type { ProgramControl } from '../program/program-request.js'
+import type { StateMeta, UpgradeStep } from '@instar/core'
+import type { HostRuntimeInit } from '../host-types.js'
 import type { Database } from '../state/merged-entries.js'
 import type { LoadedCode } from './load-code.js'
 
 /** The inputs of `applyPlanToState`, which all of its steps share. */
-export interface ApplyPlanInit {
+export interface ApplyPlanInit extends Pick<
+  HostRuntimeInit,
+  'network' | 'plan' | 'programs' | 'random' | 'onProgress'
+> {
   readonly db: Database
   readonly directory: string
-  readonly network: string
-  readonly plan: HostPlan
   readonly code: LoadedCode
-  readonly programs?: ProgramControl | undefined
-  readonly random: () => number
   readonly signal: AbortSignal
   readonly nowMs: number
-  readonly onProgress: (progress: StateProgress) => void
   /** Present only in a rehearsal, which runs the upgrade on a copy of the state. */
   readonly rehearsal?: RehearsalHooks
 }

@@ -7,6 +7,7 @@ import { startProgram } from '../program/program-steps.js'
 import { Layer } from '../state/layer.js'
 import { undoneTimers } from '../timers/timer-table.js'
 import { rolledBack } from '../twin/relabel.js'
+import { failedAt } from './failed-step.js'
 import { initialState } from './initial-state.js'
 import { keep, keepObject, retainTwinStates } from './kept-states.js'
 import { markDirectory, readMeta, type StoredMeta } from './meta.js'
@@ -105,14 +106,7 @@ async function rollBack(init: ApplyPlanInit, stored: StoredMeta): Promise<Stored
       }
     )
   }
-  const back: StateMeta = {
-    ...meta,
-    current: before.current,
-    chainId: before.chainId,
-    revision: before.revision,
-    generation: meta.generation + 1,
-    spaces: before.spaces
-  }
+  const back: StateMeta = { ...meta, ...before, generation: meta.generation + 1 }
   await startProgram(init, back)
   const undone = await undoneAnswers(init.db, before.current)
   undone.absorb(await undoneTimers(init.db, meta))
@@ -146,7 +140,7 @@ async function upgrade(init: ApplyPlanInit, stored: StoredMeta): Promise<StoredM
     if (builds) await dropLeftOvers(init, now === start ? start.meta : underWay(start, now).meta)
     now = await runUpgradeStep(init, step, now, taken =>
       step === steps.at(-1) ? keepOldState(init, start, taken) : underWay(start, taken)
-    )
+    ).catch(failedAt(step.to))
   }
   return steps.length === 0 ? stored : keepOldState(init, start, now)
 }

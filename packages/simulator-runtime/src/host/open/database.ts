@@ -1,4 +1,4 @@
-import { InstarError, messageOf } from '@instar/core'
+import { errorCodeOf, InstarError, messageOf, type ErrorCode } from '@instar/core'
 import { Level } from 'level'
 import { toBytes, type ByteKey } from '../state/layer.js'
 import type { Database } from '../state/merged-entries.js'
@@ -63,12 +63,8 @@ export async function sizeOnDisk(db: Database, from: ByteKey, to: ByteKey): Prom
 export function unwritable(error: unknown, directory: string): InstarError {
   const explained = stateError(error, directory)
   if (explained.code !== 'StateDamaged') return explained
-  const cause = error instanceof Error && error.cause instanceof Error ? error.cause : error
-  return new InstarError(
-    'StateDamaged',
-    `The state in ${directory} cannot be written any more (${messageOf(cause)}): start the peer again. If that does not help, restore the state from a copy.`,
-    { detail: { directory }, cause: error }
-  )
+  const what = `The state in ${directory} cannot be written any more (${messageOf(causeOf(error))}): start the peer again. If that does not help, restore the state from a copy.`
+  return failureIn(directory, error)('StateDamaged', what)
 }
 
 /**
@@ -78,46 +74,39 @@ export function unwritable(error: unknown, directory: string): InstarError {
 export function unbuildable(error: unknown, directory: string): InstarError {
   const explained = stateError(error, directory)
   if (explained.code !== 'StateDamaged') return explained
-  return new InstarError('StateDamaged', `A state could not be read or written in ${directory}: ${messageOf(error)}.`, {
-    detail: { directory },
-    cause: error
-  })
+  const what = `A state could not be read or written in ${directory}: ${messageOf(error)}.`
+  return failureIn(directory, error)('StateDamaged', what)
 }
 
 /** Explains an error of the database in one sentence for users. */
 export function stateError(error: unknown, directory: string): InstarError {
   if (error instanceof InstarError) return error
-  const cause = error instanceof Error && error.cause instanceof Error ? error.cause : error
-  const code = String((cause as { code?: unknown } | undefined)?.code)
+  const cause = causeOf(error)
+  const code = errorCodeOf(cause)
   const text = messageOf(cause)
-  const detail = { directory }
-  if (code === 'LEVEL_LOCKED') {
-    return new InstarError(
-      'DataDirectoryInUse',
-      `The state in ${directory} is open in another process. Stop that process first.`,
-      { detail, cause: error }
-    )
-  }
-  if (/no space left|ENOSPC|EDQUOT|quota exceeded/i.test(text) || code === 'ENOSPC') {
-    return new InstarError(
+  const fail = failureIn(directory, error)
+  if (code === 'LEVEL_LOCKED')
+    return fail('DataDirectoryInUse', `The state in ${directory} is open in another process. Stop that process first.`)
+  if (/no space left|ENOSPC|EDQUOT|quota exceeded/i.test(text) || code === 'ENOSPC')
+    return fail(
       'DiskFull',
-      `The disk that holds ${directory} is full. Free some space; the peer then continues by itself.`,
-      {
-        detail,
-        cause: error
-      }
+      `The disk that holds ${directory} is full. Free some space; the peer then continues by itself.`
     )
-  }
-  if (/too many open files|EMFILE|ENFILE/i.test(text)) {
-    return new InstarError(
+  if (/too many open files|EMFILE|ENFILE/i.test(text))
+    return fail(
       'ProcessNotStarted',
-      `The state in ${directory} cannot be read or written, because too many files are open on this machine. The peer retries.`,
-      { detail, cause: error }
+      `The state in ${directory} cannot be read or written, because too many files are open on this machine. The peer retries.`
     )
-  }
-  return new InstarError(
+  return fail(
     'StateDamaged',
-    `The state in ${directory} cannot be read or written (${text}): restore it from a copy, or start over with a new peer.`,
-    { detail, cause: error }
+    `The state in ${directory} cannot be read or written (${text}): restore it from a copy, or start over with a new peer.`
   )
+}
+
+function failureIn(directory: string, cause: unknown): (code: ErrorCode, message: string) => InstarError {
+  return (code, message) => new InstarError(code, message, { detail: { directory }, cause })
+}
+
+function causeOf(error: unknown): unknown {
+  return error instanceof Error && error.cause instanceof Error ? error.cause : error
 }

@@ -1,7 +1,9 @@
 import { InstarError } from '@instar/core'
 
-/** Adds the version of the failed step to an error, so that a multi-version upgrade can report which version failed. */
-export function withFailedStep(error: unknown, step: number): unknown {
-  if (!(error instanceof InstarError)) return error
-  return new InstarError(error.code, error.message, { detail: { ...error.detail, step }, cause: error.cause ?? error })
+/** Rethrows an error with the version of the failed step, so that a multi-version upgrade can report that version. Pass it to `catch`. */
+export function failedAt(step: number): (error: unknown) => never {
+  return error => {
+    if (!(error instanceof InstarError)) throw error
+    throw new InstarError(error.code, error.message, { detail: { ...error.detail, step }, cause: error.cause ?? error })
+  }
 }

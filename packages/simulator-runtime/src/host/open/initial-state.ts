@@ -1,4 +1,4 @@
-import { InstarError, messageOf } from '@instar/core'
+import { errorCodeOf, InstarError, messageOf } from '@instar/core'
 import type { Initialize } from '../../definition/define-class.js'
 import { Layer, type ByteKey } from '../state/layer.js'
 import type { Database } from '../state/merged-entries.js'
@@ -26,6 +26,5 @@ export async function initialState(db: Database, initialize: Initialize | undefi
 }
 
 function isOfDatabase(error: unknown): boolean {
-  const code = (error as { readonly code?: unknown } | null | undefined)?.code
-  return error instanceof InstarError || (typeof code === 'string' && /^(LEVEL_|E[A-Z]+$)/.test(code))
+  return error instanceof InstarError || /^(LEVEL_|E[A-Z]+$)/.test(errorCodeOf(error))
 }

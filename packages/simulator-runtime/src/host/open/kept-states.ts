@@ -1,4 +1,5 @@
 import type { KeptState, StateMeta } from '@instar/core'
+import { listSpaces } from './spaces.js'
 
 type ReplacedState = Pick<KeptState, 'current' | 'chainId' | 'revision' | 'spaces'>
 
@@ -18,9 +19,7 @@ export function keep(
 
 /** Retains an object's old state after an upgrade, unless that state is still used to serve a version. */
 export function keepObject(meta: StateMeta, left: ReplacedState, sinceMs: number): StateMeta {
-  const { object, past, future } = meta.spaces
-  const isServed = [object, ...Object.values(past), ...Object.values(future)].includes(left.spaces.object)
-  return isServed
+  return listSpaces(meta.spaces).includes(left.spaces.object)
     ? meta
     : keep(meta, { ...left, spaces: { object: left.spaces.object, past: {}, future: {} } }, sinceMs)
 }

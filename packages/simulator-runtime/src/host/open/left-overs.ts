@@ -63,7 +63,8 @@ export class LeftOvers {
     const { signal } = this.#stopping
     const before = this.#named
     this.#named = new Set(spacesOf(meta()))
-    await new Promise<void>(resolve => store.commit(new Layer(), resolve, () => this.#keep(before, resolve)))
+    // After a failed write, protect the previous states again, because the `meta` record on disk may still refer to them.
+    if (!(await store.tryCommit(new Layer()))) for (const space of before) this.#named.add(space)
     const isNamed = (space: string): boolean => this.#named.has(space) || isBuilding(space)
     await deleteOtherSpaces(store.db, isNamed, {
       signal,
@@ -71,11 +72,5 @@ export class LeftOvers {
       aside: write => store.aside(write)
     })
     await deleteOtherDirectories(directory, isNamed, signal)
-  }
-
-  /** After a failed write, protects the previous states from deletion again, because the `meta` record on disk may still refer to them. */
-  #keep(before: ReadonlySet<string>, then: () => void): void {
-    for (const space of before) this.#named.add(space)
-    then()
   }
 }

@@ -15,7 +15,7 @@ import type { ReverseDefinition } from '../../definition/reverse.js'
 import type { Mapping } from '../../definition/twin.js'
 import type { FacadeCode, FacadeMethod, ShadowMethod, ShadowCode } from '../call/facade.js'
 import { machineFaultIn } from './machine-fault.js'
-import { withFailedStep } from './failed-step.js'
+import { failedAt } from './failed-step.js'
 
 /** The validated code for all versions that a host serves, and for the upgrade steps that the host runs at startup. */
 export interface LoadedCode {
@@ -68,13 +68,15 @@ export async function loadCode(plan: HostPlan, load: (ref: CodeRef) => Promise<u
   const past: FacadeCode[] = []
   for (const each of plan.past) {
     const name = `The past simulation object of version ${each.revision}`
-    past.push(await read(each, name, definition => pastCode(definition, each, past.at(-1) ?? object)))
+    past.push(await read(each, name, definition => simulationCode(definition, each, 'past', past.at(-1) ?? object)))
   }
   const future: FacadeCode[] = []
   const mappings = new Map<number, Mapping>()
   for (const each of plan.future) {
     const name = `The future simulation object of version ${each.revision}`
-    future.push(await read(each, name, definition => futureCode(definition, each, future.at(-1) ?? object)))
+    future.push(
+      await read(each, name, definition => simulationCode(definition, each, 'future', future.at(-1) ?? object))
+    )
     if (each.model === 'twin') mappings.set(each.revision, await read(each, name, mappingOf))
   }
   // Import the old class now, because rolling back a twin upgrade reuses this process and needs the class to be loaded (§8).
@@ -94,13 +96,7 @@ export async function loadCode(plan: HostPlan, load: (ref: CodeRef) => Promise<u
   assertStands(future, past, plan)
   if (object.directory !== undefined) assertNoShadows([...past, ...future], plan)
   const steps = new Map<number, StepCode>()
-  for (const step of plan.steps) {
-    try {
-      steps.set(step.to, await loadStep(step, load))
-    } catch (error) {
-      throw withFailedStep(error, step.to)
-    }
-  }
+  for (const step of plan.steps) steps.set(step.to, await loadStep(step, load).catch(failedAt(step.to)))
   const reverse = new Map<number, ReverseCode>()
   for (const step of plan.reverse ?? []) {
     const code = await read(step, `The rollback from version ${step.from}`, reverseOf)
@@ -129,20 +125,11 @@ async function readModule<T>(
     return take(toDefinition(await load(ref)))
   } catch (error) {
     const fault = machineFaultIn(error)
-    if (fault !== undefined)
-      throw new InstarError(
-        'BundleUnavailable',
-        `${name} cannot be read from ${ref.entry} of bundle ${ref.bundle.slice(0, 12)} now: ${messageOf(fault)}`,
-        { detail: { bundle: ref.bundle, entry: ref.entry }, cause: error }
-      )
-    throw new InstarError(
-      'BundleLoadFailed',
-      `${name} cannot be loaded from ${ref.entry} of bundle ${ref.bundle.slice(0, 12)}: ${messageOf(error)}`,
-      {
-        detail: { bundle: ref.bundle, entry: ref.entry },
-        cause: error
-      }
-    )
+    const from = `from ${ref.entry} of bundle ${ref.bundle.slice(0, 12)}`
+    const options = { detail: { bundle: ref.bundle, entry: ref.entry }, cause: error }
+    throw fault === undefined
+      ? new InstarError('BundleLoadFailed', `${name} cannot be loaded ${from}: ${messageOf(error)}`, options)
+      : new InstarError('BundleUnavailable', `${name} cannot be read ${from} now: ${messageOf(fault)}`, options)
   }
 }
 
@@ -181,41 +168,22 @@ function objectCode(definition: Definition, plan: HostPlan): FacadeCode {
       `the class is called ${plan.className} in the descriptor, but ${code.contract.name} in the code`
     )
   }
-  const facade = facadeCode(
-    code.contract,
-    { model: 'direct', disallow: {}, ...code, implementation: code.implementation },
-    {
-      revision: plan.object.revision,
-      version: plan.object.version,
-      role: 'object',
-      model: 'direct',
-      interceptorRevision: undefined
-    }
-  )
+  const { revision, version } = plan.object
+  const place = { revision, version, role: 'object', model: 'direct', interceptorRevision: undefined } as const
+  const facade = facadeCode(code.contract, { model: 'direct', disallow: {}, ...code }, place)
   return { ...facade, directory: code.directory }
 }
 
-function pastCode(definition: Definition, plan: SimulationPlan, delegate: FacadeCode): FacadeCode {
-  const upgrade = upgradeOf(definition)
-  if (upgrade.past === undefined) throw new TypeError('the upgrade has no past simulation object')
-  return simulationCode(upgrade, upgrade.past, upgrade.from, upgrade.to.contract, plan, 'past', delegate)
-}
-
-function futureCode(definition: Definition, plan: SimulationPlan, delegate: FacadeCode): FacadeCode {
-  const upgrade = upgradeOf(definition)
-  if (upgrade.future === undefined) throw new TypeError('the upgrade has no future simulation object')
-  return simulationCode(upgrade, upgrade.future, upgrade.to.contract, upgrade.from, plan, 'future', delegate)
-}
-
 function simulationCode(
-  upgrade: UpgradeDefinition,
-  code: SimulationDefinition,
-  serves: Contract,
-  delegateContract: Contract,
+  definition: Definition,
   { revision, model }: SimulationPlan,
   role: 'past' | 'future',
   delegate: FacadeCode
 ): FacadeCode {
+  const upgrade = upgradeOf(definition)
+  const { from, to, [role]: code } = upgrade
+  if (code === undefined) throw new TypeError(`the upgrade has no ${role} simulation object`)
+  const [serves, delegateContract] = role === 'past' ? [from, to.contract] : [to.contract, from]
   if (code.model !== model)
     throw new TypeError(`its model is ${model} in the descriptor, but ${code.model} in the code`)
   assertServes(delegate, delegateContract)

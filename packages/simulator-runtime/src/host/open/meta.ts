@@ -9,12 +9,6 @@ const metaKey: ByteKey = 'meta'
 /** The name of a marker file in the directory of the database. LevelDB ignores files that it does not know. */
 const markName = 'INSTAR'
 
-interface Envelope {
-  readonly format: 1
-  readonly className: string
-  readonly meta: StateMeta
-}
-
 export interface StoredMeta {
   readonly className: string
   readonly meta: StateMeta
@@ -38,8 +32,7 @@ export async function readMeta(db: Database, directory: string, snapshot?: Snaps
 }
 
 export function putMeta(layer: Layer, { className, meta }: StoredMeta): void {
-  const envelope: Envelope = { format: 1, className, meta }
-  const text = JSON.stringify(envelope)
+  const text = JSON.stringify({ format: 1, className, meta })
   layer.entries.set(metaKey, Buffer.from(`${sha256Hex(text)} ${text}`))
 }
 
@@ -63,10 +56,9 @@ function parseMeta(bytes: Buffer, directory: string): StoredMeta {
   if (record[64] !== ' ' || sha256Hex(text) !== record.slice(0, 64)) {
     throw damaged(directory, 'the record of its version has a wrong checksum')
   }
-  const envelope = JSON.parse(text) as { readonly format: number } & Envelope
-  const format: number = envelope.format
+  const { format, className, meta } = JSON.parse(text) as StoredMeta & { readonly format: number }
   if (format !== 1) throw damaged(directory, `its record has format ${format}, which this release cannot read`)
-  return { className: envelope.className, meta: envelope.meta }
+  return { className, meta }
 }
 
 function damaged(directory: string, what: string): InstarError {

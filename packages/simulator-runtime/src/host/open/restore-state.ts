@@ -40,7 +40,7 @@ export async function restoreState({
         'BadInput',
         `The state in ${directory} does not contain this old state any more. List the kept states again.`
       )
-    const { format, network, current, chainId, revision, spaces, kept = [] } = stored.meta
+    const { format, network, spaces, kept = [] } = stored.meta
     const rest = kept.filter(each => each !== chosen)
     const meta: StateMeta = {
       format,
@@ -55,7 +55,7 @@ export async function restoreState({
     }
     // Mark all stored answers as undone, so that retries get an error. The restored state may lack the effects of those calls.
     const layer = await undoneAnswers(db, 0)
-    const left = { current, chainId, revision, spaces: { object: spaces.object, past: {}, future: {} } }
+    const left = { ...stored.meta, spaces: { object: spaces.object, past: {}, future: {} } }
     putMeta(layer, { className, meta: keep(meta, left, nowMs) })
     await db.batch(toOperations(layer), { sync: true })
     return meta

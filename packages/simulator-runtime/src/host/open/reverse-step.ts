@@ -8,9 +8,9 @@ import { initialState } from './initial-state.js'
 import type { ReverseCode } from './load-code.js'
 import type { StoredMeta } from './meta.js'
 import { notesPrefixOf, prefixOf, spaceNamer } from './spaces.js'
-import { transform, write } from './upgrade-step.js'
+import { write } from './upgrade-step.js'
 import type { ApplyPlanInit } from './apply-plan-init.js'
-import { assertKind, entryByEntry, type TransformWork } from './transform.js'
+import { entryByEntry, runTransform, statesOf, viewOf, type TransformWork } from './transform.js'
 
 /**
  * Rolls back one version (§8). The upgrade's reverse transform reads the new state and builds the old state separately. One synced batch
@@ -30,11 +30,8 @@ export async function runReverseStep(init: ApplyPlanInit, step: ReverseStep, sto
     step.program?.reverse === undefined
       ? await workOf(init, step, code, meta, made)
       : migration(init, { action: 'reverse', version: step.from, from: meta.spaces.object, to: made })
-  await transform(
-    init,
-    { to: step.to, name: `version ${step.to} of ${init.plan.className}, back from version ${step.from},` },
-    work
-  )
+  const name = `version ${step.to} of ${init.plan.className}, back from version ${step.from},`
+  await runTransform(init, step.to, name, work)
   const { [String(step.toRevision)]: _isTheObject, ...past } = meta.spaces.past
   const spaces = { ...meta.spaces, object: made, past: step.fromRevision === step.toRevision ? meta.spaces.past : past }
   const back = { ...meta, current: step.to, chainId: step.chainId, revision: step.toRevision, generation, spaces }
@@ -60,26 +57,10 @@ async function workOf(
   const newDirectory = await findDirectory(directory, spaces.object)
   const oldDirectory = object.directory === undefined ? undefined : await makeDirectory(directory, made)
   return async ({ old: access, built, signal }) => {
-    const run = async (copy: string | undefined): Promise<void> =>
-      code.transform?.({
-        get newState() {
-          assertKind('new', 'managed', newDirectory)
-          return new View(access, prefixOf(spaces.object))
-        },
-        get newDirectory() {
-          return assertKind('new', 'directory', copy)
-        },
-        pastState: new View(access, past),
-        get oldState() {
-          assertKind('old', 'managed', oldDirectory)
-          return new View(built, prefixOf(made))
-        },
-        get oldDirectory() {
-          return assertKind('old', 'directory', oldDirectory)
-        },
-        signal
-      })
-    await withCopyOf(newDirectory, signal, run)
+    const others = { pastState: new View(access, past), signal }
+    await withCopyOf(newDirectory, signal, async copy =>
+      code.transform?.(statesOf(oldDirectory ?? viewOf(built, made), copy ?? viewOf(access, spaces.object), others))
+    )
     if (oldDirectory !== undefined) await syncDirectory(oldDirectory, signal)
   }
 }

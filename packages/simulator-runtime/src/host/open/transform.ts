@@ -6,22 +6,13 @@ import type { StateMapping } from '../build/state-mapping.js'
 import { MappingRun } from '../build/mapping-run.js'
 import { withCopyOf } from '../directory/copy-directory.js'
 import { syncDirectory } from '../directory/directories.js'
-import { partsOf, type Database } from '../state/merged-entries.js'
+import type { Access } from '../state/access.js'
+import { partsOf } from '../state/merged-entries.js'
 import { prefixRange, View } from '../state/view.js'
+import type { ApplyPlanInit } from './apply-plan-init.js'
 import { stateError } from './database.js'
 import { machineFaultIn } from './machine-fault.js'
 import { prefixOf } from './spaces.js'
-
-export interface TransformRun {
-  readonly db: Database
-  readonly directory: string
-  readonly work: TransformWork
-  readonly name: string
-  readonly timeMs: number
-  readonly signal: AbortSignal
-  readonly onRead: (entries: number) => void
-  readonly onAccess?: (() => void) | undefined
-}
 
 /** Reads the old state and writes the new one. */
 export type TransformWork = (states: {
@@ -37,42 +28,49 @@ export function whole(
   directories: { readonly old: string | undefined; readonly new: string | undefined }
 ): TransformWork {
   return async ({ old, built, signal }) => {
-    const run = async (copy: string | undefined): Promise<void> =>
-      transform({
-        get oldState() {
-          assertKind('old', 'managed', directories.old)
-          return new View(old, prefixOf(spaces.old))
-        },
-        get oldDirectory() {
-          return assertKind('old', 'directory', copy)
-        },
-        futureState: new View(old, prefixOf(spaces.future)),
-        get newState() {
-          assertKind('new', 'managed', directories.new)
-          return new View(built, prefixOf(spaces.new))
-        },
-        get newDirectory() {
-          return assertKind('new', 'directory', directories.new)
-        },
-        pastState: new View(built, prefixOf(spaces.past)),
-        signal
-      })
-    await withCopyOf(directories.old, signal, run)
+    const others = { futureState: viewOf(old, spaces.future), pastState: viewOf(built, spaces.past), signal }
+    await withCopyOf(directories.old, signal, async copy =>
+      transform(statesOf(copy ?? viewOf(old, spaces.old), directories.new ?? viewOf(built, spaces.new), others))
+    )
     if (directories.new !== undefined) await syncDirectory(directories.new, signal)
   }
 }
 
+export function viewOf(access: Access, space: string): View {
+  return new View(access, prefixOf(space))
+}
+
 /**
- * Throws if the transform accesses the wrong kind of storage: the database of a class that uses files, or the reverse. Without this check,
- * the transform would read an empty state, or write a state that is never used.
+ * Builds the argument of a transform or of `verify`. Each state is either a view of the database or the path of a directory.
+ *
+ * Using the wrong kind of storage throws. Otherwise the transform would read an empty state, or write a state that is never used.
  */
-export function assertKind(which: 'old' | 'new', kind: 'managed' | 'directory', directory: string | undefined): string {
-  if ((directory === undefined) === (kind === 'managed')) return directory ?? ''
-  throw new TypeError(
-    directory === undefined
-      ? `the ${which} class has managed state: use ${which}State`
-      : `the ${which} class keeps its state in files: use ${which}Directory`
-  )
+export function statesOf<Others extends object>(old: View | string, next: View | string, others: Others) {
+  return {
+    ...others,
+    get oldState() {
+      return managed('old', old)
+    },
+    get oldDirectory() {
+      return files('old', old)
+    },
+    get newState() {
+      return managed('new', next)
+    },
+    get newDirectory() {
+      return files('new', next)
+    }
+  }
+}
+
+function managed(which: 'old' | 'new', state: View | string): View {
+  if (typeof state !== 'string') return state
+  throw new TypeError(`the ${which} class keeps its state in files: use ${which}Directory`)
+}
+
+function files(which: 'old' | 'new', state: View | string): string {
+  if (typeof state === 'string') return state
+  throw new TypeError(`the ${which} class has managed state: use ${which}State`)
 }
 
 /** Converts all entries while calls are paused. Used if the new state was not built in advance, for example in a multi-version upgrade. */
@@ -100,16 +98,20 @@ export function entryByEntry(stateMapping: StateMapping): TransformWork {
  *
  * @throws InstarError TransformFailed, TransformTimeout, DiskFull, Stopped
  */
-export async function runTransform(run: TransformRun): Promise<void> {
-  const { db, name } = run
+export async function runTransform(init: ApplyPlanInit, to: number, name: string, work: TransformWork): Promise<void> {
+  const { db, signal } = init
+  const { transformMs } = init.plan.limits
+  let done = 0
+  const onRead = (entries: number): void => init.onProgress({ stage: 'transforming', to, done: (done += entries) })
+  onRead(0)
   let over: InstarError | undefined
   const assertOpen = (): void => {
     if (over !== undefined) throw over
-    run.onAccess?.()
+    init.rehearsal?.onAccess()
   }
   const controller = new AbortController()
   let unread: { readonly error: unknown } | undefined
-  const old = new OldAccess(db, assertOpen, run.onRead, error => {
+  const old = new OldAccess(db, assertOpen, onRead, error => {
     // Ignore errors after the end of the transform.
     if (over === undefined) unread ??= { error }
   })
@@ -124,36 +126,29 @@ export async function runTransform(run: TransformRun): Promise<void> {
     stop(
       new InstarError(
         'TransformTimeout',
-        `The transform to ${name} took longer than ${run.timeMs} ms. The old state is unchanged.`
+        `The transform to ${name} took longer than ${transformMs} ms. The old state is unchanged.`
       )
     )
   const abandon = (): void => stop(new InstarError('Stopped', `The transform to ${name} was stopped.`))
-  const timer = setTimeout(overrun, run.timeMs)
-  run.signal.addEventListener('abort', abandon, { once: true })
-  if (run.signal.aborted) abandon()
+  const timer = setTimeout(overrun, transformMs)
+  signal.addEventListener('abort', abandon, { once: true })
+  if (signal.aborted) abandon()
   try {
-    const done = run.work({ old, built, signal: controller.signal })
-    await Promise.race([done, stopped])
+    await Promise.race([work({ old, built, signal: controller.signal }), stopped])
     if (unread !== undefined) throw unread.error
     await built.flush()
   } catch (error) {
-    throw explained(over ?? unread?.error ?? error, run)
+    const cause = over ?? unread?.error ?? error
+    if (cause instanceof InstarError) throw cause
+    const fault = machineFaultIn(cause)
+    if (fault !== undefined) throw stateError(fault, init.directory)
+    const what = `The transform to ${name} threw: ${messageOf(cause)}. The old state is unchanged.`
+    throw new InstarError('TransformFailed', what, { cause })
   } finally {
     over ??= new InstarError('Stopped', `The transform to ${name} has ended.`)
     clearTimeout(timer)
-    run.signal.removeEventListener('abort', abandon)
+    signal.removeEventListener('abort', abandon)
     // `stopped` may still reject later. The handler here prevents an unhandled rejection.
     stopped.catch(() => undefined)
   }
-}
-
-function explained(error: unknown, run: TransformRun): InstarError {
-  if (error instanceof InstarError) return error
-  const fault = machineFaultIn(error)
-  if (fault !== undefined) return stateError(fault, run.directory)
-  return new InstarError(
-    'TransformFailed',
-    `The transform to ${run.name} threw: ${messageOf(error)}. The old state is unchanged.`,
-    { cause: error }
-  )
 }

@@ -11,7 +11,6 @@ import type { ApplyPlanInit } from './apply-plan-init.js'
 import { initialState } from './initial-state.js'
 import type { StepCode } from './load-code.js'
 import { putMeta, type StoredMeta } from './meta.js'
-import { withFailedStep } from './failed-step.js'
 import { copyStatesForRollback } from './copy-for-rollback.js'
 import { notesPrefixOf, prefixOf, spaceNamer } from './spaces.js'
 import { entryByEntry, runTransform, whole, type TransformWork } from './transform.js'
@@ -22,19 +21,6 @@ import { entryByEntry, runTransform, whole, type TransformWork } from './transfo
  * @param record returns the record to store. Only the last step's record puts the new state into use.
  */
 export async function runUpgradeStep(
-  init: ApplyPlanInit,
-  step: UpgradeStep,
-  stored: StoredMeta,
-  record: (taken: StoredMeta) => StoredMeta
-): Promise<StoredMeta> {
-  try {
-    return await runStep(init, step, stored, record)
-  } catch (error) {
-    throw withFailedStep(error, step.to)
-  }
-}
-
-async function runStep(
   init: ApplyPlanInit,
   step: UpgradeStep,
   stored: StoredMeta,
@@ -84,8 +70,8 @@ async function built(
     ? prepared
     : { object: name('object', step.toRevision), past: name('past', step.fromRevision) }
   const work = await workOf(init, step, code, meta, made)
-  const to = { to: step.to, name: `version ${step.to} of ${init.plan.className}` }
-  if (work !== undefined && !isPrepared) await transform(init, to, work)
+  if (work !== undefined && !isPrepared)
+    await runTransform(init, step.to, `version ${step.to} of ${init.plan.className}`, work)
   const isSameContract = step.fromRevision === step.toRevision
   const { [String(step.toRevision)]: _used, ...future } = meta.spaces.future
   // After a twin upgrade, the old version is still served from the old object's state.
@@ -169,28 +155,6 @@ export async function stepMapping(
   const initial = await initialState(db, code.initialize, prefixes.new)
   initial.absorb(await initialState(db, code.initializePast, prefixes.past))
   return entriesMapping(code.entries, prefixes, initial)
-}
-
-export async function transform(
-  init: ApplyPlanInit,
-  { to, name }: { readonly to: number; readonly name: string },
-  work: TransformWork
-): Promise<void> {
-  let done = 0
-  init.onProgress({ stage: 'transforming', to, done })
-  await runTransform({
-    db: init.db,
-    directory: init.directory,
-    work,
-    name,
-    timeMs: init.plan.limits.transformMs,
-    signal: init.signal,
-    onAccess: init.rehearsal?.onAccess,
-    onRead: entries => {
-      done += entries
-      init.onProgress({ stage: 'transforming', to, done })
-    }
-  })
 }
 
 function withoutBefore({ before: _dropped, ...meta }: StateMeta): StateMeta {

@@ -2,7 +2,13 @@ import { constants, copyFile, lstat, mkdir, open, opendir, readlink, rm, symlink
 import { join } from 'node:path'
 import { closing, unlessMissing } from '@instar/core'
 import { findDirectory, makeDirectory } from '../directory/directories.js'
-import type { Pace } from './pace.js'
+
+/** Controls how fast background work runs while calls are served. */
+export interface Pace {
+  readonly signal: AbortSignal
+  /** Runs one part of the work and then pauses. */
+  beside(work: () => Promise<void>): Promise<void>
+}
 
 export interface DirectoriesCopy {
   readonly from: string

@@ -1,27 +1,21 @@
 import { closing, invariant, type StateMeta } from '@instar/core'
-import type { Lane } from '../call/lane.js'
+import type { BackgroundBuildInit } from '../build/background-build.js'
 import { rest, restFactor } from '../build/rest.js'
 import { openDatabase } from '../open/database.js'
 import { markDirectory, putMeta, readMeta } from '../open/meta.js'
-import { prefixOf } from '../open/spaces.js'
+import { listSpaces, prefixOf } from '../open/spaces.js'
 import type { ProgramControl } from '../program/program-request.js'
 import { Layer, toBytes } from '../state/layer.js'
 import type { Database, Snapshot } from '../state/merged-entries.js'
-import { toOperations, type Store } from '../state/store.js'
+import { toOperations } from '../state/store.js'
 import { afterPrefix } from '../state/view.js'
-import { copyDirectories } from './copy-directories.js'
-import type { Pace } from './pace.js'
+import { copyDirectories, type Pace } from './copy-directories.js'
 
-export interface CopyInit {
-  readonly store: Store
-  readonly lane: Lane
+export interface CopyInit extends Pick<BackgroundBuildInit, 'store' | 'lane' | 'calls' | 'signal'> {
   readonly programs: ProgramControl | undefined
   /** The directory of the state. `to` is the directory of the copy and must not exist yet. */
   readonly from: string
   readonly to: string
-  /** Returns a counter of incoming calls. While the counter stays the same, the host is idle and the copy runs without pauses. */
-  readonly calls: () => number
-  readonly signal: AbortSignal
   readonly onProgress: (progress: CopyProgress) => void
 }
 
@@ -94,8 +88,8 @@ async function atOnce({ store, signal, programs }: CopyInit, lastFiles: () => Pr
   return store.db.snapshot()
 }
 
-function namesOf({ object, past, future }: StateMeta['spaces']): readonly string[] {
-  return [...new Set([object, ...Object.values(past), ...Object.values(future)])].sort()
+function namesOf(spaces: StateMeta['spaces']): readonly string[] {
+  return [...new Set(listSpaces(spaces))].sort()
 }
 
 interface EntriesCopy {

@@ -3,9 +3,8 @@ import { join } from 'node:path'
 import { closing, type StateSpaces } from '@instar/core'
 import { shown } from '../build/mapping-run.js'
 import { findDirectory } from '../directory/directories.js'
-import { prefixOf } from '../open/spaces.js'
-import type { EntrySource } from '../state/access.js'
-import { storedEntries, type Database } from '../state/merged-entries.js'
+import { prefixOf, withinSpace } from '../open/spaces.js'
+import { partsOf, storedEntries, type Database } from '../state/merged-entries.js'
 import { prefixRange } from '../state/view.js'
 import type { Place } from './examine-state.js'
 
@@ -67,10 +66,10 @@ async function compareEntries(
   report: Report,
   signal: AbortSignal
 ): Promise<void> {
-  const a = new EntryCursor(db, one)
-  const b = new EntryCursor(db, other)
+  const a = entriesIn(db, one)
+  const b = entriesIn(db, other)
   try {
-    let [left, right] = [await a.next(), await b.next()]
+    let [left, right] = [(await a.next()).value, (await b.next()).value]
     while (left !== undefined || right !== undefined) {
       signal.throwIfAborted()
       const order =
@@ -79,38 +78,19 @@ async function compareEntries(
       if (order < 0) report(`the entry ${key} is built by the first run only`)
       else if (order > 0) report(`the entry ${key} is built by the second run only`)
       else if (left?.value.equals(right?.value ?? Buffer.of()) !== true) report(`the entry ${key} has different values`)
-      if (order <= 0) left = await a.next()
-      if (order >= 0) right = await b.next()
+      if (order <= 0) left = (await a.next()).value
+      if (order >= 0) right = (await b.next()).value
     }
   } finally {
-    await a.close()
-    await b.close()
+    await a.return(undefined)
+    await b.return(undefined)
   }
 }
 
-class EntryCursor {
-  readonly #prefix: string
-  readonly #source: EntrySource
-  #part: Array<[string, Buffer]> = []
-  #at = 0
-
-  constructor(db: Database, space: string) {
-    this.#prefix = prefixOf(space)
-    this.#source = storedEntries(db, prefixRange(this.#prefix))
-  }
-
-  async next(): Promise<{ readonly key: string; readonly value: Buffer } | undefined> {
-    if (this.#at === this.#part.length) {
-      this.#part = await this.#source.next(500)
-      this.#at = 0
-    }
-    const entry = this.#part[this.#at++]
-    return entry === undefined ? undefined : { key: entry[0].slice(this.#prefix.length), value: entry[1] }
-  }
-
-  close(): Promise<void> {
-    return this.#source.close()
-  }
+/** Yields the entries of a state, without the state's key prefix. */
+async function* entriesIn(db: Database, space: string): AsyncGenerator<{ key: string; value: Buffer }, undefined> {
+  for await (const part of partsOf(storedEntries(db, prefixRange(prefixOf(space)))))
+    for (const [key, value] of part) yield { key: withinSpace(key), value }
 }
 
 async function compareFiles(

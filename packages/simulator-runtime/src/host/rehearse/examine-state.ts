@@ -9,9 +9,9 @@ import { stateError } from '../open/database.js'
 import { machineFaultIn } from '../open/machine-fault.js'
 import { bytesIn } from '../open/size-of-state.js'
 import { prefixOf, withinSpace } from '../open/spaces.js'
-import { assertKind } from '../open/transform.js'
+import { statesOf, viewOf } from '../open/transform.js'
 import { partsOf, storedEntries, type Database } from '../state/merged-entries.js'
-import { prefixRange, View } from '../state/view.js'
+import { prefixRange, type View } from '../state/view.js'
 
 /** A state database and its directory, which also contains the files of classes. */
 export interface Place {
@@ -32,10 +32,6 @@ export async function verifyStep(
   { step, from, to }: StepTaken
 ): Promise<void> {
   if (verify === undefined) return
-  const directories = {
-    old: await findDirectory(directory, from.spaces.object),
-    new: await findDirectory(directory, to.spaces.object)
-  }
   let unread: unknown
   const access = new OldAccess(
     db,
@@ -43,26 +39,14 @@ export async function verifyStep(
     () => undefined,
     error => (unread ??= error)
   )
-  const view = (space: string | undefined): View => new View(access, prefixOf(space ?? `${to.spaces.object}.none`))
+  const view = (space: string | undefined): View => viewOf(access, space ?? `${to.spaces.object}.none`)
+  const stateOf = async (space: string) => (await findDirectory(directory, space)) ?? view(space)
+  const states = statesOf(await stateOf(from.spaces.object), await stateOf(to.spaces.object), {
+    futureState: view(from.spaces.future[step.toRevision]),
+    pastState: view(to.spaces.past[step.fromRevision])
+  })
   try {
-    await verify({
-      get oldState() {
-        assertKind('old', 'managed', directories.old)
-        return view(from.spaces.object)
-      },
-      get oldDirectory() {
-        return assertKind('old', 'directory', directories.old)
-      },
-      futureState: view(from.spaces.future[step.toRevision]),
-      get newState() {
-        assertKind('new', 'managed', directories.new)
-        return view(to.spaces.object)
-      },
-      get newDirectory() {
-        return assertKind('new', 'directory', directories.new)
-      },
-      pastState: view(to.spaces.past[step.fromRevision])
-    })
+    await verify(states)
     if (unread !== undefined) throw unread as Error
   } catch (error) {
     const fault = machineFaultIn(unread ?? error)

@@ -5,6 +5,7 @@ import { applyPlanToState } from '../open/apply-plan.js'
 import { openDatabase, stateError } from '../open/database.js'
 import { loadCode, type LoadedCode } from '../open/load-code.js'
 import { putMeta, readMeta, type StoredMeta } from '../open/meta.js'
+import { listSpaces } from '../open/spaces.js'
 import { Layer } from '../state/layer.js'
 import type { Database } from '../state/merged-entries.js'
 import { toOperations } from '../state/store.js'
@@ -125,7 +126,7 @@ export class TransformRehearsal {
   #applyPlanToState(db: Database, watch: Watch, first: StateSpaces | undefined): Promise<StateMeta> {
     invariant(this.#code !== undefined, 'a rehearsal loads its code before it runs it')
     const { steps } = this.#code
-    const kept = first === undefined ? [] : spacesIn(first)
+    const kept = first === undefined ? [] : listSpaces(first)
     return applyPlanToState({
       ...this.#init,
       db,
@@ -159,7 +160,7 @@ export class TransformRehearsal {
       plan: this.#init.back,
       code: this.#backCode,
       place,
-      stay: spacesIn(spaces),
+      stay: listSpaces(spaces),
       before
     })
   }
@@ -167,9 +168,8 @@ export class TransformRehearsal {
   /** Checks the states of all versions that the peer will serve. */
   async #examine(place: Place, { spaces }: StateMeta): Promise<Pick<RehearsalRun, 'entries' | 'bytes' | 'unread'>> {
     const found = { entries: 0, bytes: 0, unread: [] as string[] }
-    for (const facade of this.#code === undefined
-      ? []
-      : [this.#code.object, ...this.#code.past, ...this.#code.future]) {
+    const code = this.#code
+    for (const facade of code === undefined ? [] : [code.object, ...code.past, ...code.future]) {
       const space = facade.role === 'object' ? spaces.object : spaces[facade.role][facade.revision]
       if (space === undefined) continue
       const { entries, bytes, isRead } = await examineSpace(place, space, facade, this.#init.signal)
@@ -190,10 +190,6 @@ export class TransformRehearsal {
     const left = Math.min(1, defaultLimits.buildLastRoundMax / Math.max(1, readOf(step.to)))
     return transformMs * (1 - left)
   }
-}
-
-function spacesIn({ object, past, future }: StateSpaces): readonly string[] {
-  return [object, ...Object.values(past), ...Object.values(future)]
 }
 
 class Watch {

@@ -77,9 +77,9 @@ export class MergedEntries implements EntrySource {
 }
 
 /** Reads a source to its end, in parts. Closes the source afterwards, even if the reader stops early. */
-export async function* partsOf(source: EntrySource): AsyncGenerator<Array<[key: ByteKey, value: Buffer]>> {
+export async function* partsOf(source: EntrySource, count = 500): AsyncGenerator<Array<[key: ByteKey, value: Buffer]>> {
   try {
-    for (let part = await source.next(500); part.length > 0; part = await source.next(500)) yield part
+    for (let part = await source.next(count); part.length > 0; part = await source.next(count)) yield part
   } finally {
     await source.close()
   }

@@ -196,12 +196,7 @@ export class ViewAccess extends Revocable implements Access {
 
   entries(range: KeyRange, reverse: boolean, limit: number): EntrySource {
     this.assertOpen()
-    const then = this.#asOfMark()
-    return this.guarded(
-      then === undefined
-        ? this.#command.entries(range, reverse, limit)
-        : this.#command.entriesUnder(then, range, reverse, limit)
-    )
+    return this.guarded(this.#command.entriesUnder(this.#asOfMark() ?? none, range, reverse, limit))
   }
 
   /**

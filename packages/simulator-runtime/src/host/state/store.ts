@@ -27,8 +27,7 @@ interface Waiter {
  */
 export class Store {
   readonly db: Database
-  readonly #sync: boolean
-  readonly #onBroken: (error: unknown) => void
+  readonly #options: StoreOptions
   #pending = new Layer()
   #pendingWaiters: Waiter[] = []
   #flushing: Layer | undefined
@@ -43,8 +42,7 @@ export class Store {
 
   constructor(db: Database, options: StoreOptions) {
     this.db = db
-    this.#sync = options.sync
-    this.#onBroken = options.onBroken
+    this.#options = options
   }
 
   /** Writes that are not in the database yet, the earliest first. */
@@ -76,6 +74,17 @@ export class Store {
   commitDurably(layer: Layer): Promise<void> {
     this.#syncNext = true
     return new Promise((resolve, reject) => this.commit(layer, resolve, reject))
+  }
+
+  /** Like {@link commit}, but resolves with whether the writes were stored. */
+  tryCommit(layer: Layer): Promise<boolean> {
+    return new Promise(resolve =>
+      this.commit(
+        layer,
+        () => resolve(true),
+        () => resolve(false)
+      )
+    )
   }
 
   /** Accepts the writes of a command. Calls `done` when they are stored and queries can see them. */
@@ -172,13 +181,13 @@ export class Store {
     this.#pending = new Layer()
     this.#pendingWaiters = []
     for (const waiter of lost) waiter.failed(error)
-    if (isNews) this.#onBroken(error)
+    if (isNews) this.#options.onBroken(error)
     this.#notifyIdle()
   }
 
   async #write(layer: Layer): Promise<void> {
     if (layer.entries.size === 0) return
-    const sync = this.#sync || this.#syncNext
+    const sync = this.#options.sync || this.#syncNext
     this.#syncNext = false
     // Pass no options if possible, because `level` copies them into every operation, which is slow.
     await this.db.batch(toOperations(layer), sync ? { sync } : {})

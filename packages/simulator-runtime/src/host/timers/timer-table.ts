@@ -1,8 +1,7 @@
 import type { StateMeta } from '@instar/core'
 import { prefixOf, timerUndoSpaceOf } from '../open/spaces.js'
-import type { EntrySource } from '../state/access.js'
 import { Layer, type ByteKey } from '../state/layer.js'
-import { storedEntries, type Database } from '../state/merged-entries.js'
+import { partsOf, storedEntries, type Database } from '../state/merged-entries.js'
 import { CommandAccess } from '../state/request-access.js'
 import type { Store } from '../state/store.js'
 import { prefixRange } from '../state/view.js'
@@ -70,10 +69,7 @@ export class TimerTable {
   /** Reads the timers of a contract version, earliest first. */
   async *queue(revision: number): AsyncGenerator<Timer> {
     const source = new CommandAccess(this.#store).entries(prefixRange(queuePrefix(revision)), false, -1)
-    for await (const [, value] of eachOf(source)) {
-      const timer = decodeTimer(value)
-      if (timer !== undefined) yield timer
-    }
+    for await (const part of partsOf(source, 64)) yield* part.flatMap(([, value]) => decodeTimer(value) ?? [])
   }
 
   #read(key: ByteKey, layer: Layer | undefined): Buffer | undefined {
@@ -95,17 +91,9 @@ export class TimerTable {
 export async function undoneTimers(db: Database, meta: StateMeta): Promise<Layer> {
   const prefix = prefixOf(timerUndoSpaceOf(meta))
   const layer = new Layer()
-  for await (const [key, value] of eachOf(storedEntries(db, prefixRange(prefix), { reverse: false, limit: -1 })))
-    layer.entries.set(key.slice(prefix.length), value.length === 0 ? null : value)
+  for await (const part of partsOf(storedEntries(db, prefixRange(prefix))))
+    for (const [key, value] of part) layer.entries.set(key.slice(prefix.length), value.length === 0 ? null : value)
   return layer
-}
-
-async function* eachOf(source: EntrySource): AsyncGenerator<[ByteKey, Buffer]> {
-  try {
-    for (let part = await source.next(64); part.length > 0; part = await source.next(64)) yield* part
-  } finally {
-    await source.close()
-  }
 }
 
 function indexKey(name: string): ByteKey {

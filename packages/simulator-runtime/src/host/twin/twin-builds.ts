@@ -82,17 +82,15 @@ export class TwinBuilds {
   }
 
   #failureOf(twin: FacadeCode, error: unknown): SimulationFailed {
-    const { revision } = twin
+    const failed = (why: string) => ({
+      revision: twin.revision,
+      role: 'future' as const,
+      cause: `${nameOf(twin)} ${why}`.slice(0, 500)
+    })
     const fault = machineFaultIn(error)
-    if (fault === undefined)
-      return { revision, role: 'future', cause: bounded(`${nameOf(twin)} cannot be introduced: ${messageOf(error)}`) }
+    if (fault === undefined) return failed(`cannot be introduced: ${messageOf(error)}`)
     const { code, message } = unbuildable(fault, this.#init.directory)
-    return {
-      revision,
-      role: 'future',
-      cause: bounded(`${nameOf(twin)} cannot be introduced now: ${message}`),
-      machine: code
-    }
+    return { ...failed(`cannot be introduced now: ${message}`), machine: code }
   }
 
   async #build(twin: FacadeCode): Promise<void> {
@@ -145,8 +143,4 @@ export class TwinBuilds {
     await store.commitDurably(last)
     simulations.complete(completed)
   }
-}
-
-function bounded(cause: string): string {
-  return cause.slice(0, 500)
 }
