@@ -110,16 +110,9 @@ async function checkIn(
 
 function allUnits({ budget = {}, specifications = [] }: CheckUpgradeInit): readonly Unit[] {
   const histories = budget.histories ?? defaultBudget.histories
-  return [
-    ...Array.from(
-      { length: specifications.length === 0 ? 0 : Math.min(rehearsals, 2 * histories) },
-      (_, number): Unit => ({
-        kind: 'rehearsal',
-        number
-      })
-    ),
-    ...Array.from({ length: histories }, (_, number): Unit => ({ kind: 'history', number }))
-  ]
+  const units = (kind: Unit['kind'], length: number) => Array.from({ length }, (_, number) => ({ kind, number }))
+  const rehearsed = specifications.length === 0 ? 0 : Math.min(rehearsals, 2 * histories)
+  return [...units('rehearsal', rehearsed), ...units('history', histories)]
 }
 
 async function examinersOf(

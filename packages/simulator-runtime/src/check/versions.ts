@@ -3,14 +3,10 @@ import type { ClassDefinition } from '../definition/define-class.js'
 import type { UpgradeDefinition } from '../definition/define-upgrade.js'
 import type { ReverseDefinition } from '../definition/reverse.js'
 import { exampleConfigOf } from '../testing/example-config.js'
-import { isOnSameState } from '../testing/test-plans.js'
+import { isOnSameState, revisionsOf, type TestVersions } from '../testing/test-plans.js'
 import type { Specification } from './specification.js'
 
-/**
- * Version 1, followed by the upgrades to versions 2, 3 and so on. If an entry is a class instead of an upgrade, it is a patch: a new class
- * with the same contract.
- */
-export type Versions = readonly [ClassDefinition, ...Array<UpgradeDefinition | ClassDefinition>]
+export type Versions = TestVersions
 
 /** The versions to check. Versions with the same contract share a revision, which is the version that last changed the contract (§6). */
 export interface Lineage {
@@ -26,13 +22,14 @@ export interface Lineage {
 
 /** Prepares versions and specifications for a check. @throws TypeError if a specification belongs to no upgrade */
 export function lineageOf(versions: Versions, given: ReadonlyArray<Specification | undefined>): Lineage {
-  const revisions: number[] = []
+  const revisions = revisionsOf(versions)
   const classes = new Map<number, ClassDefinition>()
   for (const [i, definition] of versions.entries()) {
     if (i === 0 && definition.instar !== 'class') {
       throw new TypeError('Version 1 must be a class (defineClass), and the later versions upgrades.')
     }
-    const { contract, directory, program } = definition.instar === 'class' ? definition : definition.to
+    const code = definition.instar === 'class' ? definition : definition.to
+    const { contract, directory, program } = code
     if (program !== undefined)
       throw new TypeError(
         `${contract.name} is a program, and the check starts no programs. Test its translators with createTestObject, and its migration on a test network.`
@@ -41,14 +38,7 @@ export function lineageOf(versions: Versions, given: ReadonlyArray<Specification
       throw new TypeError(
         `${contract.name} keeps its state in files, which cannot be checked. Test its upgrade by hand.`
       )
-    const compatible = definition.instar === 'class' ? i > 0 : definition.from === definition.to.contract
-    const revision = compatible ? (revisions[i - 1] ?? 1) : i + 1
-    revisions.push(revision)
-    const code = definition.instar === 'class' ? definition : definition.to
-    if (code.directory !== undefined) {
-      throw new TypeError(`${code.contract.name} of version ${i + 1} keeps files: only managed state can be checked.`)
-    }
-    if (!compatible) classes.set(revision, { ...code, exampleConfig: exampleConfigOf(versions) })
+    if (revisions[i] === i + 1) classes.set(i + 1, { ...code, exampleConfig: exampleConfigOf(versions) })
   }
   const specifications = new Map<number, Specification>()
   for (const specification of given) {

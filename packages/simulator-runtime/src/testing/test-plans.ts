@@ -139,16 +139,9 @@ export class TestPlans {
   }
 
   #reverseStep(from: number): ReverseStep {
-    const { transform: _, ...step } = this.#stepTo(from)
+    const { fromRevision, toRevision } = this.#stepTo(from)
     const to = from - 1
-    return {
-      ...step,
-      from,
-      to,
-      chainId: chainIdOf(to),
-      fromRevision: this.revisionOf(from),
-      toRevision: this.revisionOf(to)
-    }
+    return { ...ref(from), from, to, chainId: chainIdOf(to), fromRevision: toRevision, toRevision: fromRevision }
   }
 
   #rollback({ current, onTrial, before }: ServedVersions): { rollback?: Rollback } {
@@ -188,7 +181,7 @@ function contractOf(definition: TestVersions[number] | undefined): Contract {
 }
 
 /** Returns each version's revision, which is the version that last changed the contract (§6). */
-function revisionsOf(versions: TestVersions): readonly number[] {
+export function revisionsOf(versions: TestVersions): readonly number[] {
   const revisions: number[] = []
   for (const [i, definition] of versions.entries()) {
     const compatible = definition.instar === 'class' ? i > 0 : definition.from === definition.to.contract

@@ -23,17 +23,10 @@ export function arbitraryOf(schema: JsonSchema, root: JsonSchema = schema, depth
   if (Array.isArray(choices)) return fc.constantFrom(...(choices as unknown[]))
   const reference = schema['$ref']
   if (typeof reference === 'string') return arbitraryOf(resolve(root, reference), root, depth + 1)
-  const either = schema['anyOf'] ?? schema['oneOf']
+  const types = Array.isArray(schema['type']) && schema['type'].map((type: unknown) => ({ ...schema, type }))
+  const either = schema['anyOf'] ?? schema['oneOf'] ?? types
   if (Array.isArray(either)) return oneOf(either as JsonSchema[], root, depth)
-  const types = schema['type']
-  if (Array.isArray(types)) {
-    return oneOf(
-      types.map(type => ({ ...schema, type: type as string })),
-      root,
-      depth
-    )
-  }
-  switch (types) {
+  switch (schema['type']) {
     case 'null':
       return fc.constant(null)
     case 'boolean':

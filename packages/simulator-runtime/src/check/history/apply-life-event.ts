@@ -21,7 +21,11 @@ interface TakeEventInit {
 }
 
 /** Applies an event to the tested object, and to the predictions of its answers. @throws Flawed if the object fails */
-export async function applyLifeEvent(step: LifeEvent, init: TakeEventInit): Promise<void> {
+export function applyLifeEvent(step: LifeEvent, init: TakeEventInit): Promise<void> {
+  return explained(() => apply(step, init))
+}
+
+async function apply(step: LifeEvent, init: TakeEventInit): Promise<void> {
   const { lineage, life, object, references } = init
   const { high, low, current } = life
   if (step.event === 'upgrade') references.before = references.now?.copy()
@@ -41,28 +45,28 @@ export async function applyLifeEvent(step: LifeEvent, init: TakeEventInit): Prom
 
   switch (step.event) {
     case 'introduce':
-      await explained(() => object.introduce(life.high))
+      await object.introduce(life.high)
       return introduceAbove(high)
     case 'withdraw':
-      await explained(() => object.withdraw(high))
+      await object.withdraw(high)
       drop(high)
       return
     case 'upgrade':
       // First stop serving the old versions that the object could no longer serve after the upgrade.
-      if (life.low > low) await explained(() => object.retire(life.low - 1))
-      await explained(() => object.upgrade(life.current))
-      if (step.by > 1) await explained(() => object.commit())
+      if (life.low > low) await object.retire(life.low - 1)
+      await object.upgrade(life.current)
+      if (step.by > 1) await object.commit()
       await introduceAbove(high)
       for (let version = low; version < life.low; version++) drop(version)
       return
     case 'rollBack':
       if (reverseOf(lineage.versions[current - 1]) !== undefined) {
-        await explained(() => object.rollBack(life.current, 'transform'))
+        await object.rollBack(life.current, 'transform')
         // The reverse transform keeps the old version's data, so drop only the predictions for the newer versions.
         for (let version = life.high + 1; version <= high; version++) drop(version)
         return
       }
-      await explained(() => object.rollBack(life.current))
+      await object.rollBack(life.current)
       // The rollback restores a copy of the old state, so the changes made during the trial are lost (§8, `back: copy`).
       if (!lineage.versions.slice(life.current, current).every(isLossless)) {
         references.now = references.before
@@ -70,20 +74,16 @@ export async function applyLifeEvent(step: LifeEvent, init: TakeEventInit): Prom
       }
       return introduceAbove(life.current)
     case 'commit':
-      await explained(() => object.commit())
+      await object.commit()
       return
     case 'retire':
-      await explained(() => object.retire(low))
+      await object.retire(low)
       drop(low)
       return
     case 'restart':
-      await init.reload()
-      await explained(() => object.restart())
-      return
     case 'crash':
       await init.reload()
-      await explained(() => object.crash())
-      return
+      await object[step.event]()
   }
 }
 

@@ -2,22 +2,16 @@ import { isMainThread } from 'node:worker_threads'
 import { pick, type Random } from '../random.js'
 
 /** The time zone of a generated test, and the times of its calls in milliseconds since 1970. */
-export class Clock {
+export interface Clock {
   readonly zone: string
   readonly firstMs: number
-  readonly #pauseMs: () => number
-  #nowMs: number
-
-  constructor(zone: string, firstMs: number, pauseMs: () => number) {
-    this.zone = zone
-    this.firstMs = this.#nowMs = firstMs
-    this.#pauseMs = pauseMs
-  }
-
   /** Returns the time of the next call. */
-  next(): number {
-    return (this.#nowMs += this.#pauseMs())
-  }
+  next(): number
+}
+
+function createClock(zone: string, firstMs: number, pauseMs: () => number): Clock {
+  let nowMs = firstMs
+  return { zone, firstMs, next: () => (nowMs += pauseMs()) }
 }
 
 export const ordinaryZone = 'UTC'
@@ -38,7 +32,7 @@ const longPausesMs = [minuteMs, 15 * minuteMs, hourMs, 7 * hourMs, dayMs, 31 * d
 
 /** Creates a clock in UTC with one second between two calls. */
 export function createOrdinaryClock(): Clock {
-  return new Clock(ordinaryZone, Date.UTC(2026, 0, 1), () => 1000)
+  return createClock(ordinaryZone, Date.UTC(2026, 0, 1), () => 1000)
 }
 
 /** Creates a clock in a time zone other than UTC. The gap between two calls ranges from zero to a month. */
@@ -46,7 +40,7 @@ export function createUnusualClock(random: Random): Clock {
   const [zone, start] = pick(unusualStarts, random)
   const longShare = pick([0.05, 0.4], random)
   // A worker thread of a test runner cannot change its time zone.
-  return new Clock(isMainThread ? zone : ordinaryZone, Date.parse(start), () =>
+  return createClock(isMainThread ? zone : ordinaryZone, Date.parse(start), () =>
     pick(random() < longShare ? longPausesMs : shortPausesMs, random)
   )
 }

@@ -1,6 +1,5 @@
 import { flawed } from '../flaw.js'
-import { areEqual, show } from '../plain-values.js'
-import { runAll } from '../reference/equivalents.js'
+import { assertResults, runAll, showCalls } from '../reference/equivalents.js'
 import { ReferenceObject, type RequestMoment } from '../reference/reference-object.js'
 import { revisionOf, type Lineage } from '../versions.js'
 import type { ShadowRun } from './recorder.js'
@@ -25,18 +24,10 @@ export async function compareShadowRun(
   const definition = lineage.classes.get(run.revision)
   if (definition === undefined) return
   const object = new ReferenceObject(definition, run.revision, run.before)
-  const words = run.calls.map(({ method, args }) => `${method}(${args.map(show).join(', ')})`).join('; ') || 'no call'
-  const what = `$${run.method} of version ${run.revision} returns ${words}`
+  const what = `$${run.method} of version ${run.revision} returns ${showCalls(run.calls) || 'no call'}`
   const executed = await runAll(object, run.calls, moment)
   if (executed === undefined) throw flawed('shadow', `${what}, but these calls fail`)
-  for (const [i, { result, method }] of run.calls.entries()) {
-    const real = executed[i]?.result
-    if (areEqual(result, real)) continue
-    throw flawed('shadow', `${what}, but ${method} returns another result`, {
-      expected: show(real),
-      actual: show(result)
-    })
-  }
+  assertResults(run.calls, executed, what)
   const called = new ReferenceObject(definition, run.revision, executed.at(-1)?.after ?? run.before)
   const shadowed = new ReferenceObject(definition, run.revision, run.after)
   for (const probe of probes) {

@@ -1,9 +1,9 @@
 import { defined } from '@instar/core'
 import type { Contract } from '../../contract/contract.js'
-import type { SimulationDefinition, Transform, UpgradeDefinition } from '../../definition/define-upgrade.js'
+import type { SimulationDefinition, UpgradeDefinition } from '../../definition/define-upgrade.js'
 import type { EntriesTransform, EntryTransform } from '../../definition/entries.js'
 import type { ReverseDefinition, ReverseEntry } from '../../definition/reverse.js'
-import type { Mapping } from '../../definition/twin.js'
+import type { MappedEntry } from '../../definition/twin.js'
 import type { ObjectContext } from '../../definition/context.js'
 import type { StateView } from '../../state/state-view.js'
 import { MemoryState } from '../reference/memory-state.js'
@@ -25,64 +25,31 @@ export function observe({ versions, revisions, classes, specifications }: Lineag
     const from = all[all.indexOf(revision) - 1] ?? revision
     const isSpecified = specifications.has(revision)
     const { future, past, transform, entries, map, reverse } = definition
+    const [older, newer] = [definition.from, definition.to.contract]
     const observed: UpgradeDefinition = {
       ...definition,
       to: observeClass(definition.to, i + 1, revision, recorder),
       ...defined({
-        transform: transform && observeTransform(transform, recorder),
+        transform: transform && examined(transform, recorder, states => examineTransform(transform, states)),
         entries: entries && observeEntries(entries, recorder),
         reverse: reverse && observeReverse(reverse, recorder),
-        map: map && observeMapping(map, recorder),
-        future:
-          future &&
-          observeSimulation(
-            future,
-            definition.to.contract,
-            definition.from,
-            { revision, delegate: from, isSpecified },
-            recorder
-          ),
+        map: map && observeEntry(map, ['new'], recorder),
+        future: future && observeSimulation(future, newer, older, { revision, delegate: from, isSpecified }, recorder),
         past:
-          past &&
-          observeSimulation(
-            past,
-            definition.from,
-            definition.to.contract,
-            { revision: from, delegate: revision, isSpecified },
-            recorder
-          )
+          past && observeSimulation(past, older, newer, { revision: from, delegate: revision, isSpecified }, recorder)
       })
     }
     return observed
   }) as unknown as Versions
 }
 
-function observeTransform(transform: Transform, recorder: Recorder): Transform {
-  return async states => {
-    await noteFlaw(recorder, () => examineTransform(transform, states))
-    return transform(states)
-  }
-}
-
 function observeReverse({ transform, entries, ...rest }: ReverseDefinition, recorder: Recorder): ReverseDefinition {
-  const observed =
-    (reverse: ReverseEntry): ReverseEntry =>
-    async (entry, states) => {
-      await noteFlaw(recorder, () =>
-        examineMapping(entry, stateOf => reverse(entry, { ...states, oldState: stateOf('old') }))
-      )
-      return reverse(entry, states)
-    }
+  const observed = (reverse: ReverseEntry): ReverseEntry => observeEntry(reverse, ['old'], recorder)
   const { entries: ofObject, pastEntries } = entries ?? {}
   return {
     ...rest,
     ...defined({
-      transform:
-        transform &&
-        (async (states: Parameters<typeof transform>[0]) => {
-          await noteFlaw(recorder, () => examineReverse(transform, states))
-          return transform(states)
-        }),
+      transform: transform && examined(transform, recorder, states => examineReverse(transform, states)),
       entries: ofObject && {
         entries: observed(ofObject),
         ...defined({ pastEntries: pastEntries && observed(pastEntries) })
@@ -91,39 +58,39 @@ function observeReverse({ transform, entries, ...rest }: ReverseDefinition, reco
   }
 }
 
-function observeMapping(map: Mapping, recorder: Recorder): Mapping {
-  return async (entry, states) => {
-    await noteFlaw(recorder, () =>
-      examineMapping(entry, stateOf => map(entry, { ...states, newState: stateOf('new') }))
-    )
-    return map(entry, states)
-  }
-}
-
 function observeEntries({ entries, futureEntries }: EntriesTransform, recorder: Recorder): EntriesTransform {
-  const observed =
-    (transform: EntryTransform): EntryTransform =>
-    async (entry, states) => {
-      await noteFlaw(recorder, () =>
-        examineMapping(entry, stateOf =>
-          transform(entry, { ...states, newState: stateOf('new'), pastState: stateOf('past') })
-        )
-      )
-      return transform(entry, states)
-    }
+  const observed = (transform: EntryTransform): EntryTransform => observeEntry(transform, ['new', 'past'], recorder)
   return {
     entries: observed(entries),
     ...defined({ futureEntries: futureEntries && observed(futureEntries) })
   }
 }
 
-/** Remembers a mistake without interrupting the running code. The caller checks for it later. */
-async function noteFlaw(recorder: Recorder, examine: () => Promise<void>): Promise<void> {
-  try {
-    await examine()
-  } catch (error) {
-    if (!(error instanceof Flawed)) throw error
-    recorder.flaw ??= error.flaw
+/** Observes a function that converts one entry. @param written the states to which the function writes */
+function observeEntry<States>(
+  convert: (entry: MappedEntry, states: States) => void | Promise<void>,
+  written: ReadonlyArray<'old' | 'new' | 'past'>,
+  recorder: Recorder
+): typeof convert {
+  return examined(convert, recorder, (entry, states) =>
+    examineMapping(entry, stateOf =>
+      convert(entry, { ...states, ...Object.fromEntries(written.map(name => [`${name}State`, stateOf(name)])) })
+    )
+  )
+}
+
+/** Runs `examine` before each call of the author's function. A mistake does not interrupt the running code: the recorder remembers it. */
+function examined<Args extends unknown[]>(
+  run: (...args: Args) => void | Promise<void>,
+  recorder: Recorder,
+  examine: (...args: Args) => Promise<void>
+): (...args: Args) => Promise<void> {
+  return async (...args) => {
+    await examine(...args).catch((error: unknown) => {
+      if (!(error instanceof Flawed)) throw error
+      recorder.flaw ??= error.flaw
+    })
+    return run(...args)
   }
 }
 

@@ -44,14 +44,11 @@ export class Recorder {
   }
 
   shadowsOf(revision: number): readonly Equivalent[] | 'opaque' | undefined {
-    const shadows = this.#entries.flatMap(each => (each.what === 'shadow' && each.revision === revision ? [each] : []))
-    if (shadows.length === 0) return undefined
-    const calls: Equivalent[] = []
-    for (const each of shadows) {
-      if (each.calls === 'opaque') return 'opaque'
-      calls.push(...each.calls)
-    }
-    return calls
+    const calls = this.#entries.flatMap(each =>
+      each.what === 'shadow' && each.revision === revision ? [each.calls] : []
+    )
+    if (calls.length === 0) return undefined
+    return calls.every(each => each !== 'opaque') ? calls.flat() : 'opaque'
   }
 
   commandsOf(revision: number): readonly Equivalent[] | undefined {

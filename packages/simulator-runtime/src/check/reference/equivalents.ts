@@ -5,11 +5,7 @@ import { isError, type ReferenceObject, type RequestMoment } from './reference-o
 import type { MemoryState } from './memory-state.js'
 
 /** A call at one version that reproduces the effect of a call at a different version. */
-export interface Equivalent {
-  readonly method: string
-  readonly args: readonly unknown[]
-  readonly result: unknown
-}
+export type Equivalent = Pick<Executed, 'method' | 'args' | 'result'>
 
 export type EquivalentSource = (target: EquivalentTarget) => readonly Equivalent[]
 
@@ -85,20 +81,27 @@ export async function assertEquivalent(
   target: EquivalentTarget,
   version: number
 ): Promise<void> {
-  const words = calls.map(each => `${each.method}(${each.args.map(show).join(', ')})`).join('; ') || 'no call'
-  const origin = target.origin.map(each => `${each.method}(${each.args.map(show).join(', ')})`).join('; ')
-  const what = `the code translates ${origin} to ${words} at version ${version}`
+  const what = `the code translates ${showCalls(target.origin)} to ${showCalls(calls) || 'no call'} at version ${version}`
   if (executed === undefined) throw flawed('shadow', `${what}, but these calls fail`, { expected: show(target.value) })
   const actual = await target.reads(executed.at(-1)?.after ?? target.object.state)
   if (!areEqual(actual, target.value)) {
     throw flawed('shadow', `${what}, but the specified shadow has another effect`, showDifference(target.value, actual))
   }
-  for (const [i, { result }] of calls.entries()) {
+  assertResults(calls, executed, what)
+}
+
+/** Checks that a shadow method has stated the results that its calls really give. @param what describes the calls for the message */
+export function assertResults(calls: readonly Equivalent[], executed: readonly Executed[], what: string): void {
+  for (const [i, { result, method }] of calls.entries()) {
     const real = executed[i]?.result
     if (areEqual(result, real)) continue
-    throw flawed('shadow', `${what}, but ${calls[i]?.method ?? ''} returns another result`, {
+    throw flawed('shadow', `${what}, but ${method} returns another result`, {
       expected: show(real),
       actual: show(result)
     })
   }
+}
+
+export function showCalls(calls: readonly Equivalent[]): string {
+  return calls.map(({ method, args }) => `${method}(${args.map(show).join(', ')})`).join('; ')
 }

@@ -1,8 +1,7 @@
 import { messageOf } from '@instar/core'
-import type { Contract } from '../../contract/contract.js'
 import { flawed } from '../flaw.js'
 import { areEqual, show, showDifference } from '../plain-values.js'
-import type { Lens, SpecificationInit, Specification } from '../specification.js'
+import type { Specification } from '../specification.js'
 import type { ReferenceObject, RequestMoment } from './reference-object.js'
 import { MemoryState } from './memory-state.js'
 
@@ -18,7 +17,6 @@ export interface Executed {
   readonly moment: RequestMoment
 }
 
-type Erased = SpecificationInit<Contract, Contract, unknown, unknown>
 type ErasedShadow = (other: unknown, call: object) => unknown
 type ErasedRefusal = string | ((args: readonly unknown[], states: object) => string | undefined) | undefined
 
@@ -28,11 +26,9 @@ type ErasedRefusal = string | ((args: readonly unknown[], states: object) => str
  */
 export class Link {
   readonly #specification: Specification
-  readonly #init: Erased
 
   constructor(specification: Specification) {
     this.#specification = specification
-    this.#init = specification.init
   }
 
   get name(): string {
@@ -40,28 +36,34 @@ export class Link {
   }
 
   read(side: Side, state: MemoryState): Promise<unknown> {
-    return this.#total(`views.${side}.read`, () => this.#lens(side).read(state.view()))
+    return this.#total(`views.${side}.read`, () => this.#specification.init.views[side].read(state.view()))
   }
 
   /** Converts a plain value to a stored state with the specification's view. Checks that reading the state returns the same value. */
   async write(side: Side, value: unknown): Promise<MemoryState> {
     const state = new MemoryState()
-    await this.#total(`views.${side}.write`, () => state.change(view => this.#lens(side).write(value, view)))
+    await this.#total(`views.${side}.write`, () =>
+      state.change(view => this.#specification.init.views[side].write(value, view))
+    )
     const again = await this.read(side, state)
     if (!areEqual(again, value)) {
-      throw flawed('specification', `views.${side} reads another value than it has written`, showDifference(value, again))
+      throw flawed(
+        'specification',
+        `views.${side} reads another value than it has written`,
+        showDifference(value, again)
+      )
     }
     return state
   }
 
   async map(old: unknown): Promise<unknown> {
-    const next = await this.#total(`map of ${show(old)}`, () => this.#init.map(old))
+    const next = await this.#total(`map of ${show(old)}`, () => this.#specification.init.map(old))
     await this.assertInvariant(old, next, 'after map')
     return next
   }
 
   async assertInvariant(old: unknown, next: unknown, when: string): Promise<void> {
-    const holds: unknown = await this.#total('invariant', () => this.#init.invariant(old, next))
+    const holds: unknown = await this.#total('invariant', () => this.#specification.init.invariant(old, next))
     if (holds === true) return
     const what = typeof holds === 'string' ? `: ${holds}` : ''
     throw flawed('specification', `the invariant of ${this.name} does not hold ${when}${what}`, {
@@ -75,7 +77,7 @@ export class Link {
    * @throws Flawed if the specification's function throws
    */
   async shadow(side: Side, call: Executed, other: unknown): Promise<unknown> {
-    const shadow = (this.#init.shadows[side] as Readonly<Record<string, ErasedShadow>>)[call.method]
+    const shadow = (this.#specification.init.shadows[side] as Readonly<Record<string, ErasedShadow>>)[call.method]
     const name = `shadows.${side}.${call.method}`
     if (typeof shadow !== 'function') throw flawed('specification', `${name} of ${this.name} is missing`)
     const before = await this.read(side, call.before)
@@ -94,7 +96,7 @@ export class Link {
 
   /** Returns the specification's reason for refusing this call in these states, or `undefined` if the call must be served (R8). */
   refusal(side: Side, method: string, args: readonly unknown[], old: unknown, next: unknown): string | undefined {
-    const refusals = this.#init.disallow?.[side] as Readonly<Record<string, ErasedRefusal>> | undefined
+    const refusals = this.#specification.init.disallow?.[side] as Readonly<Record<string, ErasedRefusal>> | undefined
     const refusal = refusals?.[method]
     return typeof refusal === 'function' ? refusal(args, { old, new: next }) : refusal
   }
@@ -106,10 +108,6 @@ export class Link {
       await this.read('new', next.state),
       'between the initial states'
     )
-  }
-
-  #lens(side: Side): Lens<unknown> {
-    return this.#init.views[side]
   }
 
   async #total<T>(what: string, run: () => T | Promise<T>): Promise<T> {

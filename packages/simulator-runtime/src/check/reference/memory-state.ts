@@ -37,7 +37,8 @@ export class MemoryState {
   }
 
   equals(other: MemoryState): boolean {
-    const isSame = ([key, value]: [ByteKey, Buffer | null]): boolean => other.#committed.get(key)?.equals(value as Buffer) === true
+    const isSame = ([key, value]: [ByteKey, Buffer | null]): boolean =>
+      other.#committed.get(key)?.equals(value as Buffer) === true
     return this.size === other.size && [...this.#committed.entries].every(isSame)
   }
 
@@ -67,8 +68,8 @@ export class MemoryState {
     return result
   }
 
-  view(options: { readonly reversed?: boolean } = {}): StateView {
-    return new View(new MemoryAccess([this.#committed], undefined, undefined, options.reversed === true), prefix)
+  view(): StateView {
+    return new View(new MemoryAccess([this.#committed]), prefix)
   }
 
   /** Returns all entries as text, in the order of their keys. Equal states give equal text. */
@@ -82,13 +83,11 @@ class MemoryAccess implements Access {
   readonly #layers: readonly Layer[]
   readonly #written: Layer | undefined
   readonly #onWrite: ((key: ByteKey) => void) | undefined
-  readonly #reversed: boolean
 
-  constructor(layers: readonly Layer[], written?: Layer, onWrite?: (key: ByteKey) => void, reversed = false) {
+  constructor(layers: readonly Layer[], written?: Layer, onWrite?: (key: ByteKey) => void) {
     this.#layers = layers
     this.#written = written
     this.#onWrite = onWrite
-    this.#reversed = reversed
   }
 
   read(key: ByteKey): Buffer | undefined {
@@ -107,7 +106,6 @@ class MemoryAccess implements Access {
 
   entries(range: KeyRange, reverse: boolean, limit: number): EntrySource {
     const found = entriesOf(this.#layers, range, reverse).filter((each): each is [string, Buffer] => each[1] !== null)
-    if (this.#reversed && limit < 0) found.reverse()
     const left = (limit < 0 ? found : found.slice(0, limit)).reverse()
     return {
       next: async count => left.splice(-count).reverse(),

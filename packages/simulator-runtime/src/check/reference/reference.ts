@@ -1,11 +1,11 @@
-import type { ClassDefinition } from '../../definition/define-class.js'
 import { flawed } from '../flaw.js'
-import { areEqual, show } from '../plain-values.js'
+import { areEqual } from '../plain-values.js'
 import { classOf, revisionOf, type Lineage } from '../versions.js'
 import {
   assertEquivalent,
   equivalentOf,
   runAll,
+  showCalls,
   validated,
   type Equivalent,
   type EquivalentSource
@@ -49,12 +49,12 @@ export class Reference {
     const reference = new Reference(lineage, samples)
     for (const [to, link] of reference.#links) {
       if (!lineage.classes.has(to)) continue
-      const next = await ReferenceObject.create(reference.#classOf(to), to)
+      const next = await ReferenceObject.create(classOf(lineage, to), to)
       const from = reference.#neighbour(to, -1) ?? to
-      await link.assertBeginning(await ReferenceObject.create(reference.#classOf(from), from), next)
+      await link.assertBeginning(await ReferenceObject.create(classOf(lineage, from), from), next)
     }
     for (const revision of new Set(lineage.revisions.slice(0, start))) {
-      reference.#members.set(revision, await ReferenceObject.create(reference.#classOf(revision), revision))
+      reference.#members.set(revision, await ReferenceObject.create(classOf(lineage, revision), revision))
     }
     return reference
   }
@@ -96,7 +96,7 @@ export class Reference {
         const member = this.#members.get(revision)
         if (member === undefined) continue
         const state = await link.write(side, await link.read(side, member.state))
-        found.push({ revision, side, object: new ReferenceObject(this.#classOf(revision), revision, state) })
+        found.push({ revision, side, object: new ReferenceObject(classOf(this.#lineage, revision), revision, state) })
       }
     }
     return found
@@ -111,7 +111,7 @@ export class Reference {
     if (link === undefined || old === undefined) return
     const next = await link.map(await link.read('old', old.state))
     const state = await link.write('new', next)
-    this.#members.set(revision, new ReferenceObject(this.#classOf(revision), revision, state))
+    this.#members.set(revision, new ReferenceObject(classOf(this.#lineage, revision), revision, state))
   }
 
   /** Removes a version that is no longer served. Data that only this version had is lost (R22). */
@@ -158,7 +158,7 @@ export class Reference {
     observed: Observed = () => undefined
   ): Promise<Answer | undefined> {
     const object = this.#members.get(revision)
-    const kind = this.#classOf(revision).contract.methods[method]?.kind
+    const kind = classOf(this.#lineage, revision).contract.methods[method]?.kind
     if (object === undefined) {
       // Without an expected state for this version, the effects of a command are unknown. So a command ends the predictions for all
       // versions.
@@ -227,8 +227,7 @@ export class Reference {
     const [from, to] = [Math.min(revision, next), Math.max(revision, next)]
     const [old, young] = [this.#members.get(from), this.#members.get(to)]
     if (old === undefined || young === undefined) return
-    const names = calls.map(each => `${each.method}(${each.args.map(show).join(', ')})`).join('; ')
-    const when = `after ${names} at version ${revision} and its shadow`
+    const when = `after ${showCalls(calls)} at version ${revision} and its shadow`
     await link.assertInvariant(await link.read('old', old.state), await link.read('new', young.state), when)
   }
 
@@ -241,9 +240,5 @@ export class Reference {
   #neighbour(revision: number, direction: -1 | 1): number | undefined {
     const all = [...this.#lineage.classes.keys()]
     return all[all.indexOf(revision) + direction]
-  }
-
-  #classOf(revision: number): ClassDefinition {
-    return classOf(this.#lineage, revision)
   }
 }
