@@ -1,4 +1,3 @@
-import { InstarError } from '@instar/core'
 import * as z from 'zod'
 import { appendLines, parseLines, readLineFile } from '../keys/line-file.js'
 
@@ -31,22 +30,13 @@ export interface AdmissionLedger {
 
 /** Opens an append-only file with one JSON object per line. Creates it (mode 0600) if it does not exist. */
 export function openAdmissionLedger(file: string): AdmissionLedger {
-  const read = (text: string): readonly Issued[] =>
-    parseLines(
-      text,
-      json => issuedSchema.parse(json),
-      line =>
-        new InstarError(
-          'BadInput',
-          `Line ${line} of ${file} is damaged: restore the file from a copy. It lists all issued certificates and invitations, and you need their serials to revoke them.`,
-          { detail: { path: file, line } }
-        )
-    )
+  const flaw = `${file} is damaged: restore the file from a copy. It lists all issued certificates and invitations, and you need their serials to revoke them.`
+  const read = (text: string): readonly Issued[] => parseLines(text, issuedSchema, file, flaw)
   return {
     async record(issued) {
       const text = await readLineFile(file)
       read(text)
-      await appendLines(file, text, [{ format: 1, ...issued }])
+      await appendLines(file, text, [issued])
     },
     async issued(network) {
       return read(await readLineFile(file)).filter(each => each.network === network)

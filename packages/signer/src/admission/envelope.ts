@@ -1,4 +1,5 @@
 import { accept, certificateBytesMax, InstarError, reject, type Json, type Verdict } from '@instar/core'
+import { sortSignatures } from '../authoring/bodies.js'
 import { canonicalBytes, field, flawOfValues, isObject, type JsonObject } from '../metadata/canonical.js'
 import { parseSignatures, type Signature } from '../metadata/document.js'
 
@@ -22,7 +23,7 @@ export function readEnvelope(
   type: AdmissionType,
   network: string
 ): Verdict<AdmissionEnvelope> {
-  const signed = isObject(value) ? field(value, 'signed') : undefined
+  const signed = field(value, 'signed')
   if (!isObject(value) || !isObject(signed) || field(signed, '_type') !== type)
     return reject('NotACertificate', `there is no signed ${type}`)
   // Use `reject` rather than `ignore`, because a document for another network can never become valid.
@@ -35,8 +36,7 @@ export function readEnvelope(
 }
 
 export function envelopeJson(signed: JsonObject, signatures: readonly Signature[]): JsonObject {
-  const sorted = [...signatures].sort((a, b) => (a.keyId < b.keyId ? -1 : 1))
-  return { signed, signatures: sorted.map(({ keyId, sig }) => ({ keyid: keyId, sig })) }
+  return { signed, signatures: sortSignatures(signatures).map(({ keyId, sig }) => ({ keyid: keyId, sig })) }
 }
 
 /** Encodes a certificate or invitation. @throws InstarError BadInput if it is larger than peers accept */

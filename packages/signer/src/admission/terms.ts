@@ -50,13 +50,7 @@ export const termsFields = {
 }
 
 /** Checks the period of validity in parsed fields and returns the terms. */
-export function termsOf(read: {
-  class: string
-  groups: string[]
-  notBefore: string
-  expires: string
-  serial: string
-}): Verdict<AdmissionTerms> {
+export function termsOf(read: z.infer<z.ZodObject<typeof termsFields>>): Verdict<AdmissionTerms> {
   const notBeforeMs = Date.parse(read.notBefore)
   const expiresMs = Date.parse(read.expires)
   if (expiresMs <= notBeforeMs) return reject('NotACertificate', 'it ends before it begins')

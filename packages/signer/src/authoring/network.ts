@@ -87,22 +87,16 @@ function firstAdmission(policy: AdmissionPolicy = 'certificate', expires: string
 }
 
 function rolesOf(init: NetworkInit): Record<MetadataRole, RoleInit> {
-  const roles = metadataRoles.map(role => {
-    const given = roleOf(init, role)
-    if (given === undefined) {
-      throw new InstarError(
-        'KeyNotFound',
-        `The keystore ${init.keystore.directory} has no key for ${role}: a network needs one.`
-      )
-    }
-    return [role, given] as const
-  })
-  return Object.fromEntries(roles) as Record<MetadataRole, RoleInit>
+  return Object.fromEntries(metadataRoles.map(role => [role, roleOf(init, role)])) as Record<MetadataRole, RoleInit>
 }
 
-function roleOf({ keystore, thresholds = {} }: NetworkInit, role: MetadataRole): RoleInit | undefined {
+function roleOf({ keystore, thresholds = {} }: NetworkInit, role: MetadataRole): RoleInit {
   const keys = keystore.keysFor(role).map(each => each.key)
-  if (keys.length === 0) return undefined
+  if (keys.length === 0)
+    throw new InstarError(
+      'KeyNotFound',
+      `The keystore ${keystore.directory} has no key for ${role}: a network needs one.`
+    )
   const half = Math.floor(keys.length / 2)
   const sound = soundQuorum(keys.length)
   const offlineThreshold = sound.keys === keys.length ? sound.threshold : half + 1
@@ -122,12 +116,7 @@ function roleOf({ keystore, thresholds = {} }: NetworkInit, role: MetadataRole):
 function encodeGenesis(descriptor: Descriptor, network: string): Uint8Array {
   const bytes = encodeDescriptor(descriptor)
   const parsed = parseDescriptor(bytes)
-  const flaw =
-    parsed.verdict !== 'accept'
-      ? parsed.detail
-      : descriptor.version !== 1 || descriptor.network !== network
-        ? 'it is not of version 1 of this network'
-        : undefined
-  if (flaw !== undefined) throw new InstarError('BadInput', `The genesis descriptor cannot be used: ${flaw}`)
-  return bytes
+  if (parsed.verdict === 'accept' && descriptor.version === 1 && descriptor.network === network) return bytes
+  const flaw = parsed.verdict === 'accept' ? 'it is not of version 1 of this network' : parsed.detail
+  throw new InstarError('BadInput', `The genesis descriptor cannot be used: ${flaw}`)
 }

@@ -1,10 +1,17 @@
-import { InstarError, messageOf, parseBoundedJson, type Json, type Verdict } from '@instar/core'
+import { defined, InstarError, messageOf, parseBoundedJson, type Json, type Verdict } from '@instar/core'
+import * as z from 'zod'
 import { digestText, field, flawOfValues, isArray, isObject, type JsonObject } from '../metadata/canonical.js'
+import { digest } from '../metadata/delegated-targets.js'
 import { parseSignatures, signaturesMax, type Signature } from '../metadata/document.js'
 import { kinds } from './kinds/table.js'
-import type { Base, DiscardedProposal, Proposal, ProposalKind } from './proposal.js'
+import type { Proposal, ProposalKind } from './proposal.js'
 
 const limits = { bytesMax: 16 * 1024 * 1024, depthMax: 14, itemsMax: 1_000_000 }
+
+const baseSchema = z.object({ version: z.int().min(0), hash: digest })
+
+/** The list of discarded proposals is short, because a longer one would bury the important entries. */
+const discardedSchema = z.array(z.object({ hash: digest, keyIds: z.array(digest).max(signaturesMax) })).max(16)
 
 /** Encodes a proposal as indented JSON, because people read it before they sign. */
 export function encodeProposal(proposal: Proposal): Uint8Array {
@@ -27,11 +34,17 @@ export function parseProposal(bytes: Uint8Array): Proposal {
     format: 1,
     kind,
     network,
-    base: readBase(field(file, 'base')),
+    base: read(baseSchema, field(file, 'base'), 'it does not name the document that it follows'),
     change: readChange(kind, field(file, 'change')),
     body: readBody(field(file, 'body')),
     signatures: readSignatures(field(file, 'signatures')),
-    ...readDiscarded(field(file, 'discarded'))
+    ...defined({
+      discarded: read(
+        discardedSchema.optional(),
+        field(file, 'discarded'),
+        'its list of discarded proposals is malformed'
+      )
+    })
   }
   // The cast is safe, because `readChange` parsed the change by the rules of this kind.
   return Object.freeze(proposal) as Proposal
@@ -51,14 +64,6 @@ function readChange(kind: ProposalKind, value: Json | undefined): Proposal['chan
   }
 }
 
-function readBase(value: Json | undefined): Base {
-  const version = isObject(value) ? field(value, 'version') : undefined
-  const hash = isObject(value) ? digestText(field(value, 'hash')) : undefined
-  const isNumber = typeof version === 'number' && Number.isSafeInteger(version) && version >= 0
-  if (!isNumber || hash === undefined) throw bad('it does not name the document that it follows')
-  return { version, hash }
-}
-
 function readBody(value: Json | undefined): JsonObject {
   if (!isObject(value)) throw bad('it has no body')
   const flaw = flawOfValues(value)
@@ -67,28 +72,14 @@ function readBody(value: Json | undefined): JsonObject {
 }
 
 function readSignatures(value: Json | undefined): readonly Signature[] {
-  if (value !== undefined && isArray(value) && value.length === 0) return []
+  if (isArray(value) && value.length === 0) return []
   return accepted(parseSignatures(value))
 }
 
-/** The maximum number of discarded proposals listed in a proposal file. A longer list would bury the important entries. */
-const discardedMax = 16
-
-function readDiscarded(value: Json | undefined): Pick<Proposal, 'discarded'> {
-  if (value === undefined) return {}
-  const found = isArray(value) && value.length <= discardedMax ? value.map(readOneDiscarded) : [undefined]
-  if (found.includes(undefined)) throw bad('its list of discarded proposals is malformed')
-  return { discarded: found.filter(each => each !== undefined) }
-}
-
-function readOneDiscarded(value: Json): DiscardedProposal | undefined {
-  if (!isObject(value)) return undefined
-  const hash = digestText(field(value, 'hash'))
-  const keys = field(value, 'keyIds')
-  const keyIds =
-    keys !== undefined && isArray(keys) && keys.length <= signaturesMax ? keys.map(digestText) : [undefined]
-  if (hash === undefined || keyIds.includes(undefined)) return undefined
-  return { hash, keyIds: keyIds.filter(each => each !== undefined) }
+function read<T>(schema: z.ZodType<T>, value: Json | undefined, flaw: string): T {
+  const parsed = schema.safeParse(value)
+  if (parsed.success) return parsed.data
+  throw bad(flaw)
 }
 
 function accepted<T>(verdict: Verdict<T>): T {

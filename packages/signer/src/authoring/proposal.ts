@@ -29,7 +29,7 @@ export interface ProposalOf<Kind extends ProposalKind> {
   readonly kind: Kind
   readonly network: string
   /** The number and body hash of the role's previous document. For a role's first document, these are 0 and the network id. */
-  readonly base: Base
+  readonly base: { readonly version: number; readonly hash: string }
   readonly change: ProposalChanges[Kind]
   /** The content of the next document. The signatures cover it. */
   readonly body: JsonObject
@@ -48,8 +48,3 @@ export interface DiscardedProposal {
 
 /** A proposal of any kind. It passes from signer to signer until enough of them have signed it (§5). */
 export type Proposal = { readonly [Kind in ProposalKind]: ProposalOf<Kind> }[ProposalKind]
-
-export interface Base {
-  readonly version: number
-  readonly hash: string
-}

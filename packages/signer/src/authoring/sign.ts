@@ -2,7 +2,6 @@ import { descriptorHash, InstarError } from '@instar/core'
 import type { Ledger, LedgerEntry } from '../keys/ledger.js'
 import type { Signer } from '../keys/signer.js'
 import { canonicalHash } from '../metadata/canonical.js'
-import type { Signature } from '../metadata/document.js'
 import type { TrustState } from '../trust/state.js'
 import { signBody, sortSignatures } from './bodies.js'
 import type { Proposal, ProposalOf } from './proposal.js'
@@ -43,15 +42,7 @@ export async function signProposal<P extends Proposal>(
   const others = proposal.signatures.filter(each => each.keyId !== keyId)
   const entry = { network: proposal.network, keyId, atMs: nowMs }
   const document = { ...entry, kind: role, number: numberOf(proposal), hash: bodyHashOf(proposal) }
-  await ledger.record(
-    proposal.kind === 'upgrade'
-      ? upgradeEntries(
-          proposal,
-          document,
-          validSignatures(proposal, trusted).filter(each => each.keyId !== keyId)
-        )
-      : [document]
-  )
+  await ledger.record(proposal.kind === 'upgrade' ? upgradeEntries(proposal, document, trusted) : [document])
   const signatures = sortSignatures([...others, await signBody(bodyOf(proposal), signer)])
   return { ...proposal, signatures }
 }
@@ -60,12 +51,10 @@ export async function signProposal<P extends Proposal>(
  * Returns two ledger entries for an upgrade: one for the targets document and one for the version. The version needs its own entry: two
  * descriptors for one version cause a fork, even if their targets documents have different numbers.
  */
-function upgradeEntries(
-  { change: { descriptor } }: ProposalOf<'upgrade'>,
-  document: LedgerEntry,
-  others: readonly Signature[]
-): readonly LedgerEntry[] {
+function upgradeEntries(proposal: ProposalOf<'upgrade'>, document: LedgerEntry, trusted: TrustState): LedgerEntry[] {
+  const { descriptor } = proposal.change
   const { version } = descriptor
+  const others = validSignatures(proposal, trusted).filter(each => each.keyId !== document.keyId)
   const signers = others.length === 0 ? {} : { others: others.map(each => each.keyId) }
   return [
     { ...document, adds: version },
@@ -92,7 +81,7 @@ export function assertFits(proposal: Proposal, trusted: TrustState): void {
       { detail }
     )
   }
-  if (base !== undefined && !isBase(proposal, base)) {
+  if (base !== undefined && (proposal.base.version !== base.version || proposal.base.hash !== base.bodyHash)) {
     throw new InstarError(
       'ProposalOutdated',
       `The proposal follows ${role} ${proposal.base.version}, the network is at ${base.version}: re-base it, and have it signed again.`,
@@ -107,8 +96,4 @@ export function assertFits(proposal: Proposal, trusted: TrustState): void {
     )
   }
   assertReadable(role, proposal.body)
-}
-
-function isBase({ base }: Proposal, { version, bodyHash }: { version: number; bodyHash: string }): boolean {
-  return base.version === version && base.hash === bodyHash
 }

@@ -3,6 +3,7 @@ import { dirname } from 'node:path'
 import { InstarError } from '@instar/core'
 import * as z from 'zod'
 import { canonicalBytes } from '../metadata/canonical.js'
+import { digest } from '../metadata/delegated-targets.js'
 import { metadataRoles, type MetadataRole } from '../metadata/document.js'
 import { createCommandSigner } from './command-signer.js'
 import { assertPrivate } from './private-file.js'
@@ -38,22 +39,14 @@ export const commandPart = z.strictObject({
 })
 const elsewhere = z.strictObject({ protection: z.literal('elsewhere') })
 
-const keyId = z.string().regex(/^[0-9a-f]{64}$/)
+const publicFields = { role: z.enum(metadataRoles), keyId: digest, public: z.string().max(200) }
 const keyFileSchema = z.discriminatedUnion('format', [
   /** The legacy, unencrypted format of key files. It is still read (§16) but no longer written. */
-  z.strictObject({
-    format: z.literal(1),
-    role: z.enum(metadataRoles),
-    keyId,
-    public: z.string().max(200),
-    private: unencrypted
-  }),
+  z.strictObject({ format: z.literal(1), ...publicFields, private: unencrypted }),
   z.strictObject({
     format: z.literal(2),
-    role: z.enum(metadataRoles),
-    keyId,
+    ...publicFields,
     scheme: z.enum(schemes),
-    public: z.string().max(200),
     private: z.discriminatedUnion('protection', [sealedSchema, unencrypted, commandPart, elsewhere])
   })
 ])
@@ -124,7 +117,7 @@ function signerOf(part: PrivatePart, stored: StoredKey, unlock: Unlock): Signer 
     case 'none':
       return sameKey(importKeyPair(part.pkcs8), key)
     case 'passphrase':
-      return new SealedSigner(part, stored, unlock)
+      return createSealedSigner(part, stored, unlock)
     case 'command':
       return createCommandSigner(key, role, part, dirname(file))
     case 'elsewhere':
@@ -133,38 +126,27 @@ function signerOf(part: PrivatePart, stored: StoredKey, unlock: Unlock): Signer 
 }
 
 /** Creates a signer that decrypts its key once, at the first signature. */
-class SealedSigner implements Signer {
-  readonly key: PublicKey
-  readonly #file: string
-  readonly #unlock: () => ReturnType<Unlock>
-  #pair: Promise<KeyPair> | undefined
-
-  constructor(sealed: SealedKey, { role, key, file }: StoredKey, unlock: Unlock) {
-    this.key = key
-    this.#file = file
-    this.#unlock = () => unlock(sealed, labelOf(role, key), file)
-    Object.freeze(this)
-  }
-
-  async sign(bytes: Uint8Array): Promise<Uint8Array> {
-    this.#pair ??= this.#decrypt().catch((thrown: unknown) => {
-      // Do not cache the failure to decrypt, so that the next signing attempt asks for the passphrase again.
-      this.#pair = undefined
-      throw thrown
-    })
-    return (await this.#pair).sign(bytes)
-  }
-
-  async #decrypt(): Promise<KeyPair> {
-    const pkcs8 = await this.#unlock()
+function createSealedSigner(sealed: SealedKey, { role, key, file }: StoredKey, unlock: Unlock): Signer {
+  let pair: Promise<KeyPair> | undefined
+  async function decrypt(): Promise<KeyPair> {
+    const pkcs8 = await unlock(sealed, labelOf(role, key), file)
     try {
-      return sameKey(importKeyPair(pkcs8), this.key)
+      return sameKey(importKeyPair(pkcs8), key)
     } catch {
-      throw damaged(this.#file)
+      throw damaged(file)
     } finally {
       pkcs8.fill(0)
     }
   }
+  async function sign(bytes: Uint8Array): Promise<Uint8Array> {
+    pair ??= decrypt().catch((thrown: unknown) => {
+      // Do not cache the failure to decrypt, so that the next signing attempt asks for the passphrase again.
+      pair = undefined
+      throw thrown
+    })
+    return (await pair).sign(bytes)
+  }
+  return Object.freeze({ key, sign })
 }
 
 function sameKey(pair: KeyPair, key: PublicKey): KeyPair {

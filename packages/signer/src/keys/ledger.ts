@@ -60,11 +60,7 @@ export function openLedger(file: string): Ledger {
       const known = standing(parseLedger(text, file))
       const fresh = entries.filter(entry => !isRecorded(known, entry))
       if (fresh.length === 0) return
-      await appendLines(
-        file,
-        text,
-        fresh.map(each => ({ format: 1, ...each }))
-      )
+      await appendLines(file, text, fresh)
       // Reread the ledger, because another tool may have written concurrently. If two entries conflict, the first in the file wins.
       const after = standing(parseLedger(await readLineFile(file), file))
       for (const entry of entries) isRecorded(after, entry)
@@ -87,20 +83,16 @@ export function openLedger(file: string): Ledger {
         each => each.network === network && (each.kind === 'upgrade' ? each.number : each.adds) === version
       )
       if (given.length === 0) return
-      await appendLines(
-        file,
-        text,
-        given.map(each => {
-          const others = signers(each.hash).filter(keyId => keyId !== each.keyId)
-          return {
-            format: 1,
-            ...each,
-            ...defined({ others: others.length === 0 ? undefined : others }),
-            atMs: nowMs,
-            discarded: true
-          }
-        })
-      )
+      const discarded = given.map(each => {
+        const others = signers(each.hash).filter(keyId => keyId !== each.keyId)
+        return {
+          ...each,
+          ...defined({ others: others.length === 0 ? undefined : others }),
+          atMs: nowMs,
+          discarded: true
+        }
+      })
+      await appendLines(file, text, discarded)
     }
   }
 }
@@ -150,14 +142,6 @@ function isRecorded(known: readonly LedgerEntry[], entry: LedgerEntry): boolean 
  * Parses the ledger file. It is exported for the fuzzer, because a mistake here could let a key sign two documents with the same number.
  */
 export function parseLedger(text: string, file: string): readonly LedgerEntry[] {
-  return parseLines(
-    text,
-    json => entrySchema.parse(json),
-    line =>
-      new InstarError(
-        'BadInput',
-        `Line ${line} of the ledger ${file} is damaged: restore the file from a copy. Instar does not sign without it, because it prevents two documents with the same number.`,
-        { detail: { path: file, line } }
-      )
-  )
+  const flaw = `the ledger ${file} is damaged: restore the file from a copy. Instar does not sign without it, because it prevents two documents with the same number.`
+  return parseLines(text, entrySchema, file, flaw)
 }

@@ -1,6 +1,7 @@
 import { open, readFile } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { closing, errorCodeOf, InstarError, messageOf } from '@instar/core'
+import { closing, errorCodeOf, InstarError, maybeParseJson, messageOf } from '@instar/core'
+import type * as z from 'zod'
 import { assertPrivate, syncDirectory } from './private-file.js'
 
 /**
@@ -21,26 +22,22 @@ export async function readLineFile(file: string): Promise<string> {
   }
 }
 
-/** Parses all complete lines. Text after the last newline is ignored, because a crash cut it off. `read` throws if a line is damaged. */
-export function parseLines<T>(
-  text: string,
-  read: (json: unknown) => T,
-  onDamaged: (line: number) => Error
-): readonly T[] {
-  return text
-    .split('\n')
-    .slice(0, -1)
-    .map((line, i) => {
-      try {
-        return read(JSON.parse(line))
-      } catch {
-        throw onDamaged(i + 1)
-      }
-    })
+/**
+ * Parses all complete lines. Text after the last newline is ignored, because a crash cut it off.
+ *
+ * @param flaw completes the message "Line 7 of …" if a line is damaged
+ */
+export function parseLines<T>(text: string, schema: z.ZodType<T>, file: string, flaw: string): readonly T[] {
+  const lines = text.split('\n').slice(0, -1)
+  return lines.map((line, i) => {
+    const parsed = schema.safeParse(maybeParseJson(line))
+    if (parsed.success) return parsed.data
+    throw new InstarError('BadInput', `Line ${i + 1} of ${flaw}`, { detail: { path: file, line: i + 1 } })
+  })
 }
 
 /**
- * Appends lines and syncs them to disk. An incomplete last line is removed first. Creates the file (mode 0600) if it does not exist.
+ * Appends lines of format 1 and syncs them to disk. An incomplete last line is removed first. Creates the file (mode 0600) if it does not exist.
  *
  * @param text - the current content of the file
  */
@@ -48,7 +45,7 @@ export async function appendLines(file: string, text: string, values: readonly o
   const whole = text.slice(0, text.lastIndexOf('\n') + 1)
   await closing(await open(file, 'a', 0o600), async handle => {
     if (whole.length < text.length) await handle.truncate(Buffer.byteLength(whole))
-    await handle.appendFile(values.map(each => `${JSON.stringify(each)}\n`).join(''))
+    await handle.appendFile(values.map(each => `${JSON.stringify({ format: 1, ...each })}\n`).join(''))
     await handle.sync()
   })
   await syncDirectory(dirname(file))

@@ -1,5 +1,6 @@
-import { open } from 'node:fs/promises'
-import { closing, InstarError, messageOf } from '@instar/core'
+import { createReadStream } from 'node:fs'
+import { buffer } from 'node:stream/consumers'
+import { InstarError, messageOf } from '@instar/core'
 import { assertPrivate } from './private-file.js'
 
 const bytesMax = 8192
@@ -23,17 +24,8 @@ export async function readPassphraseFile(path: string): Promise<string> {
 async function readStart(path: string): Promise<string> {
   try {
     await assertPrivate(path)
-    return await closing(await open(path, 'r'), async file => {
-      // Read in a loop: the file may be a pipe, which has no size and delivers its content in pieces.
-      const bytes = Buffer.alloc(bytesMax)
-      let length = 0
-      while (length < bytesMax) {
-        const { bytesRead } = await file.read(bytes, length, bytesMax - length)
-        if (bytesRead === 0) break
-        length += bytesRead
-      }
-      return bytes.toString('utf8', 0, length)
-    })
+    // Read a stream: the file may be a pipe, which has no size and delivers its content in pieces.
+    return (await buffer(createReadStream(path, { end: bytesMax - 1 }))).toString('utf8')
   } catch (cause) {
     if (cause instanceof InstarError) throw cause
     throw new InstarError('BadInput', `The passphrase file ${path} cannot be read: ${messageOf(cause)}.`, {

@@ -51,7 +51,7 @@ export function readKeyJson(keyId: string, json: Json): PublicKey | undefined {
   // A key with a supported scheme but the wrong key type is treated as unsupported.
   if (scheme === undefined || field(json, 'keytype') !== keyTypes[scheme]) return undefined
   const value = field(json, 'keyval')
-  const text = isObject(value) ? field(value, 'public') : undefined
+  const text = field(value, 'public')
   if (typeof text !== 'string') throw new TypeError(`a key for ${scheme} has no text`)
   const key = createPublicKeyOf(scheme, text)
   if (key.keyId !== keyId) throw new TypeError(`a key for ${scheme} is not in its canonical form`)

@@ -62,7 +62,7 @@ function flawOfText(text: string, controlCharacters: 'refused' | 'allowed'): str
   return text.isWellFormed() && printable ? undefined : 'a text has a control character or half a surrogate pair'
 }
 
-export function isArray(value: Json): value is readonly Json[] {
+export function isArray(value: Json | undefined): value is readonly Json[] {
   return Array.isArray(value)
 }
 
@@ -70,9 +70,9 @@ export function isObject(value: Json | undefined): value is JsonObject {
   return typeof value === 'object' && value !== null && !Array.isArray(value)
 }
 
-/** Reads an own property only, so that a document cannot access the prototype. */
-export function field(object: JsonObject, name: string): Json | undefined {
-  return Object.hasOwn(object, name) ? object[name] : undefined
+/** Reads an own property only, so that a document cannot access the prototype. Undefined if the value is not an object. */
+export function field(value: Json | undefined, name: string): Json | undefined {
+  return isObject(value) && Object.hasOwn(value, name) ? value[name] : undefined
 }
 
 export function positiveInteger(value: Json | undefined): number | undefined {

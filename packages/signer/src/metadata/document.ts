@@ -146,7 +146,7 @@ const signatureText = /^(?:[0-9a-f]{2}){8,72}$/
 const keyIdText = /^[0-9a-f]{64}$/
 
 export function parseSignatures(value: Json | undefined): Verdict<readonly Signature[]> {
-  if (value === undefined || !isArray(value)) return reject('NotATrustDocument', 'no list of signatures')
+  if (!isArray(value)) return reject('NotATrustDocument', 'no list of signatures')
   if (value.length === 0) return reject('Unsigned', 'it has no signatures')
   if (value.length > signaturesMax) {
     return reject('TooManySignatures', `${value.length} signatures, but the limit is ${signaturesMax}`)

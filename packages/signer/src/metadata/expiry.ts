@@ -3,14 +3,7 @@ import type { MetadataRole } from './document.js'
 const dayMs = 86_400_000
 
 /** How long the documents of each role are valid after they are signed. */
-export interface Expiry {
-  readonly rootMs: number
-  readonly targetsMs: number
-  readonly snapshotMs: number
-  readonly timestampMs: number
-  readonly haltMs: number
-  readonly admissionMs: number
-}
+export type Expiry = Readonly<Record<`${MetadataRole}Ms`, number>>
 
 /**
  * The default lifetime of each role's documents.

@@ -14,27 +14,20 @@ export interface MetaEntry {
 
 /** Reads the entry for `file`. @throws TypeError if it is missing or malformed */
 export function readMetaEntry(meta: Json | undefined, file: string): MetaEntry {
-  const entry = isObject(meta) ? field(meta, file) : undefined
+  const entry = field(meta, file)
   if (!isObject(entry)) throw new TypeError(`there is no entry for ${file}`)
   const version = positiveInteger(field(entry, 'version'))
   if (version === undefined) throw new TypeError(`${file} has no version`)
-  const byteLength = optional(field(entry, 'length'), positiveInteger, `the length of ${file}`)
+  const length = field(entry, 'length')
+  const byteLength = positiveInteger(length)
+  if (length !== undefined && byteLength === undefined) throw new TypeError(`the length of ${file} is malformed`)
   const hashes = field(entry, 'hashes')
   if (hashes === undefined) return { version, byteLength, hash: undefined }
   if (!isObject(hashes) || Object.keys(hashes).length !== 1)
     throw new TypeError(`${file} does not have exactly one sha-256`)
-  return { version, byteLength, hash: optional(field(hashes, 'sha256') ?? null, digestText, `the sha-256 of ${file}`) }
-}
-
-function optional<T>(
-  value: Json | undefined,
-  read: (value: Json | undefined) => T | undefined,
-  what: string
-): T | undefined {
-  if (value === undefined) return undefined
-  const found = read(value)
-  if (found === undefined) throw new TypeError(`${what} is malformed`)
-  return found
+  const hash = digestText(field(hashes, 'sha256'))
+  if (hash === undefined) throw new TypeError(`the sha-256 of ${file} is malformed`)
+  return { version, byteLength, hash }
 }
 
 /** Whether a snapshot or timestamp entry refers to exactly this document. */

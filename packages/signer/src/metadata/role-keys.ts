@@ -44,7 +44,7 @@ export function readKeyTable(listed: JsonObject): KeyTable {
 export function readRoleKeys(role: MetadataRole, json: Json | undefined, { ids }: KeyTable): RoleKeys {
   if (!isObject(json)) throw new TypeError(`the role ${role} is missing`)
   const list = field(json, 'keyids')
-  if (list === undefined || !isArray(list) || list.length > signaturesMax) {
+  if (!isArray(list) || list.length > signaturesMax) {
     throw new TypeError(`the role ${role} has no list of at most ${signaturesMax} keys`)
   }
   const keyIds = list.map(each => {

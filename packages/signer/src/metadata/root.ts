@@ -45,12 +45,11 @@ function readDecisions(own: Json | undefined): ReadonlyMap<number, Decision> {
   const decisions = new Map<number, Decision>()
   if (own === undefined) return decisions
   const list = isObject(own) ? (field(own, 'decisions') ?? []) : undefined
-  if (list === undefined || !isArray(list)) throw new TypeError('its decisions are malformed')
+  if (!isArray(list)) throw new TypeError('its decisions are malformed')
   let last = 0
   for (const each of list) {
-    const version =
-      isObject(each) && Object.keys(each).length === 2 ? positiveInteger(field(each, 'version')) : undefined
-    const keep = version === undefined ? undefined : readKeep(field(each as JsonObject, 'keep'))
+    const version = positiveInteger(field(each, 'version'))
+    const keep = isObject(each) && Object.keys(each).length === 2 ? readKeep(field(each, 'keep')) : undefined
     // Require strictly ascending versions. This rules out duplicates and makes the list canonical.
     if (version === undefined || keep === undefined || version <= last) throw new TypeError('a decision is malformed')
     decisions.set(version, keep)

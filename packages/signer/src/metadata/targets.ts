@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util'
 import { descriptorBytesMax, type Json } from '@instar/core'
 import { field, isArray, isObject, type JsonObject } from './canonical.js'
 import { delegatedRoles, type DelegatedRole } from './document.js'
@@ -52,9 +53,9 @@ function readUpgradeVersion(path: string, entry: JsonObject, { byteLength }: Tar
  * versions and to admit peers.
  */
 function readDelegations(json: Json | undefined): Delegations {
-  const listed = isObject(json) ? field(json, 'keys') : undefined
-  const named = isObject(json) ? field(json, 'roles') : undefined
-  if (!isObject(listed) || named === undefined || !isArray(named) || Object.keys(json as JsonObject).length !== 2) {
+  const listed = field(json, 'keys')
+  const named = field(json, 'roles')
+  if (!isObject(listed) || !isArray(named) || Object.keys(json as JsonObject).length !== 2) {
     throw new TypeError('its delegations are malformed')
   }
   const table = readKeyTable(listed)
@@ -73,14 +74,10 @@ function readDelegations(json: Json | undefined): Delegations {
 }
 
 function assertFixed(role: DelegatedRole, json: JsonObject): void {
-  const paths = field(json, 'paths')
   const fixed =
     Object.keys(json).length === 5 &&
     field(json, 'terminating') === true &&
-    paths !== undefined &&
-    isArray(paths) &&
-    paths.length === 1 &&
-    paths[0] === delegatedPath(role)
+    isDeepStrictEqual(field(json, 'paths'), [delegatedPath(role)])
   if (!fixed)
     throw new TypeError(`the role ${role} has to be terminating and delegated for exactly ${delegatedPath(role)}`)
 }

@@ -169,7 +169,7 @@ export class RepositoryClient {
     const roots = [newest]
     for (let asked = 0; asked < rootsPerRefreshMax; asked++) {
       const file = `${newest.version + 1}.root.json`
-      const bytes = await this.#fetchMetadata(file, repositoryBytesMax.root)
+      const bytes = await this.#init.fetcher.fetch('metadata', [file], repositoryBytesMax.root)
       if (bytes === undefined) break
       newest = demand(file, judgeNextRoot(newest, bytes))
       await this.#init.store.write('root.json', bytes)
@@ -186,7 +186,6 @@ export class RepositoryClient {
     // number, which would block all later timestamps (TUF 5.3.11).
     const before = await this.#stored(file, bytes => judgeTimestamp(root, bytes))
     const bytes = await this.#fetchMetadata(file, repositoryBytesMax.timestamp)
-    if (bytes === undefined) throw missing(file)
     const next = demand(file, judgeTimestamp(root, bytes))
     const follows = judgeSuccessor(before, next)
     const same = follows.verdict === 'reject' && follows.code === 'Same'
@@ -207,7 +206,6 @@ export class RepositoryClient {
     const { version, byteLength } = timestamp.model.snapshot
     const file = this.#fileOf(root, 'snapshot', version)
     const bytes = await this.#fetchMetadata(file, byteLength ?? repositoryBytesMax.snapshot)
-    if (bytes === undefined) throw missing(file)
     const next = demand(file, judgeSnapshot(root, bytes))
     demand(file, judgeNamedSnapshot(timestamp, before, next))
     demand(file, judgeExpiry(next, nowMs))
@@ -230,7 +228,6 @@ export class RepositoryClient {
     if (before !== undefined && isGood(judgeExpiry(before, nowMs))) return before
     const file = this.#fileOf(root, name, named.version)
     const bytes = await this.#fetchMetadata(file, named.byteLength ?? repositoryBytesMax.targets)
-    if (bytes === undefined) throw missing(file)
     const next = demand(file, judgeTargets(snapshot, name, delegator, bytes))
     demand(file, judgeExpiry(next, nowMs))
     await store.write(storedAs, bytes)
@@ -246,8 +243,10 @@ export class RepositoryClient {
     return verdict?.verdict === 'accept' ? verdict.value : undefined
   }
 
-  #fetchMetadata(file: string, bytesMax: number): Promise<Uint8Array | undefined> {
-    return this.#init.fetcher.fetch('metadata', [file], bytesMax)
+  async #fetchMetadata(file: string, bytesMax: number): Promise<Uint8Array> {
+    const bytes = await this.#init.fetcher.fetch('metadata', [file], bytesMax)
+    if (bytes === undefined) throw missing(file)
+    return bytes
   }
 
   #fileOf({ model }: TrustedRoot, role: string, version: number): string {

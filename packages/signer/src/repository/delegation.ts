@@ -28,8 +28,7 @@ export function readKeys(table: Json | undefined): RepositoryKeys {
  */
 export function readRoleKeys(name: string, role: JsonObject): RoleKeys {
   const list = field(role, 'keyids')
-  if (list === undefined || !isArray(list) || list.length > keysMax)
-    throw new TypeError(`role ${name} has no list of keys`)
+  if (!isArray(list) || list.length > keysMax) throw new TypeError(`role ${name} has no list of keys`)
   const keyIds = list.map(each => {
     if (typeof each !== 'string') throw new TypeError(`a key id of role ${name} is not a text`)
     return each

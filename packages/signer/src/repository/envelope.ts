@@ -30,7 +30,7 @@ export interface RepositoryDocument {
 export function readRepositoryDocument(bytes: Uint8Array, role: TopLevelRole): Verdict<RepositoryDocument> {
   const json = parseBoundedJson(bytes, jsonLimitsOf(role))
   if (json.verdict !== 'accept') return json
-  const signed = isObject(json.value) ? field(json.value, 'signed') : undefined
+  const signed = field(json.value, 'signed')
   if (!isObject(json.value) || !isObject(signed)) return malformed('no `signed` object')
   if (field(signed, '_type') !== role) return reject('WrongType', `it is not ${role} metadata`)
   const spec = field(signed, 'spec_version')
@@ -49,14 +49,14 @@ export function readRepositoryDocument(bytes: Uint8Array, role: TopLevelRole): V
 }
 
 function readSignatures(list: Json | undefined): Verdict<ReadonlyMap<string, string>> {
-  if (list === undefined || !isArray(list)) return malformed('no list of signatures')
+  if (!isArray(list)) return malformed('no list of signatures')
   if (list.length > signaturesMax) {
     return reject('TooManySignatures', `${list.length} signatures, but the limit is ${signaturesMax}`)
   }
   const signatures = new Map<string, string>()
   for (const each of list) {
-    const keyId = isObject(each) ? field(each, 'keyid') : undefined
-    const sig = isObject(each) ? field(each, 'sig') : undefined
+    const keyId = field(each, 'keyid')
+    const sig = field(each, 'sig')
     if (typeof keyId !== 'string' || typeof sig !== 'string') return malformed('a signature is malformed')
     if (signatures.has(keyId)) return reject('DuplicateSignature', `two signatures by key ${keyId.slice(0, 8)}`)
     signatures.set(keyId, sig)

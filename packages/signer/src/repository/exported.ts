@@ -77,7 +77,7 @@ function valuesOf(signed: JsonObject | undefined): readonly (readonly [string, U
   const targets = signed && field(signed, 'targets')
   if (!isObject(targets)) return []
   return Object.entries(targets).flatMap(([path, entry]) => {
-    const value = isObject(entry) ? field(entry, 'custom') : undefined
+    const value = field(entry, 'custom')
     return value === undefined ? [] : [[path, canonicalBytes(value)] as const]
   })
 }

@@ -24,7 +24,7 @@ export function readRepositoryKey(json: Json): RepositoryKey | undefined {
   if (!isObject(json)) throw new TypeError('a key is not an object')
   const scheme = field(json, 'scheme')
   const value = field(json, 'keyval')
-  const text = isObject(value) ? field(value, 'public') : undefined
+  const text = field(value, 'public')
   if (typeof field(json, 'keytype') !== 'string' || typeof scheme !== 'string' || typeof text !== 'string') {
     throw new TypeError('a key has no type, no scheme or no public half')
   }

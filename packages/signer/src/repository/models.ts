@@ -35,7 +35,7 @@ export interface TimestampModel {
 /** Reads the content of a timestamp. @throws TypeError if the body is not timestamp metadata */
 export function readTimestampModel(signed: JsonObject): TimestampModel {
   const meta = field(signed, 'meta')
-  return { snapshot: readMetaFile('snapshot.json', isObject(meta) ? field(meta, 'snapshot.json') : undefined) }
+  return { snapshot: readMetaFile('snapshot.json', field(meta, 'snapshot.json')) }
 }
 
 export interface SnapshotModel {
@@ -79,7 +79,7 @@ export function readTargetsModel(signed: JsonObject): TargetsModel {
   if (delegations === undefined) return { targets, delegations: [], keys: new Map() }
   if (!isObject(delegations)) throw new TypeError('the delegations are not an object')
   const roles = field(delegations, 'roles')
-  if (roles === undefined || !isArray(roles)) throw new TypeError('the delegations have no list of roles')
+  if (!isArray(roles)) throw new TypeError('the delegations have no list of roles')
   const read = roles.map(readDelegation)
   if (new Set(read.map(each => each.name)).size !== read.length) throw new TypeError('a role is delegated to twice')
   return { targets, delegations: read, keys: readKeys(field(delegations, 'keys')) }
@@ -93,7 +93,7 @@ function readTarget(path: string, json: Json): TargetFacts {
 }
 
 function readDelegation(json: Json): Delegation {
-  const name = isObject(json) ? field(json, 'name') : undefined
+  const name = field(json, 'name')
   if (!isObject(json) || typeof name !== 'string' || name === '') throw new TypeError('a delegated role has no name')
   // A delegated role with the name of a top-level role would overwrite that role's file. Some file systems ignore case, so `Root` is
   // refused too.

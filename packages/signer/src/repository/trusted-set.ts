@@ -16,11 +16,8 @@ import {
   type TimestampModel
 } from './models.js'
 
-export interface Trusted<Model> {
-  readonly version: number
-  readonly expiresMs: number
+export interface Trusted<Model> extends Pick<RepositoryDocument, 'version' | 'expiresMs' | 'bytes'> {
   readonly model: Model
-  readonly bytes: Uint8Array
 }
 
 export type TrustedRoot = Trusted<RootModel>

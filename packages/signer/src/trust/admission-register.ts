@@ -1,16 +1,11 @@
 import type { AdmissionMetadata } from '../metadata/admission.js'
 import type { Held } from '../metadata/document.js'
 import { compareDocuments } from '../metadata/meta-entry.js'
+import type { TrustState } from './state.js'
 
 type Admission = Held<AdmissionMetadata>
 
-export interface AdmissionRegister {
-  readonly admission: Admission | undefined
-  /**
-   * An admission document that conflicts with the active one: same number, different content. It is kept as evidence of a mistake or an
-   * attack. The list has at most one entry.
-   */
-  readonly admissionEvidence: readonly Admission[]
+export interface AdmissionRegister extends Pick<TrustState, 'admission' | 'admissionEvidence'> {
   /** Holds the newest admission document while it is invalid after a key rotation. Empty at all other times. */
   readonly lapsedAdmissions: readonly Admission[]
 }

@@ -1,5 +1,5 @@
 import { parseDescriptor } from '@instar/core'
-import { short } from '../authoring/descriptions/text.js'
+import { plural, short } from '../authoring/descriptions/text.js'
 import { delegatedRoles, topLevelRoles, type DelegatedRole, type MetadataRole } from '../metadata/document.js'
 import { keepNone } from '../metadata/root.js'
 import { toleranceOf } from '../metadata/tolerance.js'
@@ -28,9 +28,9 @@ export function explainTrust(state: TrustState, nowMs: number): readonly string[
 function keysLine(state: TrustState, role: MetadataRole): string {
   const keyIds = authorizedKeys(state, role)
   const threshold = thresholdOf(state, role)
-  const count = `${threshold} of ${keyIds.length} ${plural(keyIds.length, 'key')}`
+  const count = `${threshold} of ${plural(keyIds.length, 'key')}`
   const { dishonest, absent } = toleranceOf(role, { keys: keyIds.length, threshold })
-  const withstood = `withstands ${dishonest} dishonest ${plural(dishonest, 'holder')}, ${absent} lost ${plural(absent, 'key')}`
+  const withstood = `withstands ${plural(dishonest, 'dishonest holder')}, ${plural(absent, 'lost key')}`
   return `  ${role}: ${count} (${keyIds.map(short).join(', ')}), ${withstood}`
 }
 
@@ -58,7 +58,7 @@ function admissionLines(state: TrustState): readonly string[] {
   const meaning =
     policy === 'open' ? 'every peer counts as admitted' : 'only peers with a certificate count in decisions'
   return [
-    `policy ${policy}: ${meaning}${revoked.size === 0 ? '' : `, ${revoked.size} ${plural(revoked.size, 'certificate')} revoked`}`,
+    `policy ${policy}: ${meaning}${revoked.size === 0 ? '' : `, ${plural(revoked.size, 'certificate')} revoked`}`,
     ...[...excluded.values()].map(({ peer, upToEpoch }) =>
       upToEpoch === undefined
         ? `peer ${peer} is revoked`
@@ -66,7 +66,7 @@ function admissionLines(state: TrustState): readonly string[] {
     ),
     ...[...groups.values()].map(
       ({ group, configuration, members, limit }) =>
-        `group ${group}, configuration ${configuration}: ${members.length} ${plural(members.length, 'member')}, at most ${limit} down at once`
+        `group ${group}, configuration ${configuration}: ${plural(members.length, 'member')}, at most ${limit} down at once`
     )
   ]
 }
@@ -123,8 +123,4 @@ function expiry(expiresMs: number, nowMs: number): string {
 
 function iso(ms: number): string {
   return new Date(ms).toISOString().replace('.000Z', 'Z')
-}
-
-function plural(count: number, word: string): string {
-  return count === 1 ? word : `${word}s`
 }

@@ -73,12 +73,7 @@ function versionFacts(before: TrustState, after: TrustState): readonly TrustFact
   const known = trustedUpgrades(before)
   return trustedUpgrades(after)
     .filter((each, i) => known[i]?.descriptorHash !== each.descriptorHash)
-    .map(({ version, descriptorHash, descriptorBytes }) => ({
-      fact: 'versionTrusted',
-      version,
-      descriptorHash,
-      descriptorBytes
-    }))
+    .map(({ forked: _, ...upgrade }) => ({ fact: 'versionTrusted', ...upgrade }))
 }
 
 function freshFacts(before: TrustState, after: TrustState): readonly TrustFact[] {

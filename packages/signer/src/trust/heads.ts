@@ -1,6 +1,7 @@
-import { accept, reject, type Verdict } from '@instar/core'
+import { accept, defined, reject, type Verdict } from '@instar/core'
 import * as z from 'zod'
 import { canonicalHash } from '../metadata/canonical.js'
+import { digest } from '../metadata/delegated-targets.js'
 import type { Document, Held } from '../metadata/document.js'
 import { latestExpiryMs } from '../metadata/expiry.js'
 import { activeOf, registerRoles } from './online-registers.js'
@@ -8,7 +9,6 @@ import { freshUntilMs, trustedUpgrades } from './reading.js'
 import { evidenceOf } from './settle.js'
 import type { TrustState } from './state.js'
 
-const digest = z.string().regex(/^[0-9a-f]{64}$/)
 const head = z.strictObject({
   version: z.int().min(1),
   /** sha-256 of the canonical `signed` body. Copies of a document with different signatures have the same hash. */
@@ -44,12 +44,14 @@ export function headsOf(state: TrustState): Heads {
   return {
     format: 1,
     network: state.network,
-    ...headOf('root', state.roots.at(-1)),
-    ...headOf('targets', state.targets),
-    ...headOf('halt', activeOf(state, 'halt')),
-    ...headOf('admission', activeOf(state, 'admission')),
-    ...headOf('snapshot', state.snapshot),
-    ...headOf('timestamp', state.timestamp ?? state.timestampAhead),
+    ...defined({
+      root: headOf(state.roots.at(-1)),
+      targets: headOf(state.targets),
+      halt: headOf(activeOf(state, 'halt')),
+      admission: headOf(activeOf(state, 'admission')),
+      snapshot: headOf(state.snapshot),
+      timestamp: headOf(state.timestamp ?? state.timestampAhead)
+    }),
     freshUntilMs: freshUntilMs(state),
     descriptors: trustedUpgrades(state).length,
     ...evidenceHead(state)
@@ -73,9 +75,8 @@ function evidenceToShare(state: TrustState): readonly Held<unknown>[] {
   return state.targets === undefined ? [] : evidenceOf(state)
 }
 
-function headOf<Role extends string>(role: Role, document: Document | undefined): Partial<Record<Role, Head>> {
-  if (document === undefined) return {}
-  return { [role]: { version: document.version, hash: document.bodyHash } } as Record<Role, Head>
+function headOf(document: Document | undefined): Head | undefined {
+  return document && { version: document.version, hash: document.bodyHash }
 }
 
 /** Checks the summary that another peer sent, after its JSON has been parsed. Never throws. */

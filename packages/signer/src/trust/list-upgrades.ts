@@ -63,11 +63,8 @@ function findForks(revisions: readonly Revision[], decisions: ReadonlyMap<number
   if (revisions.length < 2) return []
   const hashes = new Map<number, Set<string>>()
   for (const { model } of revisions) {
-    for (const [version, { hash }] of model.upgrades) {
-      const known = hashes.get(version)
-      if (known === undefined) hashes.set(version, new Set([hash]))
-      else known.add(hash)
-    }
+    for (const [version, { hash }] of model.upgrades)
+      hashes.set(version, (hashes.get(version) ?? new Set<string>()).add(hash))
   }
   return [...hashes]
     .filter(([version, set]) => set.size > 1 && !decisions.has(version))

@@ -1,28 +1,16 @@
-import type { AdmissionMetadata } from '../metadata/admission.js'
 import { delegatedRoles, type Held } from '../metadata/document.js'
-import type { HaltMetadata } from '../metadata/halt.js'
 import { compareDocuments, names } from '../metadata/meta-entry.js'
 import type { SnapshotMetadata } from '../metadata/snapshot.js'
-import type { TargetsMetadata } from '../metadata/targets.js'
 import type { TimestampMetadata } from '../metadata/timestamp.js'
+import type { TrustState } from './state.js'
 
 type Snapshot = Held<SnapshotMetadata>
 type Timestamp = Held<TimestampMetadata>
 
-export interface OnlineRegisters {
-  readonly snapshot: Snapshot | undefined
-  /** The timestamp document that refers to `snapshot`. */
-  readonly timestamp: Timestamp | undefined
-  /** A timestamp whose snapshot has not arrived yet. */
-  readonly timestampAhead: Timestamp | undefined
-}
+type OnlineRegisters = Pick<TrustState, 'snapshot' | 'timestamp' | 'timestampAhead'>
 
 /** The three documents that a snapshot refers to: targets, halt and admission (§5). */
-export interface NamedRegisters {
-  readonly targets: Held<TargetsMetadata> | undefined
-  readonly halt: Held<HaltMetadata> | undefined
-  readonly admission: Held<AdmissionMetadata> | undefined
-}
+type NamedRegisters = Pick<TrustState, RegisterRole>
 
 /**
  * Picks the active snapshot and timestamps (§5).
@@ -84,10 +72,7 @@ export const registerRoles = ['targets', ...delegatedRoles] as const
 type RegisterRole = (typeof registerRoles)[number]
 
 /** Returns a role's active document. Halt and admission documents are active only while a targets document lists their keys. */
-export function activeOf(
-  registers: NamedRegisters,
-  role: RegisterRole
-): Held<TargetsMetadata> | Held<HaltMetadata> | Held<AdmissionMetadata> | undefined {
+export function activeOf(registers: NamedRegisters, role: RegisterRole): TrustState[RegisterRole] {
   return registers.targets === undefined ? undefined : registers[role]
 }
 

@@ -40,7 +40,8 @@ export function judgeRegister(state: TrustState, document: Document, nowMs: numb
   const next = insert(state, document, signatures)
   if (next.verdict !== 'accept' || holds(next.value, document)) return next
   // An older document never replaces a newer one (R19). Use `ignore` rather than `reject`, because the sender may simply be behind.
-  return insteadOfOverlong(state, document, signatures, nowMs) ?? ignore(...older(state, document))
+  const detail = `${document.role} ${document.version} is behind: ${whyOlder(state, document.role)}`
+  return insteadOfOverlong(state, document, signatures, nowMs) ?? ignore('Older', detail)
 }
 
 function holds(state: TrustState, { role, bodyHash }: Document): boolean {
@@ -121,24 +122,15 @@ function replace<Model>(list: readonly Held<Model>[], held: Held<Model>): readon
   return [...list.filter(each => each.bodyHash !== held.bodyHash), held]
 }
 
-function older(state: TrustState, { role, version }: Document): [code: string, detail: string] {
-  return ['Older', `${role} ${version} is behind: ${whyOlder(state, role)}`]
-}
-
 function whyOlder({ targets, halt, admission, snapshot, lapsed }: TrustState, role: MetadataRole): string {
-  switch (role) {
-    case 'snapshot':
-      return 'it does not name the newest documents known here, or a newer snapshot does'
-    case 'timestamp':
-      return `it expires no later than the one held here, or names a snapshot older than ${snapshot?.version ?? 0}`
-    default: {
-      const held = {
-        halt: halt ?? lapsed.halts[0],
-        admission: admission ?? lapsed.admissions[0],
-        targets: targets ?? lapsed.targets[0],
-        root: undefined
-      }[role]
-      return `number ${held?.version ?? 0} is held here`
-    }
-  }
+  if (role === 'snapshot') return 'it does not name the newest documents known here, or a newer snapshot does'
+  if (role === 'timestamp')
+    return `it expires no later than the one held here, or names a snapshot older than ${snapshot?.version ?? 0}`
+  const held = {
+    halt: halt ?? lapsed.halts[0],
+    admission: admission ?? lapsed.admissions[0],
+    targets: targets ?? lapsed.targets[0],
+    root: undefined
+  }[role]
+  return `number ${held?.version ?? 0} is held here`
 }

@@ -1,4 +1,4 @@
-import { accept, ignore, messageOf, reject, type Verdict } from '@instar/core'
+import { accept, ignore, reject, type Verdict } from '@instar/core'
 import { hold, type Document, type Held } from '../metadata/document.js'
 import { readModel } from '../metadata/model.js'
 import { readRoot, readRootKeys, type RootMetadata } from '../metadata/root.js'
@@ -20,7 +20,7 @@ export function judgeRoot(state: TrustState, document: Document): Verdict<TrustS
   if (before === undefined && document.bodyHash !== state.network) {
     return reject('WrongNetwork', 'this root 1 belongs to another network')
   }
-  const own = readKeys(document)
+  const own = readModel(document, readRootKeys)
   if (own.verdict !== 'accept') return own
   const byOld = final(verifyThreshold(document, 'root', before?.model ?? own.value))
   if (byOld.verdict !== 'accept') return byOld
@@ -38,14 +38,6 @@ function judgeOldRoot(state: TrustState, document: Document): Verdict<never> {
   return held?.bodyHash === document.bodyHash
     ? ignore('Known', `root ${document.version} is here already`)
     : ignore('OtherRoot', `another root ${document.version} is trusted; the chain of roots does not branch`)
-}
-
-function readKeys(document: Document): Verdict<RootMetadata> {
-  try {
-    return accept(readRootKeys(document.signed))
-  } catch (cause) {
-    return reject('BadMetadata', `root ${document.version}: ${messageOf(cause)}`)
-  }
 }
 
 /**

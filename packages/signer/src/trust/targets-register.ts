@@ -2,12 +2,11 @@ import type { Held } from '../metadata/document.js'
 import { compareDocuments, compareHashes } from '../metadata/meta-entry.js'
 import type { Decision } from '../metadata/root.js'
 import type { TargetsMetadata } from '../metadata/targets.js'
+import type { TrustState } from './state.js'
 
 type Revision = Held<TargetsMetadata>
 
-export interface TargetsRegister {
-  readonly targets: Revision | undefined
-  readonly targetsEvidence: readonly Revision[]
+export interface TargetsRegister extends Pick<TrustState, 'targets' | 'targetsEvidence'> {
   /** The newest targets document and its conflicting documents, while they are invalid after a key rotation and await a replacement. */
   readonly lapsedTargets: readonly Revision[]
 }

@@ -10,10 +10,8 @@ import { missingBaseWarning } from './missing-base.js'
 /** Describes the halt and resume orders that a proposed halt document adds, keeps and drops. */
 export function describeHalt(trusted: TrustState, _change: HaltChange, body: JsonObject): readonly string[] {
   const [before, { orders: after }] = [haltsOf(trusted), readHalt(body)]
-  const [same, changed] = [
-    [...after.values()].filter(each => isDeepStrictEqual(each, before.get(each.version))),
-    [...after.values()].filter(each => !isDeepStrictEqual(each, before.get(each.version)))
-  ]
+  const same = [...after.values()].filter(each => isDeepStrictEqual(each, before.get(each.version)))
+  const changed = [...after.values()].filter(each => !same.includes(each))
   const gone = [...before.values()].filter(each => !after.has(each.version))
   return [
     ...missingBaseWarning(trusted, 'halt', 'halts'),

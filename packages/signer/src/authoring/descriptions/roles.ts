@@ -46,11 +46,7 @@ export function describeSameRole(role: string, held: RawKeys): readonly string[]
 }
 
 export function sameHolders(a: RawKeys, b: RawKeys): boolean {
-  return (
-    a.threshold === b.threshold &&
-    a.keyIds.length === b.keyIds.length &&
-    a.keyIds.every(each => b.keyIds.includes(each))
-  )
+  return a.threshold === b.threshold && a.keyIds.toSorted().join() === b.keyIds.toSorted().join()
 }
 
 function describeThreshold({ keyIds, threshold }: RawKeys): string {

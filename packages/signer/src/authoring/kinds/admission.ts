@@ -36,18 +36,14 @@ export interface AdmissionChange {
 }
 
 const serials = z.array(z.string().regex(/^[0-9a-f]{32}$/)).max(2000)
-const changeSchema = z
-  .strictObject({
-    policy: z.enum(['open', 'certificate']).optional(),
-    revoke: serials.optional(),
-    forget: serials.optional(),
-    exclude: z.array(exclusionSchema).max(2000).optional(),
-    readmit: z.array(z.string()).max(2000).optional(),
-    groups: z.array(groupConfigurationSchema).max(256).optional()
-  })
-  .transform(
-    change => Object.fromEntries(Object.entries(change).filter(([, value]) => value !== undefined)) as AdmissionChange
-  )
+const changeSchema = z.strictObject({
+  policy: z.enum(['open', 'certificate']).exactOptional(),
+  revoke: serials.exactOptional(),
+  forget: serials.exactOptional(),
+  exclude: z.array(exclusionSchema).max(2000).exactOptional(),
+  readmit: z.array(z.string()).max(2000).exactOptional(),
+  groups: z.array(groupConfigurationSchema).max(256).exactOptional()
+})
 
 export const admissionKind: BodyRules<AdmissionChange> = {
   role: 'admission',

@@ -2,6 +2,7 @@ import type { Json } from '@instar/core'
 import * as z from 'zod'
 import { createPublicKeyOf, schemes, toKeyJson, type PublicKey } from '../../keys/public-key.js'
 import { field, isObject, type JsonObject } from '../../metadata/canonical.js'
+import { digest } from '../../metadata/delegated-targets.js'
 import { cannotPropose } from '../register.js'
 
 /** A change of the keys that are allowed to sign for a role, and of how many of them must sign. */
@@ -52,9 +53,8 @@ function assertThreshold(role: string, { keyIds, threshold }: Pick<RawKeys, 'key
 
 /** Reads the keys and the threshold of a role from JSON that was validated before. */
 export function rawRole(keys: Json | undefined, role: Json | undefined): RawKeys {
-  const json = isObject(role) ? role : {}
-  const keyIds = field(json, 'keyids')
-  const threshold = field(json, 'threshold')
+  const keyIds = field(role, 'keyids')
+  const threshold = field(role, 'threshold')
   return {
     keys: isObject(keys) ? keys : {},
     keyIds: Array.isArray(keyIds) ? (keyIds as readonly string[]) : [],
@@ -62,16 +62,16 @@ export function rawRole(keys: Json | undefined, role: Json | undefined): RawKeys
   }
 }
 
-export function keysInUse(keys: JsonObject, roles: Iterable<Pick<RawKeys, 'keyIds'>>): JsonObject {
-  const used = new Set([...roles].flatMap(each => each.keyIds))
-  return Object.fromEntries(Object.entries(keys).filter(([keyId]) => used.has(keyId)))
+/** Returns the key table for a document with these roles. It omits keys that no role uses. */
+export function keysInUse(roles: readonly RawKeys[]): JsonObject {
+  const used = new Set(roles.flatMap(each => each.keyIds))
+  return Object.fromEntries(roles.flatMap(each => Object.entries(each.keys)).filter(([keyId]) => used.has(keyId)))
 }
 
-const keyId = z.string().regex(/^[0-9a-f]{64}$/)
 const keysMax = 16
 
 const publicKeySchema = z
-  .strictObject({ keyId, scheme: z.enum(schemes), public: z.string().max(1000) })
+  .strictObject({ keyId: digest, scheme: z.enum(schemes), public: z.string().max(1000) })
   .transform(written => {
     const key = createPublicKeyOf(written.scheme, written.public)
     // Check that the id matches the key, because signers see only the id in the proposal's description.
@@ -79,13 +79,11 @@ const publicKeySchema = z
     return key
   })
 
-const changeSchema = z
-  .strictObject({
-    add: z.array(publicKeySchema).max(keysMax),
-    remove: z.array(keyId).max(keysMax),
-    threshold: z.int().min(1).max(keysMax).optional()
-  })
-  .transform(({ threshold, ...rest }): RoleChange => (threshold === undefined ? rest : { ...rest, threshold }))
+const changeSchema = z.strictObject({
+  add: z.array(publicKeySchema).max(keysMax),
+  remove: z.array(digest).max(keysMax),
+  threshold: z.int().min(1).max(keysMax).exactOptional()
+})
 
 export function roleChangesSchema<Role extends string>(roles: readonly Role[]) {
   return z.partialRecord(z.enum(roles), changeSchema)

@@ -1,5 +1,6 @@
 import * as z from 'zod'
 import { field, isArray, isObject, type JsonObject } from '../../metadata/canonical.js'
+import { digest } from '../../metadata/delegated-targets.js'
 import { topLevelRoles, type TopLevelRole } from '../../metadata/document.js'
 import type { TrustState } from '../../trust/state.js'
 import { baseMissing, cannotPropose, type BodyRules, type Frame } from '../register.js'
@@ -22,16 +23,13 @@ export interface RootChange {
 
 const versionsMax = 1_000_000
 
+const decisionSchema = z.strictObject({
+  version: z.int().min(1).max(versionsMax),
+  keep: z.union([z.literal('none'), digest])
+})
 const changeSchema = z.strictObject({
   roles: roleChangesSchema(topLevelRoles),
-  decisions: z
-    .array(
-      z.strictObject({
-        version: z.int().min(1).max(versionsMax),
-        keep: z.union([z.literal('none'), z.string().regex(/^[0-9a-f]{64}$/)])
-      })
-    )
-    .max(64)
+  decisions: z.array(decisionSchema).max(64)
 })
 
 export const rootKind: BodyRules<RootChange> = {
@@ -43,13 +41,12 @@ export const rootKind: BodyRules<RootChange> = {
 function nextRoot(_trusted: TrustState, change: RootChange, { base, version, expires }: Frame): JsonObject {
   if (base === undefined) throw baseMissing('root')
   const roles = new Map(topLevelRoles.map(role => [role, changed(base.signed, role, change.roles[role])]))
-  const keys = Object.assign({}, ...[...roles.values()].map(each => each.keys)) as JsonObject
   const listed = [...roles].map(([role, { keyIds, threshold }]) => [role, { keyids: keyIds, threshold }] as const)
   return {
     ...base.signed,
     version,
     expires,
-    keys: keysInUse(keys, roles.values()),
+    keys: keysInUse([...roles.values()]),
     roles: Object.fromEntries(listed),
     ...withDecisions(base.signed, change.decisions)
   }
@@ -62,7 +59,7 @@ function changed(signed: JsonObject, role: TopLevelRole, change: RoleChange | un
 
 export function rootRoleOf(signed: JsonObject, role: TopLevelRole): RawKeys {
   const roles = field(signed, 'roles')
-  return rawRole(field(signed, 'keys'), isObject(roles) ? field(roles, role) : undefined)
+  return rawRole(field(signed, 'keys'), field(roles, role))
 }
 
 /** Merges new fork decisions with the earlier decisions. Each root must list all decisions, because peers read only the newest root. */
@@ -70,8 +67,8 @@ function withDecisions(signed: JsonObject, added: readonly Decision[]): JsonObje
   if (added.length === 0) return {}
   if (new Set(added.map(each => each.version)).size !== added.length) throw cannotPropose('it decides a version twice')
   const ours = field(signed, 'instar')
-  const listed = isObject(ours) ? field(ours, 'decisions') : undefined
-  const before = listed !== undefined && isArray(listed) ? (listed as unknown as readonly Decision[]) : []
+  const listed = field(ours, 'decisions')
+  const before = isArray(listed) ? (listed as unknown as readonly Decision[]) : []
   const kept = before.filter(each => !added.some(({ version }) => version === each.version))
   const decisions = [...kept, ...added].sort((a, b) => a.version - b.version)
   return {

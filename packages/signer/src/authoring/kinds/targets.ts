@@ -20,9 +20,7 @@ export interface TargetsChange {
   readonly upTo?: number
 }
 
-const changeSchema = z
-  .strictObject({ roles: roleChangesSchema(delegatedRoles), upTo: z.int().min(1).optional() })
-  .transform(({ roles, upTo }): TargetsChange => (upTo === undefined ? { roles } : { roles, upTo }))
+const changeSchema = z.strictObject({ roles: roleChangesSchema(delegatedRoles), upTo: z.int().min(1).exactOptional() })
 
 export const targetsKind: BodyRules<TargetsChange> = {
   role: 'targets',
@@ -69,7 +67,6 @@ function delegationsOf(signed: JsonObject, { roles: changes }: TargetsChange): J
     if (change === undefined) return before === undefined ? [] : [[role, before] as const]
     return [[role, changeRole(role, before ?? { keys: {}, keyIds: [], threshold: 1 }, change)] as const]
   })
-  const keys = Object.assign({}, ...roles.map(([, each]) => each.keys)) as JsonObject
   const listed = roles.map(([name, { keyIds, threshold }]) => ({
     name,
     keyids: keyIds,
@@ -77,20 +74,12 @@ function delegationsOf(signed: JsonObject, { roles: changes }: TargetsChange): J
     terminating: true,
     paths: [delegatedPath(name)]
   }))
-  const used = keysInUse(
-    keys,
-    roles.map(([, each]) => each)
-  )
-  return { delegations: { keys: used, roles: listed } }
+  return { delegations: { keys: keysInUse(roles.map(([, each]) => each)), roles: listed } }
 }
 
 export function delegationOf(signed: JsonObject, role: DelegatedRole): RawKeys | undefined {
   const delegations = field(signed, 'delegations')
-  if (!isObject(delegations)) return undefined
   const listed = field(delegations, 'roles')
-  const found =
-    listed !== undefined && isArray(listed)
-      ? listed.find(each => isObject(each) && field(each, 'name') === role)
-      : undefined
+  const found = isArray(listed) ? listed.find(each => field(each, 'name') === role) : undefined
   return found === undefined ? undefined : rawRole(field(delegations, 'keys'), found)
 }
