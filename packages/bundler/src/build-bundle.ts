@@ -42,10 +42,9 @@ export async function buildBundle(init: BuildBundleInit): Promise<BuiltBundle> {
 
 /** Makes a bundle of one file. */
 export function bundleOf(entry: string, bytes: Uint8Array): BuiltBundle {
-  const files = new Map([[entry, bytes]])
-  const manifest = manifestOf(files)
+  const manifest = manifestOf(entry, bytes)
   const manifestBytes = encodeManifest(manifest)
-  return { bundle: sha256(manifestBytes), manifest, manifestBytes, entry, files }
+  return { bundle: sha256(manifestBytes), manifest, manifestBytes, entry, files: new Map([[entry, bytes]]) }
 }
 
 type Compiled = BuildResult<{ write: false; metafile: true }>
@@ -69,17 +68,28 @@ export async function compileModule(source: string, options: Pick<BuildOptions, 
 const requireBanner =
   "import{createRequire as createRequire_}from'node:module';const require=createRequire_(import.meta.url);"
 
+/** The compiler options that bundles and specifications share. */
+export function baseOptions(source: string): BuildOptions {
+  return {
+    absWorkingDir: dirname(source),
+    entryPoints: [basename(source)],
+    bundle: true,
+    format: 'esm',
+    platform: 'node',
+    target: 'node22',
+    // Ignore the author's compiler options, because they would change the code.
+    tsconfigRaw: { compilerOptions: {} },
+    nodePaths: ownPackages(),
+    logLevel: 'silent'
+  }
+}
+
 /** Runs the compiler. `options` override the defaults, which suit class bundles. @throws InstarError BundleBuildFailed */
 export async function compile(source: string, options: BuildOptions): Promise<Compiled> {
   if (!existsSync(source)) throw new InstarError('BundleBuildFailed', `There is no module ${source} to build.`)
   try {
     return await build({
-      absWorkingDir: dirname(source),
-      entryPoints: [basename(source)],
-      bundle: true,
-      format: 'esm',
-      platform: 'node',
-      target: 'node22',
+      ...baseOptions(source),
       charset: 'utf8',
       legalComments: 'none',
       // Remove comments and shorten names. Both can contain local paths, which would make the bundle id depend on the author's folder.
@@ -88,15 +98,11 @@ export async function compile(source: string, options: BuildOptions): Promise<Co
       keepNames: true,
       // Short lines make the positions in stack traces useful.
       lineLimit: 160,
-      // Ignore the author's compiler options, because they would change the code.
-      tsconfigRaw: { compilerOptions: {} },
       ...options,
-      nodePaths: ownPackages(),
       plugins: [onlyProjectFiles(source)],
       outfile: 'bundle.mjs',
       write: false,
-      metafile: true,
-      logLevel: 'silent'
+      metafile: true
     })
   } catch (cause) {
     throw buildFailed(source, cause)

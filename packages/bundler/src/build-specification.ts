@@ -1,8 +1,9 @@
 import { existsSync } from 'node:fs'
-import { basename, dirname, resolve } from 'node:path'
+import { resolve } from 'node:path'
 import { build, type BuildFailure, type Plugin } from 'esbuild'
 import { InstarError, messageOf } from '@instar/core'
-import { onlyProjectFiles, ownPackages } from './project-files.js'
+import { baseOptions } from './build-bundle.js'
+import { onlyProjectFiles } from './project-files.js'
 
 /**
  * The module from which specification files import their check functions. It is not bundled, because the specification and the checker must
@@ -29,19 +30,7 @@ export async function buildSpecification(entry: string, outFile: string): Promis
   const source = resolve(entry)
   if (!existsSync(source)) throw new InstarError('BundleBuildFailed', `There is no specification ${source}.`)
   try {
-    await build({
-      absWorkingDir: dirname(source),
-      entryPoints: [basename(source)],
-      bundle: true,
-      format: 'esm',
-      platform: 'node',
-      target: 'node22',
-      tsconfigRaw: { compilerOptions: {} },
-      plugins: [provideCheckKit, onlyProjectFiles(source)],
-      nodePaths: ownPackages(),
-      outfile: outFile,
-      logLevel: 'silent'
-    })
+    await build({ ...baseOptions(source), plugins: [provideCheckKit, onlyProjectFiles(source)], outfile: outFile })
   } catch (cause) {
     const [first] = (cause as Partial<BuildFailure>).errors ?? []
     const where = first?.location ?? undefined

@@ -3,19 +3,12 @@ import { closeSync, fstatSync, openSync, readSync } from 'node:fs'
 import { setImmediate } from 'node:timers/promises'
 import { chunkBytes, type Manifest, type ManifestFile } from '@instar/core'
 
-/** Creates the manifest of a bundle. It lists the files, sorted by path, with their sizes, their hashes and the hash of every chunk. */
-export function manifestOf(files: ReadonlyMap<string, Uint8Array>): Manifest {
-  const paths = [...files.keys()].sort((a, b) => (a < b ? -1 : 1))
-  return {
-    format: 1,
-    files: paths.map(path => {
-      const bytes = files.get(path) ?? new Uint8Array()
-      const chunks = []
-      for (let from = 0; from < bytes.byteLength; from += chunkBytes)
-        chunks.push(sha256(bytes.subarray(from, from + chunkBytes)))
-      return { path, bytes: bytes.byteLength, sha256: sha256(bytes), chunks }
-    })
-  }
+/** Creates the manifest of a bundle with one file. It lists the size and the hash of the file, and the hash of every chunk. */
+export function manifestOf(path: string, bytes: Uint8Array): Manifest {
+  const chunks = []
+  for (let from = 0; from < bytes.byteLength; from += chunkBytes)
+    chunks.push(sha256(bytes.subarray(from, from + chunkBytes)))
+  return { format: 1, files: [{ path, bytes: bytes.byteLength, sha256: sha256(bytes), chunks }] }
 }
 
 /** Returns the size and the hashes of a file. Keeps only one chunk in memory. */

@@ -11,14 +11,12 @@ import {
   parseManifest,
   type Manifest
 } from '@instar/core'
+import type { Bundle } from './bundle-files.js'
 import { hashFile, sha256 } from './manifest-of.js'
 import { isWithin, projectFileCheck } from './project-files.js'
 
 /** The bundle with a program's files for one platform. The files stay in `folder`, because they can be too large for memory. */
-export interface ProgramFiles {
-  readonly bundle: string
-  readonly manifest: Manifest
-  readonly manifestBytes: Uint8Array
+export interface ProgramFiles extends Omit<Bundle, 'files'> {
   readonly folder: string
 }
 
