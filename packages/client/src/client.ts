@@ -30,11 +30,7 @@ export interface ObjectOptions {
 }
 
 /** A call without a contract, for example from a command line. */
-export interface UntypedCall extends CallOptions {
-  /** The name of the class. Default: the class that the peer runs. */
-  readonly className?: string
-  /** The version that is called. Default: the version that the peer runs. */
-  readonly version?: number
+export interface UntypedCall extends DescribeOptions {
   readonly method: string
   readonly args: readonly unknown[]
   /** Whether the method is a query, command or flow. Omit it if unknown. */
@@ -43,11 +39,11 @@ export interface UntypedCall extends CallOptions {
   readonly retry?: boolean
 }
 
-/** Selects the contract that `describe` returns. */
+/** Selects a contract: the one that `describe` returns, or the one that an {@link UntypedCall} uses. */
 export interface DescribeOptions extends CallOptions {
   /** The name of the class. Default: the class that the peer runs. */
   readonly className?: string
-  /** The version whose contract is described. Default: the version that the peer runs. */
+  /** The version of the contract. Default: the version that the peer runs. */
   readonly version?: number
 }
 

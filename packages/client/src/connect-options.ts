@@ -1,4 +1,4 @@
-import { InstarError, parseTicket } from '@instar/core'
+import { InstarError, parseTicket, type Ticket } from '@instar/core'
 import type { ChannelLimits } from '@instar/rpc'
 import type { PrivateKey } from '@libp2p/interface'
 import type { Dialler } from './dialler.js'
@@ -39,10 +39,7 @@ export interface ClientLog {
 
 export const defaultTimeouts: ClientTimeouts = { connectMs: 10_000, callMs: 10_000, reconnectMs: 2_000 }
 
-export function whereTo({ ticket, network, addresses }: ConnectOptions): {
-  network: string
-  addresses: readonly string[]
-} {
+export function whereTo({ ticket, network, addresses }: ConnectOptions): Ticket {
   if (ticket !== undefined) return parseTicket(ticket)
   if (network === undefined || addresses === undefined || addresses.length === 0) {
     throw new InstarError('BadInput', 'A client needs a ticket, or a network id and at least one address.')

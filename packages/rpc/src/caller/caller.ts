@@ -1,23 +1,17 @@
-import type { CallKind } from '../call/call-header.js'
+import type { CallHeader, CallKind } from '../call/call-header.js'
 import type { Channel } from '../channel/channel.js'
 import { callWithRetry, createRetryCounters, type Numbering } from '../retry/call-with-retry.js'
 import { CallerSessions } from '../retry/caller-sessions.js'
 import type { RequestId } from '../retry/session.js'
 
 /** A call to an object. The target peer is not part of the call, because a retry may go to a different peer. */
-export interface Call {
-  readonly className: string
-  readonly version: number
-  readonly method: string
+export interface Call extends Pick<CallHeader, 'className' | 'version' | 'method' | 'hops' | 'trail'> {
   readonly args: Uint8Array
   /** Whether the method is a query, command or flow. Omit it if unknown. */
   readonly kind?: CallKind
   /** Time limit for the whole call, including retries. */
   readonly remainingMs: number
   readonly signal?: AbortSignal
-  /** The number of peers that the call has passed through; see `CallHeader`. */
-  readonly hops?: number
-  readonly trail?: string
 }
 
 export interface CallerInit {

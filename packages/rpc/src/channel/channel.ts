@@ -208,7 +208,7 @@ export class Channel {
       this.#init.onHello?.(payload)
     } catch (thrown) {
       const code = thrown instanceof InstarError ? thrown.code : 'BadHello'
-      void this.#refuse({ code, message: messageOf(thrown) })
+      this.#closing ??= this.#closeNow({ code, message: messageOf(thrown) }, 0)
     }
   }
 
@@ -305,11 +305,6 @@ export class Channel {
       await atMost(waitMs, quiet => (this.#onQuiet = quiet))
     await atMost(this.#limits.closeMs, sent => void this.#outbox.idle().then(sent))
     this.#finish({ code: 'closed', message: `the connection was closed here: ${goodbye.message}` })
-  }
-
-  #refuse(goodbye: Goodbye): Promise<void> {
-    this.#closing ??= this.#closeNow(goodbye, 0).then(() => undefined)
-    return this.#closing
   }
 }
 

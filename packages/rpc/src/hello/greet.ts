@@ -1,11 +1,10 @@
-import { defined, CallError, InstarError } from '@instar/core'
+import { CallError, defined, InstarError, unlessAborted } from '@instar/core'
 import type { CallHandler } from '../channel/call-handler.js'
 import { Channel, type ChannelEnd, type ChannelInit } from '../channel/channel.js'
 import { encodeHello, parseHello, type Hello } from './hello.js'
 
 export interface GreetInit extends Omit<ChannelInit, 'onHello'> {
   readonly hello: Hello
-  readonly onCall?: CallHandler
   /** Called whenever the other end sends an updated hello. */
   readonly onUpdate?: (hello: Hello) => void
   readonly signal?: AbortSignal
@@ -64,11 +63,9 @@ export async function greet(init: GreetInit): Promise<Greeted> {
   const timer = setTimeout(() => {
     greeting.reject(new InstarError('Timeout', `${name} sent no hello within ${timeoutMs} ms`))
   }, timeoutMs)
-  const onAbort = (): void => greeting.reject(new InstarError('Stopped', `the connection to ${name} was cancelled`))
-  if (signal?.aborted === true) onAbort()
-  signal?.addEventListener('abort', onAbort, { once: true })
+  const cancelled = () => new InstarError('Stopped', `the connection to ${name} was cancelled`)
   try {
-    return await greeting.promise
+    return await (signal === undefined ? greeting.promise : unlessAborted(greeting.promise, signal, cancelled))
   } catch (thrown) {
     // Abort the channel, unless we rejected the other end's handshake. After a rejection, the channel is already closing with a `goodbye`
     // frame.
@@ -76,7 +73,6 @@ export async function greet(init: GreetInit): Promise<Greeted> {
     throw thrown
   } finally {
     clearTimeout(timer)
-    signal?.removeEventListener('abort', onAbort)
   }
 }
 

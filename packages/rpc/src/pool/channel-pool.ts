@@ -98,38 +98,25 @@ export class ChannelPool {
  * Rejects after `timeoutMs`, even if `work` ignores its signal. Otherwise a hung connection attempt would block all calls to the peer
  * forever. A channel that opens after the timeout is closed.
  */
-function inTime(
+async function inTime(
   work: (signal: AbortSignal) => Promise<Greeted>,
   timeoutMs: number,
   stop: AbortSignal
 ): Promise<Greeted> {
   const controller = new AbortController()
-  return new Promise((resolve, reject) => {
-    const end = (why: string): void => {
-      finish()
-      const error = new Error(why)
-      controller.abort(error)
-      reject(error)
-    }
-    const onStop = (): void => end('this process is stopping')
-    const timer = setTimeout(() => end(`no answer within ${timeoutMs} ms`), timeoutMs)
-    const finish = (): void => {
-      clearTimeout(timer)
-      stop.removeEventListener('abort', onStop)
-    }
-    stop.addEventListener('abort', onStop, { once: true })
-    work(controller.signal).then(
-      greeted => {
-        if (controller.signal.aborted) greeted.channel.abort('it was opened too late')
-        finish()
-        resolve(greeted)
-      },
-      (thrown: unknown) => {
-        finish()
-        reject(thrown instanceof Error ? thrown : new Error(String(thrown)))
-      }
-    )
-  })
+  const onStop = (): void => controller.abort(new Error('this process is stopping'))
+  const timer = setTimeout(() => controller.abort(new Error(`no answer within ${timeoutMs} ms`)), timeoutMs)
+  stop.addEventListener('abort', onStop)
+  try {
+    const opened = work(controller.signal).then(greeted => {
+      if (controller.signal.aborted) greeted.channel.abort('it was opened too late')
+      return greeted
+    })
+    return await unlessAborted(opened, controller.signal)
+  } finally {
+    clearTimeout(timer)
+    stop.removeEventListener('abort', onStop)
+  }
 }
 
 function limitOf(signal: AbortSignal | undefined, withinMs: number | undefined): AbortSignal | undefined {

@@ -1,3 +1,4 @@
+import { setNewest } from '@instar/core'
 import type { CallKind } from '../call/call-header.js'
 import { Session } from './session.js'
 
@@ -21,9 +22,8 @@ export class CallerSessions {
   #at(key: string): Session {
     const known = this.#sessions.get(key)
     if (known !== undefined) return known
-    if (this.#sessions.size >= sessionsMax) this.#sessions.delete(this.#sessions.keys().next().value as string)
     const session = new Session()
-    this.#sessions.set(key, session)
+    setNewest(this.#sessions, key, session, sessionsMax)
     return session
   }
 
