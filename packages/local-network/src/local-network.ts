@@ -2,7 +2,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { connect, type Client } from '@instar/client'
-import { encodeTicket, parseTicket, type TicketInvitation } from '@instar/core'
+import { defined, encodeTicket, parseTicket, type TicketInvitation } from '@instar/core'
 import { LocalPeer, type StartOptions } from './local-peer.js'
 import { runInstar } from './run-instar.js'
 
@@ -46,8 +46,13 @@ export interface PublishInit {
   readonly from?: Readonly<Record<number, string>>
 }
 
-export function createLocalNetwork(init: LocalNetworkInit): Promise<LocalNetwork> {
-  return LocalNetwork.create(init)
+export async function createLocalNetwork(init: LocalNetworkInit): Promise<LocalNetwork> {
+  const network = new LocalNetwork(init.directory ?? (await mkdtemp(join(tmpdir(), 'instar-'))))
+  const { durability = 'os', policy = 'certificate', adopt, classes } = init
+  const data = join(network.directory, 'peer-1')
+  const given = toOptions({ data, keys: network.keysDirectory, durability, policy, adopt, class: classes })
+  await instar(['network', 'create', '--no-passphrase', ...given])
+  return network
 }
 
 /** A network on loopback: a trust root, keys, and any number of real peer processes. */
@@ -61,26 +66,17 @@ export class LocalNetwork {
   readonly #invitations = new Map<string, Promise<TicketInvitation | undefined>>()
   #proposals = 0
 
-  private constructor(directory: string) {
+  /** Use {@link createLocalNetwork}, which also creates the keys and the trust root. */
+  constructor(directory: string) {
     this.directory = directory
     this.keysDirectory = join(directory, 'keys')
-  }
-
-  static async create(init: LocalNetworkInit): Promise<LocalNetwork> {
-    const network = new LocalNetwork(init.directory ?? (await mkdtemp(join(tmpdir(), 'instar-'))))
-    await instar([
-      ...['network', 'create', '--data', network.#nextPeerDirectory(), '--keys', network.keysDirectory],
-      ...['--no-passphrase', '--durability', init.durability ?? 'os', '--policy', init.policy ?? 'certificate'],
-      ...(init.adopt === undefined ? [] : ['--adopt', init.adopt]),
-      ...init.classes.flatMap(module => ['--class', module])
-    ])
-    return network
   }
 
   /** Adds a peer without starting it. The first peer uses the data directory in which the network was created. */
   addPeer(name: string): LocalPeer {
     const ticket = (options: StartOptions): Promise<string> => this.#admittingTicket(options)
-    const peer = new LocalPeer(name, this.#nextPeerDirectory(), this.peers.length === 0 ? undefined : ticket)
+    const directory = join(this.directory, `peer-${this.peers.length + 1}`)
+    const peer = new LocalPeer(name, directory, this.peers.length === 0 ? undefined : ticket)
     this.peers.push(peer)
     return peer
   }
@@ -103,28 +99,11 @@ export class LocalNetwork {
     // A peer that has just joined may not have received the network's versions yet.
     await via.until('knows a version', ({ newest }) => newest > 0)
     const folder = join(this.directory, `upgrade-${++this.#proposals}`)
-    const words = ['upgrade', upgrade.command ?? 'build', ...upgrade.modules]
-    words.push('--data', via.dataDirectory, '--out', folder)
-    words.push('--title', upgrade.title ?? 'an upgrade', '--schedule', upgrade.schedule ?? 'eager')
-    words.push('--introduce-over', upgrade.introduceOver ?? '0s')
-    words.push('--probation', upgrade.probation ?? '200ms', '--stable', upgrade.stable ?? '500ms')
-    if (upgrade.deadline !== undefined) words.push('--deadline', upgrade.deadline)
-    if (upgrade.retireAfter !== undefined) words.push('--retire-after', upgrade.retireAfter)
-    if (upgrade.health !== undefined) words.push('--health', upgrade.health)
-    if (upgrade.retireBy !== undefined) words.push('--retire-by', upgrade.retireBy)
-    if (upgrade.compatible === true) words.push('--compatible')
-    if (upgrade.back !== undefined) words.push('--back', upgrade.back)
-    if (upgrade.supersedes !== undefined) words.push('--supersedes', String(upgrade.supersedes))
-    for (const [version, module] of Object.entries(upgrade.from ?? {})) words.push('--from', `${version}=${module}`)
-    await instar(words)
-    await instar([
-      'proposal',
-      'sign',
-      join(folder, 'proposal.json'),
-      ...this.#dataAndKeys(via),
-      '--yes',
-      '--irreversible'
-    ])
+    const { command = 'build', modules, from = {}, ...given } = upgrade
+    const places = { data: via.dataDirectory, out: folder, from: Object.entries(from).map(each => each.join('=')) }
+    await instar(['upgrade', command, ...modules, ...toOptions({ ...upgradeDefaults, ...defined(given), ...places })])
+    const proposal = join(folder, 'proposal.json')
+    await instar(['proposal', 'sign', proposal, ...this.#dataAndKeys(via), '--yes', '--irreversible'])
     return folder
   }
 
@@ -155,10 +134,6 @@ export class LocalNetwork {
     if (!keep) await rm(this.directory, { recursive: true, force: true })
   }
 
-  #nextPeerDirectory(): string {
-    return join(this.directory, `peer-${this.peers.length + 1}`)
-  }
-
   #dataAndKeys(peer: LocalPeer): string[] {
     return ['--data', peer.dataDirectory, '--keys', this.keysDirectory]
   }
@@ -170,10 +145,7 @@ export class LocalNetwork {
   }
 
   async #admittingTicket({ className, groups = [] }: StartOptions): Promise<string> {
-    const words = [
-      ...(className === undefined ? [] : ['--class', className]),
-      ...groups.flatMap(each => ['--group', each])
-    ]
+    const words = toOptions({ class: className, group: groups })
     const kind = words.join(' ')
     const invitation = this.#invitations.get(kind) ?? this.#invite(words)
     this.#invitations.set(kind, invitation)
@@ -184,6 +156,23 @@ export class LocalNetwork {
   async #invite(words: readonly string[]): Promise<TicketInvitation | undefined> {
     return parseTicket((await instar(['ticket', ...this.#dataAndKeys(this.#running()), ...words])).trim()).invitation
   }
+}
+
+const upgradeDefaults = {
+  title: 'an upgrade',
+  schedule: 'eager',
+  introduceOver: '0s',
+  probation: '200ms',
+  stable: '500ms'
+}
+
+/** Turns values into command-line options: `retireBy` becomes `--retire-by`, `true` becomes a flag, and a list repeats its option. */
+function toOptions(values: Record<string, string | number | boolean | readonly string[] | undefined>): string[] {
+  return Object.entries(values).flatMap(([name, value = false]) => {
+    const option = `--${name.replace(/[A-Z]/g, '-$&').toLowerCase()}`
+    if (typeof value === 'boolean') return value ? [option] : []
+    return [value].flat().flatMap(each => [option, String(each)])
+  })
 }
 
 async function instar(args: readonly string[]): Promise<string> {

@@ -2,7 +2,8 @@ import { spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Timing } from '@instar/core'
+import { createInterface } from 'node:readline'
+import { unlessAborted, type Timing } from '@instar/core'
 import { createControlClient, type ControlClient } from '@instar/cli'
 import { readControlAccess, type PeerStatus } from '@instar/node/control'
 import { instarPath } from './run-instar.js'
@@ -115,7 +116,8 @@ export class LocalPeer {
       options.onLine?.(line)
       if (line.includes('"ticket"')) ready.resolve(undefined)
     }
-    onLines(started, onLine)
+    for (const stream of [started.stdout, started.stderr])
+      if (stream !== null) createInterface(stream).on('line', onLine)
     this.#ended = once(started, 'close').then(values => {
       const [code, signal] = values as [ProcessEnd['code'], ProcessEnd['signal']]
       this.#child = undefined
@@ -127,15 +129,8 @@ export class LocalPeer {
         )
       )
     })
-    const timer = setTimeout(
-      () => ready.reject(new Error(`${this.name} was not ready in time: ${this.output.slice(-5).join(' | ')}`)),
-      startTimeoutMs
-    )
-    try {
-      await ready.promise
-    } finally {
-      clearTimeout(timer)
-    }
+    const late = () => new Error(`${this.name} was not ready in time: ${this.output.slice(-5).join(' | ')}`)
+    await unlessAborted(ready.promise, AbortSignal.timeout(startTimeoutMs), late)
     this.#hasStarted = true
     this.#control = createControlClient(await readControlAccess(this.dataDirectory))
     this.#statusAtStart = await this.#control.status()
@@ -191,15 +186,4 @@ export class LocalPeer {
 async function writeTiming(dataDirectory: string, timing: Partial<Timing>): Promise<void> {
   await mkdir(dataDirectory, { recursive: true, mode: 0o700 })
   await writeFile(join(dataDirectory, 'config.json'), `${JSON.stringify({ timing })}\n`, { mode: 0o600 })
-}
-
-function onLines(child: ChildProcess, onLine: (line: string) => void): void {
-  for (const stream of [child.stdout, child.stderr]) {
-    let rest = ''
-    stream?.setEncoding('utf8').on('data', (text: string) => {
-      const lines = (rest + text).split('\n')
-      rest = lines.pop() ?? ''
-      for (const line of lines) onLine(line)
-    })
-  }
 }

@@ -1,4 +1,6 @@
 import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { text } from 'node:stream/consumers'
 import { fileURLToPath } from 'node:url'
 
 /** The `instar` command of this checkout. */
@@ -26,12 +28,6 @@ export async function runInstar(
   })
   // Ignore write errors: a command may exit without reading its input, and its exit code reports any failure.
   child.stdin.on('error', () => undefined).end(input)
-  let out = ''
-  let err = ''
-  child.stdout.setEncoding('utf8').on('data', (text: string) => (out += text))
-  child.stderr.setEncoding('utf8').on('data', (text: string) => (err += text))
-  return new Promise((resolve, fail) => {
-    child.once('error', fail)
-    child.once('close', code => resolve({ code, out, err }))
-  })
+  const [out, err] = await Promise.all([text(child.stdout), text(child.stderr), once(child, 'close')])
+  return { code: child.exitCode, out, err }
 }

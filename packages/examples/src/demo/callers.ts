@@ -37,3 +37,12 @@ export async function toAnswer(call: Promise<unknown>): Promise<Answer> {
     throw thrown
   }
 }
+
+/** Runs `work` for each element from 0 to `count` - 1, with at most `atOnce` calls under way. */
+export async function forEachElement(count: number, atOnce: number, work: (x: number) => Promise<void>): Promise<void> {
+  let next = 0
+  const lane = async (): Promise<void> => {
+    while (next < count) await work(next++)
+  }
+  await Promise.all(Array.from({ length: atOnce }, lane))
+}

@@ -1,4 +1,4 @@
-import type { Caller } from './callers.js'
+import { forEachElement, type Caller } from './callers.js'
 import { judge, type Answer, type Operation } from './model.js'
 import type { PlainSet } from './plain-set.js'
 
@@ -16,7 +16,6 @@ const atOnce = 48
 export async function checkState(set: PlainSet, call: Caller, version: 1 | 2): Promise<StateCheck> {
   const differences: string[] = []
   let compared = 0
-  let next = 0
 
   async function checkElement(x: number): Promise<void> {
     await set.take(x)
@@ -35,11 +34,7 @@ export async function checkState(set: PlainSet, call: Caller, version: 1 | 2): P
     }
   }
 
-  async function runLane(): Promise<void> {
-    while (next < set.span) await checkElement(next++)
-  }
-
-  await Promise.all(Array.from({ length: atOnce }, runLane))
+  await forEachElement(set.span, atOnce, checkElement)
   return { compared, differences }
 }
 

@@ -41,17 +41,13 @@ export class DemoClient {
   readonly #init: DemoClientInit
   readonly counts: CallCounts = { calls: 0, refused: 0, givenUp: 0, wrong: 0, longestMs: new Map() }
   readonly #lanes: Promise<void>[] = []
-  #callsUnderWay = 0
   #stopped = false
   readonly version: 1 | 2
+  callsUnderWay = 0
 
   constructor(init: DemoClientInit) {
     this.#init = init
     this.version = this.#init.version
-  }
-
-  get callsUnderWay(): number {
-    return this.#callsUnderWay
   }
 
   /** Adds a peer. The client calls it until `stop`. */
@@ -82,9 +78,9 @@ export class DemoClient {
     // Check the peer's version before the call, because the peer may upgrade during the call.
     const mayRefuse = peer.mayRunVersion1()
     const startedMs = this.#init.now()
-    this.#callsUnderWay++
+    this.callsUnderWay++
     const answer = await call(operation)
-    this.#callsUnderWay--
+    this.callsUnderWay--
     this.counts.calls++
     this.counts.longestMs.set(name, Math.max(this.counts.longestMs.get(name) ?? 0, this.#init.now() - startedMs))
     const judgement = judge(operation, set.colourOf(x), answer, mayRefuse)

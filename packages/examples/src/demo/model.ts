@@ -56,16 +56,8 @@ function judgeFailure(
 const noValue = Symbol('no value')
 
 function expectedValue(operation: Operation, before: Colour | undefined): unknown {
-  switch (operation.method) {
-    case 'insert':
-    case 'insertColor':
-    case 'delete':
-      return undefined
-    case 'contains':
-      return before !== undefined
-    case 'getColor':
-      return before ?? noValue
-  }
+  if (operation.method === 'getColor') return before ?? noValue
+  return operation.method === 'contains' ? before !== undefined : undefined
 }
 
 function stateAfter(operation: Operation, before: Colour | undefined): Colour | undefined {

@@ -1,11 +1,6 @@
 import { parseArgs } from 'node:util'
 
-export interface DemoOptions {
-  readonly help: boolean
-  readonly keep: boolean
-  readonly plain: boolean
-  readonly json: boolean
-}
+export type DemoOptions = Readonly<Record<'help' | 'keep' | 'plain' | 'json', boolean>>
 
 export const helpText = `Usage: npm run demo -- [options]
 

@@ -26,7 +26,7 @@ interface PeerSummary {
   readonly longestCallMs: Readonly<Record<string, number>>
 }
 
-interface ClientSummary {
+export interface ClientSummary {
   readonly version: 1 | 2
   readonly calls: number
   readonly disallowed: number

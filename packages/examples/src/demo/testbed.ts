@@ -1,6 +1,6 @@
 import type { Client } from '@instar/client'
 import type { LocalNetwork, LocalPeer } from '@instar/local-network'
-import { createCaller, toAnswer } from './callers.js'
+import { createCaller, forEachElement, toAnswer } from './callers.js'
 import { DemoClient, type CallError } from './clients.js'
 import { PlainSet } from './plain-set.js'
 import type { DemoSettings } from './settings.js'
@@ -97,15 +97,10 @@ const fillingAtOnce = 64
 export async function fill(testbed: Testbed, name: string, count: number, deadlineMs: number): Promise<void> {
   const set = testbed.addSet(name)
   const object = testbed.checker.object(intSet, testbed.peer(name).id, { version: 1, deadlineMs })
-  let next = 0
-  const lane = async (): Promise<void> => {
-    while (next < count) {
-      const x = next++
-      await object.insert(x)
-      set.set(x, 'blue')
-    }
-  }
-  await Promise.all(Array.from({ length: fillingAtOnce }, lane))
+  await forEachElement(count, fillingAtOnce, async x => {
+    await object.insert(x)
+    set.set(x, 'blue')
+  })
   const size = await toAnswer(object.size())
   if (!size.ok || size.value !== count) throw new Error(`${name} holds ${JSON.stringify(size)}, not ${count} elements`)
 }

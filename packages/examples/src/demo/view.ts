@@ -1,4 +1,5 @@
 import { isSwitching, isFailurePhase, phases, type Phase } from '@instar/core'
+import type { ClientSummary } from './summary.js'
 import type { WatchedPeer } from './watch.js'
 
 export interface Frame {
@@ -8,13 +9,8 @@ export interface Frame {
   readonly events: readonly string[]
 }
 
-export interface ClientRow {
-  readonly version: 1 | 2
-  readonly calls: number
+export interface ClientRow extends ClientSummary {
   readonly callsPerSecond: number
-  readonly disallowed: number
-  readonly retries: number
-  readonly errors: number
   readonly underWay: number
 }
 

@@ -1,5 +1,5 @@
 import type { ControlEvent, LocalPeer, PeerStatus } from '@instar/local-network'
-import { messageOf } from '@instar/core'
+import { messageOf, unlessAborted } from '@instar/core'
 
 export interface WatchedPeer {
   readonly name: string
@@ -70,41 +70,28 @@ export class Watch {
    *
    * @throws Error on timeout, with `what` and each peer's last status. If the signal aborts, throws the abort reason
    */
-  until(
+  async until(
     what: string,
     condition: () => boolean,
     { timeoutMs, signal }: { timeoutMs: number; signal: AbortSignal }
   ): Promise<void> {
-    return new Promise((resolve, reject) => {
-      const seen = (): string =>
-        [...this.#entries.values()].map(each => `${each.name} ${each.state} ${each.phase} ${each.reason}`).join('; ')
-      const look = (): void => {
-        if (condition()) end(resolve)
-      }
-      const onAbort = (): void => end(() => reject(signal.reason as Error))
-      const onTimeout = (): void =>
-        end(() => reject(new Error(`${what}: not within ${timeoutMs / 1000} s. Last seen: ${seen()}`)))
-      const timer = setTimeout(onTimeout, timeoutMs)
-      const end = (how: () => void): void => {
-        clearTimeout(timer)
-        this.#changeListeners.delete(look)
-        signal.removeEventListener('abort', onAbort)
-        how()
-      }
-      signal.addEventListener('abort', onAbort)
-      this.#changeListeners.add(look)
-      if (signal.aborted) onAbort()
-      else look()
+    const met = Promise.withResolvers<undefined>()
+    const look = (): void => (condition() ? met.resolve(undefined) : undefined)
+    const timer = setTimeout(() => {
+      const seen = this.peers.map(each => `${each.name} ${each.state} ${each.phase} ${each.reason}`).join('; ')
+      met.reject(new Error(`${what}: not within ${timeoutMs / 1000} s. Last seen: ${seen}`))
+    }, timeoutMs)
+    this.#changeListeners.add(look)
+    look()
+    await unlessAborted(met.promise, signal).finally(() => {
+      clearTimeout(timer)
+      this.#changeListeners.delete(look)
     })
   }
 
   /** Calls the listener for each event, after the status of the peer has been updated. */
   onEvent(listener: (peer: WatchedPeer, event: ControlEvent) => void): void {
     this.#eventListeners.push(listener)
-  }
-
-  onChange(listener: () => void): void {
-    this.#changeListeners.add(listener)
   }
 
   #changed(): void {
