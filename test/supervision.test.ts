@@ -60,7 +60,7 @@ describe.runIf(runsEverything)('the host of a peer', () => {
       await peer.control.call({ method: 'leave', args: [], timeoutMs: 2000 }).catch(() => undefined)
     const { host: after } = await peer.until('serves again', ({ host }) => host.pid !== undefined)
     expect(after.restarts - before.restarts).toBe(1)
-    for (let { pid } = after, crashes = 1; crashes < 3; crashes++) {
+    for (let { pid } = after, crashes = 0; crashes < 3; crashes++) {
       process.kill(pid!, 'SIGKILL')
       const isOver = ({ host, problems }: Awaited<ReturnType<LocalPeer['status']>>): boolean =>
         (host.pid !== undefined && host.pid !== pid) || problems.some(each => each.includes('stays down'))
