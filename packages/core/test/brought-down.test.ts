@@ -35,6 +35,16 @@ describe('code that crashes its host', () => {
     }
   )
 
+  it.each(['unknown', { caller: 'stranger', revision: 1, isUncertain: true }] as const)(
+    'ends the build of a twin at this peer only, if no call has certainly caused the crash: %j',
+    by => {
+      const [simulation, peer] = onePeer(2, version => (version === 1 ? {} : twin))
+      simulation.run(() => peer.state.host.building.size > 0)
+      peer.input({ fact: 'hostExited', plan: peer.state.host.plan!.plan, cause: 'out of memory', crash: true, by })
+      expect(peer.state.versions.get(2)).toMatchObject({ phase: 'introduceFailed', isLocal: true })
+    }
+  )
+
   it('does not stop the build of a twin, if it is the running object', () => {
     const [simulation, peer] = onePeer(2, version => (version === 1 ? {} : twin))
     simulation.run(() => peer.state.host.building.size > 0)

@@ -42,8 +42,19 @@ export function hostExited(turn: Turn, fact: Extract<Fact, { fact: 'hostExited' 
     if (isObjectCrash) failedOnTrial(turn, onTrial, cause, by)
     else if (caller === undefined) onTrial.watchedMonoMs = now.monoMs
   }
+  if (crash === true && suspect !== host.plan.object.revision) giveUpBuilds(turn, cause, by)
   if (suspect === undefined) suspectNewest(turn, cause, by)
   else handleVersionCrash(turn, suspect, cause, by)
+}
+
+/**
+ * Gives up building the states of twins, unless a call has certainly caused the crash. Otherwise a transform that fills the memory would be
+ * retried forever, and would crash the host each time. The failure is local, so it does not stop other peers.
+ */
+function giveUpBuilds(turn: Turn, cause: string, by: CausedBy | undefined): void {
+  if (typeof by === 'object' && by.isUncertain !== true) return
+  for (const progress of turn.state.versions.values())
+    if (isBuilding(turn.state, progress)) failIntroduction(turn, progress.version, cause)
 }
 
 /**
