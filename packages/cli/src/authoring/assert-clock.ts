@@ -1,6 +1,6 @@
+import { durationWords } from '@instar/core'
 import type { Io } from '../io.js'
 import { withPeer } from '../control/connect.js'
-import { toWords } from '../options/duration.js'
 import type { KeystoreOptions } from '../options/keystore.js'
 import { Refused } from '../refused.js'
 
@@ -20,6 +20,6 @@ export async function assertClock(options: KeystoreOptions, io: Io): Promise<voi
   if (Math.abs(aheadMs) <= toleranceMs) return
   const others = clock.aheadMs === undefined ? 'that of the peer' : 'those of most neighbours of the peer'
   throw new Refused(
-    `The clock of this machine is ${toWords(Math.abs(aheadMs))} ${aheadMs > 0 ? 'ahead of' : 'behind'} ${others}, so nothing was signed. Set the clock, or use --trust-clock if the other clocks are wrong.`
+    `The clock of this machine is ${durationWords(Math.abs(aheadMs))} ${aheadMs > 0 ? 'ahead of' : 'behind'} ${others}, so nothing was signed. Set the clock, or use --trust-clock if the other clocks are wrong.`
   )
 }

@@ -1,9 +1,9 @@
 import { mkdir } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
+import { durationWords } from '@instar/core'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
 import type { PeerOptions } from '../options/common.js'
-import { toWords } from '../options/duration.js'
 import { signCertificate, type AdmissionKeys } from './admission-keys.js'
 import type { Admittee } from './admittees.js'
 import { deliveryWords } from './delivery-words.js'
@@ -17,7 +17,7 @@ export interface Issue {
 }
 
 export function admittanceWords({ peer, class: name, groups }: Admittee, lifeMs: number): string {
-  return `${peer} as ${name}${groups.length > 0 ? ` in ${groups.join(', ')}` : ''} for ${toWords(lifeMs)}`
+  return `${peer} as ${name}${groups.length > 0 ? ` in ${groups.join(', ')}` : ''} for ${durationWords(lifeMs)}`
 }
 
 /** Number of certificates delivered concurrently. Sequential delivery would be slow: each unreachable peer costs several seconds. */

@@ -1,10 +1,11 @@
 import {
-  defined,
   appendVersion,
   bundleBytes,
   bundleId,
-  canRun,
   canExtendChain,
+  canRun,
+  defined,
+  durationWords,
   findLineage,
   InstarError,
   startOf,
@@ -19,7 +20,6 @@ import {
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import type { UpgradeChange } from '@instar/signer'
-import { toWords } from '../options/duration.js'
 
 /** What an upgrade will probably do at each peer, according to what the local peer knows now. */
 export interface UpgradePlan {
@@ -116,7 +116,7 @@ function planPeer(peer: Known, log: VersionLog, { version, runtime, supersedes }
   const low = peer.served?.[0] ?? peer.running
   const first = [...rangeOf(peer.running + 1, version - 1)].filter(each => !supersedes.includes(each))
   const blockers = [
-    ...(peer.reachable ? [] : [`silent for ${toWords(peer.lastHeardMs)}`]),
+    ...(peer.reachable ? [] : [`silent for ${durationWords(peer.lastHeardMs)}`]),
     ...(canRun(runtime, peer.instar) ? [] : [`it runs Instar ${peer.instar}, but the upgrade needs ${runtime}`]),
     ...first.map(each => comesFirst(each, peer))
   ]

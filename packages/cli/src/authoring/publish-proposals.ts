@@ -1,11 +1,10 @@
 import { dirname, join, resolve } from 'node:path'
-import { InstarError } from '@instar/core'
+import { durationWords, InstarError } from '@instar/core'
 import type { FinishedProposals, OnlineKeys, Proposal, TrustState } from '@instar/signer'
 import type { ControlClient } from '../control/control-client.js'
 import { withPeer } from '../control/connect.js'
 import type { Io, Output } from '../io.js'
 import type { PeerOptions, WriteOptions } from '../options/common.js'
-import { toWords } from '../options/duration.js'
 import type { KeystoreOptions } from '../options/keystore.js'
 import type { SpreadingOptions } from '../options/proposal.js'
 import { isNeighbourUpToDate, pollNeighbourHeads } from '../output/poll-neighbour-heads.js'
@@ -167,7 +166,7 @@ async function follow(
   if (!(await watchJoin(options, io, options.wait)))
     throw new InstarError(
       'Timeout',
-      `The proposal is published, but no peer with online keys signed a new timestamp within ${toWords(options.wait)}. Until then, no upgrade starts. Start a peer with --online-keys, or ask a holder of the online keys to run instar network refresh --keys <dir>.`,
+      `The proposal is published, but no peer with online keys signed a new timestamp within ${durationWords(options.wait)}. Until then, no upgrade starts. Start a peer with --online-keys, or ask a holder of the online keys to run instar network refresh --keys <dir>.`,
       { detail: { published: ready.length } }
     )
 }
@@ -191,7 +190,7 @@ async function tellWhoKnows(version: number, options: PublishOptions, io: Io): P
   io.result({ version, known, peers }, () =>
     known === peers
       ? `${peers === 0 ? 'This peer knows no other peers' : `All ${peers} other peers know the version`}. To follow the upgrade: instar status --watch`
-      : `${known} of ${peers} other peers know the version after ${toWords(options.wait)}. To follow the upgrade: instar status --watch`
+      : `${known} of ${peers} other peers know the version after ${durationWords(options.wait)}. To follow the upgrade: instar status --watch`
   )
 }
 

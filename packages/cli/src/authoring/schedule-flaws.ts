@@ -1,5 +1,4 @@
-import { partsOf, type Schedule, type SimpleStrategy, type Strategy } from '@instar/core'
-import { toWords } from '../options/duration.js'
+import { durationWords, partsOf, type Schedule, type SimpleStrategy, type Strategy } from '@instar/core'
 
 /** The data needed to check whether a schedule can ever let a peer upgrade. */
 interface Surroundings {
@@ -34,11 +33,13 @@ function flawOfPart(part: SimpleStrategy, deadlineMs: number, around: Surroundin
     case 'bigFlip':
       return Date.parse(part.time) >= deadlineMs ? late(`The schedule ${part.type} begins at ${part.time}`) : undefined
     case 'gradual':
-      return nowMs + part.overMs > deadlineMs ? late(`The schedule gradual takes ${toWords(part.overMs)}`) : undefined
+      return nowMs + part.overMs > deadlineMs
+        ? late(`The schedule gradual takes ${durationWords(part.overMs)}`)
+        : undefined
     case 'canary': {
       const leastMs = part.stages.length * stableMs
       return nowMs + leastMs >= deadlineMs
-        ? late(`The stages of the canary take at least ${toWords(leastMs)} before the last one begins`)
+        ? late(`The stages of the canary take at least ${durationWords(leastMs)} before the last one begins`)
         : undefined
     }
     case 'afterClass':

@@ -1,4 +1,4 @@
-import { InstarError } from '@instar/core'
+import { durationWords, InstarError } from '@instar/core'
 import { Option } from 'commander'
 import { admissionKeysOf, assertClassIsKnown } from '../authoring/admission-keys.js'
 import { dueAdmittees, namedAdmittees, type Admittee } from '../authoring/admittees.js'
@@ -10,7 +10,6 @@ import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
 import { addDryRunOption, addPeerOptions, type WriteOptions } from '../options/common.js'
-import { toWords } from '../options/duration.js'
 import { collect } from '../options/numbers.js'
 import { addKeystoreOptions, type KeystoreOptions } from '../options/keystore.js'
 import { shortPeer } from '../output/peer-name.js'
@@ -116,6 +115,6 @@ function showDue({ within, after }: Options, status: Parameters<typeof dueAdmitt
       `Not renewed, because they have been silent for 30 days: ${silent.map(shortPeer).join(', ')}. To renew them nevertheless, name them.`
     )
   if (due.length === 0)
-    io.result({ admitted: 0 }, () => `No certificate expires within ${toWords(within)}: nothing was signed.`)
+    io.result({ admitted: 0 }, () => `No certificate expires within ${durationWords(within)}: nothing was signed.`)
   return due
 }

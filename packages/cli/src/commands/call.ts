@@ -1,12 +1,11 @@
 import { inspect } from 'node:util'
-import { InstarError, type Json } from '@instar/core'
+import { durationWords, InstarError, type Json } from '@instar/core'
 import type { ContractRequest, DescribedContract } from '@instar/node/control'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
 import type { Io, Output } from '../io.js'
 import { addPeerOptions, type PeerOptions } from '../options/common.js'
-import { toWords } from '../options/duration.js'
 import { parseVersion } from '../options/numbers.js'
 import { keepColours, type Lines } from '../output/lines.js'
 import { resolvePeer, shortPeer } from '../output/peer-name.js'
@@ -57,7 +56,7 @@ export function addCall(program: Command): void {
         client.call({ ...target, method, args: args.map(parseArgument) })
       )
       io.result(answer, () => {
-        const where = `v${answer.version} at ${shortPeer(answer.peer)}, ${toWords(answer.durationMs)}`
+        const where = `v${answer.version} at ${shortPeer(answer.peer)}, ${durationWords(answer.durationMs)}`
         // `inspect` escapes control characters in the answer. So all colour codes in its output come from
         // `inspect` itself and are safe to print.
         const result = inspect(answer.result, { depth: 10, breakLength: 100, compact: 10, colors: io.hasColours })

@@ -1,11 +1,10 @@
-import { InstarError } from '@instar/core'
+import { durationWords, InstarError } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import type { Exclusion } from '@instar/signer'
 import type { SignAndPublishOptions } from '../authoring/sign-and-publish.js'
 import { addAdmissionOptions, changeAdmission } from '../authoring/change-admission.js'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
-import { toWords } from '../options/duration.js'
 import { resolvePeer, shortPeer } from '../output/peer-name.js'
 
 export function addGone(program: Command): void {
@@ -22,7 +21,7 @@ export function addGone(program: Command): void {
       for (const { peer, reachable, lastHeardMs } of status.peers)
         if (peers.includes(peer) && reachable)
           io.line(
-            `${shortPeer(peer)} sent an announcement ${toWords(lastHeardMs)} ago. If it is still running, other peers ignore it until it restarts.`
+            `${shortPeer(peer)} sent an announcement ${durationWords(lastHeardMs)} ago. If it is still running, other peers ignore it until it restarts.`
           )
       const exclude = peers.map(peer => lastStartOf(peer, status))
       await changeAdmission(() => ({ exclude }), options, io)

@@ -1,10 +1,9 @@
-import { InstarError } from '@instar/core'
+import { durationWords, InstarError } from '@instar/core'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
 import { addPeerOptions, type PeerOptions } from '../options/common.js'
 import { dataDirectoryOf } from '../options/data-directory.js'
-import { toWords } from '../options/duration.js'
 
 const progressEveryMs = 5000
 
@@ -19,7 +18,7 @@ export function addPeerStop(peer: Command): void {
     .run(async (io, options: PeerOptions) => {
       const startMs = io.now()
       const progress = setInterval(() => {
-        io.line(`The peer is still stopping after ${toWords(io.now() - startMs)}, because calls are running.`)
+        io.line(`The peer is still stopping after ${durationWords(io.now() - startMs)}, because calls are running.`)
       }, progressEveryMs)
       try {
         await withPeer(options, io, client => client.stop())
@@ -37,7 +36,7 @@ function notEnded(options: PeerOptions, io: Io, cause: InstarError): InstarError
   const directory = dataDirectoryOf(options, io)
   return new InstarError(
     'Timeout',
-    `The peer in ${directory} has not stopped within ${toWords(options.timeout)}. It continues to stop: wait longer with --timeout, or kill its process, which loses no data.`,
+    `The peer in ${directory} has not stopped within ${durationWords(options.timeout)}. It continues to stop: wait longer with --timeout, or kill its process, which loses no data.`,
     { detail: { directory }, cause }
   )
 }

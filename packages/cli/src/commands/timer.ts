@@ -1,9 +1,8 @@
-import { InstarError } from '@instar/core'
+import { durationWords, InstarError } from '@instar/core'
 import type { TimerTarget } from '@instar/node/control'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import { addPeerOptions, type PeerOptions } from '../options/common.js'
-import { toWords } from '../options/duration.js'
 import { parseCount, parseVersion } from '../options/numbers.js'
 
 export function addTimerList(timer: Command): void {
@@ -18,7 +17,7 @@ export function addTimerList(timer: Command): void {
     .run(async (io, options: PeerOptions & { readonly limit: number }) => {
       const timers = await withPeer(options, io, client => client.timers(options.limit))
       const rows = timers.map(({ name, method, version = 'any', next, everyMs, attempts }) =>
-        [name, method, version, next, everyMs === undefined ? '' : toWords(everyMs), attempts].map(String)
+        [name, method, version, next, everyMs === undefined ? '' : durationWords(everyMs), attempts].map(String)
       )
       io.result({ timers }, () =>
         rows.length === 0

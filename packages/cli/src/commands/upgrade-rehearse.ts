@@ -1,11 +1,11 @@
 import { setTimeout as pause } from 'node:timers/promises'
+import { durationWords } from '@instar/core'
 import type { RehearsalReport } from '@instar/node/control'
 import type { Command } from '../command.js'
 import { withPeer } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
 import type { Output } from '../io.js'
 import { addPeerOptions, type PeerOptions } from '../options/common.js'
-import { toWords } from '../options/duration.js'
 import { parseVersion } from '../options/numbers.js'
 import type { Lines } from '../output/lines.js'
 import { toSizeWords } from '../output/size-words.js'
@@ -54,7 +54,7 @@ async function showProgress(client: ControlClient, rehearsing: Promise<unknown>,
 
 function backText({ pauseMs, entries, differs }: NonNullable<RehearsalReport['back']>): string {
   const same = differs === 0 ? 'all as before the upgrade' : `${differs} of them changed`
-  return `  rolling back        about ${toWords(Math.max(1, pauseMs))}, tested on the copy: ${entries} entries, ${same}`
+  return `  rolling back        about ${durationWords(Math.max(1, pauseMs))}, tested on the copy: ${entries} entries, ${same}`
 }
 
 function roundTripLines({ calls, unchecked, failures }: NonNullable<RehearsalReport['roundTrip']>): string[] {
@@ -75,13 +75,13 @@ function reportText(report: RehearsalReport): Lines {
   const filesWords = files === 0 ? '' : ` and ${files} files`
   return [
     `The upgrade to v${version} works on a copy of the state of v${report.stateVersion}${report.runs > 1 ? `: ${report.runs} runs had the same result` : ''}.`,
-    `  calls will wait     about ${toWords(Math.max(1, pauseMs))}`,
-    `  transform           ${toWords(Math.max(1, transformMs))}`,
+    `  calls will wait     about ${durationWords(Math.max(1, pauseMs))}`,
+    `  transform           ${durationWords(Math.max(1, transformMs))}`,
     `  state               ${entries} entries${filesWords}, ${toSizeWords(bytesBefore)}; afterwards ${report.entriesAfter} entries, ${toSizeWords(bytesAfter)}`,
     `  needed on disk      ${toSizeWords(diskBytes)} in addition`,
     ...(report.back === undefined ? [] : [backText(report.back)]),
     ...(report.roundTrip === undefined ? [] : roundTripLines(report.roundTrip)),
-    `  took                ${toWords(elapsedMs)}`,
+    `  took                ${durationWords(elapsedMs)}`,
     ...(unread.length === 0 ? [] : [`  not checked         ${unread.join(', ')}: the class has no readEntry for it`])
   ]
 }

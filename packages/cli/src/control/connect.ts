@@ -1,9 +1,8 @@
-import { errorCodeOf, InstarError } from '@instar/core'
+import { durationWords, errorCodeOf, InstarError } from '@instar/core'
 import { readControlAccess, toPathError } from '@instar/node/control'
 import type { Io } from '../io.js'
 import type { PeerOptions } from '../options/common.js'
 import { dataDirectoryOf } from '../options/data-directory.js'
-import { toWords } from '../options/duration.js'
 import { createControlClient, type ControlClient } from './control-client.js'
 
 /**
@@ -24,9 +23,13 @@ export async function withPeer<T>(
     return await operation(createControlClient(await readControlAccess(directory), signal))
   } catch (thrown) {
     if (signal?.aborted === true && isAbort(thrown))
-      throw new InstarError('Timeout', `The peer in ${directory} did not answer within ${toWords(options.timeout)}.`, {
-        cause: thrown
-      })
+      throw new InstarError(
+        'Timeout',
+        `The peer in ${directory} did not answer within ${durationWords(options.timeout)}.`,
+        {
+          cause: thrown
+        }
+      )
     if (isNotListening(thrown)) throw notRunning(directory, thrown)
     throw isAccessDenied(directory, thrown) ? (toPathError(directory, thrown) ?? thrown) : thrown
   }

@@ -17,5 +17,3 @@ export function parseMoment(text: string, nowMs: number): string {
     throw new InvalidArgumentError('A time has the form 2026-03-01T12:00:00Z, or 7d for 7 days from now.')
   return new Date(ms).toISOString()
 }
-
-export { durationWords as toWords } from '@instar/core'

@@ -1,7 +1,8 @@
+import { durationWords } from '@instar/core'
 import { InvalidArgumentError } from 'commander'
 import { describe, expect, it } from 'vitest'
 import { healthExample, parseHealth } from './health.js'
-import { parseDuration, parseMoment, toWords } from './duration.js'
+import { parseDuration, parseMoment } from './duration.js'
 import { needsExample, parseNeeds } from './needs.js'
 import { parseVersion } from './numbers.js'
 import { parseStrategy } from './schedule.js'
@@ -25,7 +26,7 @@ describe('durations', () => {
     [120_000, '2 min'],
     [7_200_000, '2 h'],
     [604_800_000, '7 d']
-  ])('%d ms is printed as %s', (ms, words) => expect(toWords(ms)).toBe(words))
+  ])('%d ms is printed as %s', (ms, words) => expect(durationWords(ms)).toBe(words))
 })
 
 describe('times', () => {

@@ -1,7 +1,14 @@
-import { InstarError, type Json, type LocalPolicy, type MaintenanceWindow, type PolicyOverrides } from '@instar/core'
+import {
+  durationWords,
+  InstarError,
+  type Json,
+  type LocalPolicy,
+  type MaintenanceWindow,
+  type PolicyOverrides
+} from '@instar/core'
 import type { PolicyRule } from '@instar/node/control'
 import { toSizeWords } from '../output/size-words.js'
-import { parseDuration, toWords } from './duration.js'
+import { parseDuration } from './duration.js'
 import { parseWindow, windowWords } from './window.js'
 
 interface RuleWords {
@@ -106,5 +113,5 @@ function parseOldStates(words: readonly string[]): LocalPolicy['oldStates'] {
 }
 
 function oldStatesWords({ keepMs, bytesMax }: LocalPolicy['oldStates']): string {
-  return `kept for ${toWords(keepMs)}, up to ${toSizeWords(bytesMax)}`
+  return `kept for ${durationWords(keepMs)}, up to ${toSizeWords(bytesMax)}`
 }

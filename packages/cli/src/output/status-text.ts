@@ -1,7 +1,6 @@
-import { isSwitching, isFailurePhase, type Phase } from '@instar/core'
+import { durationWords, isFailurePhase, isSwitching, type Phase } from '@instar/core'
 import type { NeighbourStatus, PeerCounts, PeerStatus } from '@instar/node/control'
 import type { Output } from '../io.js'
-import { toWords } from '../options/duration.js'
 import type { Lines } from './lines.js'
 import { shortPeer } from './peer-name.js'
 import { toSizeWords } from './size-words.js'
@@ -49,7 +48,7 @@ function peerLines(status: PeerStatus, output: Output): Lines {
     `peer     ${status.peer}  ${status.class}${groups}${labels.join('')}`,
     `network  ${status.network.slice(0, 16)}…  newest v${status.newest}  trust ${freshness}`,
     `runs     ${status.joined ? `v${status.running.version}  serves ${served(status.served)}` : 'nothing yet'}  instar ${status.instar}`,
-    `host     ${host.pid === undefined ? output.style('red', 'not running') : `pid ${host.pid}, up ${toWords(host.uptimeMs)}`}, plan ${host.plan}, ${host.restarts} restarts, ${host.heldCalls} calls queued${host.stateBytes === undefined ? '' : `, state ${toSizeWords(host.stateBytes)}`}`,
+    `host     ${host.pid === undefined ? output.style('red', 'not running') : `pid ${host.pid}, up ${durationWords(host.uptimeMs)}`}, plan ${host.plan}, ${host.restarts} restarts, ${host.heldCalls} calls queued${host.stateBytes === undefined ? '' : `, state ${toSizeWords(host.stateBytes)}`}`,
     `calls    ${calls.join('; ') || 'none yet'}`,
     ...status.needed.filter(({ callers }) => callers.length > 0).map(keptLine),
     `peers    ${countsText(status.peerCounts, output)}`,
@@ -130,8 +129,8 @@ function versionTable(status: PeerStatus, output: Output, nowMs: number): Lines 
     `v${each.version}`,
     each.title,
     colourPhase(each.phase, output) + (each.held && !isSettled(each.phase) ? output.style('yellow', ' (held)') : ''),
-    toWords(Math.max(0, nowMs - Date.parse(each.since))),
-    each.lastPauseMs === undefined ? '' : toWords(each.lastPauseMs),
+    durationWords(Math.max(0, nowMs - Date.parse(each.since))),
+    each.lastPauseMs === undefined ? '' : durationWords(each.lastPauseMs),
     spreadWords(each.spread, status.peerCounts, output),
     [progressWords(each.progress), each.trial === undefined ? undefined : trialSummary(each.trial), each.reason]
       .filter(text => text !== undefined)
@@ -169,7 +168,7 @@ function progressWords(progress: PeerStatus['versions'][number]['progress']): st
     `${stage} ${done} entries`,
     ...(bytes === undefined ? [] : [toSizeWords(bytes)]),
     ...(share === undefined ? [] : [`${Math.floor(share * 100)} %`]),
-    ...(leftMs === undefined || share === 1 ? [] : [`about ${toWords(leftMs)} left`])
+    ...(leftMs === undefined || share === 1 ? [] : [`about ${durationWords(leftMs)} left`])
   ].join(', ')
 }
 
@@ -194,7 +193,7 @@ function reasonOf({ notAdmitted, versions }: NeighbourStatus, output: Output): s
 }
 
 function reachability(peer: NeighbourStatus, output: Output): string {
-  const heard = `${toWords(peer.lastHeardMs)} ago`
+  const heard = `${durationWords(peer.lastHeardMs)} ago`
   if (!peer.reachable) return output.style('red', `${heard}, unreachable`)
   return peer.connected ? heard : `${heard}, not connected`
 }

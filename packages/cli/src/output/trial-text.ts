@@ -1,5 +1,5 @@
+import { durationWords } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
-import { toWords } from '../options/duration.js'
 import { shortPeer } from './peer-name.js'
 
 type Trial = NonNullable<PeerStatus['versions'][number]['trial']>
@@ -31,8 +31,8 @@ export function trialLines(trial: Trial): readonly string[] {
 
 function timesLeft({ stableLeftMs, timeoutLeftMs, idleLeftMs }: Trial): string {
   return [
-    `${toWords(stableLeftMs)} until the minimum duration`,
-    ...(idleLeftMs === undefined ? [] : [`${toWords(idleLeftMs)} until it can succeed without more calls`]),
-    ...(timeoutLeftMs === undefined ? [] : [`${toWords(timeoutLeftMs)} until it fails`])
+    `${durationWords(stableLeftMs)} until the minimum duration`,
+    ...(idleLeftMs === undefined ? [] : [`${durationWords(idleLeftMs)} until it can succeed without more calls`]),
+    ...(timeoutLeftMs === undefined ? [] : [`${durationWords(timeoutLeftMs)} until it fails`])
   ].join(', ')
 }

@@ -1,7 +1,7 @@
+import { durationWords } from '@instar/core'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
 import type { PeerOptions } from '../options/common.js'
-import { toWords } from '../options/duration.js'
 
 /** Waits until a fresh signed timestamp confirms the peer's trust documents. Returns false if that takes longer than `waitMs`. */
 export async function watchJoin(options: PeerOptions, io: Io, waitMs: number): Promise<boolean> {
@@ -15,7 +15,7 @@ export async function watchJoin(options: PeerOptions, io: Io, waitMs: number): P
           io.result({ freshUntil }, () => `The trust documents are fresh until ${freshUntil}.`)
           return true
         }
-        if (!isWaiting) io.line(`Waiting up to ${toWords(waitMs)} for a timestamp from a peer with online keys …`)
+        if (!isWaiting) io.line(`Waiting up to ${durationWords(waitMs)} for a timestamp from a peer with online keys …`)
         isWaiting = true
       }
       return false

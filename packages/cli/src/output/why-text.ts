@@ -1,6 +1,6 @@
+import { durationWords } from '@instar/core'
 import type { FaultReason, GateReason, Why } from '@instar/node/control'
 import type { Output } from '../io.js'
-import { toWords } from '../options/duration.js'
 import type { Lines } from './lines.js'
 import { shortPeer } from './peer-name.js'
 import { colourPhase } from './status-text.js'
@@ -8,7 +8,7 @@ import { trialLines } from './trial-text.js'
 
 /** Returns the output of `instar why`: it explains for each version why the peer does or does not upgrade to it (R18). */
 export function whyText(why: Why, output: Output, nowMs: number): Lines {
-  const heard = why.lastHeardMs === undefined ? '' : ` (heard ${toWords(why.lastHeardMs)} ago)`
+  const heard = why.lastHeardMs === undefined ? '' : ` (heard ${durationWords(why.lastHeardMs)} ago)`
   const lines = [`${why.peer}${heard}`, why.summary, ...facadeLines(why)]
   for (const version of why.versions) {
     lines.push(
@@ -33,7 +33,7 @@ function faultLine(
 ): string {
   const where = role === undefined || role === 'object' ? '' : ` (${role} simulation object)`
   const often = count === 1 ? 'once' : `${count} times, last`
-  const age = toWords(Math.max(0, nowMs - Date.parse(last)))
+  const age = durationWords(Math.max(0, nowMs - Date.parse(last)))
   const what = method === '' ? '' : `, ${method}`
   const whose = caller === undefined ? '' : `, during a call of ${shortPeer(caller)}`
   return `${name} v${version}${where}${what}: ${kind} ${often} ${age} ago${whose}: ${cause}`
