@@ -44,7 +44,8 @@ export const peerSuite: Suite = {
       compare({ suite: 'peer', samples, units, baselines: [baseline], caseOf }).forEach(report)
     }
 
-    const rest = { restMs: quick ? 1000 : 15_000, signal }
+    // In the first 30 seconds after a start, V8 collects garbage a few times to shrink the heap. That is not the cost of resting.
+    const rest = { restMs: quick ? 1000 : 30_000, signal }
     await measureGroup('process', lifeUnits, 3, [
       [baseline, () => measureProgram(bareNode, rest)],
       ['bare libp2p', () => measureProgram(bareLibp2p, rest)],
