@@ -39,7 +39,7 @@ export function waitForStage(
   const tried = peers.only(peer => stageOf(stages, peer) <= own)
   const canOutvote = earlier.count('committed') >= outvotingCount
   const isLoneFailure = tried.count('failed') === 1 && (canOutvote || earlier.count('failed') === 0)
-  // Even if the overall failure rate is low, pause when the earlier stages have too many failures to finish.
+  // Even if the overall failure rate is low, pause if so many peers have failed that the earlier stages can never finish.
   if (!isLoneFailure && (tried.share('failed') > failedShare || 1 - earlier.share('failed') < doneShare)) {
     const failed = tried.some('failed')
     const words = formatPeerList({ peers: failed, count: tried.count('failed') })

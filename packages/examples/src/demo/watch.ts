@@ -20,9 +20,9 @@ export interface WatchedPeer {
 
 const version = 2
 
-/** In these phases, the peer last paused its calls to load version 2 ahead of the upgrade. */
+/** In these phases, the peer's most recent pause was for loading version 2 ahead of the upgrade. */
 const introducedPhases: ReadonlySet<string> = new Set(['probation', 'introduced', 'waiting'])
-/** In these phases, the peer last paused its calls to upgrade to version 2. */
+/** In these phases, the peer's most recent pause was for the upgrade to version 2. */
 const upgradedPhases: ReadonlySet<string> = new Set(['trial', 'committed'])
 
 type Writable<T> = { -readonly [K in keyof T]: T[K] }

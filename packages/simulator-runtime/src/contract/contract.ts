@@ -115,7 +115,7 @@ export type ObjectOf<C extends Contract> = {
 }
 
 /**
- * The methods that a simulation object can call on its delegate, which is the next version toward the running object. The arguments are
+ * The methods that a simulation object can call on its delegate, which is the version one step closer to the running one. The arguments are
  * validated. The results are not validated again.
  */
 export type DelegateOf<C extends Contract> = {

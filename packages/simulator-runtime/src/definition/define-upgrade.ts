@@ -54,7 +54,7 @@ export interface ShadowedInit<
 }
 
 /**
- * A simulation object that also intercepts all calls to its delegate, which serves the next version toward the running object (R11). An
+ * A simulation object that also intercepts all calls to its delegate, which serves the version one step closer to the running one (R11). An
  * interceptor has one class for each of the two versions, and both classes share one state. It cannot refuse any of the delegate's methods,
  * so `disallow` applies only to the simulated version.
  */

@@ -33,7 +33,7 @@ export function beginTrial(turn: Turn, progress: VersionProgress): void {
   const { version, probe } = progress
   if (state.lineage === undefined || progress.phase !== 'trial') return
   const lately = state.host.objectCrashes.filter(each => each.monoMs >= now.monoMs - habitMs)
-  // A trial ignores crashes if the old version was already crashing. Crashes caused by a single caller do not qualify. Otherwise an
+  // A trial ignores crashes if the old version was already crashing. This does not apply if one caller caused the old crashes. Otherwise an
   // attacker could crash the old version to hide a bad new version.
   const was = { crashed: crashesExceptOneCaller(crashesOf(lately)) >= crashesMax, missed: probe.before === 'missed' }
   progress.trial = createTrialWatch(now, was)

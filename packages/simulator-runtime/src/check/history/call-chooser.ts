@@ -12,8 +12,8 @@ type ObjectOf = (version: number) => ReferenceObject | undefined
 const attemptsPerCall = 12
 const attemptsPerProbe = 4
 /**
- * How many probes (queries that check the state) each test step adds. Per query method, a step adds `gained` probes and keeps the newest
- * `kept` probes. An event such as an upgrade adds more probes than a call, because it can change every entry.
+ * How many probes (queries that check the state) each test step adds. `gained` is the number of new probes per query method. `kept` is the
+ * number that remain; older ones are dropped. An event such as an upgrade can change every entry, so it adds more probes than a call.
  */
 const addedProbes = { call: { gained: 1, kept: 2 }, event: { gained: 5, kept: 7 } } as const
 

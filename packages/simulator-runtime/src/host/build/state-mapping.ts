@@ -53,7 +53,7 @@ export function twinMapping(map: Mapping, prefixes: BuildPrefixes, initial: Laye
   }
 }
 
-/** Builds the states of the new object and the past simulation object from those of the old object and the future simulation object. */
+/** Converts a state entry by entry. It reads the old object and its simulation object, and writes the new object and its simulation object. */
 export function entriesMapping(
   { entries, futureEntries }: EntriesTransform,
   prefixes: BuildPrefixes & { readonly future: ByteKey; readonly past: ByteKey },

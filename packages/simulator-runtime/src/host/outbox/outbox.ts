@@ -230,7 +230,7 @@ export class Outbox {
     try {
       if (!isNumbered) {
         await this.#openSession(receiver, waiting.send)
-        // The receiver is reachable again, so reset the attempt count. Keep counting the attempts that forced a new sequence number.
+        // The receiver is reachable again, so forget the failed attempts, except those after which the call needed a new number.
         waiting.attempts = waiting.renumbered
         return undefined
       }
