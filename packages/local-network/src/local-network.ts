@@ -46,6 +46,21 @@ export interface PublishInit {
   readonly from?: Readonly<Record<number, string>>
 }
 
+const upgradeOptions = [
+  'title',
+  'schedule',
+  'deadline',
+  'introduceOver',
+  'probation',
+  'stable',
+  'back',
+  'health',
+  'retireAfter',
+  'retireBy',
+  'compatible',
+  'supersedes'
+] as const
+
 export async function createLocalNetwork(init: LocalNetworkInit): Promise<LocalNetwork> {
   const network = new LocalNetwork(init.directory ?? (await mkdtemp(join(tmpdir(), 'instar-'))))
   const { durability = 'os', policy = 'certificate', adopt, classes } = init
@@ -99,7 +114,8 @@ export class LocalNetwork {
     // A peer that has just joined may not have received the network's versions yet.
     await via.until('knows a version', ({ newest }) => newest > 0)
     const folder = join(this.directory, `upgrade-${++this.#proposals}`)
-    const { command = 'build', modules, from = {}, ...given } = upgrade
+    const { command = 'build', modules, from = {} } = upgrade
+    const given = Object.fromEntries(upgradeOptions.map(name => [name, upgrade[name]]))
     const places = { data: via.dataDirectory, out: folder, from: Object.entries(from).map(each => each.join('=')) }
     await instar(['upgrade', command, ...modules, ...toOptions({ ...upgradeDefaults, ...defined(given), ...places })])
     const proposal = join(folder, 'proposal.json')
