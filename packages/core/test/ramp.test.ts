@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { firstGroupSize, placeInLine, type Standing } from '../src/lifecycle/introduce/ramp.js'
-import { comparePhases, sha256Hex } from '../src/index.js'
+import { compactEntries, comparePhases, sha256Hex } from '../src/index.js'
 import { classUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -44,6 +44,26 @@ function crashOften(simulation: Simulation, peers: readonly SimulatedPeer[]): vo
     peers.forEach(crash)
     return peers.every(peer => peer.state.host.committedCrashes >= 5)
   })
+}
+
+/** Makes the simulation object of version 2 fail in a stranger's call, if it is on probation. */
+function failSimulationObject(peer: SimulatedPeer): void {
+  const { plan, switching } = peer.state.host
+  const by = { caller: 'stranger', revision: 1 }
+  if (phaseOf(peer, 2) === 'probation' && switching === undefined && plan!.future.length > 0)
+    peer.input({ fact: 'simulationFailed', plan: plan!.plan, revision: 2, cause: 'its shadow threw', by })
+}
+
+/** Runs until a second peer loads version 2. Returns for how long the first peer has had the version on probation meanwhile. */
+function watchedMsBeforeOthers(simulation: Simulation, first: SimulatedPeer): number {
+  let [watchedMs, lastMs, wasWatching] = [0, 0, false]
+  simulation.run(() => {
+    if (wasWatching) watchedMs += simulation.nowMs - lastMs
+    lastMs = simulation.nowMs
+    wasWatching = phaseOf(first, 2) === 'probation'
+    return simulation.peers.some(peer => peer !== first && isTrying(peer))
+  }, 30 * minute)
+  return watchedMs
 }
 
 describe('the gradual introduction of a version (§2b)', () => {
@@ -132,14 +152,45 @@ describe('the gradual introduction of a version (§2b)', () => {
     expect(simulation.nowMs).toBeGreaterThanOrEqual(probationMs! + minute)
   })
 
+  it.each([false, true])('does not skip the probation by a restart in a crash loop (compacted: %s)', compact => {
+    const [simulation, first, publish] = network(3)
+    crashOften(simulation, [first])
+    publish()
+    simulation.run(() => phaseOf(first, 2) === 'waiting')
+    if (compact) first.disk.journal = [...compactEntries(first.state, first.now)]
+    first.kill()
+    first.boot()
+    expect(watchedMsBeforeOthers(simulation, first)).toBeGreaterThanOrEqual(minute)
+  })
+
+  it('does not skip the probation by a restart after a caller has made the simulation object fail', () => {
+    const [simulation, first, publish] = network(3)
+    publish()
+    simulation.run(() => {
+      failSimulationObject(first)
+      return phaseOf(first, 2) === 'waiting'
+    })
+    first.kill()
+    first.boot()
+    expect(watchedMsBeforeOthers(simulation, first)).toBeGreaterThanOrEqual(minute)
+  })
+
+  it('repeats a probation during which a crash loop has kept the new code out of the host', () => {
+    const [simulation, first, publish] = network(3)
+    publish()
+    simulation.run(() => phaseOf(first, 2) === 'probation')
+    crashOften(simulation, [first])
+    const untilMs = simulation.nowMs + minute
+    for (let ms = 1000; ms <= minute; ms += 1000) simulation.always(first, ms, () => crash(first))
+    simulation.run(() => simulation.nowMs >= untilMs)
+    expect(watchedMsBeforeOthers(simulation, first)).toBeGreaterThanOrEqual(minute)
+  })
+
   it('does not follow a first peer at which a caller has made the simulation object fail', () => {
     const [simulation, first, publish] = network(3)
     publish()
     simulation.run(() => {
-      const { plan, switching } = first.state.host
-      const by = { caller: 'stranger', revision: 1 }
-      if (phaseOf(first, 2) === 'probation' && switching === undefined && plan!.future.length > 0)
-        first.input({ fact: 'simulationFailed', plan: plan!.plan, revision: 2, cause: 'its shadow threw', by })
+      failSimulationObject(first)
       return simulation.peers.some(peer => peer !== first && isTrying(peer))
     }, 30 * minute)
     // The first peer keeps its place until it has been silent for ten minutes.

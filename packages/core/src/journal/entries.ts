@@ -21,6 +21,7 @@ export type JournalEntry =
    * - `attempt` counts the failed attempts of the current transition.
    * - `readyMs` is when the peer became ready to upgrade.
    * - `isLocal` marks a failure that does not stop other peers.
+   * - `missedProbation` marks a version that counts as introduced, although its code was not in the host for a whole probation.
    */
   | {
       readonly type: 'phase'
@@ -31,6 +32,7 @@ export type JournalEntry =
       readonly attempt?: number
       readonly readyMs?: number
       readonly isLocal?: true
+      readonly missedProbation?: true
     }
   /**
    * A dry run of the upgrade's transform succeeded on a copy of the state. The result is valid as long as the state is still at version

@@ -177,8 +177,8 @@ export interface VersionProgress {
   isRehearsed: boolean
   /** The introduction failed because the host kept crashing, and the faulty code could not be identified. */
   isSuspected: boolean
-  /** The peer skipped the probation of this version, because its host kept crashing (decision 51). */
-  skippedInCrashLoop: boolean
+  /** Set if crashes or a failed simulation object kept the code out of the host during its probation (decision 51). */
+  missedProbation: true | undefined
   /** The trusted callers whose calls made code of this version fail (§2c); see `isEvidence`. */
   readonly witnesses: Set<string>
   /** Set while the host runs without the version's simulation object, because callers made it fail (§2c); see `leaveOut`. */

@@ -4,7 +4,7 @@ import type { JournalEntry } from '../journal/entries.js'
 import { chainIdPrefix } from '../version-log/version-log.js'
 import type { Effect } from './effect.js'
 import type { Now } from './input.js'
-import { occupiesLimit, type Phase } from './phase.js'
+import { isIntroduced, occupiesLimit, type Phase } from './phase.js'
 import type { PeerState, StateRehearsal, VersionProgress, Waited } from './state.js'
 import { defined } from '../defined.js'
 
@@ -69,7 +69,7 @@ export function newProgress(version: number, phase: Phase, wallMs: number): Vers
     waited: newWaited(),
     isRehearsed: false,
     isSuspected: false,
-    skippedInCrashLoop: false,
+    missedProbation: undefined,
     witnesses: new Set(),
     leftOut: undefined,
     ramp: undefined,
@@ -114,6 +114,7 @@ export function setPhase(
   if (progress.phase === phase) return
   progress.phase = phase
   if (phase !== 'trial') progress.trial = undefined
+  if (!isIntroduced(phase)) progress.missedProbation = undefined
   progress.isSuspected = false
   progress.isLocal = why.isLocal === true || undefined
   progress.neededConfig = undefined
@@ -131,7 +132,8 @@ export function setPhase(
       cause: why.cause,
       attempt: progress.attempt === 0 ? undefined : progress.attempt,
       readyMs: progress.readyMs,
-      isLocal: progress.isLocal
+      isLocal: progress.isLocal,
+      missedProbation: progress.missedProbation
     })
   })
 }

@@ -28,7 +28,7 @@ import { nextEffectId, setPhase, wakeAtMono, type Turn } from '../turn.js'
  */
 export function introduceVersions(turn: Turn): void {
   const { state } = turn
-  restartAfterCrashLoop(turn)
+  repeatMissedProbations(turn)
   for (let version = state.running + 1; version <= state.log.length; version++) {
     const progress = state.versions.get(version)
     if (progress === undefined) return
@@ -40,15 +40,19 @@ export function introduceVersions(turn: Turn): void {
 }
 
 /**
- * Starts an introduction over if a crash loop made the peer skip the probation, and the loop has ended. A caller can cause a crash loop,
- * and must not get new code into the host that way.
+ * Starts an introduction over if the code has missed its probation, and can now be loaded. A caller must not get unwatched code into the
+ * host, or make other peers follow a probation that did not happen.
  */
-function restartAfterCrashLoop(turn: Turn): void {
-  for (const progress of turn.state.versions.values()) {
-    if (!progress.skippedInCrashLoop || isLooping(turn)) continue
-    progress.skippedInCrashLoop = false
-    if (progress.phase === 'introduced' || progress.phase === 'waiting') setPhase(turn, progress.version, 'known')
-  }
+function repeatMissedProbations(turn: Turn): void {
+  for (const { version, phase, missedProbation } of turn.state.versions.values())
+    if (missedProbation && !isSwitching(phase) && !isUnloadedByFailures(turn, version)) setPhase(turn, version, 'known')
+}
+
+/** Whether failures that a caller can cause keep the code of this version out of the host. */
+function isUnloadedByFailures(turn: Turn, version: number): boolean {
+  const { versions, running } = turn.state
+  const needed = [...versions.values()].filter(each => each.version > running && each.version <= version)
+  return isLooping(turn) || needed.some(isLeftOut)
 }
 
 function isSettledIntroduction(progress: VersionProgress): boolean {
@@ -120,7 +124,7 @@ function introduce(turn: Turn, progress: VersionProgress): void {
         ? leftOutWords(leftOut, now)
         : (closedGate(turn, version) ?? pauseOfHost(turn))
     if (upgrade !== undefined && skipsProbation(turn, version)) {
-      progress.skippedInCrashLoop = isLooping(turn)
+      progress.missedProbation = isUnloadedByFailures(turn, version) || undefined
       setPhase(turn, version, 'introduced')
     }
   }
@@ -221,6 +225,7 @@ function pauseOfHost({ state: { host }, now }: Turn): string | undefined {
 
 function watch(turn: Turn, progress: VersionProgress, probationMs: number): void {
   const endsAt = progress.watchedMonoMs + probationMs
+  if (isUnloadedByFailures(turn, progress.version)) progress.missedProbation = true
   progress.reason = `watching the new code for crashes for ${durationWords(probationMs)}`
   if (turn.now.monoMs < endsAt) wakeAtMono(turn, endsAt)
   else if (turn.state.host.status === 'up') {

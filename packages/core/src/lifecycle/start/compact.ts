@@ -31,13 +31,13 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
     entries.push({ type: 'walk', from, version: to, chainId: chainId(to) })
   }
   for (const progress of state.versions.values()) {
-    const { version, phase, cause, attempt, readyMs, isLocal, approved, held, goNow, rehearsal } = progress
+    const { version, phase, cause, attempt, readyMs, isLocal, missedProbation, approved, held, goNow, rehearsal } = progress
     entries.push({
       type: 'phase',
       version,
       chainId: chainId(version),
       phase,
-      ...defined({ cause, attempt: attempt === 0 ? undefined : attempt, readyMs, isLocal })
+      ...defined({ cause, attempt: attempt === 0 ? undefined : attempt, readyMs, isLocal, missedProbation })
     })
     const of = { version, chainId: chainId(version) }
     if (rehearsal.passed !== undefined) entries.push({ type: 'rehearsed', ...of, ...rehearsal.passed })
