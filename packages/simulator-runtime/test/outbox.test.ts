@@ -288,6 +288,18 @@ describe('a call in the outbox', () => {
     }
   )
 
+  it('runs once if its command commits while the host stops, and other callers have evicted its session', async () => {
+    await receiver.close()
+    receiver = await open('crowded', { sessionsMax: 2 })
+    post.deliverTo('other', receiver)
+    await pay(1)
+    await settled()
+    for (const caller of ['a', 'b']) await receiver.openSession(caller)
+    await Promise.all([pay(2), sender.restart()])
+    await settled()
+    expect(await deposits()).toEqual([1, 2])
+  })
+
   it('is abandoned if the receiver has lost the session and the call may have run', async () => {
     await pay(1)
     await settled()

@@ -22,6 +22,8 @@ export interface OutboxInit {
 /** The maximum number of receivers for which the outbox remembers a session. A receiver with queued calls is never forgotten. */
 const receiversMax = 1000
 
+const unnumbered = { session: '', seq: 0 } as const
+
 export interface Waiting {
   readonly key: ByteKey
   send: StoredSend
@@ -49,7 +51,8 @@ interface Receiver {
  * Sends calls to other peers after the command that made them has committed (§9).
  *
  * Each call is stored in the same batch as its command, and retried until it gets a final answer. Its session sequence number is stored
- * before the first attempt and reused for retries. So the receiver runs the call only once, even after crashes (§12).
+ * just before the first attempt and reused for retries. So the receiver runs the call only once, even after crashes (§12). A call gets its
+ * number no earlier, because a restarted sender must assume that a numbered call may have run.
  *
  * Calls to one receiver are sent one at a time, in commit order. Before each call, the outbox syncs the database. The sync makes the call's
  * command durable, and also the removal of the previous call. So even after a power loss, at most the first stored call has already been
@@ -117,7 +120,7 @@ export class Outbox {
   add(sends: readonly Send[], layer: Layer): readonly Waiting[] {
     return sends.map(send => {
       const receiver = this.#receiver(send.peer)
-      const stored = { ...send, ...nextNumber(receiver), at: this.#init.now() }
+      const stored = { ...send, ...unnumbered, at: this.#init.now() }
       const value = encodeSend(stored)
       const waiting: Waiting = {
         key: sendKey(this.#nextOrder++),
@@ -194,8 +197,9 @@ export class Outbox {
   async #sendAll(receiver: Receiver): Promise<void> {
     receiver.sending = true
     for (let next = this.#next(receiver); next !== undefined; next = this.#next(receiver)) {
-      if (next.send.session !== '' && receiver.synced !== next) {
-        await this.#sync(receiver, [next])
+      if (receiver.synced !== next && (next.send.session !== '' || receiver.session !== undefined)) {
+        if (next.send.session === '') next.send = { ...next.send, ...nextNumber(receiver) }
+        await this.#sync(receiver, next)
         continue
       }
       const ended = this.#isTooOld(next) ? 'givenUp' : await this.#attempt(receiver, next)
@@ -258,7 +262,7 @@ export class Outbox {
       case 'renumber':
         if (!isNumbered) break
         waiting.renumbered++
-        await this.#renumber(receiver, undefined)
+        await this.#dropNumber(receiver, waiting)
         break
       case 'retryOnce':
         waiting.hasFailed = true
@@ -284,27 +288,23 @@ export class Outbox {
 
   async #openSession(receiver: Receiver, send: Send): Promise<void> {
     const name = await openSession((method, args) => this.#outgoing(send, { method, args, kind: 'query' }))
-    if (!this.#stopped) await this.#renumber(receiver, name)
+    receiver.session = { name, nextSeq: 1 }
+    receiver.synced = undefined
   }
 
-  /**
-   * Assigns all queued calls sequence numbers in a new session, or clears their numbers if `session` is absent. Use this only if none of
-   * the calls may have run. The numbers must be on disk before a call is sent, because a power loss could otherwise make the call run
-   * twice.
-   */
-  async #renumber(receiver: Receiver, session: string | undefined): Promise<void> {
-    receiver.session = session === undefined ? undefined : { name: session, nextSeq: 1 }
-    for (const waiting of receiver.queue) {
-      waiting.send = { ...waiting.send, ...nextNumber(receiver) }
-      waiting.maybeRan = false
-    }
-    await this.#sync(receiver, receiver.queue)
+  /** Removes the number of a call that has certainly not run. The next attempt opens a new session. */
+  async #dropNumber(receiver: Receiver, waiting: Waiting): Promise<void> {
+    receiver.session = undefined
+    waiting.send = { ...waiting.send, ...unnumbered }
+    waiting.maybeRan = false
+    await this.#sync(receiver, waiting)
   }
 
-  async #sync(receiver: Receiver, calls: readonly Waiting[]): Promise<void> {
+  /** Stores a call durably. Its number must be on disk before the call is sent, because a power loss could otherwise make it run twice. */
+  async #sync(receiver: Receiver, waiting: Waiting): Promise<void> {
     const layer = new Layer()
-    for (const { key, send } of calls) layer.entries.set(key, encodeSend(send))
-    receiver.synced = calls[0]
+    layer.entries.set(waiting.key, encodeSend(waiting.send))
+    receiver.synced = waiting
     await this.#init.store.commitDurably(layer).catch(() => this.stop())
   }
 
@@ -355,5 +355,5 @@ export class Outbox {
 }
 
 function nextNumber({ session }: Receiver): Pick<StoredSend, 'session' | 'seq'> {
-  return session === undefined ? { session: '', seq: 0 } : { session: session.name, seq: session.nextSeq++ }
+  return session === undefined ? unnumbered : { session: session.name, seq: session.nextSeq++ }
 }

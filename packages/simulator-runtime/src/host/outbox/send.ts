@@ -16,9 +16,9 @@ export interface Send {
 
 /** A stored call, with the session and sequence number that all its attempts use (§12). */
 export interface StoredSend extends Send {
-  /** The session at the receiver. Empty if no session is open yet. In this case, the call has not been sent. */
+  /** The session at the receiver. Empty until just before the first attempt. A call without a session has not run. */
   readonly session: string
-  /** The number of the call in the session, or 0 if no session is open yet. */
+  /** The number of the call in the session, or 0 if the call has no session. */
   readonly seq: number
   /** When the call was committed, in milliseconds since 1970. */
   readonly at: number
