@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { decodeValue, encodeValue } from '../src/codec/codec.js'
 import type { HostRuntimeLimits } from '../src/host/host-types.js'
+import { defineClass, defineContract } from '../src/index.js'
 import { createTestObject, type TestObject } from '../src/testing/index.js'
 import { bank, bank2, bankV1, bankV2, Post, unreachable, until } from './bank.js'
 
@@ -298,6 +299,56 @@ describe('a call in the outbox', () => {
     await Promise.all([pay(2), sender.restart()])
     await settled()
     expect(await deposits()).toEqual([1, 2])
+  })
+
+  it('counts as delivered if its repeat learns that the answer was too large to keep', async () => {
+    await receiver.close()
+    receiver = await open('forgetful', { keptAnswerBytesMax: 0 })
+    post.deliverTo('other', receiver)
+    post.after = () => {
+      throw unreachable('unknown')
+    }
+    await pay(1)
+    await settled()
+    expect(await deposits()).toEqual([1])
+    expect(stats()).toMatchObject({ delivered: 1, givenUp: 0 })
+  })
+
+  it('is logged as abandoned if a rollback at the receiver has undone it before its answer arrived', async () => {
+    await receiver.upgrade()
+    post.after = async () => {
+      post.after = () => undefined
+      await receiver.rollBack(1)
+      throw unreachable('unknown')
+    }
+    await pay(1)
+    await settled()
+    expect(await deposits()).toEqual([])
+    expect(stats()).toMatchObject({ delivered: 0, givenUp: 1 })
+    expect(warnings).toHaveLength(1)
+  })
+
+  it('is logged as abandoned if the receiver was killed after it had marked the call as begun', async () => {
+    const entered = Promise.withResolvers<undefined>()
+    class Stuck {
+      deposit(): Promise<number> {
+        entered.resolve(undefined)
+        return new Promise(() => undefined)
+      }
+    }
+    const contract = defineContract('Bank', { deposit: bank.methods.deposit })
+    await receiver.close()
+    receiver = await createTestObject({
+      versions: [defineClass(contract, Stuck, { state: 'directory' })],
+      directory: join(directory, 'files')
+    })
+    post.deliverTo('other', receiver)
+    await pay(1)
+    await entered.promise
+    await receiver.crash()
+    await sender.restart()
+    await settled()
+    expect(stats()).toMatchObject({ delivered: 0, givenUp: 1 })
   })
 
   it('is abandoned if the receiver has lost the session and the call may have run', async () => {

@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto'
-import { CallError, isCallErrorCode, type CallErrorDetail } from '@instar/core'
+import { CallError, defined, isCallErrorCode, type CallErrorDetail } from '@instar/core'
 import { decodeValue, encodeValue } from '../../codec/codec.js'
 import { Layer, type ByteKey } from '../state/layer.js'
 import { storedEntries, type Database } from '../state/merged-entries.js'
@@ -68,7 +68,7 @@ export function outcomeIn(record: Buffer | undefined, method: string): Outcome {
   }
   if (kind === 'begun') return tooOld('it was interrupted')
   if (kind === 'undone') return tooOld('its effects were lost when this peer rolled back to an earlier state')
-  return tooOld(`its answer of ${String(second)} bytes was too large to keep`)
+  return tooOld(`its answer of ${String(second)} bytes was too large to keep`, answerTooLarge)
 }
 
 export async function eachRecord(
@@ -112,8 +112,12 @@ export async function undoneAnswers(db: Database, version: number): Promise<Laye
   return layer
 }
 
-export function tooOld(why: string): CallError {
-  return new CallError('AnswerTooOld', { message: `the request ran before: ${why}`, executed: 'unknown' })
+/** The `reason` of the only `AnswerTooOld` error that proves that the request has taken effect. */
+export const answerTooLarge = 'answerTooLarge'
+
+export function tooOld(why: string, reason?: string): CallError {
+  const message = `the request ran before: ${why}`
+  return new CallError('AnswerTooOld', { message, executed: 'unknown', ...defined({ reason }) })
 }
 
 function headOf(record: Buffer): RecordHead {

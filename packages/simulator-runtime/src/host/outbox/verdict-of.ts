@@ -1,4 +1,5 @@
 import { CallError, isRetryable } from '@instar/core'
+import { answerTooLarge } from '../call/session-records.js'
 
 /**
  * What happens with a call after an attempt to send it:
@@ -26,7 +27,8 @@ export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
     case 'SessionLost':
       return maybeRan ? 'lost' : 'renumber'
     case 'AnswerTooOld':
-      return 'delivered'
+      // An interrupted call may have had no effect, and a rollback may have undone a call.
+      return thrown.detail.reason === answerTooLarge ? 'delivered' : 'lost'
     case 'MethodBanned':
       // The receiver has temporarily banned this caller from the method because of an earlier call. Retry, because the ban will expire.
       return later
