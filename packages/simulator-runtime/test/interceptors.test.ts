@@ -66,6 +66,16 @@ describe('an interceptor', () => {
     expect(await object.call(3, 'recorded', [])).toEqual([])
   })
 
+  it.each([
+    ['hang', true],
+    ['throw', undefined]
+  ])('is no evidence if it only waits too long, because another caller can hold a lock (%s)', async (how, doubt) => {
+    await intercepted()
+    await object.call(2, 'put2', [how, [1]], { remainingMs: 300 })
+    expect(failed).toMatchObject([{ by: { caller: 'test' } }])
+    expect((failed[0]?.by as { isUncertain?: true }).isUncertain).toBe(doubt)
+  })
+
   it.each(['throw', 'wrong', 'hang'])(
     "that fails on a command of its delegate's version is withdrawn, and the call runs once (%s)",
     async how => {
@@ -80,7 +90,7 @@ describe('an interceptor', () => {
           role: 'future',
           revision: 3,
           cause: expect.stringContaining('failed in put2') as unknown,
-          by: { caller: 'test', revision: 2 }
+          by: expect.objectContaining({ caller: 'test', revision: 2 }) as unknown
         }
       ])
       await object.crash()

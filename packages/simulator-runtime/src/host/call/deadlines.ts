@@ -65,15 +65,15 @@ export class Deadlines {
   }
 
   /**
-   * Like {@link limit}, for code whose timeout counts against a version. Any caller can use up the time with a slow call of its own. So on
+   * Like {@link limit}, for code whose timeout takes a version out of service. Any caller can use up the time with a slow call of its own. So on
    * a busy host, the code gets some more turns of the event loop.
    */
-  limitFairly<T>(answer: Promise<T>, allowedMs: number, late: (wasHostBusy: boolean) => Error): Promise<T> {
+  limitFairly<T>(answer: Promise<T>, allowedMs: number, late: () => Error): Promise<T> {
     const before = performance.eventLoopUtilization()
     let extraTurns = 0
     return this.limit(answer, allowedMs, () => {
       const wasHostBusy = performance.eventLoopUtilization(before).utilization > 0.5
-      return wasHostBusy && extraTurns++ < extraTurnsMax ? undefined : late(wasHostBusy || extraTurns > 0)
+      return wasHostBusy && extraTurns++ < extraTurnsMax ? undefined : late()
     })
   }
 

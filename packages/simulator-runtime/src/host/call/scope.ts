@@ -64,8 +64,8 @@ export class Scope implements RequestScope {
   #externalCalls: ExternalCalls | undefined
   #timers: StagedTimers | undefined
   #touchedFiles = false
-  /** True if a simulation object ran out of time while the host was mostly busy. Other callers can keep a host busy. */
-  #wasHostBusy = false
+  /** True if a simulation object ran out of time. Other callers can cause this: they can occupy the host, a lock or a thread pool. */
+  #hasTimedOut = false
   #over: string | undefined
 
   constructor(init: Omit<ScopeInit, keyof ScopeRole>, role: ScopeRole) {
@@ -177,7 +177,7 @@ export class Scope implements RequestScope {
   addFailure(failure: SimulationFailure): void {
     const { caller, request } = this.#init
     const { revision, hops = 0 } = request
-    const doubts = defined({ isPassedOn: hops > 0 || undefined, isUncertain: this.#wasHostBusy || undefined })
+    const doubts = defined({ isPassedOn: hops > 0 || undefined, isUncertain: this.#hasTimedOut || undefined })
     this.failures.push({ ...failure, by: { caller, revision, ...doubts } })
   }
 
@@ -192,8 +192,8 @@ export class Scope implements RequestScope {
   inTime<T>(promise: Promise<T>): Promise<T> {
     const { deadlines, simulationMsMax, remainingMs } = this.#init
     const allowedMs = Math.min(simulationMsMax, Math.max(simulationMsMin, remainingMs() / 2))
-    return deadlines.limitFairly(promise, allowedMs, wasHostBusy => {
-      this.#wasHostBusy ||= wasHostBusy
+    return deadlines.limitFairly(promise, allowedMs, () => {
+      this.#hasTimedOut = true
       return new Error(`it took longer than ${Math.round(allowedMs)} ms`)
     })
   }
