@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { sha256Hex, type CausedBy, type ClassUpgrade } from '../src/index.js'
+import { isFailurePhase, sha256Hex, type CausedBy, type ClassUpgrade } from '../src/index.js'
 import { classUpgrade, twinUpgrade, versions } from './descriptors.js'
-import { phaseOf } from './one-peer.js'
+import { onePeer, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
 // Untrusted callers can make a version fail at the peers that they call. These tests check how such failures affect the other peers
@@ -343,5 +343,61 @@ describe('crashes at two peers do stop a third peer', () => {
       back: version === 1 ? 'none' : 'copy'
     })
     expect(phaseOf(afterAttack(crashOnTrial(suspect, 'unknown'), byCopy), 2)).toBe('waiting')
+  })
+})
+
+describe('a peer announces no failure that stops other peers', () => {
+  const stranger = { caller: 'stranger', revision: 1 }
+
+  /** Reports that the host was blocked outside any call, as by an entry on which the build of a twin hangs. */
+  function hangOutsideCalls(peer: SimulatedPeer): void {
+    peer.input({ fact: 'hostExited', plan: peer.state.host.plan!.plan, cause, crash: true })
+  }
+
+  function runUntilBuilding(peer: SimulatedPeer, version: number): void {
+    const { host } = peer.state
+    peer.simulation.run(() => host.status === 'up' && host.switching === undefined && host.building.has(version))
+  }
+
+  function blamedVersions({ announced }: SimulatedPeer): number[] {
+    return announced!.versions.filter(each => isFailurePhase(each.phase) && !each.isLocal).map(each => each.version)
+  }
+
+  it('of an earlier version, if an entry blocks the build of a later twin after another crash', () => {
+    const [simulation, peer] = onePeer(3, twinUpgrade, true)
+    runUntilBuilding(peer, 3)
+    crash(peer, 1, stranger)
+    runUntilBuilding(peer, 3)
+    hangOutsideCalls(peer)
+    wait(simulation)
+    expect(phaseOf(peer, 3)).toBe('introduceFailed')
+    expect(blamedVersions(peer)).toEqual([])
+  })
+
+  it('of the version on trial, if an entry blocks the build of the next twin', () => {
+    const [simulation, peer] = onePeer(3, version => twinUpgrade(version, { stableMs: 60_000 }))
+    simulation.run(() => phaseOf(peer, 2) === 'trial')
+    runUntilBuilding(peer, 3)
+    hangOutsideCalls(peer)
+    reportCalls(peer, ['a', 'b'])
+    wait(simulation)
+    expect(phaseOf(peer, 2)).toBe('rolledBack')
+    expect(blamedVersions(peer)).toEqual([])
+  })
+
+  it('if a caller crashes a program on trial, and the probe has failed even before the upgrade', () => {
+    const probe = () => ({ of: 'probe', ok: false, code: 'Failed', cause: 'its database is down' }) as const
+    const simulation = new Simulation({ peers: 1, seed: 1, probe, config: () => ({ programs: { platform: 'any' } }) })
+    const [peer] = simulation.peers as [SimulatedPeer]
+    peer.boot()
+    const health = { probe: { method: 'ping', everyMs: 10 } }
+    for (const { descriptor } of versions(2, version => ({ classes: [{ ...programUpgrade(version), health }] })))
+      simulation.publish(descriptor)
+    simulation.run(() => (peer.state.versions.get(2)?.trial?.probes.missed ?? 0) > 0)
+    simulation.run(() => {
+      crashOnTrial(2, 'unknown')(peer)
+      return phaseOf(peer, 2) === 'rolledBack'
+    })
+    expect(blamedVersions(peer)).toEqual([])
   })
 })

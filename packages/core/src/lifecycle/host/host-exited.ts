@@ -39,7 +39,8 @@ export function hostExited(turn: Turn, fact: Extract<Fact, { fact: 'hostExited' 
   if (isObjectCrash) host.objectCrashes = [...host.objectCrashes.slice(-7), { monoMs: now.monoMs, caller }]
   const onTrial = state.versions.get(state.running)
   if (onTrial?.phase === 'trial') {
-    if (isObjectCrash) failedOnTrial(turn, onTrial, cause, by)
+    // The build of a later twin also runs outside any call, on entries that any caller can have written.
+    if (isObjectCrash) failedOnTrial(turn, onTrial, cause, by ?? (host.building.size > 0 ? 'unknown' : undefined))
     else if (caller === undefined) onTrial.watchedMonoMs = now.monoMs
   }
   if (crash === true && suspect !== host.plan.object.revision) giveUpBuilds(turn, cause, by)
@@ -65,7 +66,8 @@ function suspectNewest(turn: Turn, cause: string, by: CausedBy | undefined): voi
   const { state } = turn
   for (const progress of [...state.versions.values()]) {
     const isTried = progress.phase === 'probation' || isBuilding(state, progress)
-    if (isTried && isEvidence(turn, progress, by)) failIntroduction(turn, progress.version, cause)
+    // One crash is blamed on one version. Otherwise an entry that crashes a twin's build would also stop the version before it.
+    if (isTried && isEvidence(turn, progress, by)) return failIntroduction(turn, progress.version, cause)
   }
   const version = suspectedVersion(turn)
   if (version === undefined) return

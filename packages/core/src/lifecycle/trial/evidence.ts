@@ -37,8 +37,10 @@ export function isEvidence({ state, now }: Turn, { witnesses }: VersionProgress,
  * probe that other callers cannot have delayed, or failed calls of several trusted callers. Answers of an overloaded program do not count.
  */
 export function hasTrialEvidence({ state, now }: Turn, watch: TrialWatch, policy: HealthPolicy): boolean {
-  const { crashes, probes } = watch
-  if (crashes.isOutsideCalls || (probes.missed > 0 && !probes.isUncertain)) return true
+  const { crashes, probes, crashedBefore, missedBefore } = watch
+  // Crashes and missed probes prove nothing if the previous version had them too.
+  if (crashes.isOutsideCalls && !crashedBefore) return true
+  if (probes.missed > 0 && !probes.isUncertain && !missedBefore) return true
   const failing = oftenFailing(watch, policy, ({ errors, overloads = 0 }) => errors - overloads)
   const callers = new Set([...crashes.witnesses, ...failing.map(({ caller }) => caller)])
   return [...callers].filter(caller => isVouchedCaller(state, caller, now)).length >= witnessesMin
