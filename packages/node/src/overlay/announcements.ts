@@ -241,7 +241,7 @@ export class Announcements {
     if (before !== undefined && !isNewer(statement, before.announcement)) return alreadyKnown
     const signed = this.#signedOf(statement.peer)
     const paces = signed?.paces ?? {}
-    const source = from === statement.peer || this.#isVouched(from) ? 'direct' : 'hearsay'
+    const source = from === statement.peer || this.isVouched(from) ? 'direct' : 'hearsay'
     const pace = (paces[source] ??= new AnnouncementPace(acceptedRates, nowMs))
     if (pace.waitMs(true, nowMs) > 0) return ignore('TooOften', 'its peer announces too often')
     pace.sent(true, nowMs)
@@ -270,7 +270,7 @@ export class Announcements {
     // In a large network, each sync repeats up to a thousand known announcements. Checking their signatures would keep an idle peer busy.
     if (claimed !== undefined && known !== undefined && !isNewer(claimed, known)) return alreadyKnown
     const counts = countsAt(this.#judge(neighbour), this.#now())
-    const about = this.#isVouched(neighbour) ? undefined : claimed?.peer
+    const about = this.isVouched(neighbour) ? undefined : claimed?.peer
     if (about !== undefined && about !== neighbour && about !== overlay.peerId && (!counts || namedPeers.has(about)))
       return ignore('Hearsay', 'its sender is not trusted to report about this peer')
     const verdict = await this.submit(envelope, neighbour, ageMs)
@@ -285,7 +285,7 @@ export class Announcements {
   async #hearGossip(envelope: Uint8Array, from: string): Promise<Verdict<Announcement>> {
     const { engine, overlay } = this.#init
     const isJoining = engine.state.lineage === undefined && !isAlone(engine.state)
-    const about = isJoining && !this.#isVouched(from) ? readStoredAnnouncement(envelope)?.peer : undefined
+    const about = isJoining && !this.isVouched(from) ? readStoredAnnouncement(envelope)?.peer : undefined
     if (about !== undefined && about !== from && about !== overlay.peerId)
       return ignore('Hearsay', 'this peer has not joined yet, and does not trust the sender')
     return this.submit(envelope, from)
@@ -309,7 +309,8 @@ export class Announcements {
     return isAdmitted(this.#init.engine.state, entry, { wallMs: this.#now(), monoMs: this.#init.monoMs() })
   }
 
-  #isVouched(neighbour: string): boolean {
+  /** Whether a neighbour is trusted: it is admitted, and has a certificate or is in the operator's bootstrap list. */
+  isVouched(neighbour: string): boolean {
     // Recheck the neighbour's admission. The cached result may be outdated, or missing if the neighbour has not announced anything yet.
     const admission = this.#judge(neighbour)
     const isApproved = admission.by === 'certificate' || this.#init.namedPeers.has(neighbour)

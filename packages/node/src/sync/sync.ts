@@ -28,6 +28,12 @@ const askAgainMs = 10_000
 const hurriedMs = 2000
 const hurryForMs = 120_000
 
+/** The number of running exchanges, and the exchanges that wait for a slot. */
+interface Slots {
+  active: number
+  readonly queue: Array<() => void>
+}
+
 interface Pulling {
   readonly done: Promise<Heads>
   again: Promise<Heads> | undefined
@@ -40,7 +46,14 @@ interface Pulling {
 export class Sync {
   readonly #init: SyncInit
   readonly #pulling = new Map<string, Pulling>()
-  readonly #queue: (() => void)[] = []
+  /**
+   * Trusted neighbours have their own slots. Otherwise strangers could delay their announcements by stalling. A returning peer would then
+   * take all other peers for silent, and upgrade before its turn.
+   */
+  readonly #slots: Record<'trusted' | 'others', Slots> = {
+    trusted: { active: 0, queue: [] },
+    others: { active: 0, queue: [] }
+  }
   readonly #askedAtMs = new Map<string, number>()
   readonly #listeners = new Set<(peer: string) => void>()
   readonly #stopped = new AbortController()
@@ -52,7 +65,6 @@ export class Sync {
   readonly #serving: Serving
   #synced = false
   #hurriesUntilMs = 0
-  #active = 0
   #timer: NodeJS.Timeout | undefined
 
   constructor(init: SyncInit) {
@@ -90,7 +102,7 @@ export class Sync {
   async stop(): Promise<void> {
     clearTimeout(this.#timer)
     this.#stopped.abort()
-    for (const proceed of this.#queue.splice(0)) proceed()
+    for (const { queue } of Object.values(this.#slots)) for (const proceed of queue.splice(0)) proceed()
     await Promise.allSettled([...this.#pulling.values()].map(each => each.again ?? each.done))
   }
 
@@ -187,7 +199,7 @@ export class Sync {
   }
 
   async #run(peer: string): Promise<Heads> {
-    await this.#turn()
+    const slots = await this.#takeSlot(peer)
     const limit = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(this.#limits.exchangeMs)])
     let stream: Stream | undefined
     let pulled: Pulled
@@ -202,8 +214,8 @@ export class Sync {
       this.#judge(peer, thrown)
       throw thrown
     } finally {
-      this.#active--
-      this.#queue.shift()?.()
+      slots.active--
+      slots.queue.shift()?.()
     }
     this.#learnFrom(peer, pulled)
     return pulled.heads
@@ -256,9 +268,12 @@ export class Sync {
     }
   }
 
-  async #turn(): Promise<void> {
-    if (this.#active >= this.#limits.pullsMax) await new Promise<void>(resolve => this.#queue.push(resolve))
-    this.#active++
+  async #takeSlot(peer: string): Promise<Slots> {
+    const { announcements } = this.#init
+    const slots = this.#slots[announcements.namedPeers.has(peer) || announcements.isVouched(peer) ? 'trusted' : 'others']
+    if (slots.active >= this.#limits.pullsMax) await new Promise<void>(resolve => slots.queue.push(resolve))
+    slots.active++
+    return slots
   }
 
   #plan(): void {

@@ -191,6 +191,20 @@ test('many sync peers that never answer do not keep a peer from learning from ot
   await until(() => (refusalsOf(victim, 'sync')['Stalled'] ?? 0) > 0, 'those that do not are noticed')
 })
 
+test('strangers that never answer do not delay the sync with a trusted neighbour', async () => {
+  const { network, documents } = await makeNetwork()
+  const friend = await startPeer({ network, documents })
+  const limits = { messageTimeoutMs: 60_000, syncLimits: { pullsMax: 1 } }
+  const victim = await startPeer({ network, documents, namedPeers: new Set([friend.id]), ...limits })
+  const attacker = await startAttacker(network, victim)
+  const asked = Promise.withResolvers<undefined>()
+  await attacker.handle(syncProtocol, () => asked.resolve(undefined))
+  await asked.promise
+  const synced = new Promise(resolve => victim.sync.onSynced(resolve))
+  await victim.overlay.connect(friend.address)
+  expect(await synced).toBe(friend.id)
+})
+
 test('slow readers keep their slots in the sync server only until another peer needs one', async () => {
   const { network, documents } = await makeNetwork()
   const syncLimits = { servedMax: 4, servedDialledMax: 1, servedLongMs: 0 }
