@@ -58,8 +58,18 @@ test('a neighbour cannot make a peer look silent by relaying its next announceme
   const { peer } = statementOf(key)
   await announcements.submit(await sealAnnouncement(statementOf(key), key), peer)
   const { receivedAtMs } = announcements.heardOf(peer)!
-  await announcements.hearFrom('liar', await sealAnnouncement(statementOf(key, { seq: 2 }), key), 40 * 86_400_000)
+  await announcements.hearFrom('liar', await sealAnnouncement(statementOf(key, { seq: 2 }), key), 600_000)
   expect(announcements.heardOf(peer)).toMatchObject({ statement: { seq: 2 }, receivedAtMs })
+})
+
+test('a stranger cannot hide the failure of an unlisted peer by being the first to relay it, with a false age', async () => {
+  const { announcements } = await startPeer({ network, namedPeers: new Set(['named']) })
+  const key = await generateKeyPair('Ed25519')
+  const versions = [{ version: 2, chainId: '0'.repeat(16), phase: 'rolledBack' as const }]
+  const envelope = await sealAnnouncement(statementOf(key, { versions }), key)
+  await announcements.hearFrom('liar', envelope, 40 * 86_400_000)
+  await announcements.hearFrom('named', envelope, 0)
+  expect(Date.now() - announcements.heardOf(statementOf(key).peer)!.receivedAtMs).toBeLessThan(60_000)
 })
 
 test('a sync does not check the signatures of announcements that are already known', async () => {

@@ -262,16 +262,19 @@ export class Announcements {
    *
    * - Only admitted neighbours may relay other peers' announcements.
    * - Announcements of bootstrap peers (`namedPeers`) may be relayed only by bootstrap peers or by neighbours with a certificate.
+   * - Other neighbours may relay only recent announcements, whose peer announces again before it looks silent.
    */
   async hearFrom(neighbour: string, envelope: Uint8Array, ageMs: number): Promise<Verdict<Announcement>> {
-    const { namedPeers, overlay } = this.#init
+    const { engine, namedPeers, overlay } = this.#init
     const claimed = readStoredAnnouncement(envelope)
     const known = claimed && this.#roster.get(claimed.peer)?.announcement
     // In a large network, each sync repeats up to a thousand known announcements. Checking their signatures would keep an idle peer busy.
     if (claimed !== undefined && known !== undefined && !isNewer(claimed, known)) return alreadyKnown
     const counts = countsAt(this.#judge(neighbour), this.#now())
     const about = this.isVouched(neighbour) ? undefined : claimed?.peer
-    if (about !== undefined && about !== neighbour && about !== overlay.peerId && (!counts || namedPeers.has(about)))
+    const isRecent = ageMs <= engine.state.config.timing.unreachableAfterMs / 2
+    const isAboutOther = about !== undefined && about !== neighbour && about !== overlay.peerId
+    if (isAboutOther && (!counts || !isRecent || namedPeers.has(about)))
       return ignore('Hearsay', 'its sender is not trusted to report about this peer')
     const verdict = await this.submit(envelope, neighbour, ageMs)
     if (verdict.verdict === 'accept' && verdict.value.peer === neighbour) await this.#relay(envelope)

@@ -221,7 +221,8 @@ test('a silent peer does not appear active because others forward its announceme
   const key = await generateKeyPair('Ed25519')
   const peer = peerIdFromPrivateKey(key).toString()
   await teller.announcements.submit(await statementOf(network.network, key), 'x', 20 * day)
-  const hearer = await judging(network, network.documents, { bootstrap: [teller.address] })
+  const ticket = { bootstrap: [teller.address], namedPeers: new Set([teller.id]) }
+  const hearer = await judging(network, network.documents, ticket)
   await until(() => hearer.statements.has(peer), 'it knows the silent peer')
   expect(Date.now() - hearer.announcements.heardOf(peer)!.receivedAtMs).toBeGreaterThan(19 * day)
   // Announcements of a departed peer are not forwarded at all.
