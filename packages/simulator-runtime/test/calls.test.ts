@@ -172,7 +172,7 @@ describe('simulation objects', () => {
 
 describe('a call', () => {
   it.each([
-    ['a revision that is not served', 2, 'both', [], 'UnknownVersion'],
+    ['a revision that is not served', 2, 'both', [], 'NotYet'],
     ['a method that is not there', 1, 'steal', [], 'UnknownMethod'],
     ['a method that every object has', 1, 'constructor', [], 'UnknownMethod'],
     ['arguments out of contract', 1, 'move', ['1'], 'InvalidInput'],

@@ -88,6 +88,7 @@ describe('a call that a command sends after its commit', () => {
   })
 
   it('is dropped if a nested command that sends it fails, but the calls of the outer command stay', async () => {
+    await receiver.introduce(2)
     await sender.introduce(2)
     await sender.at(2, bank2).payBySelf('other', 7)
     await settled()
@@ -443,6 +444,21 @@ describe('a call in the outbox', () => {
     await sender.at(2, bank2).payBySelf('other', 7)
     await settled()
     expect(await deposits()).toEqual([666, 7])
+  })
+
+  it('waits if the receiver has held it during a switch to a host that no longer serves its version', async () => {
+    await sender.upgrade()
+    await receiver.introduce(2)
+    post.before = async () => {
+      post.before = async () => {
+        post.before = () => undefined
+        await receiver.introduce(2)
+      }
+      await receiver.withdraw(2)
+    }
+    await sender.at(2, bank2).pay('other', [1])
+    await settled()
+    expect(await deposits()).toEqual([1])
   })
 
   it('is abandoned if it is too old, although it gets a new number after each timeout', async () => {
