@@ -4,6 +4,7 @@ import {
   isAdmitted,
   isAlone,
   isNewer,
+  isReachable,
   messageOf,
   type Admission,
   type Announcement,
@@ -291,7 +292,23 @@ export class Announcements {
     const about = isJoining && !this.isVouched(from) ? readStoredAnnouncement(envelope)?.peer : undefined
     if (about !== undefined && about !== from && about !== overlay.peerId)
       return ignore('Hearsay', 'this peer has not joined yet, and does not trust the sender')
+    if (!countsAt(this.#judge(from), this.#now()) && this.#addsUpgradedPeer(envelope, from))
+      return ignore('Hearsay', 'its sender is not admitted, and must not add peers that have upgraded')
     return this.submit(envelope, from)
+  }
+
+  /**
+   * Whether an announcement would add an unknown or silent peer that has committed a newer version. After its start, a peer knows only a
+   * sample of a large network. A stranger could add all upgraded peers to the sample, so that the roll-out looks almost done.
+   */
+  #addsUpgradedPeer(envelope: Uint8Array, from: string): boolean {
+    const { engine, overlay, monoMs } = this.#init
+    const { running, config } = engine.state
+    const claimed = readStoredAnnouncement(envelope)
+    if (claimed === undefined || claimed.peer === from || claimed.peer === overlay.peerId) return false
+    const known = this.#roster.get(claimed.peer)
+    const isInSample = known !== undefined && isReachable(known, monoMs(), config.timing.unreachableAfterMs)
+    return !isInSample && claimed.floor > Math.max(running, 1)
   }
 
   /**

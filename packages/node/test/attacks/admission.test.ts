@@ -252,6 +252,29 @@ test('a peer without a certificate can announce only itself, and an admitted pee
   await until(() => victim.admissions.has(member), 'it knows the admitted peer')
 })
 
+test("a stranger's gossip cannot add only the upgraded peers to the sample that a peer has of a large network", async () => {
+  const network = await makeNetwork()
+  const stranger = await startPeer({ network: network.network, documents: network.documents })
+  const victim = await judging(network, network.documents, { bootstrap: [stranger.address] })
+  await until(() => stranger.announcements.followers().includes(victim.id), 'the victim subscribes')
+  await victim.sync.stop()
+  const key = await generateKeyPair('Ed25519')
+  const member = peerIdFromPrivateKey(key).toString()
+  const certificate = await network.admit(member)
+  async function gossip(by: PrivateKey, more: Partial<Announcement>): Promise<void> {
+    const envelope = await statementOf(network.network, by, by === key ? certificate : undefined, more)
+    await stranger.announcements.hearFrom(peerIdFromPrivateKey(by).toString(), envelope, 0)
+  }
+  await gossip(key, { seq: 1, floor: 2 })
+  await gossip(await generateKeyPair('Ed25519'), {})
+  await until(() => victim.statements.size > 0, 'the victim receives the later message')
+  expect(victim.statements.has(member)).toBe(false)
+  // The commit of a peer that is already in the sample still arrives.
+  await submit(victim, await statementOf(network.network, key, certificate, { seq: 2 }))
+  await gossip(key, { seq: 3, floor: 2 })
+  await until(() => victim.statements.get(member)?.seq === 3, 'the victim hears of the commit')
+})
+
 test.runIf(runsEverything)(
   'a flood of peers that are not admitted displaces the oldest of them, and no admitted peer',
   async () => {
