@@ -270,7 +270,8 @@ export class Sync {
 
   async #takeSlot(peer: string): Promise<Slots> {
     const { announcements } = this.#init
-    const slots = this.#slots[announcements.namedPeers.has(peer) || announcements.isVouched(peer) ? 'trusted' : 'others']
+    const slots =
+      this.#slots[announcements.namedPeers.has(peer) || announcements.isVouched(peer) ? 'trusted' : 'others']
     if (slots.active >= this.#limits.pullsMax) await new Promise<void>(resolve => slots.queue.push(resolve))
     slots.active++
     return slots

@@ -31,7 +31,8 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
     entries.push({ type: 'walk', from, version: to, chainId: chainId(to) })
   }
   for (const progress of state.versions.values()) {
-    const { version, phase, cause, attempt, readyMs, isLocal, missedProbation, approved, held, goNow, rehearsal } = progress
+    const { version, phase, cause, attempt, readyMs, isLocal, missedProbation, approved, held, goNow, rehearsal } =
+      progress
     entries.push({
       type: 'phase',
       version,

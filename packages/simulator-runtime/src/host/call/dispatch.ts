@@ -76,7 +76,9 @@ export function withdrawn(chain: Chain, { revision, version }: { revision: numbe
     const message = `version ${version} is not served by this host`
     // The peer may have held this call during a rollback. A newer version can return, so a queued call must not be refused for good.
     const isNewer = revision > Math.max(...chain.facades.keys())
-    return isNewer ? new CallError('NotYet', { message, retryAfterMs: 250 }) : new CallError('UnknownVersion', { message })
+    return isNewer
+      ? new CallError('NotYet', { message, retryAfterMs: 250 })
+      : new CallError('UnknownVersion', { message })
   }
   const message = `version ${version} is not served any more: ${found.cause}`
   return found.role === 'past'
