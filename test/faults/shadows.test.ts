@@ -81,7 +81,6 @@ const over = /took longer than 1000 ms/
  */
 const before = [
   { what: 'throws', reason: /failed in \$add: planted: it stumbles/ },
-  { what: 'hangs', reason: over },
   { what: 'loops', reason: /event loop was blocked/ },
   { what: 'exits', reason: /code 9/ }
 ]
@@ -123,16 +122,25 @@ describe.runIf(runsEverything)('a shadowed simulation object whose shadow', () =
     await suite.expectEnd(planted, /^introduceFailed$/, reason)
     await suite.expectRecovery(callers, planted)
   })
+
+  it('hangs while it waits is left out without blame, because another caller can cause a timeout', async () => {
+    const planted = 'hangs in $add'
+    const callers = await suite.begin(planted)
+    expect(await callers.add(suite.peer, 1, poison), planted).toBeDefined()
+    const status = await suite.peer.until('leaves it out', ({ problems }) => problems.some(each => over.test(each)))
+    expect(phaseOf(status)).toBe('waiting')
+    await load?.stop()
+    await suite.expectRecovery(callers, planted)
+  })
 })
 
 describe.runIf(runsEverything).each([
-  { module: 'ledger/v2-twin-faulty', cells: ['throws', 'hangs', 'answers wrongly', 'loops'] },
+  { module: 'ledger/v2-twin-faulty', cells: ['throws', 'answers wrongly', 'loops'] },
   { module: 'ledger/v2-shadowed-faulty', back: 'transform' as const, cells: ['throws', 'loops'] }
 ])('the past simulation object of $module on trial', ({ cells, ...given }) => {
   const suite = useStage(`trial of ${given.module}`, { ...given, from: 'trial', stable: '1h' })
   const reasons: Readonly<Record<string, RegExp>> = {
     throws: /failed in \$enter: planted: it stumbles/,
-    hangs: over,
     'answers wrongly': /the arguments of the equivalent add/,
     loops: /event loop was blocked/
   }
@@ -154,15 +162,18 @@ describe.runIf(runsEverything)('the past simulation object of a twin on trial', 
     stable: '1h'
   })
 
-  it("that exits on one caller's call fails no call of other callers, and the operator can order a rollback", async () => {
-    const planted = 'exits in $enter'
-    const callers = await suite.begin(planted)
-    await callers.add(suite.peer, 2, { isPoison: true, timeoutMs: 4000 })
-    await suite.peer.until('serves', isServing)
-    if (phaseOf(await suite.peer.status()) === 'trial') await suite.peer.control.rollBack(2)
-    await suite.expectEnd(planted, /^rolledBack$/, /operator|code 9/)
-    await suite.expectRecovery(callers, planted)
-  })
+  it.each(['exits', 'hangs'])(
+    "that %s on one caller's call fails no other call, and the operator can order a rollback",
+    async what => {
+      const planted = `${what} in $enter`
+      const callers = await suite.begin(planted)
+      await callers.add(suite.peer, 2, { isPoison: true, timeoutMs: 4000 })
+      await suite.peer.until('serves', isServing)
+      if (phaseOf(await suite.peer.status()) === 'trial') await suite.peer.control.rollBack(2)
+      await suite.expectEnd(planted, /^rolledBack$/, /operator|code 9/)
+      await suite.expectRecovery(callers, planted)
+    }
+  )
 })
 
 describe.runIf(runsEverything)('the past simulation object of a committed twin', () => {
