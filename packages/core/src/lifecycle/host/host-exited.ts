@@ -43,19 +43,22 @@ export function hostExited(turn: Turn, fact: Extract<Fact, { fact: 'hostExited' 
     if (isObjectCrash) failedOnTrial(turn, onTrial, cause, by ?? (host.building.size > 0 ? 'unknown' : undefined))
     else if (caller === undefined) onTrial.watchedMonoMs = now.monoMs
   }
-  if (crash === true && suspect !== host.plan.object.revision) giveUpBuilds(turn, cause, by)
-  if (suspect === undefined) suspectNewest(turn, cause, by)
-  else handleVersionCrash(turn, suspect, cause, by)
+  const isBuildBlamed = crash === true && suspect !== host.plan.object.revision && giveUpBuilds(turn, cause, by)
+  if (suspect !== undefined) handleVersionCrash(turn, suspect, cause, by)
+  else if (!isBuildBlamed) suspectNewest(turn, cause, by)
 }
 
 /**
  * Gives up building the states of twins, unless a call has certainly caused the crash. Otherwise a transform that fills the memory would be
  * retried forever, and would crash the host each time. The failure is local, so it does not stop other peers.
+ *
+ * @returns whether a build was given up
  */
-function giveUpBuilds(turn: Turn, cause: string, by: CausedBy | undefined): void {
-  if (typeof by === 'object' && by.isUncertain !== true) return
-  for (const progress of turn.state.versions.values())
-    if (isBuilding(turn.state, progress)) failIntroduction(turn, progress.version, cause)
+function giveUpBuilds(turn: Turn, cause: string, by: CausedBy | undefined): boolean {
+  if (typeof by === 'object' && by.isUncertain !== true) return false
+  const builds = [...turn.state.versions.values()].filter(each => isBuilding(turn.state, each))
+  for (const { version } of builds) failIntroduction(turn, version, cause)
+  return builds.length > 0
 }
 
 /**
