@@ -75,7 +75,7 @@ export class HealthWatch {
   }
 
   /**
-   * Counts the answer to a call. `code` is the code of its error, if it failed. A program's HTTP `status` of 500 or above counts as an error,
+   * Counts the answer to a call. `code` is the error code of a failed call. A program's HTTP `status` of 500 or above counts as an error,
    * although the caller gets `Failed`.
    */
   answered(account: CallerAccount, code?: CallErrorCode, status = 0): void {

@@ -164,8 +164,8 @@ function stampsOf({ announcements }: ExchangeInit): readonly Stamp[] {
  * is placed before the rest. A peer restored from a backup needs it to number its next announcement correctly. The peers in
  * `known` follow in that order, and then all others, newest first.
  *
- * A newcomer has no announcement of its own yet, and gets the others in random order. It chooses its version from this sample (§14), and the
- * newest announcements come mostly from peers that have just upgraded.
+ * A newcomer, which has no announcement of its own yet, gets the others in random order. It chooses its version from this sample (§14).
+ * The newest announcements would mislead it, because they come mostly from peers that have just upgraded.
  */
 function unknownTo({ announcements }: ExchangeInit, hello: Hello, asking: string): PassedOn {
   const { known } = hello

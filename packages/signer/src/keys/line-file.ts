@@ -37,7 +37,8 @@ export function parseLines<T>(text: string, schema: z.ZodType<T>, file: string, 
 }
 
 /**
- * Appends lines of format 1 and syncs them to disk. An incomplete last line is removed first. Creates the file (mode 0600) if it does not exist.
+ * Appends one line for each value, with the field `format: 1`, and syncs the lines to disk. An incomplete last line is removed first.
+ * Creates the file (mode 0600) if it does not exist.
  *
  * @param text - the current content of the file
  */

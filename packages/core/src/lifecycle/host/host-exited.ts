@@ -39,7 +39,7 @@ export function hostExited(turn: Turn, fact: Extract<Fact, { fact: 'hostExited' 
   if (isObjectCrash) host.objectCrashes = [...host.objectCrashes.slice(-7), { monoMs: now.monoMs, caller }]
   const onTrial = state.versions.get(state.running)
   if (onTrial?.phase === 'trial') {
-    // The build of a later twin also runs outside any call, on entries that any caller can have written.
+    // While a later twin is built, a crash outside any call proves nothing: the build reads entries that any caller can have written.
     if (isObjectCrash) failedOnTrial(turn, onTrial, cause, by ?? (host.building.size > 0 ? 'unknown' : undefined))
     else if (caller === undefined) onTrial.watchedMonoMs = now.monoMs
   }

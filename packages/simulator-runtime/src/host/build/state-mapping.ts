@@ -53,7 +53,10 @@ export function twinMapping(map: Mapping, prefixes: BuildPrefixes, initial: Laye
   }
 }
 
-/** Converts a state entry by entry. It reads the old object and its simulation object, and writes the new object and its simulation object. */
+/**
+ * Converts the stored entries one by one. The sources are the states of the old object and its simulation object. The targets are the
+ * states of the new object and its simulation object.
+ */
 export function entriesMapping(
   { entries, futureEntries }: EntriesTransform,
   prefixes: BuildPrefixes & { readonly future: ByteKey; readonly past: ByteKey },

@@ -65,8 +65,8 @@ export class Deadlines {
   }
 
   /**
-   * Like {@link limit}, for code whose timeout takes a version out of service. Any caller can use up the time with a slow call of its own. So on
-   * a busy host, the code gets some more turns of the event loop.
+   * Like {@link limit}, for code whose timeout takes a version out of service. Any caller can use up the time with a slow call of its own.
+   * So on a busy host, the code gets some more turns of the event loop.
    */
   limitFairly<T>(answer: Promise<T>, allowedMs: number, late: () => Error): Promise<T> {
     const before = performance.eventLoopUtilization()
