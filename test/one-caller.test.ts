@@ -65,6 +65,21 @@ describe('a method that blocks its host, in the old and in the new version,', ()
   })
 })
 
+describe.runIf(runsEverything)('work that a call leaves to a module-level timer', () => {
+  it('can block the host during a probation, but does not make the version fail', async () => {
+    network = await createLocalNetwork({ classes: [fixtureModule('faulty/queue-class')] })
+    const [peer] = (await network.startPeers(['one'], { timing })) as [LocalPeer]
+    const modules = [fixtureModule('faulty/queue-upgrade')]
+    await network.upgrade(peer, { modules, introduceOver: '0s', probation: '15s', stable: '0s' })
+    await peer.until('is on probation', status => phaseOf(status) === 'probation')
+    const client = await network.client()
+    await client.call(peer.id, { className: 'Queue', version: 1, method: 'enqueue', kind: 'command', args: [] })
+    const hasEnded = (status: PeerStatus) => ['committed', 'introduceFailed'].includes(phaseOf(status) ?? '')
+    const end = await peer.until('has committed or given up version 2', hasEnded, patienceMs)
+    expect([phaseOf(end), end.host.restarts]).toEqual(['committed', 1])
+  })
+})
+
 describe.runIf(runsEverything)('a new version whose health probe blocks its host', () => {
   it('is withdrawn at the first two peers, and no other peer introduces it', { timeout: 300_000 }, async () => {
     const peers = await start(5)

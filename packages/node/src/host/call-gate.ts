@@ -36,6 +36,8 @@ interface Waiting extends PendingCall {
 
 /** The unanswered calls of one host process that has exited. They wait here until the cause of the exit is known. */
 interface UnsettledCalls {
+  /** Whether the host has ever received a call other than a probe. */
+  wasCalled: boolean
   readonly interrupted: Array<{ readonly call: Waiting; readonly error: CallError }>
   /** Calls that timed out since the host last responded. The host may still be running them. */
   readonly overrun: HostCallHeader[]
@@ -135,6 +137,11 @@ export class CallGate {
     return [...each.values()]
   }
 
+  /** Whether `host` has ever received a call other than a probe. */
+  wasCalled(host: HostChannel): boolean {
+    return this.#unsettledOf(host).wasCalled
+  }
+
   /** Refuses all calls from now on. The gate cannot be opened again. */
   close(): void {
     this.down()
@@ -150,7 +157,7 @@ export class CallGate {
   #unsettledOf(host: HostChannel): UnsettledCalls {
     let unsettled = this.#unsettledCalls.get(host)
     if (unsettled === undefined) {
-      unsettled = { interrupted: [], overrun: [], ending: undefined }
+      unsettled = { wasCalled: false, interrupted: [], overrun: [], ending: undefined }
       this.#unsettledCalls.set(host, unsettled)
     }
     return unsettled
@@ -209,6 +216,7 @@ export class CallGate {
     this.#running++
     const sentAt = call.arrivedAt + delayMs
     const unsettled = this.#unsettledOf(to)
+    if (call.header.isProbe !== true) unsettled.wasCalled = true
     if (call.sends++ > 0) this.#count.resent++
     // Copy the header only if it must change. Most calls are sent immediately and unchanged.
     const isRepeat = call.executed === 'unknown'

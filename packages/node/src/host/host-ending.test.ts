@@ -121,6 +121,12 @@ describe('a failure that another caller can have caused is no evidence', () => {
     expect([probe, other!].map(call => didCrashHost(ending, call))).toEqual([false, true])
   })
 
+  it('if the host is blocked outside any call, because an earlier call may have queued the work', () => {
+    const watch = { type: 'stalled', silentMs: 1, frames: [], call: null } as const
+    const causes = [true, false].map(wasCalled => judge({ ...stalled, watch }, planOf(1), [], [], wasCalled).by)
+    expect(causes).toEqual(['unknown', undefined])
+  })
+
   it('if the watchdog could not see which call blocked the host', () => {
     const unseen = { type: 'stalled', silentMs: 1, frames: [] } as const
     expect([causeOf(unseen, []), causeOf(unseen, [probe])]).toEqual(['unknown', 'unknown'])

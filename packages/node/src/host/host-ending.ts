@@ -50,12 +50,14 @@ interface Blame {
  * provided that they all went to the same method and version.
  *
  * @param underWay - the calls that the host had not answered
+ * @param wasCalled - whether the host has ever received a call other than a probe
  */
 export function judge(
   exit: ProcessExit,
   plan: HostPlan,
   facades: readonly FacadeDescription[],
-  underWay: readonly RunningCall[]
+  underWay: readonly RunningCall[],
+  wasCalled = false
 ): HostEnding {
   if (exit.program !== undefined) return programEnding(exit.program, plan)
   const kind = kindOf(exit)
@@ -78,11 +80,13 @@ export function judge(
   // The call that runs when the memory is full may be innocent, because the calls of other callers hold memory too.
   const isMemoryShared =
     kind === 'memory' && (isOwn || underWay.some(each => each.caller !== call?.caller && each.isProbe !== true))
+  // A call can leave slow work to a module-level timer or queue, which then blocks the host outside any call.
+  const isLeftOver = kind === 'stalled' && reported === null && wasCalled
   return {
     cause: sentenceOf(exit, plan, blame === undefined || blame.method === '' ? methodsOf(ran) : [blame]),
     kind,
     blame,
-    by: isUntraced(exit) || isMemoryShared ? toUncertain(by) : by,
+    by: isUntraced(exit) || isMemoryShared || isLeftOver ? toUncertain(by) : by,
     refused: isOwn || call === undefined || ranAsShadow(call, blame, plan) ? undefined : call
   }
 }

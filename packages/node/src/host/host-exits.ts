@@ -38,13 +38,14 @@ export class HostExits {
    * method.
    */
   handle(host: HostProcess, exit: ProcessExit, wasServing: boolean): HostEnding {
-    const ending = judge(exit, host.plan, host.facades, this.#gate.underWay(host.channel))
+    const { plan, facades, channel } = host
+    const ending = judge(exit, plan, facades, this.#gate.underWay(channel), this.#gate.wasCalled(channel))
     // Ignore the exit of a host that was not serving calls. The peer stopped that host, so the service's code is not at fault.
     if (wasServing) {
       this.#faults.hostEnded(ending)
       this.#banCause(ending, host)
     }
-    this.#gate.ended(host.channel, call => didCrashHost(ending, call), ending.cause)
+    this.#gate.ended(channel, call => didCrashHost(ending, call), ending.cause)
     this.#endings.set(host, ending)
     return ending
   }
