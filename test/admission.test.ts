@@ -8,6 +8,7 @@ import {
   type LocalNetwork,
   type LocalNetworkInit
 } from '@instar/local-network'
+import type { PeerStatus } from '@instar/node/control'
 import { afterEach, expect, test } from 'vitest'
 import { intSetModule } from './fixtures/modules.js'
 import { runsEverything } from './fixtures/selection.js'
@@ -88,6 +89,27 @@ test('a network admits its first peer and those with an invitation; other peers 
     )
   )
   expect(await instar(first, 'admit', '--all', '--yes')).toEqual([{ admitted: 0 }])
+})
+
+test.runIf(runsEverything)('a peer whose only neighbour is a stranger downloads no new version', async () => {
+  await create()
+  const [first, cutOff] = (await network.startPeers(['first', 'cut-off'])) as [LocalPeer, LocalPeer]
+  const stranger = await joinWith('stranger', await network.ticket())
+  await countsAt(cutOff, first, true)
+  await countsAt(cutOff, stranger, false)
+  await cutOff.stop()
+  await network.upgrade(first, { modules: [intSetModule(2)], schedule: 'manual', introduceOver: '0s', probation: '0s' })
+  const phaseOf = ({ versions }: PeerStatus) => versions.find(({ version }) => version === 2)?.phase
+  await stranger.until('has the code', status => phaseOf(status) === 'waiting')
+  await first.stop()
+
+  await cutOff.start()
+  const waiting = await cutOff.until('says why it waits', ({ problems }) =>
+    problems.join().includes('waits for a connection to an admitted peer')
+  )
+  expect(phaseOf(waiting)).toBe('fetching')
+  await first.start()
+  await cutOff.until('has the code', status => phaseOf(status) === 'waiting')
 })
 
 test.runIf(runsEverything)(

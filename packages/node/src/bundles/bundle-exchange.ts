@@ -173,7 +173,7 @@ async function fetchRounds(fetch: Fetch): Promise<void> {
 
 function whyIncomplete(known: number, reached: number, liars: number): string {
   const lied = liars === 0 ? '' : `; ${liars} sent bytes that do not belong to it`
-  if (known === 0) return `no peer is known that may have the bundle${lied}`
+  if (known === 0) return `this peer waits for a connection to an admitted peer that has the bundle${lied}`
   if (reached === 0) return `none of the ${known} peers that may have the bundle can be reached${lied}`
   return `none of the ${reached} peers that were asked sent the complete bundle${lied}`
 }

@@ -1,5 +1,6 @@
 import { defined, isVouchedCaller, type CodeRef } from '@instar/core'
 import { BundleExchange } from '../bundles/bundle-exchange.js'
+import { bundleSources } from '../bundles/bundle-sources.js'
 import { BundleStore } from '../bundles/bundle-store.js'
 import { Cleaner } from '../cleaning/cleaner.js'
 import { GarbageCollection } from '../cleaning/collect-garbage.js'
@@ -220,7 +221,7 @@ function createEffectParts(foundation: Foundation, { announcements }: NetworkPar
   const performer = new Performer({
     ...{ cleaner, bundles, exchange, host, stateRehearsals, announcements, input, log, wallMs, signal },
     compactJournal: () => engine.compact(),
-    providers: () => [...overlay.neighbours()],
+    providers: () => bundleSources(engine.state, [...overlay.neighbours()]),
     searchProviders: () => overlay.search(),
     measure: () => measureMachine({ directory: paths.root, stateSize, log }),
     rehearse: (plans, signal) =>
