@@ -208,6 +208,18 @@ describe('when there are too many sessions', () => {
     await expect(move(1, 1, { ...b, isRepeat: true })).rejects.toMatchObject(unknownSession)
   })
 
+  it("strangers cannot evict a trusted caller's session, even after a restart", async () => {
+    const trusted = { caller: 'peer', session: await object.openSession('peer', true) }
+    expect(await move(1, 1, trusted)).toBe(49)
+    for (const round of [1, 2]) {
+      for (let i = 0; i < 10; i++) await openedBy(`stranger ${round} ${i}`)
+      expect(await move(1, 1, { ...trusted, isRepeat: true })).toBe(49)
+      await object.restart()
+    }
+    for (let i = 0; i < 10; i++) await object.openSession(`peer ${i}`, true)
+    expect(object.host.stats().sessions).toBe(6)
+  })
+
   it('a session with a running request stays and does not count', async () => {
     const hanging = object.call(1, 'hang', [], { session, seq: 1, remainingMs: 500 })
     const ended = hanging.catch((error: unknown) => error)

@@ -48,7 +48,7 @@ export interface HostManagerInit {
   readonly onBuilt?: (plan: HostPlan, revision: number) => void
   /** Reports which revisions (versions of the contract) have pending timers; see `HostRuntimeInit.onTimers`. */
   readonly onTimers?: (revisions: readonly number[]) => void
-  /** Whether a caller is trusted, and so exempt from bans on all callers without a certificate; see `MethodBans`. Default: false. */
+  /** Whether a caller is trusted. Strangers cannot evict a trusted caller's sessions or get it banned. Default: false. */
   readonly isVouched?: (caller: string) => boolean
   /** Returns an error if the peer currently refuses calls that can change the state (commands and flows). Queries are always answered. */
   readonly refuseCommands?: () => CallError | undefined

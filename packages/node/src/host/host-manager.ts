@@ -12,7 +12,7 @@ import {
 import type { CallHeader, Cancellation } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type { BuildProgress, CopiedState, FacadeDescription, OutboxStats } from '@instar/simulator-runtime/host'
-import { contractMethod, openSessionMethod } from '@instar/simulator-runtime/codec'
+import { contractMethod, encodeValue, openSessionMethod } from '@instar/simulator-runtime/codec'
 import { CallGate } from './call-gate.js'
 import { defaultHoldLimits } from './call-queue.js'
 import { confinedTo } from './confinement.js'
@@ -98,7 +98,10 @@ export class HostManager implements HostPort {
 
   call(header: HostCallHeader, body: Uint8Array, signal: Cancellation): Promise<Uint8Array> {
     const refusal = this.#exits.bans.refuse(header) ?? this.#refuseCommand(header)
-    return refusal === undefined ? this.#gate.call(header, body, signal) : Promise.reject(refusal)
+    if (refusal !== undefined) return Promise.reject(refusal)
+    // Replace the arguments of `$open`, so that a caller cannot claim to be trusted.
+    const args = header.method === openSessionMethod ? encodeValue([this.#init.isVouched?.(header.caller)]) : body
+    return this.#gate.call(header, args, signal)
   }
 
   /**

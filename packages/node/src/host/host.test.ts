@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { CallError, type CodeRef, type HostPlan, type SwitchStage } from '@instar/core'
 import { Caller, type Channel } from '@instar/rpc'
-import { openSession } from '@instar/simulator-runtime/codec'
+import { encodeValue, openSession } from '@instar/simulator-runtime/codec'
 import { pino } from 'pino'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { runsEverything } from '../../../../test/fixtures/selection.js'
@@ -100,18 +100,13 @@ function call(
   args: ReadonlyArray<number | string> = [],
   options: CallOptions = {}
 ): Promise<Uint8Array> {
-  const { session, seq = 0, remainingMs = 10_000, signal = never } = options
-  const header = {
-    version: 1,
-    revision: 1,
-    className: 'Counter',
-    method,
-    seq,
-    doneBelow: Math.min(seq, 1),
-    remainingMs,
-    caller: 'me'
-  }
-  return manager.call(session === undefined ? header : { ...header, session }, encode(...args), signal)
+  return manager.call(headerOf(method, options), encode(...args), options.signal ?? never)
+}
+
+function headerOf(method: string, { session, seq = 0, remainingMs = 10_000 }: CallOptions = {}) {
+  const doneBelow = Math.min(seq, 1)
+  const header = { version: 1, revision: 1, className: 'Counter', method, seq, doneBelow, remainingMs, caller: 'me' }
+  return session === undefined ? header : { ...header, session }
 }
 
 /** Calls `get` and decodes its answer `[n, version]`. Supports only small values. */
@@ -185,6 +180,17 @@ describe('switching hosts', () => {
     refusal = undefined
     await call('add', [1])
     expect(await state()).toEqual([6, 1])
+  })
+
+  it('opens a trusted session only if the peer trusts the caller, whatever the caller claims', async () => {
+    let isVouched = false
+    manager = managerOf({ isVouched: () => isVouched })
+    await up()
+    const trustMark = async (claim: boolean) =>
+      (await openSession(method => manager.call(headerOf(method), encodeValue([claim]), never))).slice(16, 18)
+    expect(await trustMark(true)).toBe('00')
+    isVouched = true
+    expect(await trustMark(false)).toBe('01')
   })
 
   it('answers all calls under load, also during the switch to the next version', async () => {

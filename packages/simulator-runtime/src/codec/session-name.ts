@@ -3,6 +3,8 @@ import { CallError } from '@instar/core'
 /**
  * The name of the built-in method that opens a session (§12). The method takes no arguments and returns the session's name. Every object
  * has it at every version. Contracts cannot use this name.
+ *
+ * The peer passes one argument to its host: whether it trusts the caller.
  */
 export const openSessionMethod = '$open'
 

@@ -1,5 +1,5 @@
 import { CallError } from '@instar/core'
-import { encodeValue } from '../../codec/codec.js'
+import { decodeValue, encodeValue } from '../../codec/codec.js'
 import type { CallRequest } from '../host-types.js'
 import { Layer } from '../state/layer.js'
 import type { Deadlines } from './deadlines.js'
@@ -9,9 +9,10 @@ import type { Serving } from './requests.js'
 import type { Sessions, Turn } from './sessions.js'
 
 /** Creates a session for the caller. Returns the session's name when its record is stored (§12). @throws CallError */
-export async function createSession({ store, sessions }: Serving, { caller }: CallRequest): Promise<Uint8Array> {
+export async function createSession({ store, sessions }: Serving, { caller, args }: CallRequest): Promise<Uint8Array> {
+  const [isTrusted] = decodeValue(args) as readonly unknown[]
   const layer = new Layer()
-  const name = sessions.open(caller, layer)
+  const name = sessions.open(caller, isTrusted === true, layer)
   if (await store.tryCommit(layer)) return encodeValue(name)
   throw upgrading('the state cannot be written, so no session can be opened')
 }

@@ -68,6 +68,8 @@ interface AtRest {
 }
 
 interface Owner extends AtRest {
+  /** The totals of all trusted callers, or of all other callers. */
+  readonly pool: AtRest
   /** The number of the caller's sessions, including those with running requests. */
   names: number
 }
@@ -82,7 +84,7 @@ interface Owner extends AtRest {
  * deleted in one batch.
  *
  * If there are too many sessions, the caller with the most sessions loses its least recently used session. Sessions with running requests
- * are never deleted.
+ * are never deleted. Trusted callers have a pool of their own, so that strangers with many identities cannot evict their sessions.
  */
 export class Sessions {
   readonly #db: Database
@@ -90,7 +92,8 @@ export class Sessions {
   readonly #version: number
   readonly #sessions = new Map<string, Session>()
   readonly #owners = new Map<string, Owner>()
-  readonly #atRest: AtRest = { sessions: 0, outcomes: 0 }
+  readonly #trusted: AtRest = { sessions: 0, outcomes: 0 }
+  readonly #others: AtRest = { sessions: 0, outcomes: 0 }
   #uses = 0
   /** Keys of the records of deleted sessions. The next batch deletes these records. */
   #forgotten: ByteKey[] = []
@@ -115,7 +118,7 @@ export class Sessions {
       markStale(session)
       sessions.#count(session, 1)
     }
-    sessions.#makeRoom()
+    for (const pool of [sessions.#trusted, sessions.#others]) sessions.#makeRoom(pool)
     return sessions
   }
 
@@ -124,14 +127,14 @@ export class Sessions {
   }
 
   /** Opens a session for the caller and returns the session's name. The name becomes valid once the batch is written. */
-  open(caller: string, layer: Layer): string {
-    const session = this.#add(`${tagOf(caller)}${randomBytes(8).toString('hex')}`)
+  open(caller: string, isTrusted: boolean, layer: Layer): string {
+    const session = this.#add(`${tagOf(caller)}${isTrusted ? trustedMark : '00'}${randomBytes(7).toString('hex')}`)
     session.caller = caller
     session.lastUse = ++this.#uses
     this.#write(session, openingSeq, '', ['opened'], layer)
     session.stale.push(openingSeq)
     this.#count(session, 1)
-    this.#makeRoom()
+    this.#makeRoom(session.owner.pool)
     return session.name
   }
 
@@ -180,8 +183,9 @@ export class Sessions {
   }
 
   #add(name: string): Session {
-    const tag = name.slice(0, tagDigits)
-    const owner = this.#owners.get(tag) ?? { names: 0, sessions: 0, outcomes: 0 }
+    const tag = name.slice(0, ownerDigits)
+    const pool = tag.endsWith(trustedMark) ? this.#trusted : this.#others
+    const owner = this.#owners.get(tag) ?? { pool, names: 0, sessions: 0, outcomes: 0 }
     owner.names++
     this.#owners.set(tag, owner)
     const session: Session = {
@@ -237,27 +241,27 @@ export class Sessions {
     if (!session.running.delete(seq) || session.running.size > 0) return
     session.records.shrink()
     this.#count(session, 1)
-    this.#makeRoom()
+    this.#makeRoom(session.owner.pool)
   }
 
   /** @param sign 1 when the session becomes idle, -1 when it becomes active */
   #count({ owner, kept }: Session, sign: 1 | -1): void {
-    for (const each of [owner, this.#atRest]) {
+    for (const each of [owner, owner.pool]) {
       each.sessions += sign
       each.outcomes += sign * kept.size
     }
   }
 
-  #makeRoom(): void {
+  #makeRoom(pool: AtRest): void {
     const { sessionsMax, outcomesMax } = this.#limits
-    while (this.#atRest.sessions > sessionsMax) this.#forgetOneOfMost('sessions')
-    while (this.#atRest.outcomes > outcomesMax) this.#forgetOneOfMost('outcomes')
+    while (pool.sessions > sessionsMax) this.#forgetOneOfMost(pool, 'sessions')
+    while (pool.outcomes > outcomesMax) this.#forgetOneOfMost(pool, 'outcomes')
   }
 
-  #forgetOneOfMost(what: keyof AtRest): void {
+  #forgetOneOfMost(pool: AtRest, what: keyof AtRest): void {
     let found: Session | undefined
     for (const each of this.#sessions.values()) {
-      if (each.running.size > 0) continue
+      if (each.running.size > 0 || each.owner.pool !== pool) continue
       const more = found === undefined ? 1 : each.owner[what] - found.owner[what] || found.lastUse - each.lastUse
       if (more > 0) found = each
     }
@@ -265,7 +269,7 @@ export class Sessions {
     const { name, owner, kept, stale } = found
     this.#count(found, -1)
     this.#sessions.delete(name)
-    if (--owner.names === 0) this.#owners.delete(name.slice(0, tagDigits))
+    if (--owner.names === 0) this.#owners.delete(name.slice(0, ownerDigits))
     for (const seq of [...kept, ...stale]) this.#forgotten.push(found.records.keyOf(seq))
   }
 }
@@ -276,6 +280,9 @@ export class Sessions {
  */
 const openingSeq = 0
 const tagDigits = 16
+/** In a session's name, these digits follow the tag if the caller was trusted when it opened the session. */
+const trustedMark = '01'
+const ownerDigits = tagDigits + trustedMark.length
 
 /** Returns a hash of the caller, used as the first half of a session's name. The hash identifies the session's owner after a restart. */
 function tagOf(caller: string): string {
