@@ -13,6 +13,7 @@ import type { CallHeader, Cancellation } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type { BuildProgress, CopiedState, FacadeDescription, OutboxStats } from '@instar/simulator-runtime/host'
 import { contractMethod, encodeValue, openSessionMethod } from '@instar/simulator-runtime/codec'
+import { isHttpCaller, toEnvelope } from '../http/envelope.js'
 import { CallGate } from './call-gate.js'
 import { defaultHoldLimits } from './call-queue.js'
 import { confinedTo } from './confinement.js'
@@ -99,9 +100,10 @@ export class HostManager implements HostPort {
   call(header: HostCallHeader, body: Uint8Array, signal: Cancellation): Promise<Uint8Array> {
     const refusal = this.#exits.bans.refuse(header) ?? this.#refuseCommand(header)
     if (refusal !== undefined) return Promise.reject(refusal)
+    if (header.method !== openSessionMethod) return this.#gate.call(header, body, signal)
     // Replace the arguments of `$open`, so that a caller cannot claim to be trusted.
-    const args = header.method === openSessionMethod ? encodeValue([this.#init.isVouched?.(header.caller)]) : body
-    return this.#gate.call(header, args, signal)
+    const args = encodeValue([this.#init.isVouched?.(header.caller)])
+    return this.#gate.call(header, isHttpCaller(header.caller) ? toEnvelope('POST', [], args) : args, signal)
   }
 
   /**
