@@ -66,11 +66,14 @@ describe('a method that blocks its host, in the old and in the new version,', ()
 })
 
 describe.runIf(runsEverything)('work that a call leaves to a module-level timer', () => {
-  it('can block the host during a probation, but does not make the version fail', async () => {
-    network = await createLocalNetwork({ classes: [fixtureModule('faulty/queue-class')] })
+  it.each([
+    ['the import', 'queue', {}],
+    ['a probe', 'lazy-queue', { health: 'probe:ping' }]
+  ])('can block the host, but does not make the version fail if %s has started the timer', async (_, name, more) => {
+    network = await createLocalNetwork({ classes: [fixtureModule(`faulty/${name}-class`)] })
     const [peer] = (await network.startPeers(['one'], { timing })) as [LocalPeer]
-    const modules = [fixtureModule('faulty/queue-upgrade')]
-    await network.upgrade(peer, { modules, introduceOver: '0s', probation: '15s', stable: '0s' })
+    const modules = [fixtureModule(`faulty/${name}-upgrade`)]
+    await network.upgrade(peer, { modules, introduceOver: '0s', probation: '15s', stable: '0s', ...more })
     await peer.until('is on probation', status => phaseOf(status) === 'probation')
     const client = await network.client()
     await client.call(peer.id, { className: 'Queue', version: 1, method: 'enqueue', kind: 'command', args: [] })

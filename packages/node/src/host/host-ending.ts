@@ -80,8 +80,9 @@ export function judge(
   // The call that runs when the memory is full may be innocent, because the calls of other callers hold memory too.
   const isMemoryShared =
     kind === 'memory' && (isOwn || underWay.some(each => each.caller !== call?.caller && each.isProbe !== true))
-  // A call can leave slow work to a module-level timer or queue, which then blocks the host outside any call.
-  const isLeftOver = kind === 'stalled' && reported === null && wasCalled
+  // A call can leave slow work to a module-level timer or queue. The work then runs outside any call, or in the context of the answered
+  // call that has started the timer.
+  const isLeftOver = kind !== 'crashed' && (reported === null || reported?.isAnswered === true) && wasCalled
   return {
     cause: sentenceOf(exit, plan, blame === undefined || blame.method === '' ? methodsOf(ran) : [blame]),
     kind,

@@ -7,13 +7,20 @@ export interface ServedCall {
   readonly method: string
   /** The number of other objects that the call has passed through. 0 for a direct call. */
   readonly hops: number
+  /** Set once the call has its answer. A timer that the call has started keeps its context, and may then work for other callers. */
+  isAnswered?: true
 }
 
 const calls = new AsyncLocalStorage<ServedCall>()
 
 /** Runs `answer` in the context of a call. Within that context, `servedCall` returns the call, even after an `await` or in a timer. */
-export function serveCall<T>(call: ServedCall, answer: () => T): T {
-  return calls.run(call, answer)
+export function serveCall<T>(call: ServedCall, answer: () => Promise<T>): Promise<T> {
+  const answered = calls.run(call, answer)
+  const mark = (): void => {
+    call.isAnswered = true
+  }
+  answered.then(mark, mark)
+  return answered
 }
 
 /** Returns the call that the current code is serving. Returns null outside any call, for example in a timer started at import time. */

@@ -85,9 +85,15 @@ export function parseReport(line: string): WatchReport | undefined {
 /** @returns undefined if the value is neither a call nor null */
 export function toServedCall(value: unknown): ServedCall | null | undefined {
   if (value === null) return null
-  const { caller, revision, method, hops } = (value ?? {}) as Record<string, unknown>
+  const { caller, revision, method, hops, isAnswered } = (value ?? {}) as Record<string, unknown>
   if (typeof caller !== 'string' || typeof method !== 'string' || !isCount(revision) || !isCount(hops)) return undefined
-  return { caller: caller.slice(0, nameCharactersMax), revision, method: method.slice(0, nameCharactersMax), hops }
+  const call = {
+    caller: caller.slice(0, nameCharactersMax),
+    revision,
+    method: method.slice(0, nameCharactersMax),
+    hops
+  }
+  return isAnswered === true ? { ...call, isAnswered } : call
 }
 
 export function toFrames(value: unknown): readonly StackFrame[] {
