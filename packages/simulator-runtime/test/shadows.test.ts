@@ -186,15 +186,20 @@ describe('a shadow that fails', () => {
     expect(failed).toMatchObject(failures)
   })
 
-  it("because its caller's time has run out fails the call, so a caller cannot cause a withdrawal by a short deadline", async () => {
-    await middle()
-    const late = object.call(3, 'put3', ['hang@4', [1]], { remainingMs: 20 })
-    await expect(late).rejects.toEqual(code('DeadlineExceeded'))
-    hanging.release()
-    expect(await object.call(3, 'get', ['hang@4'])).toBeUndefined()
-    expect(await recorded()).toMatchObject({ 4: [], 5: [] })
-    expect(failed).toEqual([])
-  })
+  it.each([
+    ['hang@4', 20],
+    ['hang@2', 400]
+  ])(
+    "because its caller's time has run out fails the call, so a short deadline withdraws no version (%s)",
+    async (key, remainingMs) => {
+      await middle()
+      await expect(object.call(3, 'put3', [key, [1]], { remainingMs })).rejects.toEqual(code('DeadlineExceeded'))
+      hanging.release()
+      expect(await object.call(3, 'get', [key])).toBeUndefined()
+      expect(await recorded()).toEqual({ 1: [], 2: [], 4: [], 5: [] })
+      expect(failed).toEqual([])
+    }
+  )
 
   it('is recorded in the batch of the call: after a crash the withdrawal stays, and the next start reports it again', async () => {
     await middle()

@@ -188,10 +188,14 @@ export class Scope implements RequestScope {
   /**
    * Applies a simulation object's time limit to a promise. The limit is half of the caller's remaining time, so that the caller still gets
    * an answer (P2). The limit has a lower bound, so that a very short deadline cannot make simulation objects fail.
+   *
+   * A past simulation object always gets the full limit, because its failure retires the old version forever. A short deadline fails only
+   * the call.
    */
-  inTime<T>(promise: Promise<T>): Promise<T> {
+  inTime<T>(promise: Promise<T>, { role }: FacadeCode): Promise<T> {
     const { deadlines, simulationMsMax, remainingMs } = this.#init
-    const allowedMs = Math.min(simulationMsMax, Math.max(simulationMsMin, remainingMs() / 2))
+    const shareMs = role === 'past' ? Infinity : Math.max(simulationMsMin, remainingMs() / 2)
+    const allowedMs = Math.min(simulationMsMax, shareMs)
     return deadlines.limitFairly(promise, allowedMs, () => {
       this.#hasTimedOut = true
       return new Error(`it took longer than ${Math.round(allowedMs)} ms`)
@@ -246,7 +250,10 @@ export class Scope implements RequestScope {
    */
   async #runInterceptor(facade: Facade, method: FacadeMethod, args: readonly unknown[]): Promise<unknown> {
     try {
-      const result = await this.inTime(Promise.resolve(method.run.apply(this.instance(facade), isolated([...args]))))
+      const result = await this.inTime(
+        Promise.resolve(method.run.apply(this.instance(facade), isolated([...args]))),
+        facade
+      )
       await validate(method.output, result, flaw => new TypeError(`its answer is invalid: ${flaw}`))
       if (method.kind === 'command') this.#timers?.assertComplete(facade)
       return result

@@ -26,7 +26,7 @@ export interface ShadowScope extends DelegateCalls {
   lend(kind: 'shadow' | 'view', access: ShadowAccess | ViewAccess): ShadowScope
   /** @param code the class to create an instance of. Default: the class of the given version. */
   instance(facade: Facade, code?: ShadowCode): object
-  inTime<T>(answer: Promise<T>): Promise<T>
+  inTime<T>(answer: Promise<T>, blamed: Listener['blamed']): Promise<T>
   end(why: string): void
 }
 
@@ -80,7 +80,7 @@ async function shadow(scope: ShadowScope, listener: Listener, call: ExecutedCall
   try {
     if (run === undefined) throw new TypeError('the shadow is missing')
     const given = run.call(own.instance(facade, listener), command)
-    const answer = await readAnswer(facade, given instanceof Promise ? await scope.inTime(given) : given)
+    const answer = await readAnswer(facade, given instanceof Promise ? await scope.inTime(given, blamed) : given)
     if (own.underWay || command.underWay) {
       throw new TypeError('it returned while an operation that it had started was still running')
     }
