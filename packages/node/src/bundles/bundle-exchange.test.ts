@@ -244,7 +244,7 @@ describe('fetching a bundle', () => {
         if (reasons.length === 2) void theirs.put(manifestBytes, files)
       }
     })
-    expect(reasons[0]).toMatch(/no peer is known/)
+    expect(reasons[0]).toMatch(/waits for a connection to an admitted peer/)
     expect(reasons[1]).toMatch(/none of the 1 peers/)
     expect(store.has(bundle)).toBe(true)
   })
