@@ -2,6 +2,7 @@ import { ignore, invariant, messageOf, reject, type Verdict } from '@instar/core
 import { TopicValidatorResult, type GossipSub } from '@chainsafe/libp2p-gossipsub'
 import type { Logger } from 'pino'
 import { ValidationQueue } from './validation-queue.js'
+import { forgetMessage } from './libp2p-node.js'
 import { gossipLimits } from './limits.js'
 import type { Refusals } from './refusals.js'
 import { TokenBuckets } from './token-bucket.js'
@@ -74,7 +75,11 @@ export class Gossip {
     if (data.length > init.bytesMax)
       return reject('TooLarge', `${data.length} bytes, but the limit is ${init.bytesMax}`)
     const judged = this.#validation.judge(from, data.length, () => init.validate(data, from))
-    if (judged === undefined) return ignore('Busy', 'too many messages of this neighbour wait for validation')
+    if (judged === undefined) {
+      // A neighbour can fill its own queue on purpose. The copies that other neighbours send must still be checked.
+      forgetMessage(this.#init.pubsub, init.topic, data)
+      return ignore('Busy', 'too many messages of this neighbour wait for validation')
+    }
     try {
       return await judged
     } catch (thrown) {

@@ -114,6 +114,8 @@ function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipS
     maxInboundDataLength: gossipLimits.rpcBytesMax,
     maxOutboundBufferSize: gossipLimits.unsentBytesMax,
     decodeRpcLimits,
+    // Never ask neighbours to leave out a message. The request goes out before the first copy is checked, and that copy may be dropped.
+    idontwantMinDataSize: Infinity,
     floodPublish: false,
     fallbackToFloodsub: false,
     allowPublishToZeroTopicPeers: true,
@@ -133,6 +135,18 @@ function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipS
       connectionManager,
       logger
     })
+}
+
+/** The private caches in which gossipsub remembers the messages that it has received. */
+type SeenCaches = Record<'seenCache' | 'fastMsgIdCache', { readonly entries: Map<string, unknown> }>
+
+/** Makes gossipsub forget that it has received a message, so that it checks the next copy. gossipsub has no public method for this. */
+export function forgetMessage(pubsub: GossipSub, topic: string, data: Uint8Array): void {
+  const { seenCache, fastMsgIdCache } = pubsub as unknown as SeenCaches
+  const fastId = Buffer.from(messageId(topic, data)).toString('latin1')
+  const { value: id = '' } = (fastMsgIdCache.entries.get(fastId) ?? {}) as { value?: string }
+  seenCache.entries.delete(id)
+  fastMsgIdCache.entries.delete(fastId)
 }
 
 function messageId(topic: string, data: Uint8Array | undefined): Uint8Array {
