@@ -71,7 +71,8 @@ export class InstarError extends Error {
 /** Returns the message of any thrown value, on one line and with limited length. */
 export function messageOf(thrown: unknown, charactersMax = 500): string {
   const text = textOf(thrown)
-  const line = text.replace(/\s*\n\s*/g, ' ')
+  // Match whole runs of white space. A search for a line break between spaces takes quadratic time, and a caller can choose the text.
+  const line = text.replace(/\s+/g, run => (run.includes('\n') ? ' ' : run))
   return line.length > charactersMax ? `${line.slice(0, charactersMax)}…` : line
 }
 

@@ -1,3 +1,4 @@
+import { messageOf } from '@instar/core'
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 
 /** Validates a value. Returns a promise only if the validator is asynchronous, because every promise would delay the call. */
@@ -24,5 +25,5 @@ function flawOf(issues: readonly StandardSchemaV1.Issue[]): string {
       return path === '' ? issue.message : `${path}: ${issue.message}`
     })
     .join('; ')
-  return first.replace(/\s*\n\s*/g, ' ').slice(0, 300)
+  return messageOf(first).slice(0, 300)
 }
