@@ -13,11 +13,13 @@ export class HostExits {
   readonly bans: MethodBans
   readonly #gate: CallGate
   readonly #faults: FaultReporter
+  readonly #isVouched: (caller: string) => boolean
   readonly #endings = new WeakMap<HostProcess, HostEnding>()
   #servingCode = ''
 
   constructor(gate: CallGate, faults: FaultReporter, { now, isVouched = () => false }: HostManagerInit) {
     this.bans = new MethodBans({ now, isVouched })
+    this.#isVouched = isVouched
     this.#gate = gate
     this.#faults = faults
   }
@@ -39,13 +41,17 @@ export class HostExits {
    */
   handle(host: HostProcess, exit: ProcessExit, wasServing: boolean): HostEnding {
     const { plan, facades, channel } = host
-    const ending = judge(exit, plan, facades, this.#gate.underWay(channel), this.#gate.wasCalled(channel))
+    const underWay = this.#gate.underWay(channel)
+    const ending = judge(exit, plan, facades, underWay, this.#gate.wasCalled(channel))
     // Ignore the exit of a host that was not serving calls. The peer stopped that host, so the service's code is not at fault.
     if (wasServing) {
       this.#faults.hostEnded(ending)
       this.#banCause(ending, host)
     }
-    this.#gate.ended(channel, call => didCrashHost(ending, call), ending.cause)
+    // If a stranger is among the suspects, trusted callers may try again. Otherwise the stranger could make them drop a queued call.
+    const isStrangerSuspected = underWay.some(call => didCrashHost(ending, call) && !this.#isVouched(call.caller))
+    const isSpared = (caller: string): boolean => isStrangerSuspected && this.#isVouched(caller)
+    this.#gate.ended(channel, call => didCrashHost(ending, call) && !isSpared(call.caller), ending.cause)
     this.#endings.set(host, ending)
     return ending
   }

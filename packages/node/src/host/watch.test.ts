@@ -15,10 +15,11 @@ import type { HostExit } from './host-manager-init.js'
  * memory.
  */
 const module = `
+import { pbkdf2Sync } from 'node:crypto'
 const any = { '~standard': { version: 1, vendor: 'test', validate: value => ({ value }) } }
 const query = { kind: 'query', input: any, output: any }
 const command = { kind: 'command', input: any, output: any }
-const methods = { add: command, get: query, spin: query, spinLater: query, spinCommand: command, wait: query, fillHeap: query, fillBuffers: query, exit: command, abort: query, throwLater: query, throwWhenTold: query, rejectUnheard: query, spinFor: query, spinWhenIdle: query, work: command }
+const methods = { add: command, get: query, spin: query, spinLater: query, spinCommand: command, wait: query, fillHeap: query, fillBuffers: query, exit: command, abort: query, throwLater: query, throwWhenTold: query, rejectUnheard: query, spinFor: query, spinWhenIdle: query, work: command, hash: query }
 const contract = { name: 'Counter', methods }
 class Counter {
   constructor (ctx) { this.ctx = ctx }
@@ -36,6 +37,7 @@ class Counter {
   async spinFor (who) { await this.ctx.state.get('n'); await this.ctx.state.get('m'); while (this.ctx.caller === who); return this.wait() }
   spinWhenIdle () { setTimeout(() => { while (true); }, 4000); return 0 }
   work (ms) { const end = performance.now() + ms; while (performance.now() < end); }
+  hash (rounds) { pbkdf2Sync('a', 'b', rounds, 8, 'sha256') }
   fillHeap () { const all = []; while (true) all.push({ n: all.length }) }
   fillBuffers () { const all = []; while (true) all.push(Buffer.alloc(4 * 1024 * 1024, 1)) }
 }
@@ -97,6 +99,7 @@ async function start(change: Partial<HostPlan> = {}, watch = { stallMs: 1000, me
     log: pino({ level: 'silent' }),
     now: () => performance.now(),
     watch,
+    isVouched: caller => caller === 'member',
     onFault: fault => faults.push(fault),
     onExit: exit => exits.push(exit)
   })
@@ -190,6 +193,13 @@ describe('a host whose code blocks the main thread', () => {
     void call('work', [30_000], 30_000, undefined, 'other')
     await expect.poll(() => exits, { timeout: 12_000 }).toHaveLength(1)
     expect(exits[0]?.ending.by).toMatchObject({ isUncertain: true })
+  })
+
+  it.runIf(runsEverything)("in native code does not fail a trusted call that waits behind a stranger's", async () => {
+    await start()
+    const answers = [call('hash', [2e9], 30_000, undefined, 'stranger'), call('hash', [1], 30_000, undefined, 'member')]
+    // The outbox drops a queued call after its second OutOfContract, but repeats it after Upgrading.
+    expect(await Promise.all(answers)).toMatchObject([{ code: 'OutOfContract' }, { code: 'Upgrading' }])
   })
 
   it('is not killed while a call only waits', async () => {
