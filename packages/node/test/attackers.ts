@@ -1,6 +1,7 @@
 // Attackers for tests. They are libp2p nodes that use the protocols of peers, and can send any data.
 
 import { generateKeyPair } from '@libp2p/crypto/keys'
+import type { PrivateKey } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
 import type { Json } from '@instar/core'
 import { onTestFinished } from 'vitest'
@@ -8,9 +9,9 @@ import { createNode, type Node } from '../src/overlay/libp2p-node.js'
 import { announcementTopicName, headTopicName } from '../src/overlay/topics.js'
 import { until, type TestPeer } from './peers.js'
 
-export async function startAttacker(network: string, victim: TestPeer): Promise<Node> {
+export async function startAttacker(network: string, victim: TestPeer, identity?: PrivateKey): Promise<Node> {
   const attacker = await createNode({
-    identity: await generateKeyPair('Ed25519'),
+    identity: identity ?? (await generateKeyPair('Ed25519')),
     listen: [],
     topics: [headTopicName(network), announcementTopicName(network)],
     sameHost: true,

@@ -61,6 +61,7 @@ export interface TestPeerInit {
   readonly root?: string
   readonly rates?: Partial<AnnouncementRates>
   readonly syncEveryMs?: number
+  readonly syncRandom?: () => number
   readonly messageTimeoutMs?: number
   readonly listen?: string
   readonly announce?: readonly string[]
@@ -175,7 +176,12 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
     trust,
     announcements,
     certificates: admission,
-    ...defined({ everyMs: init.syncEveryMs, messageTimeoutMs: init.messageTimeoutMs, limits: init.syncLimits }),
+    ...defined({
+      everyMs: init.syncEveryMs,
+      random: init.syncRandom,
+      messageTimeoutMs: init.messageTimeoutMs,
+      limits: init.syncLimits
+    }),
     refusals,
     ...defined({ now: init.now }),
     log

@@ -4,7 +4,6 @@ import {
   isAdmitted,
   isAlone,
   isNewer,
-  isReachable,
   messageOf,
   type Admission,
   type Announcement,
@@ -105,7 +104,8 @@ export class Announcements {
     this.#topic = init.overlay.topic({
       topic: announcementTopicName(init.network),
       bytesMax: envelopeBytesMax,
-      validate: (data, from) => this.#hearGossip(data, from)
+      mayRelay: (data, from) => this.#mayGossip(data, from),
+      validate: (data, from) => this.submit(data, from)
     })
     this.#publisher = new AnnouncementPublisher({
       ...init,
@@ -283,32 +283,16 @@ export class Announcements {
   }
 
   /**
-   * Like `submit`, for gossip. A newcomer starts at the version of most known peers, and one sync brings only a sample of a large network.
-   * So until the newcomer has joined, an untrusted neighbour must not add the peers of its choice (§14).
+   * Whether a neighbour may gossip this announcement. After its start, a peer knows only a sample of a large network, and a stranger must
+   * not choose that sample. So only admitted neighbours may relay other peers' announcements, and only trusted ones until this peer has
+   * joined (§14).
    */
-  async #hearGossip(envelope: Uint8Array, from: string): Promise<Verdict<Announcement>> {
+  #mayGossip(envelope: Uint8Array, from: string): boolean {
     const { engine, overlay } = this.#init
     const isJoining = engine.state.lineage === undefined && !isAlone(engine.state)
-    const about = isJoining && !this.isVouched(from) ? readStoredAnnouncement(envelope)?.peer : undefined
-    if (about !== undefined && about !== from && about !== overlay.peerId)
-      return ignore('Hearsay', 'this peer has not joined yet, and does not trust the sender')
-    if (!countsAt(this.#judge(from), this.#now()) && this.#addsUpgradedPeer(envelope, from))
-      return ignore('Hearsay', 'its sender is not admitted, and must not add peers that have upgraded')
-    return this.submit(envelope, from)
-  }
-
-  /**
-   * Whether an announcement would add an unknown or silent peer that has committed a newer version. After its start, a peer knows only a
-   * sample of a large network. A stranger could add all upgraded peers to the sample, so that the roll-out looks almost done.
-   */
-  #addsUpgradedPeer(envelope: Uint8Array, from: string): boolean {
-    const { engine, overlay, monoMs } = this.#init
-    const { running, config } = engine.state
-    const claimed = readStoredAnnouncement(envelope)
-    if (claimed === undefined || claimed.peer === from || claimed.peer === overlay.peerId) return false
-    const known = this.#roster.get(claimed.peer)
-    const isInSample = known !== undefined && isReachable(known, monoMs(), config.timing.unreachableAfterMs)
-    return !isInSample && claimed.floor > Math.max(running, 1)
+    if (isJoining ? this.isVouched(from) : countsAt(this.#judge(from), this.#now())) return true
+    const about = readStoredAnnouncement(envelope)?.peer
+    return about === undefined || about === from || about === overlay.peerId
   }
 
   /**

@@ -10,6 +10,8 @@ import { TokenBuckets } from './token-bucket.js'
 export interface TopicInit {
   readonly topic: string
   readonly bytesMax: number
+  /** Whether this neighbour may send this message. If not, the message is ignored, but its copies from other neighbours are not. */
+  mayRelay?(data: Uint8Array, from: string): boolean
   /** Checks a message, stores it and acts on it. Only accepted messages are relayed. `from` is the neighbour that sent it. */
   validate(data: Uint8Array, from: string): Promise<Verdict<unknown>>
 }
@@ -74,12 +76,14 @@ export class Gossip {
     // Check the size before anything reads the message (R19).
     if (data.length > init.bytesMax)
       return reject('TooLarge', `${data.length} bytes, but the limit is ${init.bytesMax}`)
-    const judged = this.#validation.judge(from, data.length, () => init.validate(data, from))
-    if (judged === undefined) {
-      // A neighbour can fill its own queue on purpose. The copies that other neighbours send must still be checked.
+    // A neighbour can get its copy ignored on purpose. So forget the message at once, or the copies of other neighbours would be dropped.
+    const ignoreCopy = (code: string, detail: string): Verdict<unknown> => {
       forgetMessage(this.#init.pubsub, init.topic, data)
-      return ignore('Busy', 'too many messages of this neighbour wait for validation')
+      return ignore(code, detail)
     }
+    if (init.mayRelay?.(data, from) === false) return ignoreCopy('Hearsay', 'this neighbour may not relay the message')
+    const judged = this.#validation.judge(from, data.length, () => init.validate(data, from))
+    if (judged === undefined) return ignoreCopy('Busy', 'too many messages of this neighbour wait for validation')
     try {
       return await judged
     } catch (thrown) {

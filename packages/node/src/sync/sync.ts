@@ -269,12 +269,15 @@ export class Sync {
   }
 
   async #takeSlot(peer: string): Promise<Slots> {
-    const { announcements } = this.#init
-    const slots =
-      this.#slots[announcements.namedPeers.has(peer) || announcements.isVouched(peer) ? 'trusted' : 'others']
+    const slots = this.#slots[this.#isTrusted(peer) ? 'trusted' : 'others']
     if (slots.active >= this.#limits.pullsMax) await new Promise<void>(resolve => slots.queue.push(resolve))
     slots.active++
     return slots
+  }
+
+  #isTrusted(peer: string): boolean {
+    const { announcements } = this.#init
+    return announcements.namedPeers.has(peer) || announcements.isVouched(peer)
   }
 
   #plan(): void {
@@ -285,8 +288,12 @@ export class Sync {
     )
     this.#timer = setTimeout(
       () => {
-        const peer = this.#pick([...this.#init.overlay.neighbours()].filter(each => !this.#doubts.has(each)))
+        const neighbours = [...this.#init.overlay.neighbours()].filter(each => !this.#doubts.has(each))
+        const peer = this.#pick(neighbours)
+        // However many strangers connect, ask a trusted neighbour too. Its answer repairs any gap in the gossip.
+        const trusted = this.#pick(neighbours.filter(each => this.#isTrusted(each)))
         if (peer !== undefined) this.#pullSoon(peer)
+        if (peer !== undefined && trusted !== undefined && !this.#isTrusted(peer)) this.#pullSoon(trusted)
         this.#plan()
       },
       everyMs * (0.75 + this.#random() / 2)

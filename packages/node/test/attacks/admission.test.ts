@@ -10,6 +10,8 @@ import { parseCertificate } from '@instar/signer'
 import { afterEach, expect, test } from 'vitest'
 import { runsEverything } from '../../../../test/fixtures/selection.js'
 import { sealAnnouncement } from '../../src/overlay/announcement-envelope.js'
+import { announcementTopicName } from '../../src/overlay/topics.js'
+import { follow, startAttacker } from '../attackers.js'
 import { makeNetwork, type TestNetwork } from '../authors.js'
 import { contentAt, startPeer, stopPeers, temporaryDirectory, until, type TestPeer } from '../peers.js'
 
@@ -252,27 +254,25 @@ test('a peer without a certificate can announce only itself, and an admitted pee
   await until(() => victim.admissions.has(member), 'it knows the admitted peer')
 })
 
-test("a stranger's gossip cannot add only the upgraded peers to the sample that a peer has of a large network", async () => {
+test("a stranger's gossip about other peers is ignored, but the same message counts once that neighbour is admitted", async () => {
   const network = await makeNetwork()
-  const stranger = await startPeer({ network: network.network, documents: network.documents })
-  const victim = await judging(network, network.documents, { bootstrap: [stranger.address] })
-  await until(() => stranger.announcements.followers().includes(victim.id), 'the victim subscribes')
-  await victim.sync.stop()
+  const victim = await judging(network, network.documents)
   const key = await generateKeyPair('Ed25519')
-  const member = peerIdFromPrivateKey(key).toString()
-  const certificate = await network.admit(member)
-  async function gossip(by: PrivateKey, more: Partial<Announcement>): Promise<void> {
-    const envelope = await statementOf(network.network, by, by === key ? certificate : undefined, more)
-    await stranger.announcements.hearFrom(peerIdFromPrivateKey(by).toString(), envelope, 0)
-  }
-  await gossip(key, { seq: 1, floor: 2 })
-  await gossip(await generateKeyPair('Ed25519'), {})
-  await until(() => victim.statements.size > 0, 'the victim receives the later message')
+  const neighbour = await startAttacker(network.network, victim, key)
+  const topic = announcementTopicName(network.network)
+  await follow(neighbour, topic)
+  const raw = neighbour.services.pubsub as unknown as { sendRpc(to: string, frame: object): void }
+  const gossip = (...all: Uint8Array[]) =>
+    raw.sendRpc(victim.id, { subscriptions: [], messages: all.map(data => ({ topic, data })) })
+  const memberKey = await generateKeyPair('Ed25519')
+  const [id, member] = [neighbour.peerId.toString(), peerIdFromPrivateKey(memberKey).toString()]
+  const hearsay = await statementOf(network.network, memberKey, await network.admit(member))
+  gossip(hearsay, await statementOf(network.network, key))
+  await until(() => victim.statements.has(id), 'the victim receives the later message')
   expect(victim.statements.has(member)).toBe(false)
-  // The commit of a peer that is already in the sample still arrives.
-  await submit(victim, await statementOf(network.network, key, certificate, { seq: 2 }))
-  await gossip(key, { seq: 3, floor: 2 })
-  await until(() => victim.statements.get(member)?.seq === 3, 'the victim hears of the commit')
+  await submit(victim, await statementOf(network.network, key, await network.admit(id), { seq: 2 }))
+  gossip(hearsay)
+  await until(() => victim.statements.has(member), 'the victim accepts the copy')
 })
 
 test.runIf(runsEverything)(

@@ -205,6 +205,18 @@ test('strangers that never answer do not delay the sync with a trusted neighbour
   expect(await synced).toBe(friend.id)
 })
 
+test('a peer keeps syncing with a trusted neighbour, even if its random choice is always a stranger', async () => {
+  const { network, documents } = await makeNetwork()
+  const [stranger, friend] = [await startPeer({ network, documents }), await startPeer({ network, documents })]
+  const options = { namedPeers: new Set([friend.id]), syncEveryMs: 100, syncRandom: () => 0 }
+  const victim = await startPeer({ network, documents, bootstrap: [stranger.address], ...options })
+  await until(() => victim.overlay.neighbours().has(stranger.id), 'the stranger is the first neighbour')
+  const synced: string[] = []
+  victim.sync.onSynced(peer => synced.push(peer))
+  await victim.overlay.connect(friend.address)
+  await until(() => synced.filter(peer => peer === friend.id).length > 5, 'the friend is asked again and again')
+})
+
 test('slow readers keep their slots in the sync server only until another peer needs one', async () => {
   const { network, documents } = await makeNetwork()
   const syncLimits = { servedMax: 4, servedDialledMax: 1, servedLongMs: 0 }
