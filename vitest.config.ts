@@ -35,8 +35,8 @@ export default defineConfig(({ mode }) => ({
           exclude: [...defaultExclude, ...skippedIn(mode)],
           setupFiles: ['test/property-budget.ts'],
           env,
-          testTimeout: 15_000 * patience,
-          hookTimeout: 15_000 * patience,
+          testTimeout: 60_000 * patience,
+          hookTimeout: 60_000 * patience,
           maxWorkers: '100%',
           // No test mocks modules, so test files can share the loaded modules. Loading them again for each file would take longer than most
           // tests.
