@@ -20,7 +20,8 @@ beforeEach(async () => {
   root = await mkdtemp(join(tmpdir(), 'instar-cleaner-'))
   bundles = new BundleStore({ directory: join(root, 'bundles') })
   await bundles.start()
-  nowMs = Date.now()
+  // Stay ahead of the real clock, because the cleaner treats files from the future as old.
+  nowMs = Date.now() + 60_000
   states = []
   reported = []
   holdsOn = false
