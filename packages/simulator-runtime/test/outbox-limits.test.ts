@@ -2,6 +2,8 @@ import { Level } from 'level'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { setTimeout as pause } from 'node:timers/promises'
+import { CallError } from '@instar/core'
 import { afterEach, beforeEach, expect, it, vi } from 'vitest'
 import { encodeValue } from '../src/codec/codec.js'
 import { createTestObject, type TestObject } from '../src/testing/index.js'
@@ -55,4 +57,20 @@ it('a call does not inherit the hop count that the caller of its command has cla
   await sender.host.call({ ...call, caller: 'liar', hops: 32, remainingMs: 5000, signal: new AbortController().signal })
   await settled()
   expect(post.sent).toMatchObject([{ hops: 1 }])
+})
+
+it('calls to many unreachable receivers are retried no more often than calls to a hundred', async () => {
+  let attempts = 0
+  const outgoing = () => {
+    attempts++
+    return Promise.reject(new CallError('Unreachable', { message: 'no such peer' }))
+  }
+  await sender.close()
+  const overrides = { outgoing, limits: { outboxRetryMsMin: 100, outboxRetryMsMax: 100 } }
+  sender = await createTestObject({ versions: [bankV1], directory: join(directory, 'sender'), overrides })
+  await Promise.all(Array.from({ length: 1000 }, (_, i) => sender.at(1, bank).pay(`invented-${i}`, [1])))
+  await until(() => attempts >= 5000)
+  const before = attempts
+  await pause(1000)
+  expect(attempts - before).toBeLessThanOrEqual(2000)
 })

@@ -22,6 +22,9 @@ export interface OutboxInit {
 /** The maximum number of receivers for which the outbox remembers a session. A receiver with queued calls is never forgotten. */
 const receiversMax = 1000
 
+/** If more receivers have queued calls, the longest pause grows with their number. A caller may have invented thousands of receivers. */
+const promptReceiversMax = 100
+
 const unnumbered = { session: '', seq: 0 } as const
 
 export interface Waiting {
@@ -67,6 +70,7 @@ export class Outbox {
   readonly #stopping = new AbortController()
   #nextOrder = 1
   #waiting = 0
+  #busyReceivers = 0
   #bytes = 0
   readonly #counts = { delivered: 0, refused: 0, givenUp: 0 }
 
@@ -196,6 +200,7 @@ export class Outbox {
 
   async #sendAll(receiver: Receiver): Promise<void> {
     receiver.sending = true
+    this.#busyReceivers++
     for (let next = this.#next(receiver); next !== undefined; next = this.#next(receiver)) {
       if (receiver.synced !== next && (next.send.session !== '' || receiver.session !== undefined)) {
         if (next.send.session === '') next.send = { ...next.send, ...nextNumber(receiver) }
@@ -214,6 +219,7 @@ export class Outbox {
       await this.#write(layer)
     }
     receiver.sending = false
+    this.#busyReceivers--
   }
 
   #next(receiver: Receiver): Waiting | undefined {
@@ -323,7 +329,8 @@ export class Outbox {
     const { outboxRetryMsMin, outboxRetryMsMax } = this.#init.limits
     const backOffMs = outboxRetryMsMin * 2 ** Math.min(attempts - 1, 20)
     const askedMs = error instanceof CallError ? (error.detail.retryAfterMs ?? 0) : 0
-    const waitMs = Math.min(Math.max(backOffMs, askedMs), outboxRetryMsMax) * (0.75 + 0.25 * this.#init.random())
+    const longestMs = outboxRetryMsMax * Math.max(1, this.#busyReceivers / promptReceiversMax)
+    const waitMs = Math.min(Math.max(backOffMs, askedMs), longestMs) * (0.75 + 0.25 * this.#init.random())
     await new Promise<void>(resolve => {
       const { signal } = this.#stopping
       const done = (): void => {
