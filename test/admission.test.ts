@@ -1,4 +1,5 @@
 // Tests of admission with real peers. Only admitted peers can delay upgrades or influence other decisions (R21).
+import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { intSet } from '@instar/examples'
 import {
@@ -103,7 +104,10 @@ test.runIf(runsEverything)('a peer whose only neighbour is a stranger downloads 
   await stranger.until('has the code', status => phaseOf(status) === 'waiting')
   await first.stop()
 
+  // The peer has also lost the code of its running version. It may fetch that from the stranger.
+  await rm(join(cutOff.dataDirectory, 'bundles'), { recursive: true })
   await cutOff.start()
+  await cutOff.until('serves version 1', ({ served }) => served !== undefined)
   const waiting = await cutOff.until('says why it waits', ({ problems }) =>
     problems.join().includes('waits for a connection to an admitted peer')
   )

@@ -1,13 +1,19 @@
-import { isAdmitted, type PeerState } from '@instar/core'
+import { bundlesOfUpgrade, isAdmitted, type PeerState } from '@instar/core'
 import { readNow } from '../clock.js'
 
 /**
- * Returns the neighbours from which this peer may download code. The list is empty while no neighbour is admitted.
+ * Returns the neighbours from which this peer may download a bundle. The code of a new version must wait until a neighbour is admitted.
  *
- * Otherwise strangers could deliver a new version, and withhold all announcements and halts. This peer would take the other peers for silent,
- * and would run the version before its turn (docs/protocol/claims.md).
+ * Otherwise strangers could deliver a new version, and withhold all announcements and halts. This peer would take the other peers for
+ * silent, and would run the version before its turn (docs/protocol/claims.md).
  */
-export function bundleSources(state: Readonly<PeerState>, neighbours: readonly string[]): readonly string[] {
+export function bundleSources(
+  state: Readonly<PeerState>,
+  neighbours: readonly string[],
+  bundle: string
+): readonly string[] {
+  const reached = state.log.slice(0, state.running).flatMap(({ descriptor }) => descriptor.classes)
+  if (reached.flatMap(bundlesOfUpgrade).includes(bundle)) return neighbours
   const now = readNow()
   const entries = neighbours.flatMap(peer => state.roster.get(peer) ?? [])
   return entries.some(entry => isAdmitted(state, entry, now)) ? neighbours : []

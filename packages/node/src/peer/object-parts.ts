@@ -221,7 +221,7 @@ function createEffectParts(foundation: Foundation, { announcements }: NetworkPar
   const performer = new Performer({
     ...{ cleaner, bundles, exchange, host, stateRehearsals, announcements, input, log, wallMs, signal },
     compactJournal: () => engine.compact(),
-    providers: () => bundleSources(engine.state, [...overlay.neighbours()]),
+    providers: bundle => bundleSources(engine.state, [...overlay.neighbours()], bundle),
     searchProviders: () => overlay.search(),
     measure: () => measureMachine({ directory: paths.root, stateSize, log }),
     rehearse: (plans, signal) =>

@@ -29,7 +29,7 @@ import { toOutcome, type StateRehearsals } from './state-rehearsals.js'
 export interface PerformInit {
   readonly bundles: BundleStore
   readonly exchange: BundleExchange
-  readonly providers: () => readonly string[]
+  readonly providers: (bundle: string) => readonly string[]
   readonly searchProviders: () => void
   readonly host: HostManager
   /** Measures the disk and memory of this machine. Never rejects. */
@@ -136,7 +136,7 @@ export class Performer {
     }
     try {
       await exchange.fetch(bundle, {
-        providers,
+        providers: () => providers(bundle),
         search: searchProviders,
         signal,
         onProgress: progress => this.#fetches.set(bundle, progress),
