@@ -1,6 +1,6 @@
 import { CallError, type Routes } from '@instar/core'
 import { Caller, type Call, type Channel, type ChannelPool, type RequestId, type RetryCounters } from '@instar/rpc'
-import { openSession } from '@instar/simulator-runtime/codec'
+import { openSession, openSessionMethod } from '@instar/simulator-runtime/codec'
 import type { Router } from './router.js'
 
 export interface CallOut extends Call {
@@ -43,8 +43,8 @@ export class Outgoing {
   }
 
   /**
-   * Makes a call, and retries until its deadline (§12). If the call already has a request id, it is sent only once, because the code that
-   * assigned the id handles retries. A call to this peer itself bypasses the network.
+   * Makes a call, and retries until its deadline (§12). A call that has a request id or opens a session is sent only once, because it
+   * comes from the outbox, which handles retries. A call to this peer itself bypasses the network.
    *
    * @throws CallError
    */
@@ -53,7 +53,7 @@ export class Outgoing {
     // trail.
     const onward = call.hops === 0 ? call : { ...call, trail: `${call.trail} at …${this.#init.self.slice(-8)}` }
     try {
-      return await (request === undefined
+      return await (request === undefined && call.method !== openSessionMethod
         ? this.#caller.call(() => [peer], onward)
         : this.#caller.send(peer, onward, request))
     } catch (thrown) {

@@ -49,6 +49,14 @@ describe('calls between peers', () => {
     expect(a.rpc.counters).toMatchObject({ retries: 1, byCode: { NotYet: 1 } })
   })
 
+  it('are not retried if they open a session, because the outbox has its own pace', async () => {
+    const [a, b] = [await start(), await start({ notYetRetryAfterMs: 10 })]
+    b.routes = { entries: [], served: undefined, newest: 0 }
+    const opening = a.rpc.call({ ...call(b.id), method: '$open', kind: 'query' })
+    await expect(opening).rejects.toMatchObject({ code: 'NotYet' })
+    expect(a.rpc.counters.retries).toBe(0)
+  })
+
   it('send a new hello after the served versions have changed', async () => {
     const [a, b] = [await start(), await start()]
     expect(await a.rpc.helloOf(b.id)).toMatchObject({ served: [1, 1] })
