@@ -2,7 +2,8 @@ import { bundlesOfUpgrade, isAdmitted, type PeerState } from '@instar/core'
 import { readNow } from '../clock.js'
 
 /**
- * Returns the neighbours from which this peer may download a bundle. The code of a new version must wait until a neighbour is admitted.
+ * Returns the neighbours from which this peer may download a bundle. The code of a new version must wait until this peer has synced with an
+ * admitted neighbour.
  *
  * Otherwise strangers could deliver a new version, and withhold all announcements and halts. This peer would take the other peers for
  * silent, and would run the version before its turn (docs/protocol/claims.md).
@@ -15,6 +16,6 @@ export function bundleSources(
   const reached = state.log.slice(0, state.running).flatMap(({ descriptor }) => descriptor.classes)
   if (reached.flatMap(bundlesOfUpgrade).includes(bundle)) return neighbours
   const now = readNow()
-  const entries = neighbours.flatMap(peer => state.roster.get(peer) ?? [])
+  const entries = neighbours.filter(peer => state.asked.has(peer)).flatMap(peer => state.roster.get(peer) ?? [])
   return entries.some(entry => isAdmitted(state, entry, now)) ? neighbours : []
 }

@@ -235,7 +235,8 @@ export class Sync {
   }
 
   async #answer(stream: Stream, peer: string, connection: Connection): Promise<void> {
-    const served = this.#serving.begin(peer, connection.direction === 'outbound', cause => stream.abort(cause))
+    const isDialled = connection.direction === 'outbound'
+    const served = this.#serving.begin(peer, isDialled, cause => stream.abort(cause), this.#isTrusted(peer))
     if (served === undefined) {
       stream.abort(new Error('busy'))
       return

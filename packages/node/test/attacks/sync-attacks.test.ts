@@ -243,3 +243,16 @@ test('slow readers keep their slots in the sync server only until another peer n
   const friend = await startPeer({ network, bootstrap: [victim.address] })
   await until(() => friend.versions().length === 1, 'an honest one is answered')
 })
+
+test('strangers that hold all slots of the sync server do not keep a trusted peer from syncing', async () => {
+  const { network, documents } = await makeNetwork()
+  const friend = await startPeer({ network })
+  const syncLimits = { servedMax: 2, servedDialledMax: 1, servedLongMs: Infinity }
+  const server = await startPeer({ network, documents, syncLimits, namedPeers: new Set([friend.id]) })
+  const [connection] = (await startAttacker(network, server)).getConnections()
+  for (let i = 0; i < 2; i++) await connection!.newStream(syncProtocol).catch(() => undefined)
+  await until(() => refusalsOf(server, 'sync')['Busy'] === 1, 'all slots are taken')
+  await friend.overlay.connect(server.address)
+  await friend.sync.pullFrom(server.id)
+  expect(friend.versions()).toEqual([1])
+})
