@@ -1,4 +1,4 @@
-import { CallError, defined, toCallError } from '@instar/core'
+import { CallError, defined, originalCaller, toCallError } from '@instar/core'
 import type { Cancellation, Channel } from '@instar/rpc'
 import type { HealthWatch } from '../health/health-watch.js'
 import { CallQueue, type HoldLimits, type PendingCall } from './call-queue.js'
@@ -22,6 +22,7 @@ export interface CallGateInit {
   readonly now: () => number
   /** Refused callers are asked to retry after this time. */
   readonly retryAfterMs: number
+  readonly isVouched?: ((caller: string) => boolean) | undefined
   readonly onFailed?: (header: HostCallHeader, error: CallError, elapsedMs: number) => void
   /** Counts the results and errors of each version. The peer uses these counts to judge a version's health (§15). */
   readonly health?: Pick<HealthWatch, 'accountOf' | 'answered'> | undefined
@@ -36,8 +37,8 @@ interface Waiting extends PendingCall {
 
 /** The unanswered calls of one host process that has exited. They wait here until the cause of the exit is known. */
 interface UnsettledCalls {
-  /** Whether the host has ever received a call other than a probe. */
-  wasCalled: boolean
+  /** Whether the host has ever received a call other than a probe, and whether one came from an untrusted caller. */
+  calledBy: 'nobody' | 'trusted' | 'stranger'
   readonly interrupted: Array<{ readonly call: Waiting; readonly error: CallError }>
   /** Calls that timed out since the host last responded. The host may still be running them. */
   readonly overrun: HostCallHeader[]
@@ -137,9 +138,9 @@ export class CallGate {
     return [...each.values()]
   }
 
-  /** Whether `host` has ever received a call other than a probe. */
-  wasCalled(host: HostChannel): boolean {
-    return this.#unsettledOf(host).wasCalled
+  /** Returns the least trusted kind of caller that has ever called `host`. Probes do not count. */
+  calledBy(host: HostChannel): UnsettledCalls['calledBy'] {
+    return this.#unsettledOf(host).calledBy
   }
 
   /** Refuses all calls from now on. The gate cannot be opened again. */
@@ -157,7 +158,7 @@ export class CallGate {
   #unsettledOf(host: HostChannel): UnsettledCalls {
     let unsettled = this.#unsettledCalls.get(host)
     if (unsettled === undefined) {
-      unsettled = { wasCalled: false, interrupted: [], overrun: [], ending: undefined }
+      unsettled = { calledBy: 'nobody', interrupted: [], overrun: [], ending: undefined }
       this.#unsettledCalls.set(host, unsettled)
     }
     return unsettled
@@ -216,7 +217,8 @@ export class CallGate {
     this.#running++
     const sentAt = call.arrivedAt + delayMs
     const unsettled = this.#unsettledOf(to)
-    if (call.header.isProbe !== true) unsettled.wasCalled = true
+    if (call.header.isProbe !== true && unsettled.calledBy !== 'stranger')
+      unsettled.calledBy = this.#init.isVouched?.(originalCaller(call.header.caller)) === true ? 'trusted' : 'stranger'
     if (call.sends++ > 0) this.#count.resent++
     // Copy the header only if it must change. Most calls are sent immediately and unchanged.
     const isRepeat = call.executed === 'unknown'

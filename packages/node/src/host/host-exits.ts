@@ -41,15 +41,16 @@ export class HostExits {
    */
   handle(host: HostProcess, exit: ProcessExit, wasServing: boolean): HostEnding {
     const { plan, facades, channel } = host
-    const underWay = this.#gate.underWay(channel)
-    const ending = judge(exit, plan, facades, underWay, this.#gate.wasCalled(channel))
+    const calledBy = this.#gate.calledBy(channel)
+    const ending = judge(exit, plan, facades, this.#gate.underWay(channel), calledBy !== 'nobody')
     // Ignore the exit of a host that was not serving calls. The peer stopped that host, so the service's code is not at fault.
     if (wasServing) {
       this.#faults.hostEnded(ending)
       this.#banCause(ending, host)
     }
-    // If a stranger is among the suspects, trusted callers may try again. Otherwise the stranger could make them drop a queued call.
-    const isStrangerSuspected = underWay.some(call => didCrashHost(ending, call) && !this.#isVouched(call.caller))
+    // If the cause is uncertain, even an answered call of a stranger may have left the work behind. Trusted callers may then try again.
+    // Otherwise the stranger could make them drop a queued call.
+    const isStrangerSuspected = calledBy === 'stranger' && (ending.by === 'unknown' || ending.by?.isUncertain === true)
     const isSpared = (caller: string): boolean => isStrangerSuspected && this.#isVouched(caller)
     this.#gate.ended(channel, call => didCrashHost(ending, call) && !isSpared(call.caller), ending.cause)
     this.#endings.set(host, ending)

@@ -19,7 +19,7 @@ import { pbkdf2Sync } from 'node:crypto'
 const any = { '~standard': { version: 1, vendor: 'test', validate: value => ({ value }) } }
 const query = { kind: 'query', input: any, output: any }
 const command = { kind: 'command', input: any, output: any }
-const methods = { add: command, get: query, spin: query, spinLater: query, spinCommand: command, wait: query, fillHeap: query, fillBuffers: query, exit: command, abort: query, throwLater: query, throwWhenTold: query, rejectUnheard: query, spinFor: query, spinWhenIdle: query, work: command, hash: query }
+const methods = { add: command, get: query, spin: query, spinLater: query, spinCommand: command, wait: query, fillHeap: query, fillBuffers: query, exit: command, abort: query, throwLater: query, throwWhenTold: query, rejectUnheard: query, spinFor: query, spinWhenIdle: query, work: command, hash: query, hashLater: query }
 const contract = { name: 'Counter', methods }
 class Counter {
   constructor (ctx) { this.ctx = ctx }
@@ -38,6 +38,7 @@ class Counter {
   spinWhenIdle () { setTimeout(() => { while (true); }, 4000); return 0 }
   work (ms) { const end = performance.now() + ms; while (performance.now() < end); }
   hash (rounds) { pbkdf2Sync('a', 'b', rounds, 8, 'sha256') }
+  hashLater (rounds) { setImmediate(() => setImmediate(() => this.hash(rounds))) }
   fillHeap () { const all = []; while (true) all.push({ n: all.length }) }
   fillBuffers () { const all = []; while (true) all.push(Buffer.alloc(4 * 1024 * 1024, 1)) }
 }
@@ -201,6 +202,15 @@ describe('a host whose code blocks the main thread', () => {
     // The outbox drops a queued call after its second OutOfContract, but repeats it after Upgrading.
     expect(await Promise.all(answers)).toMatchObject([{ code: 'OutOfContract' }, { code: 'Upgrading' }])
   })
+
+  it.runIf(runsEverything)(
+    "in native work that a stranger's answered call has left fails no trusted call",
+    async () => {
+      await start()
+      expect(await call('hashLater', [2e9], 30_000, undefined, 'stranger')).toBe('answered')
+      expect(await call('wait', [], 30_000, undefined, 'member')).toMatchObject({ code: 'Upgrading' })
+    }
+  )
 
   it('is not killed while a call only waits', async () => {
     await start({}, { stallMs: 300, memoryMiB: 400 })
