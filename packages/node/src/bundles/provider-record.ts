@@ -21,15 +21,20 @@ export class ProviderRecord {
     this.#random = random
   }
 
-  /** Selects peers for the next download round, preferring peers with the fewest failed rounds. Ties are broken at random. */
-  choose(known: readonly string[], countMax: number): readonly string[] {
+  /**
+   * Selects peers for the next download round, preferring peers with the fewest failed rounds. Ties are broken at random.
+   *
+   * Half of the places go to trusted peers. A new identity has no failed round, so strangers could otherwise take all places forever.
+   */
+  choose(known: readonly string[], countMax: number, isTrusted?: (peer: string) => boolean): readonly string[] {
     const nowMs = this.#now()
-    return known
+    const ranked = known
       .map(peer => ({ peer, ...this.#of(peer), at: this.#random() }))
       .filter(({ liarUntilMs }) => liarUntilMs <= nowMs)
       .sort((a, b) => a.failures - b.failures || a.at - b.at)
-      .slice(0, countMax)
       .map(({ peer }) => peer)
+    const trusted = ranked.filter(peer => isTrusted?.(peer)).slice(0, Math.ceil(countMax / 2))
+    return [...new Set([...trusted, ...ranked])].slice(0, countMax)
   }
 
   gave(peer: string): void {

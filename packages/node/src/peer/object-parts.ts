@@ -57,7 +57,8 @@ function createHostParts(foundation: Foundation, { run }: NetworkParts) {
       input({ fact: 'bundleLost', bundle })
     }
   })
-  const exchange = new BundleExchange({ store: bundles, overlay, refusals })
+  const isVouched = (peer: string): boolean => isVouchedCaller(engine.state, peer, readNow())
+  const exchange = new BundleExchange({ store: bundles, overlay, refusals, isTrusted: isVouched })
   const modulePath = (ref: CodeRef): Promise<string> => bundles.modulePath(ref)
   const stateTables = new StateTables({ directory: paths.state, log, now: monoMs })
   const stateSize = new StateSize({ directory: paths.state, log, now: monoMs })
@@ -91,7 +92,7 @@ function createHostParts(foundation: Foundation, { run }: NetworkParts) {
         ...defined({ crash: kind && (true as const), suspect: blame?.revision, by })
       }),
     refuseCommands: () => run.refusal(),
-    isVouched: caller => isVouchedCaller(engine.state, caller, readNow()),
+    isVouched,
     onFault: fault => events.emit('fault', fault),
     watch: config.timing,
     queue: config.queue,
