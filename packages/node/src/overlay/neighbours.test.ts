@@ -70,3 +70,24 @@ it('redials invented peers at a limited rate, and still redials the peers that i
   expect(dialled.length).toBeLessThan(45)
   expect(dialled).toEqual(expect.arrayContaining([named, met]))
 })
+
+it('dials one admitted peer if all its many neighbours are strangers', async () => {
+  const keys = await Promise.all(Array.from({ length: 25 }, () => generateKeyPair('Ed25519')))
+  const peers = keys.map(key => peerIdFromPrivateKey(key).toString())
+  const members = peers.slice(-3)
+  const connected = new Set(peers.slice(0, 16))
+  const book = new AddressBook('self', () => 0, Math.random)
+  for (const peer of peers) book.meet(peer, ['/ip4/127.0.0.1/tcp/1'])
+  const neighbours = new Neighbours({
+    ...{ book, bootstrap: [], log: pino({ enabled: false }), now: () => 0, random: Math.random },
+    isAdmitted: peer => members.includes(peer),
+    connected: () => connected,
+    neighbours: () => connected,
+    dial: async ({ peer }) => void connected.add(peer),
+    hangUp: () => undefined
+  })
+  neighbours.start()
+  onTestFinished(() => neighbours.stop())
+  await setImmediate()
+  expect([...connected].slice(16).map(peer => members.includes(peer))).toEqual([true])
+})

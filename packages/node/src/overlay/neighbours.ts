@@ -20,6 +20,8 @@ export interface NeighboursInit {
   readonly log: Logger
   readonly now: () => number
   readonly random: () => number
+  /** Default: all peers are admitted. */
+  readonly isAdmitted?: ((peer: string) => boolean) | undefined
   connected(): ReadonlySet<string>
   neighbours(): ReadonlySet<string>
   dial(peer: KnownPeer): Promise<void>
@@ -70,14 +72,17 @@ export class Neighbours {
     // First dial a neighbour that has disconnected, to find out whether it is still running.
     const left = this.#init.book.unsure()
     const isExploring = wanted <= 0 && this.#isTimeToExplore(left !== undefined)
-    const count = Math.min(isExploring ? 1 : wanted, dialsAtOnce - this.#dialling.size)
+    // Strangers must not fill all places. While no neighbour is admitted, keep dialling admitted peers and bootstrap peers.
+    const { isAdmitted = () => true } = this.#init
+    const isCutOff = ![...this.#init.neighbours()].some(isAdmitted)
+    const count = Math.min(Math.max(wanted, isExploring || isCutOff ? 1 : 0), dialsAtOnce - this.#dialling.size)
     if (count <= 0) return
     const busy = new Set([...this.#init.connected(), ...this.#dialling])
     const candidates = this.#init.book.candidates(busy)
     const first = candidates.filter(({ peer }) => peer === left?.peer)
-    const others = candidates.filter(({ peer }) => peer !== left?.peer)
+    const members = candidates.filter(({ peer }) => isCutOff && (this.#bootstrapPeers.has(peer) || isAdmitted(peer)))
     const chosen: KnownPeer[] = []
-    for (const known of [...first, ...others])
+    for (const known of new Set([...members, ...(wanted > 0 || isExploring ? [...first, ...candidates] : [])]))
       if (chosen.length < count && this.#takeDial(known.peer)) chosen.push(known)
     for (const known of chosen) void this.#dial(known)
   }

@@ -27,6 +27,8 @@ export interface OverlayInit {
   readonly bootstrap: readonly string[]
   /** A protocol that only peers of this network support. Connected programs count as neighbours if they support it, or else as clients. */
   readonly peerProtocol: string
+  /** Whether a peer is admitted. While no neighbour is, this peer keeps dialling admitted peers. Default: all peers are admitted. */
+  readonly isAdmitted?: (peer: string) => boolean
   /** Lifts the connection limits for peers that share one IP address. Default: true if the peer listens only on loopback. */
   readonly sameHost?: boolean
   /** Whether to ping each connection regularly, which detects dead ones. Default true. */
@@ -105,6 +107,7 @@ export class Overlay {
     this.#dialler = new Neighbours({
       book: this.#book,
       bootstrap: init.bootstrap,
+      isAdmitted: init.isAdmitted,
       log: init.log,
       now,
       random,

@@ -1,4 +1,4 @@
-import { defined, type Fact } from '@instar/core'
+import { defined, isAdmitted, type Fact } from '@instar/core'
 import type { Logger } from 'pino'
 import { auditOfJournal } from '../audit/journal-entries.js'
 import { Engine } from '../engine/engine.js'
@@ -11,7 +11,7 @@ import type { DataDirectory } from '../store/data-directory.js'
 import type { Journal } from '../store/journal.js'
 import { syncProtocol } from '../sync/messages.js'
 import type { OnlineSigner } from '../trust/online-signer.js'
-import { monoMs, wallMs } from '../clock.js'
+import { monoMs, readNow, wallMs } from '../clock.js'
 import { coreConfig } from './facts.js'
 import type { PeerConfiguration, PeerOptions } from './options.js'
 import { PeerEvents } from './peer-events.js'
@@ -59,11 +59,15 @@ export async function createFoundation(init: PartsInit): Promise<Foundation> {
     announce: config.announce,
     bootstrap: config.bootstrap,
     peerProtocol: syncProtocol,
+    isAdmitted(peer) {
+      const entry = engine.state.roster.get(peer)
+      return entry !== undefined && isAdmitted(engine.state, entry, readNow())
+    },
     ...defined({ sameHost: options.sameHost }),
     store,
     log
   })
-  const engine = new Engine({
+  const engine: Engine = new Engine({
     config: coreConfig(overlay.peerId, config, seed !== undefined),
     journal,
     perform: effect => events.emit('effect', effect),
