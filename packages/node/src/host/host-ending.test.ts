@@ -61,6 +61,13 @@ describe('a process that exited and reported which call it was running', () => {
     expect(judge(endedFor(served(1, 2)), planOf(1), [facade(1, 'object')], []).by).toMatchObject({ isPassedOn: true })
   })
 
+  it("does not take an object's call to itself for the probe of the same method", () => {
+    const probe = { ...running(1)[0]!, isProbe: true } as const
+    const ending = judge(endedFor(served(1, 1)), planOf(1), [facade(1, 'object')], [probe])
+    expect(ending.by).toMatchObject({ isPassedOn: true })
+    expect(didCrashHost(ending, probe)).toBe(false)
+  })
+
   it('blames a newer simulation object that has a shadow, and bans no call of the older version (P2)', () => {
     const plan = planOf(1, { future: [{ ...simulation(2), model: 'shadowed' }] })
     const ending = judge(endedFor(served(1)), plan, both, [...running(1), ...others])

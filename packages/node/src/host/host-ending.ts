@@ -74,8 +74,9 @@ export function judge(
   const suspects = reported === undefined && blame !== undefined ? calls.filter(each => isOf(blame, each)) : calls
   const call = reported === undefined ? onlyCall(suspects) : (reported ?? undefined)
   // Blame no caller if the host failed outside any call, or while it was running only the peer's own health checks.
-  const isOwn =
-    reported === null || (calls.every(each => each.isProbe === true) && (reported === undefined || calls.length > 0))
+  // A caller can make the object call itself. That call looks like a probe, except for its hops.
+  const mayBeProbe = reported === undefined || (calls.length > 0 && reported?.hops === 0)
+  const isOwn = reported === null || (mayBeProbe && calls.every(each => each.isProbe === true))
   const by = isOwn ? undefined : call === undefined ? onlyCaller(suspects, plan) : toCause(call)
   // The call that runs when the memory is full may be innocent, because the calls of other callers hold memory too.
   const isMemoryShared =
@@ -132,9 +133,9 @@ export function isUnrelatedToBuild(ending: HostEnding | undefined): boolean {
 
 /** Whether this call crashed the host, and so must fail instead of being resent. */
 export function didCrashHost({ kind, blame, by, refused }: HostEnding, call: Omit<RunningCall, 'className'>): boolean {
-  if (refused !== undefined) return isSame(call, refused)
   // A failed probe would be evidence against the version, although another call may be the cause.
   if (call.isProbe === true) return false
+  if (refused !== undefined) return isSame(call, refused)
   // Any of the running calls to this method may have brought down the host, so all of them fail.
   return by === 'unknown' && kind !== 'crashed' && blame !== undefined && isOf(blame, call)
 }
