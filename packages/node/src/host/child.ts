@@ -140,7 +140,7 @@ const onCall: CallHandler = (header, body, { cancellation: signal }) => {
   // The peer sends calls only after this process has answered the `open` request.
   const serving = runtime
   if (serving === undefined) throw new InstarError('HostFailed', 'The host is not open.')
-  const served = { caller, revision, method, hops }
+  const served = { caller, revision, method, hops, session }
   const answer = (): Promise<Uint8Array> =>
     isHttpCaller(caller)
       ? answerInEnvelope(body, (args, http) => serving.call({ ...request, args, http }))

@@ -2,6 +2,7 @@ import type { HostPlan } from '@instar/core'
 import type { CallGate } from './call-gate.js'
 import type { FaultReporter } from './fault-reporter.js'
 import { didCrashHost, judge, type HostEnding } from './host-ending.js'
+import type { HostCallHeader } from './host-port.js'
 import type { HostProcess } from './host-process.js'
 import { moduleKey } from './host-protocol.js'
 import type { ProcessExit } from './process-exit.js'
@@ -51,8 +52,12 @@ export class HostExits {
     // If the cause is uncertain, even an answered call of a stranger may have left the work behind. Trusted callers may then try again.
     // Otherwise the stranger could make them drop a queued call.
     const isStrangerSuspected = calledBy === 'stranger' && (ending.by === 'unknown' || ending.by?.isUncertain === true)
-    const isSpared = (caller: string): boolean => isStrangerSuspected && this.#isVouched(caller)
-    this.#gate.ended(channel, call => didCrashHost(ending, call) && !isSpared(call.caller), ending.cause)
+    // A trusted peer may also have passed on a stranger's input. Its queued calls have a session of their own, and must not fail for that.
+    const isOtherSession = (session: string | undefined): boolean =>
+      session !== undefined && ending.refused !== undefined && session !== ending.refused.session
+    const isSpared = ({ caller, session }: HostCallHeader): boolean =>
+      (isStrangerSuspected || isOtherSession(session)) && this.#isVouched(caller)
+    this.#gate.ended(channel, call => didCrashHost(ending, call) && !isSpared(call), ending.cause)
     this.#endings.set(host, ending)
     return ending
   }

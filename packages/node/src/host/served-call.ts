@@ -7,6 +7,7 @@ export interface ServedCall {
   readonly method: string
   /** The number of other objects that the call has passed through. 0 for a direct call. */
   readonly hops: number
+  readonly session?: string | undefined
   /** Set once the call has its answer. A timer that the call has started keeps its context, and may then work for other callers. */
   isAnswered?: true
 }

@@ -85,13 +85,14 @@ export function parseReport(line: string): WatchReport | undefined {
 /** @returns undefined if the value is neither a call nor null */
 export function toServedCall(value: unknown): ServedCall | null | undefined {
   if (value === null) return null
-  const { caller, revision, method, hops, isAnswered } = (value ?? {}) as Record<string, unknown>
+  const { caller, revision, method, hops, session, isAnswered } = (value ?? {}) as Record<string, unknown>
   if (typeof caller !== 'string' || typeof method !== 'string' || !isCount(revision) || !isCount(hops)) return undefined
   const call = {
     caller: caller.slice(0, nameCharactersMax),
     revision,
     method: method.slice(0, nameCharactersMax),
-    hops
+    hops,
+    ...(typeof session === 'string' && { session: session.slice(0, nameCharactersMax) })
   }
   return isAnswered === true ? { ...call, isAnswered } : call
 }

@@ -2,7 +2,7 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { CodeRef, HostPlan } from '@instar/core'
-import { encodeValue } from '@instar/simulator-runtime/codec'
+import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import { pino } from 'pino'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { runsEverything } from '../../../../test/fixtures/selection.js'
@@ -211,6 +211,21 @@ describe('a host whose code blocks the main thread', () => {
       expect(await call('wait', [], 30_000, undefined, 'member')).toMatchObject({ code: 'Upgrading' })
     }
   )
+
+  it("fails only the trusted call that blocks it, and not that caller's calls in other sessions", async () => {
+    await start()
+    const header = { version: 1, revision: 1, className: 'Counter', seq: 0, doneBelow: 0, remainingMs: 30_000 }
+    const open = async () =>
+      decodeValue(
+        await manager.call({ ...header, method: '$open', caller: 'member' }, encodeValue([]), never)
+      ) as string
+    const [ofFlow, ofOutbox] = [await open(), await open()]
+    const passedOn = call('work', [60_000], 30_000, ofFlow, 'member')
+    const queued = call('work', [0], 30_000, ofOutbox, 'member')
+    expect(await passedOn).toMatchObject({ code: 'OutOfContract' })
+    expect(await manager.switchHost(planOf())).toMatchObject({ ok: true })
+    expect(await queued).toBe('answered')
+  })
 
   it('is not killed while a call only waits', async () => {
     await start({}, { stallMs: 300, memoryMiB: 400 })
