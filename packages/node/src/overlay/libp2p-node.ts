@@ -116,6 +116,8 @@ function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipS
     decodeRpcLimits,
     // Never ask neighbours to leave out a message. The request goes out before the first copy is checked, and that copy may be dropped.
     idontwantMinDataSize: Infinity,
+    // Offer each message to all neighbours outside the mesh. Strangers can fill the mesh, and would get most offers of a random choice.
+    gossipFactor: 1,
     floodPublish: false,
     fallbackToFloodsub: false,
     allowPublishToZeroTopicPeers: true,

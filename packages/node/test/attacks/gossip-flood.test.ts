@@ -185,3 +185,24 @@ test.runIf(runsEverything)('a neighbour cannot hide an announcement by sending i
   await honest.services.pubsub.publish(topic, failure)
   await until(() => victim.statements.has(member.publicKey.toString()), 'the honest copy is accepted')
 })
+
+test.runIf(runsEverything)(
+  'strangers that fill the mesh of a peer hide no message from a later neighbour',
+  async () => {
+    const { network, documents } = await makeNetwork()
+    const hub = await startPeer({ network, documents })
+    const topic = announcementTopicName(network)
+    for (let i = 0; i < 40; i++) (await startAttacker(network, hub)).services.pubsub.subscribe(topic)
+    await until(() => hub.announcements.followers().length === 40, 'the strangers follow')
+    const late = await startAttacker(network, hub)
+    let received = 0
+    late.services.pubsub.addEventListener('message', () => received++)
+    late.services.pubsub.subscribe(topic)
+    await until(() => hub.announcements.followers().length === 41, 'the neighbour follows')
+    // Each message is offered in three heartbeats, so wait for one message before the next is sent.
+    for (let sent = 1; sent <= 10; sent++) {
+      hub.announcements.announce(contentAt(sent))
+      await until(() => received === sent, `message ${sent} arrives`)
+    }
+  }
+)
