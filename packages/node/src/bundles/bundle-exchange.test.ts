@@ -277,7 +277,7 @@ describe('fetching a bundle', () => {
     const { exchange, store } = await member(me!, undefined, { overlay, isTrusted: peer => peer === honest!.id })
     const strangers = () => Array.from({ length: ++rounds === 1 ? 0 : 6 }, () => `stranger ${invented++}`)
     await exchange.fetch(bundle, { providers: () => [honest!.id, ...strangers()], signal: AbortSignal.timeout(20_000) })
-    expect(store.has(bundle)).toBe(true)
+    expect([store.has(bundle), rounds]).toEqual([true, 2])
   })
 
   it('requests no other bundle from a peer that has just sent wrong chunks', async () => {

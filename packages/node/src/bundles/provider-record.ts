@@ -24,7 +24,7 @@ export class ProviderRecord {
   /**
    * Selects peers for the next download round, preferring peers with the fewest failed rounds. Ties are broken at random.
    *
-   * Half of the places go to trusted peers. A new identity has no failed round, so strangers could otherwise take all places forever.
+   * Half of the places go to trusted peers. A new identity has no failed round, so strangers could otherwise take all places.
    */
   choose(known: readonly string[], countMax: number, isTrusted?: (peer: string) => boolean): readonly string[] {
     const nowMs = this.#now()
