@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { NeighbourClocks } from './neighbour-clocks.js'
+import { clockProblem, NeighbourClocks } from './neighbour-clocks.js'
 
 const minute = 60_000
 const day = 24 * 60 * minute
@@ -24,7 +24,8 @@ describe('comparing the clock with neighbours', () => {
       watch.heard('a', wallMs - aheadMs)
       expect(watch.difference(), 'one of two is not most').toBeUndefined()
       watch.heard('b', wallMs - aheadMs)
-      expect(watch.difference()).toEqual({ aheadMs, disagree: 2, asked: 3 })
+      expect(watch.difference()).toEqual({ aheadMs, peers: ['a', 'b'], asked: 3 })
+      expect(clockProblem(watch.difference()!)).toContain('2 of 3 neighbours (…a, …b)')
     }
   })
 

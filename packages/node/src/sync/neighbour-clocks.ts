@@ -1,11 +1,11 @@
-import { durationWords } from '@instar/core'
+import { durationWords, namePeers } from '@instar/core'
 
 /** The difference between this peer's wall clock and the clocks of its neighbours. */
 export interface ClockDifference {
   /** How far this peer's clock is ahead, in milliseconds; negative if it is behind. It is the median over the neighbours that disagree. */
   readonly aheadMs: number
-  /** How many of the `asked` neighbours disagree with this clock. */
-  readonly disagree: number
+  /** Which of the `asked` neighbours disagree with this clock. */
+  readonly peers: readonly string[]
   readonly asked: number
 }
 
@@ -51,18 +51,21 @@ export class NeighbourClocks {
    */
   difference(counts = this.#init.counts): ClockDifference | undefined {
     const own = this.#init.wallMs() - this.#init.monoMs()
-    const ahead = [...this.#origins].filter(([peer]) => counts(peer)).map(([, theirs]) => own - theirs)
-    const sooner = ahead.filter(ms => ms > toleranceMs)
-    const later = ahead.filter(ms => ms < -toleranceMs)
-    const disagreeing = (sooner.length >= later.length ? sooner : later).sort((a, b) => a - b)
-    const aheadMs = disagreeing[Math.floor(disagreeing.length / 2)]
+    const ahead = [...this.#origins]
+      .filter(([peer]) => counts(peer))
+      .map(([peer, theirs]) => ({ peer, ms: own - theirs }))
+    const sooner = ahead.filter(({ ms }) => ms > toleranceMs)
+    const later = ahead.filter(({ ms }) => ms < -toleranceMs)
+    const disagreeing = (sooner.length >= later.length ? sooner : later).sort((a, b) => a.ms - b.ms)
+    const aheadMs = disagreeing[Math.floor(disagreeing.length / 2)]?.ms
     if (aheadMs === undefined || disagreeing.length <= ahead.length / 2) return undefined
-    return { aheadMs, disagree: disagreeing.length, asked: ahead.length }
+    return { aheadMs, peers: disagreeing.map(({ peer }) => peer), asked: ahead.length }
   }
 }
 
 /** Describes the clock difference. The text appears in the status, and in errors when a wrong clock prevents signing. */
-export function clockProblem({ aheadMs, disagree, asked }: ClockDifference): string {
+export function clockProblem({ aheadMs, peers, asked }: ClockDifference): string {
+  const disagree = peers.length
   const off = `${durationWords(Math.abs(aheadMs))} ${aheadMs > 0 ? 'ahead of' : 'behind'}`
   const neighbours =
     disagree === asked
@@ -70,5 +73,5 @@ export function clockProblem({ aheadMs, disagree, asked }: ClockDifference): str
         ? 'its only neighbour'
         : `all ${asked} neighbours`
       : `${disagree} of ${asked} neighbours`
-  return `The clock of this machine is ${off} ${neighbours}: set it. Until then, commands on this machine sign nothing.`
+  return `The clock of this machine is ${off} ${neighbours} (${namePeers(peers)}): set it. Until then, commands on this machine sign nothing.`
 }

@@ -111,7 +111,7 @@ test('renews timestamp and snapshot soon after half of their lifetime, throughou
 test('signs nothing while its neighbours report a wrong clock, and continues when the clock is corrected', async () => {
   const clock = simulatedClock(Date.now())
   let isWrong = true
-  const clockDifference = () => (isWrong ? { aheadMs: 400 * day, disagree: 3, asked: 3 } : undefined)
+  const clockDifference = () => (isWrong ? { aheadMs: 400 * day, peers: ['a', 'b', 'c'], asked: 3 } : undefined)
   const peer = await startSigning({ network: await makeNetwork(), clock, clockDifference, isCaughtUp: true })
   await clock.pass(6 * day)
   expect(peer.signed).toEqual([])
