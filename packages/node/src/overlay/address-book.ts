@@ -24,9 +24,12 @@ export class AddressBook {
   readonly #self: string
   readonly #now: () => number
   readonly #random: () => number
+  readonly #isMember: (peer: string) => boolean
   readonly #entries = new Map<string, Entry>()
 
-  constructor(self: string, now: () => number, random: () => number) {
+  /** @param isMember - selects the peers that are evicted last, so that strangers with many identities cannot displace them */
+  constructor(self: string, now: () => number, random: () => number, isMember = (_peer: string): boolean => false) {
+    this.#isMember = isMember
     this.#self = self
     this.#now = now
     this.#random = random
@@ -149,7 +152,10 @@ export class AddressBook {
     const byWorth = [...this.#entries.values()].sort(
       (a, b) => Number(a.met) - Number(b.met) || b.failures - a.failures || a.lastSeenMs - b.lastSeenMs
     )
-    for (const { peer } of byWorth.slice(0, surplus)) this.#entries.delete(peer)
+    const { others = [], members = [] } = Object.groupBy(byWorth, ({ peer }) =>
+      this.#isMember(peer) ? 'members' : 'others'
+    )
+    for (const { peer } of [...others, ...members].slice(0, surplus)) this.#entries.delete(peer)
   }
 
   #shuffled(entries: readonly Entry[]): readonly KnownPeer[] {

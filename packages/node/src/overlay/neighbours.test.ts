@@ -91,3 +91,18 @@ it('dials one admitted peer if all its many neighbours are strangers', async () 
   await setImmediate()
   expect([...connected].slice(16).map(peer => members.includes(peer))).toEqual([true])
 })
+
+it("a thousand strangers do not displace a member's address", async () => {
+  const keys = await Promise.all(Array.from({ length: 1002 }, () => generateKeyPair('Ed25519')))
+  const peers = keys.map(key => peerIdFromPrivateKey(key).toString())
+  const [member, stranger] = peers as [string, string]
+  let nowMs = 0
+  const book = new AddressBook(
+    'self',
+    () => nowMs++,
+    Math.random,
+    peer => peer === member
+  )
+  for (const peer of peers) book.meet(peer, ['/ip4/127.0.0.1/tcp/1'])
+  expect([book.hasMet(member), book.hasMet(stranger)]).toEqual([true, false])
+})

@@ -4,7 +4,7 @@ import { peerIdFromString } from '@libp2p/peer-id'
 import { multiaddr } from '@multiformats/multiaddr'
 import type { Logger } from 'pino'
 import type { KnownPeer } from '../store/store.js'
-import { AddressBook } from './address-book.js'
+import { AddressBook, peerOf } from './address-book.js'
 import type { Contacts } from './contacts.js'
 import { ConnectionLimiter } from './connection-limiter.js'
 import { Gossip, type Topic, type TopicInit } from './gossip.js'
@@ -95,7 +95,8 @@ export class Overlay {
     this.peerId = node.peerId.toString()
     this.#aloneSinceMs = now()
     const random = init.random ?? Math.random
-    this.#book = new AddressBook(this.peerId, now, random)
+    const named = new Set(init.bootstrap.map(peerOf))
+    this.#book = new AddressBook(this.peerId, now, random, peer => named.has(peer) || init.isAdmitted?.(peer) === true)
     this.#gossip = new Gossip({
       pubsub: node.services.pubsub,
       isStarted: () => node.status === 'started',
