@@ -51,10 +51,11 @@ export class HostExits {
     }
     // If the cause is uncertain, even an answered call of a stranger may have left the work behind. Trusted callers may then try again.
     // Otherwise the stranger could make them drop a queued call.
-    const isStrangerSuspected = calledBy === 'stranger' && (ending.by === 'unknown' || ending.by?.isUncertain === true)
+    const isUncertain = ending.by === 'unknown' || ending.by?.isUncertain === true
+    const isStrangerSuspected = calledBy === 'stranger' && isUncertain
     // A trusted peer may also have passed on a stranger's input. Its queued calls have a session of their own, and must not fail for that.
     const isOtherSession = (session: string | undefined): boolean =>
-      session !== undefined && ending.refused !== undefined && session !== ending.refused.session
+      !isUncertain && session !== undefined && ending.refused !== undefined && session !== ending.refused.session
     const isSpared = ({ caller, session }: HostCallHeader): boolean =>
       (isStrangerSuspected || isOtherSession(session)) && this.#isVouched(caller)
     this.#gate.ended(channel, call => didCrashHost(ending, call) && !isSpared(call), ending.cause)
