@@ -1,5 +1,5 @@
 import { defined } from '@instar/core'
-import { Session } from 'node:inspector'
+import { Session, type Runtime } from 'node:inspector'
 import { parentPort, workerData } from 'node:worker_threads'
 import { ownMemory } from './own-memory.js'
 import {
@@ -30,6 +30,8 @@ const { shared, parent, stallMs, memoryMiB, heapMiB } = init
 
 /** How long to wait for the main thread to pause. Pausing is slow only if native code is running or the machine is busy. */
 const stackMs = { stalled: 5000, halfway: 2000, memory: 500 }
+/** The time limit for one question to the paused thread. On a busy machine, even a trivial one can take several hundred milliseconds. */
+const evaluationMs = 2000
 /** How much memory use must grow before the watchdog sends another memory warning (a `seen` report). */
 const seenStepMiB = 32
 const bytesPerMiB = 1024 * 1024
@@ -119,7 +121,7 @@ const className = {
   returnByValue: true,
   silent: true,
   throwOnSideEffect: true,
-  timeout: 100
+  timeout: evaluationMs
 } as const
 
 /** Asks the main thread which call it is serving, through a global function that `Watch` defines. */
@@ -127,7 +129,7 @@ const call = {
   expression: `globalThis[Symbol.for('${servedCallName}')]()`,
   returnByValue: true,
   silent: true,
-  timeout: 100
+  timeout: evaluationMs
 } as const
 
 /** Briefly pauses the main thread to read its stack and the call that it is serving. Calls `onSnapshot` exactly once. */
@@ -150,10 +152,9 @@ function takeSnapshot(waitMs: number, onSnapshot: (snapshot: StackSnapshot) => v
     session.once('Debugger.paused', ({ params: { callFrames } }) => {
       const innermost = callFrames.slice(0, framesMax)
       frames = innermost.map(frame => ({ function: frame.functionName, of: frame.this.className ?? undefined }))
-      const [running] = innermost
-      if (running === undefined) return over()
       let asked = innermost.length + 1
-      session.post('Debugger.evaluateOnCallFrame', { callFrameId: running.callFrameId, ...call }, (error, answer) => {
+      // Ask in the global scope. The innermost frame may belong to Node itself, where the question can fail.
+      session.post('Runtime.evaluate', call, (error: Error | null, answer: Runtime.EvaluateReturnType) => {
         if (error === null && answer.exceptionDetails === undefined) served = toServedCall(answer.result.value)
         if (--asked === 0) over()
       })

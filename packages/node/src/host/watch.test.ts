@@ -190,7 +190,7 @@ describe('a host whose code blocks the main thread', () => {
 
   it('is not blamed on the caller whose call runs when a slow call has used up most of the time', async () => {
     await start({}, { stallMs: 2000, memoryMiB: 400 })
-    void call('work', [1900], 30_000, undefined, 'stranger')
+    void call('work', [1500], 30_000, undefined, 'stranger')
     void call('work', [30_000], 30_000, undefined, 'other')
     await expect.poll(() => exits, { timeout: 12_000 }).toHaveLength(1)
     expect(exits[0]?.ending.by).toMatchObject({ isUncertain: true })
