@@ -49,11 +49,11 @@ export class HostExits {
       this.#faults.hostEnded(ending)
       this.#banCause(ending, host)
     }
-    // If the cause is uncertain, even an answered call of a stranger may have left the work behind. Trusted callers may then try again.
-    // Otherwise the stranger could make them drop a queued call.
+    // If the cause is uncertain, any earlier call of a stranger may have started the slow work. So trusted callers may try again.
+    // Otherwise the stranger could make a trusted peer drop a queued call.
     const isUncertain = ending.by === 'unknown' || ending.by?.isUncertain === true
     const isStrangerSuspected = calledBy === 'stranger' && isUncertain
-    // A trusted peer may also have passed on a stranger's input. Its queued calls have a session of their own, and must not fail for that.
+    // A trusted peer may have passed on a stranger's input in one session. That peer's calls in other sessions must not fail.
     const isOtherSession = (session: string | undefined): boolean =>
       !isUncertain && session !== undefined && ending.refused !== undefined && session !== ending.refused.session
     const isSpared = ({ caller, session }: HostCallHeader): boolean =>

@@ -30,7 +30,7 @@ const { shared, parent, stallMs, memoryMiB, heapMiB } = init
 
 /** How long to wait for the main thread to pause. Pausing is slow only if native code is running or the machine is busy. */
 const stackMs = { stalled: 5000, halfway: 2000, memory: 500 }
-/** The time limit for one question to the paused thread. On a busy machine, even a trivial one can take several hundred milliseconds. */
+/** The time limit for evaluating one expression in the paused thread. It is generous, because the machine may be busy. */
 const evaluationMs = 2000
 /** How much memory use must grow before the watchdog sends another memory warning (a `seen` report). */
 const seenStepMiB = 32
@@ -153,7 +153,7 @@ function takeSnapshot(waitMs: number, onSnapshot: (snapshot: StackSnapshot) => v
       const innermost = callFrames.slice(0, framesMax)
       frames = innermost.map(frame => ({ function: frame.functionName, of: frame.this.className ?? undefined }))
       let asked = innermost.length + 1
-      // Ask in the global scope. The innermost frame may belong to Node itself, where the question can fail.
+      // Evaluate in the global scope. With `evaluateOnCallFrame` on the innermost frame, the watchdog often failed to name the call.
       session.post('Runtime.evaluate', call, (error: Error | null, answer: Runtime.EvaluateReturnType) => {
         if (error === null && answer.exceptionDetails === undefined) served = toServedCall(answer.result.value)
         if (--asked === 0) over()

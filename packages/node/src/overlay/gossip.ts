@@ -76,7 +76,7 @@ export class Gossip {
     // Check the size before anything reads the message (R19).
     if (data.length > init.bytesMax)
       return reject('TooLarge', `${data.length} bytes, but the limit is ${init.bytesMax}`)
-    // A neighbour can get its copy ignored on purpose. So forget the message at once, or the copies of other neighbours would be dropped.
+    // Gossipsub drops all later copies of a message. Forget an ignored copy at once, so that its sender cannot hide the message.
     const ignoreCopy = (code: string, detail: string): Verdict<unknown> => {
       forgetMessage(this.#init.pubsub, init.topic, data)
       return ignore(code, detail)

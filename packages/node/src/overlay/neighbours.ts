@@ -20,7 +20,7 @@ export interface NeighboursInit {
   readonly log: Logger
   readonly now: () => number
   readonly random: () => number
-  /** Default: all peers are admitted. */
+  /** Whether a peer is admitted. Default: all peers are admitted. */
   readonly isAdmitted?: ((peer: string) => boolean) | undefined
   connected(): ReadonlySet<string>
   neighbours(): ReadonlySet<string>

@@ -27,7 +27,7 @@ export interface OverlayInit {
   readonly bootstrap: readonly string[]
   /** A protocol that only peers of this network support. Connected programs count as neighbours if they support it, or else as clients. */
   readonly peerProtocol: string
-  /** Whether a peer is admitted. While no neighbour is, this peer keeps dialling admitted peers. Default: all peers are admitted. */
+  /** Whether a peer is admitted. A peer without an admitted neighbour keeps dialling admitted peers. Default: all peers are admitted. */
   readonly isAdmitted?: (peer: string) => boolean
   /** Lifts the connection limits for peers that share one IP address. Default: true if the peer listens only on loopback. */
   readonly sameHost?: boolean
