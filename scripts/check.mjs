@@ -14,7 +14,7 @@ const checks = {
   arrows: ['depcruise', '--config', '.dependency-cruiser.js', 'packages', 'test'],
   documented: ['typedoc', '--emit', 'none', '--logLevel', 'Warn'],
   unused: ['knip', '--no-progress', '--no-config-hints'],
-  format: ['prettier', '--check', '--log-level=warn', '.'],
+  format: ['oxfmt', '--check'],
   published: ['node', 'scripts/check-published.mjs'],
   pins: ['node', 'scripts/check-pins.mjs'],
   'tests-collected': ['node', 'scripts/check-tests-collected.mjs']

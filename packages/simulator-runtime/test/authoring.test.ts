@@ -82,7 +82,7 @@ describe('the types of the authoring functions', () => {
     // @ts-expect-error -- `Past` serves the old version, and not the new one
     defineUpgrade({ from: old, to, future: Past })
     // @ts-expect-error -- the class returns a text, but the contract requires a number
-    defineClass(old, class { add() {} total() { return 'text' } }) // prettier-ignore
+    defineClass(old, class { add() {} total() { return 'text' } }) // oxfmt-ignore
     // @ts-expect-error -- the arguments must be an array
     query(z.string(), z.void())
   })

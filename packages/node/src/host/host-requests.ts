@@ -15,7 +15,9 @@ interface Ask {
 }
 export type ToHost = Ask | { readonly id: number; readonly cancel: true }
 type Reply = { readonly id: number } & (
-  { readonly progress: unknown } | { readonly answer: unknown } | { readonly failure: HostFailure }
+  | { readonly progress: unknown }
+  | { readonly answer: unknown }
+  | { readonly failure: HostFailure }
 )
 export type FromHost = Reply | { readonly event: keyof HostEvents; readonly value: unknown }
 

@@ -2,7 +2,8 @@ import { isDeepStrictEqual } from 'node:util'
 
 /** The outcome of one query. */
 export type Answer =
-  { readonly value: unknown; readonly bytes: number } | { readonly error: string; readonly code: string }
+  | { readonly value: unknown; readonly bytes: number }
+  | { readonly error: string; readonly code: string }
 
 export interface Comparison {
   /** The number of plain values, such as strings and numbers, that were compared and are equal. */

@@ -8,7 +8,8 @@ import type { Target } from '../subjects/target.js'
 import { drive, type Echo } from './drive.js'
 
 export type DriverRequest =
-  { readonly connect: Target } | { readonly load: Pick<Load, 'bytes' | 'inFlight'>; readonly durationMs: number }
+  | { readonly connect: Target }
+  | { readonly load: Pick<Load, 'bytes' | 'inFlight'>; readonly durationMs: number }
 
 export type DriverResult = DriveSample | null
 

@@ -11,7 +11,14 @@ export interface CheckGap {
    * - `flow`: the method is a flow (a multi-step method), and the check never calls flows
    */
   readonly kind:
-    'neverUpgraded' | 'neverSucceeded' | 'neverChanged' | 'ownFault' | 'sameAnswer' | 'shortList' | 'onlyGrows' | 'flow'
+    | 'neverUpgraded'
+    | 'neverSucceeded'
+    | 'neverChanged'
+    | 'ownFault'
+    | 'sameAnswer'
+    | 'shortList'
+    | 'onlyGrows'
+    | 'flow'
   /** The version, method, list or part of the state, for example `v2.reply`. */
   readonly subject: string
   /** For `ownFault`: one of the skipped calls, with its error. */
