@@ -30,6 +30,8 @@ export class OwnCertificates {
    * the sender sends them again.
    */
   #waiting: readonly Uint8Array[] = []
+  /** Each status request reads the certificates, and parsing them again would take a third of its time. */
+  readonly #parsed = new WeakMap<Uint8Array, Certificate>()
   #verified: { readonly under: TrustState | undefined; readonly texts: Map<string, boolean> } = {
     under: undefined,
     texts: new Map()
@@ -122,7 +124,8 @@ export class OwnCertificates {
   #read(bytes: Uint8Array, nowMs: number): OwnCertificate[] {
     const { trusted, network } = this.#init
     try {
-      const certificate = parseCertificate(bytes, network)
+      const certificate = this.#parsed.get(bytes) ?? parseCertificate(bytes, network)
+      this.#parsed.set(bytes, certificate)
       const text = Buffer.from(bytes).toString('base64')
       const counts =
         this.#verifies(text, bytes) &&

@@ -1,7 +1,6 @@
 import { messageOf } from '@instar/core'
 import fc from 'fast-check'
 import type { Contract, Method } from '../../contract/contract.js'
-import { validate } from '../../host/call/validate.js'
 import type { ArgumentsArbitrary } from '../specification.js'
 import { arbitraryOf, NotDerivable, type JsonSchema } from './from-json-schema.js'
 import { partsOf } from './parts.js'
@@ -39,8 +38,9 @@ export function generatorsOf(contract: Contract, given: ArgumentsByMethod): Gene
 /** Returns whether a method accepts these arguments. If the validator is asynchronous, returns true without waiting for it. */
 export function isValid(method: Method, args: readonly unknown[]): boolean {
   try {
-    const valid = validate(method.input['~standard'], args, () => new RangeError('not accepted'))
-    if (valid instanceof Promise) valid.catch(() => undefined)
+    const result = method.input['~standard'].validate(args)
+    if (!(result instanceof Promise)) return result.issues === undefined
+    result.catch(() => undefined)
     return true
   } catch {
     return false

@@ -106,7 +106,10 @@ export class ReferenceObject {
         return new Configs(exampleConfig).of({ ...facade, config })
       },
       state,
-      signal: new AbortController().signal,
+      // Creating a signal takes longer than most methods, and few methods use it.
+      get signal() {
+        return new AbortController().signal
+      },
       caller: moment.caller,
       now: () => moment.now,
       random,
