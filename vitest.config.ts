@@ -13,11 +13,18 @@ const env = { NODE_COMPILE_CACHE: join(import.meta.dirname, 'node_modules/.cache
 // Let Node load the built packages directly. Vitest would transform them first, which makes their code slower.
 const server = { deps: { external: [/packages\/[\w-]+\/dist\//] } }
 
+// No test mocks modules, so test files can share the loaded modules. Loading them again would take a second for each file.
+const isolate = false
+
+// Many tests create short-lived objects very fast. These options of V8 save about a tenth of their processor time.
+const execArgv = ['--single-threaded-gc', '--min-semi-space-size=32']
+
 // These tests use real processes and sockets. Each has a temporary folder and ports of its own.
 const realProcesses = {
   setupFiles: ['test/property-budget.ts'],
   env,
   server,
+  isolate,
   testTimeout: 120_000 * patience,
   hookTimeout: 120_000 * patience
 }
@@ -38,9 +45,8 @@ export default defineConfig(({ mode }) => ({
           testTimeout: 60_000 * patience,
           hookTimeout: 60_000 * patience,
           maxWorkers: '100%',
-          // No test mocks modules, so test files can share the loaded modules. Loading them again for each file would take longer than most
-          // tests.
-          isolate: false,
+          isolate,
+          execArgv,
           server,
           sequence: { groupOrder: 1 }
         }
@@ -50,6 +56,8 @@ export default defineConfig(({ mode }) => ({
         test: {
           ...realProcesses,
           name: 'e2e',
+          // Test networks create their keys and upgrades without starting a process for each command, except in the long job.
+          env: { ...env, INSTAR_SET_UP_IN_PROCESS: long ? '0' : '1' },
           include: ['test/**/*.test.ts'],
           exclude: [...alone, ...skippedIn(mode)],
           maxWorkers: long ? 1 : Math.min(3, availableParallelism() + 1),

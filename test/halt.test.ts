@@ -10,6 +10,7 @@ import { afterEach, describe, expect, test } from 'vitest'
 import { modules } from './fixtures/faulty/modules.js'
 import { stumblingBlock } from './fixtures/faulty/plant.js'
 import { intSetModule, twinModule } from './fixtures/modules.js'
+import { pauseBetweenCalls } from './fixtures/pace.js'
 import { runsEverything } from './fixtures/selection.js'
 import { expireTrust } from './fixtures/expired-trust.js'
 import { instar } from './fixtures/two-futures.js'
@@ -43,6 +44,7 @@ async function keepCalling(peer: LocalPeer, signal: AbortSignal): Promise<number
   for (; !signal.aborted; calls++) {
     await set.insert(calls)
     if (!(await set.contains(calls))) throw new Error(`${calls} was acknowledged, and is not there`)
+    await pauseBetweenCalls()
   }
   return calls
 }

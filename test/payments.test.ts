@@ -2,6 +2,7 @@ import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/l
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { branch } from './fixtures/branch.js'
 import { fixtureModule } from './fixtures/modules.js'
+import { pauseBetweenCalls } from './fixtures/pace.js'
 import { runsEverything } from './fixtures/selection.js'
 
 let network: LocalNetwork
@@ -86,6 +87,7 @@ test('flows between two peers continue while both are upgraded in turn, without 
         .transfer(to.id, 1)
         .catch((error: unknown) => errors.push(error))
       transfers++
+      await pauseBetweenCalls()
     }
   }
   const callers = [transferFrom(one, two), transferFrom(two, one), transferFrom(one, two)]
@@ -98,7 +100,7 @@ test('flows between two peers continue while both are upgraded in turn, without 
   })
   for (const peer of peers) await peer.until('runs version 2', status => status.running.version === 2)
   const atTheEnd = transfers
-  while (transfers < atTheEnd + 10 && errors.length === 0) await new Promise(resolve => setImmediate(resolve))
+  await expect.poll(() => transfers, { timeout: 60_000 }).toBeGreaterThanOrEqual(atTheEnd + 10)
   going = false
   await Promise.all(callers)
   expect(errors).toEqual([])

@@ -5,8 +5,9 @@ import { fileURLToPath } from 'node:url'
 import type { Descriptor } from '@instar/core'
 import { readGenesisSeed } from '@instar/node/control'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { runCaptured } from '../src/run-captured.js'
 import { startFakePeer, type FakePeer } from './fake-peer.js'
-import { instar, instarOn, objectsOf } from './instar.js'
+import { instarOn, objectsOf } from './instar.js'
 
 const skeleton = fileURLToPath(new URL('../src/skeleton/', import.meta.url))
 const installed = fileURLToPath(new URL('../../../node_modules/', import.meta.url))
@@ -25,6 +26,7 @@ afterAll(async () => {
   await rm(folder, { recursive: true })
 })
 
+const instar = (cwd: string, ...args: readonly string[]) => runCaptured(args, { cwd, env: { HOME: cwd } })
 const lastObject = (out: string) => objectsOf(out).at(-1)
 
 describe('instar network create', () => {

@@ -112,7 +112,7 @@ export class LocalNetwork {
   /** Builds and signs an upgrade. @returns the folder with proposal and bundles */
   async buildUpgrade(via: LocalPeer, upgrade: PublishInit): Promise<string> {
     // A peer that has just joined may not have received the network's versions yet.
-    await via.until('knows a version', ({ newest }) => newest > 0)
+    await via.until('knows a version', ({ running }) => running.chainId !== '')
     const folder = join(this.directory, `upgrade-${++this.#proposals}`)
     const { command = 'build', modules, from = {} } = upgrade
     const given = Object.fromEntries(upgradeOptions.map(name => [name, upgrade[name]]))
@@ -191,8 +191,14 @@ function toOptions(values: Record<string, string | number | boolean | readonly s
   })
 }
 
+/**
+ * Runs a command that must succeed. With `INSTAR_SET_UP_IN_PROCESS=1`, the command runs in this process, which saves most of its processor
+ * time. This is not the default, because the command would disturb the measurements of the demo and the benchmarks.
+ */
 async function instar(args: readonly string[]): Promise<string> {
-  const { code, out, err } = await runInstar(args)
+  const isInProcess = process.env['INSTAR_SET_UP_IN_PROCESS'] === '1'
+  const run = isInProcess ? (await import('@instar/cli')).runCaptured : runInstar
+  const { code, out, err } = await run(args)
   if (code !== 0) throw new Error(`instar ${args.join(' ')} ended with ${code}: ${err}${out}`)
   return out
 }
