@@ -66,21 +66,47 @@ describe('a method that blocks its host, in the old and in the new version,', ()
 })
 
 describe.runIf(runsEverything)('work that a call leaves to a module-level timer', () => {
-  it.each([
+  const starters = [
     ['the import', 'queue', {}],
     ['a probe', 'lazy-queue', { health: 'probe:ping' }]
-  ])('can block the host, but does not make the version fail if %s has started the timer', async (_, name, more) => {
-    network = await createLocalNetwork({ classes: [fixtureModule(`faulty/${name}-class`)] })
-    const [peer] = (await network.startPeers(['one'], { timing })) as [LocalPeer]
-    const modules = [fixtureModule(`faulty/${name}-upgrade`)]
-    await network.upgrade(peer, { modules, introduceOver: '0s', probation: '15s', stable: '0s', ...more })
-    await peer.until('is on probation', status => phaseOf(status) === 'probation')
-    const client = await network.client()
-    await client.call(peer.id, { className: 'Queue', version: 1, method: 'enqueue', kind: 'command', args: [] })
-    const hasEnded = (status: PeerStatus) => ['committed', 'introduceFailed'].includes(phaseOf(status) ?? '')
-    const end = await peer.until('has committed or given up version 2', hasEnded, patienceMs)
-    expect([phaseOf(end), end.host.restarts]).toEqual(['committed', 1])
-  })
+  ] as const
+  const enqueue = async (peer: LocalPeer, work: 'loop' | 'throw') =>
+    (await network.client()).call(peer.id, { className: 'Queue', version: 1, method: 'enqueue', args: [work] })
+
+  it.each(starters)(
+    'can block the host, but does not make the version fail if %s has started the timer',
+    async (_, name, more) => {
+      network = await createLocalNetwork({ classes: [fixtureModule(`faulty/${name}-class`)] })
+      const [peer] = (await network.startPeers(['one'], { timing })) as [LocalPeer]
+      const modules = [fixtureModule(`faulty/${name}-upgrade`)]
+      await network.upgrade(peer, { modules, introduceOver: '0s', probation: '15s', stable: '0s', ...more })
+      await peer.until('is on probation', status => phaseOf(status) === 'probation')
+      await enqueue(peer, 'loop')
+      const hasEnded = (status: PeerStatus) => ['committed', 'introduceFailed'].includes(phaseOf(status) ?? '')
+      const end = await peer.until('has committed or given up version 2', hasEnded, patienceMs)
+      expect([phaseOf(end), end.host.restarts]).toEqual(['committed', 1])
+    }
+  )
+
+  it.each(starters)(
+    'can crash two peers, but does not stop a third if %s has started the timer',
+    async (_, name, more) => {
+      network = await createLocalNetwork({ classes: [fixtureModule(`faulty/${name}-class`)] })
+      const [other, ...victims] = (await network.startPeers(names.slice(0, 3), { timing })) as [
+        LocalPeer,
+        ...LocalPeer[]
+      ]
+      const modules = [fixtureModule(`faulty/${name}-upgrade`)]
+      await network.upgrade(other, { modules, schedule: 'manual', probation: '15s', stable: '0s', ...more })
+      for (const victim of victims) await victim.until('is on probation', status => phaseOf(status) === 'probation')
+      await Promise.all(victims.map(victim => enqueue(victim, 'throw')))
+      const hasFailed = ({ versions }: PeerStatus['peers'][number]) =>
+        versions.some(each => each.phase === 'introduceFailed')
+      await other.until('has heard of both failures', ({ peers }) => peers.filter(hasFailed).length === 2)
+      await other.control.approve(2)
+      await other.until('has committed version 2', status => phaseOf(status) === 'committed', patienceMs)
+    }
+  )
 })
 
 describe.runIf(runsEverything)('a new version whose health probe blocks its host', () => {

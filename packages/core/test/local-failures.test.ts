@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { isFailurePhase, sha256Hex, type CausedBy, type ClassUpgrade } from '../src/index.js'
+import { defined, isFailurePhase, sha256Hex, type CausedBy, type ClassUpgrade } from '../src/index.js'
 import { classUpgrade, twinUpgrade, versions } from './descriptors.js'
 import { onePeer, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -330,6 +330,33 @@ describe('probes that two peers miss on trial', () => {
   it('stop a third peer otherwise', () => {
     expect(phaseOf(afterAttack(miss({}), probed), 2)).toBe('waiting')
   })
+})
+
+describe('background work that crashes the hosts of two peers', () => {
+  const onProbation = (version: number) => classUpgrade(version, { probationMs: 5000 })
+  const cases = [
+    ['probation', undefined, onProbation],
+    ['probation', 2, onProbation],
+    ['trial', undefined, twinUpgrade],
+    ['trial', 1, twinUpgrade],
+    ['trial', 2, twinUpgrade]
+  ] as const
+
+  it.each(cases)(
+    'stops a third peer only if no stranger has called them (%s, suspect %s)',
+    (phase, suspect, upgrade) => {
+      const upgrades = (mayBeByStrangers: boolean): boolean => {
+        const attack: Attack = victim => {
+          const { status, switching, plan } = victim.state.host
+          if (phaseOf(victim, 2) !== phase || status !== 'up' || switching !== undefined) return
+          const exit = { plan: plan!.plan, cause, crash: true, mayBeByStrangers, ...defined({ suspect }) } as const
+          victim.input({ fact: 'hostExited', ...exit })
+        }
+        return afterAttack(attack, upgrade).state.running === 2
+      }
+      expect([upgrades(true), upgrades(false)]).toEqual([true, false])
+    }
+  )
 })
 
 describe('crashes at two peers do stop a third peer', () => {

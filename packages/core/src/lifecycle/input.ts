@@ -116,6 +116,8 @@ export type Fact =
    * The running host exited unexpectedly.
    * - `suspect` is the contract revision whose code caused the exit, if known.
    * - `crash` means that the process crashed, as opposed to being killed externally.
+   * - `mayBeByStrangers` means that background work crashed, and an untrusted caller may have queued that work. The peer then announces
+   *   any failure of a version as local.
    */
   | {
       readonly fact: 'hostExited'
@@ -123,6 +125,7 @@ export type Fact =
       readonly cause: string
       readonly suspect?: number
       readonly crash?: true
+      readonly mayBeByStrangers?: boolean
       readonly by?: CausedBy
     }
   /**
@@ -250,3 +253,6 @@ export type ProbeOutcome =
 
 /** An event with the time at which it arrived. */
 export type Input = Fact & { readonly now: Now }
+
+/** The fact that the running host exited unexpectedly. */
+export type HostExited = Extract<Fact, { fact: 'hostExited' }>

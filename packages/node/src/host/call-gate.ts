@@ -2,6 +2,7 @@ import { CallError, defined, originalCaller, toCallError } from '@instar/core'
 import type { Cancellation, Channel } from '@instar/rpc'
 import type { HealthWatch } from '../health/health-watch.js'
 import { CallQueue, type HoldLimits, type PendingCall } from './call-queue.js'
+import type { CalledBy } from './host-ending.js'
 import type { HostCallHeader } from './host-port.js'
 
 export type HostChannel = Pick<Channel, 'request'>
@@ -37,8 +38,7 @@ interface Waiting extends PendingCall {
 
 /** The unanswered calls of one host process that has exited. They wait here until the cause of the exit is known. */
 interface UnsettledCalls {
-  /** Whether the host has ever received a call other than a probe, and whether one came from an untrusted caller. */
-  calledBy: 'nobody' | 'trusted' | 'stranger'
+  calledBy: CalledBy
   readonly interrupted: Array<{ readonly call: Waiting; readonly error: CallError }>
   /** Calls that timed out since the host last responded. The host may still be running them. */
   readonly overrun: HostCallHeader[]
@@ -139,7 +139,7 @@ export class CallGate {
   }
 
   /** Returns the least trusted kind of caller that has ever called `host`. Probes do not count. */
-  calledBy(host: HostChannel): UnsettledCalls['calledBy'] {
+  calledBy(host: HostChannel): CalledBy {
     return this.#unsettledOf(host).calledBy
   }
 

@@ -1,7 +1,7 @@
 import type { HostPlan, SimulationPlan } from '@instar/core'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import { describe, expect, it } from 'vitest'
-import { didCrashHost, isUnrelatedToBuild, judge } from './host-ending.js'
+import { didCrashHost, isUnrelatedToBuild, judge, type CalledBy } from './host-ending.js'
 import type { ProcessExit } from './process-exit.js'
 import type { ServedCall } from './served-call.js'
 import type { StackSnapshot } from './watch-report.js'
@@ -130,8 +130,19 @@ describe('a failure that another caller can have caused is no evidence', () => {
 
   it('if the host is blocked outside any call, because an earlier call may have queued the work', () => {
     const watch = { type: 'stalled', silentMs: 1, frames: [], call: null } as const
-    const causes = [true, false].map(wasCalled => judge({ ...stalled, watch }, planOf(1), [], [], wasCalled).by)
+    const causes = (['trusted', 'nobody'] as const).map(
+      calledBy => judge({ ...stalled, watch }, planOf(1), [], [], calledBy).by
+    )
     expect(causes).toEqual(['unknown', undefined])
+  })
+
+  it('if background work crashes a host that a stranger has called', () => {
+    const mayBeByStrangers = (call: ServedCall | null, calledBy: CalledBy) =>
+      judge({ ...exited, watch: { type: 'ending', frames: [], call } }, planOf(1), [], [], calledBy).mayBeByStrangers
+    expect(mayBeByStrangers(null, 'stranger')).toBe(true)
+    expect(mayBeByStrangers({ ...served(1), isAnswered: true }, 'stranger')).toBe(true)
+    expect(mayBeByStrangers(null, 'trusted')).toBe(false)
+    expect(mayBeByStrangers(served(1), 'stranger')).toBe(false)
   })
 
   it('if the watchdog could not see which call blocked the host', () => {

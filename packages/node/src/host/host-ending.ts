@@ -18,6 +18,9 @@ export interface RunningCall extends Running {
   readonly isProbe?: true
 }
 
+/** The least trusted kind of caller that has ever called a host process. Probes do not count. */
+export type CalledBy = 'nobody' | 'trusted' | 'stranger'
+
 /** Why a host process ended. Names the code and the call that caused it, if they are known. */
 export interface HostEnding {
   /** A human-readable sentence without a full stop. It says what happened, and which class, version and method were running. */
@@ -34,6 +37,8 @@ export interface HostEnding {
    * no call. Exception: during a trial, a past simulation object must keep running (P2), so the call is banned instead.
    */
   readonly refused: ServedCall | undefined
+  /** True if the host crashed in background work, such as a module-level timer, and an untrusted caller may have queued that work. */
+  readonly mayBeByStrangers?: boolean
 }
 
 interface Blame {
@@ -50,14 +55,13 @@ interface Blame {
  * provided that they all went to the same method and version.
  *
  * @param underWay - the calls that the host had not answered
- * @param wasCalled - whether the host has ever received a call other than a probe
  */
 export function judge(
   exit: ProcessExit,
   plan: HostPlan,
   facades: readonly FacadeDescription[],
   underWay: readonly RunningCall[],
-  wasCalled = false
+  calledBy: CalledBy = 'nobody'
 ): HostEnding {
   if (exit.program !== undefined) return programEnding(exit.program, plan)
   const kind = kindOf(exit)
@@ -81,15 +85,17 @@ export function judge(
   // The call that runs when the memory is full may be innocent, because the calls of other callers hold memory too.
   const isMemoryShared =
     kind === 'memory' && (isOwn || underWay.some(each => each.caller !== call?.caller && each.isProbe !== true))
-  // A call can leave slow work to a module-level timer or queue. The work then runs outside any call, or in the context of the answered
-  // call that has started the timer.
-  const isLeftOver = kind !== 'crashed' && (reported === null || reported?.isAnswered === true) && wasCalled
+  // A call can leave work to a module-level timer or queue. The work then runs outside any call, or in the context of the answered call
+  // that has started the timer.
+  const isBackground = reported === null || reported?.isAnswered === true
+  const isLeftOver = kind !== 'crashed' && isBackground && calledBy !== 'nobody'
   return {
     cause: sentenceOf(exit, plan, blame === undefined || blame.method === '' ? methodsOf(ran) : [blame]),
     kind,
     blame,
     by: isUntraced(exit) || isMemoryShared || isLeftOver ? toUncertain(by) : by,
-    refused: isOwn || call === undefined || ranAsShadow(call, blame, plan) ? undefined : call
+    refused: isOwn || call === undefined || ranAsShadow(call, blame, plan) ? undefined : call,
+    mayBeByStrangers: kind === 'crashed' && isBackground && calledBy === 'stranger'
   }
 }
 
@@ -131,10 +137,24 @@ export function isUnrelatedToBuild(ending: HostEnding | undefined): boolean {
   return ending.kind === undefined || (typeof ending.by === 'object' && ending.by.isUncertain !== true)
 }
 
-/** Whether this call crashed the host, and so must fail instead of being resent. */
-export function didCrashHost({ kind, blame, by, refused }: HostEnding, call: Omit<RunningCall, 'className'>): boolean {
+/**
+ * Whether this call crashed the host, and so must fail instead of being resent.
+ *
+ * @param isTrusted - whether the caller of this call is trusted
+ */
+export function didCrashHost(
+  { kind, blame, by, refused, mayBeByStrangers }: HostEnding,
+  call: Omit<RunningCall, 'className'> & { readonly session?: string | undefined },
+  isTrusted = false,
+  calledBy: CalledBy = 'nobody'
+): boolean {
   // A failed probe would be evidence against the version, although another call may be the cause.
   if (call.isProbe === true) return false
+  const isUncertain = by === 'unknown' || by?.isUncertain === true || mayBeByStrangers === true
+  // Any earlier call of a stranger may have started the work. If the calls of trusted peers failed, these peers would drop queued calls.
+  if (isTrusted && isUncertain && calledBy === 'stranger') return false
+  // A trusted peer may have passed on a stranger's input in one session. That peer's calls in other sessions must not fail.
+  if (isTrusted && !isUncertain && call.session !== undefined && call.session !== refused?.session) return false
   if (refused !== undefined) return isSame(call, refused)
   // Any of the running calls to this method may have brought down the host, so all of them fail.
   return by === 'unknown' && kind !== 'crashed' && blame !== undefined && isOf(blame, call)

@@ -2,7 +2,6 @@ import type { HostPlan } from '@instar/core'
 import type { CallGate } from './call-gate.js'
 import type { FaultReporter } from './fault-reporter.js'
 import { didCrashHost, judge, type HostEnding } from './host-ending.js'
-import type { HostCallHeader } from './host-port.js'
 import type { HostProcess } from './host-process.js'
 import { moduleKey } from './host-protocol.js'
 import type { ProcessExit } from './process-exit.js'
@@ -43,22 +42,13 @@ export class HostExits {
   handle(host: HostProcess, exit: ProcessExit, wasServing: boolean): HostEnding {
     const { plan, facades, channel } = host
     const calledBy = this.#gate.calledBy(channel)
-    const ending = judge(exit, plan, facades, this.#gate.underWay(channel), calledBy !== 'nobody')
+    const ending = judge(exit, plan, facades, this.#gate.underWay(channel), calledBy)
     // Ignore the exit of a host that was not serving calls. The peer stopped that host, so the service's code is not at fault.
     if (wasServing) {
       this.#faults.hostEnded(ending)
       this.#banCause(ending, host)
     }
-    // If the cause is uncertain, any earlier call of a stranger may have started the slow work. So trusted callers may try again.
-    // Otherwise the stranger could make a trusted peer drop a queued call.
-    const isUncertain = ending.by === 'unknown' || ending.by?.isUncertain === true
-    const isStrangerSuspected = calledBy === 'stranger' && isUncertain
-    // A trusted peer may have passed on a stranger's input in one session. That peer's calls in other sessions must not fail.
-    const isOtherSession = (session: string | undefined): boolean =>
-      !isUncertain && session !== undefined && ending.refused !== undefined && session !== ending.refused.session
-    const isSpared = ({ caller, session }: HostCallHeader): boolean =>
-      (isStrangerSuspected || isOtherSession(session)) && this.#isVouched(caller)
-    this.#gate.ended(channel, call => didCrashHost(ending, call) && !isSpared(call), ending.cause)
+    this.#gate.ended(channel, call => didCrashHost(ending, call, this.#isVouched(call.caller), calledBy), ending.cause)
     this.#endings.set(host, ending)
     return ending
   }

@@ -84,12 +84,12 @@ function createHostParts(foundation: Foundation, { run }: NetworkParts) {
     outgoing: call => outgoing.send(call),
     log,
     now: monoMs,
-    onExit: ({ plan, ending: { cause, kind, blame, by } }) =>
+    onExit: ({ plan, ending: { cause, kind, blame, by, mayBeByStrangers } }) =>
       input({
         fact: 'hostExited',
         plan: plan.plan,
         cause,
-        ...defined({ crash: kind && (true as const), suspect: blame?.revision, by })
+        ...defined({ crash: kind && (true as const), suspect: blame?.revision, by, mayBeByStrangers })
       }),
     refuseCommands: () => run.refusal(),
     isVouched,

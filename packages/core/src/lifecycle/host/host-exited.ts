@@ -1,7 +1,7 @@
 import { backoffMs } from '../config.js'
 import { failIntroduction, isBuilding } from '../introduce/building.js'
-import { isEvidence } from '../trial/evidence.js'
-import type { CausedBy, Fact } from '../input.js'
+import { causeOnTrial, isEvidence } from '../trial/evidence.js'
+import type { CausedBy, HostExited } from '../input.js'
 import { leaveOut } from '../introduce/leave-out.js'
 import { handleVersionCrash } from './simulation-failed.js'
 import { countCrash, goalNow } from './supervise.js'
@@ -9,7 +9,7 @@ import { failedOnTrial } from '../trial/trial.js'
 import { progressOf, type Turn } from '../turn.js'
 
 /** Handles an unexpected exit of the running host (§2c, §15). */
-export function hostExited(turn: Turn, fact: Extract<Fact, { fact: 'hostExited' }>): void {
+export function hostExited(turn: Turn, fact: HostExited): void {
   const { state, now } = turn
   const { host } = state
   const { plan, cause, suspect, crash, by } = fact
@@ -40,12 +40,13 @@ export function hostExited(turn: Turn, fact: Extract<Fact, { fact: 'hostExited' 
   const onTrial = state.versions.get(state.running)
   if (onTrial?.phase === 'trial') {
     // While a later twin is built, a crash outside any call proves nothing: the build reads entries that any caller can have written.
-    if (isObjectCrash) failedOnTrial(turn, onTrial, cause, by ?? (host.building.size > 0 ? 'unknown' : undefined))
+    const fallback = host.building.size > 0 ? 'unknown' : undefined
+    if (isObjectCrash) failedOnTrial(turn, onTrial, cause, causeOnTrial(fact) ?? fallback)
     else if (caller === undefined) onTrial.watchedMonoMs = now.monoMs
   }
   const isBuildBlamed = crash === true && suspect !== host.plan.object.revision && giveUpBuilds(turn, cause, by)
-  if (suspect !== undefined) handleVersionCrash(turn, suspect, cause, by)
-  else if (!isBuildBlamed) suspectNewest(turn, cause, by)
+  if (suspect !== undefined) handleVersionCrash(turn, suspect, fact)
+  else if (!isBuildBlamed) suspectNewest(turn, fact)
 }
 
 /**
@@ -65,16 +66,17 @@ function giveUpBuilds(turn: Turn, cause: string, by: CausedBy | undefined): bool
  * Decides which version to blame for a crash of unknown cause. A newly loaded version that is still on probation is blamed immediately,
  * unless a caller may have caused the crash. Any other new version is blamed after two consecutive crashes.
  */
-function suspectNewest(turn: Turn, cause: string, by: CausedBy | undefined): void {
+function suspectNewest(turn: Turn, { cause, by, mayBeByStrangers }: HostExited): void {
   const { state } = turn
   for (const progress of [...state.versions.values()]) {
     const isTried = progress.phase === 'probation' || isBuilding(state, progress)
     // One crash is blamed on one version. Otherwise an entry that crashes a twin's build would also stop the version before it.
-    if (isTried && isEvidence(turn, progress, by)) return failIntroduction(turn, progress.version, cause)
+    if (isTried && isEvidence(turn, progress, by))
+      return failIntroduction(turn, progress.version, cause, mayBeByStrangers)
   }
   const version = suspectedVersion(turn)
   if (version === undefined) return
-  if (isEvidence(turn, progressOf(state, version), by)) withdrawSuspect(turn, cause)
+  if (isEvidence(turn, progressOf(state, version), by)) withdrawSuspect(turn, cause, mayBeByStrangers)
   else leaveOut(turn, version, cause)
 }
 

@@ -1,7 +1,7 @@
 import { classAt, upgradeAt, type Lineage } from '../../version-log/version-log.js'
 import { backoffMs } from '../config.js'
-import { wasAddressedToFailedVersion, isEvidence } from '../trial/evidence.js'
-import type { CausedBy, Fact } from '../input.js'
+import { causeOnTrial, isEvidence, wasAddressedToFailedVersion } from '../trial/evidence.js'
+import type { CausedBy, Fact, HostExited } from '../input.js'
 import { failIntroduction } from '../introduce/building.js'
 import { leaveOut } from '../introduce/leave-out.js'
 import { isSkipped } from '../versions/skipped-versions.js'
@@ -26,7 +26,7 @@ export function simulationFailed(turn: Turn, fact: Extract<Fact, { fact: 'simula
   const plan = [host.plan, host.switching?.plan].find(each => each?.plan === fact.plan)
   if (lineage === undefined || plan === undefined) return
   if (revision > plan.object.revision && fact.transient === true) postpone(turn, revision, cause)
-  else if (revision > plan.object.revision) futureFailed(turn, revision, cause, by)
+  else if (revision > plan.object.revision) futureFailed(turn, revision, fact)
   else if (revision < plan.object.revision && !(canRollBack(state, lineage) && isForTrial(turn, cause, by)))
     pastFailed(turn, lineage, revision, cause, by)
 }
@@ -43,7 +43,7 @@ const blamedAfter = 2
  *   after the second crash.
  * - If an object on trial crashed, the health policy decides (§15).
  */
-export function handleVersionCrash(turn: Turn, revision: number, cause: string, by: CausedBy | undefined): void {
+export function handleVersionCrash(turn: Turn, revision: number, exit: HostExited): void {
   const { state } = turn
   const { lineage, host } = state
   const object = host.plan?.object.revision
@@ -51,10 +51,11 @@ export function handleVersionCrash(turn: Turn, revision: number, cause: string, 
   const times = host.suspect?.revision === revision && host.failures > 1 ? host.suspect.times + 1 : 1
   host.suspect = { revision, times }
   if (revision === object) return
-  const isRefused = wasAddressedToFailedVersion(by, revision, object)
-  if (revision > object) futureFailed(turn, revision, cause, by, isRefused)
-  else if (canRollBack(state, lineage) ? !isForTrial(turn, cause, by) : times >= blamedAfter && !isRefused)
-    pastFailed(turn, lineage, revision, cause, by)
+  const isRefused = wasAddressedToFailedVersion(exit.by, revision, object)
+  const by = causeOnTrial(exit)
+  if (revision > object) futureFailed(turn, revision, exit, isRefused)
+  else if (canRollBack(state, lineage) ? !isForTrial(turn, exit.cause, by) : times >= blamedAfter && !isRefused)
+    pastFailed(turn, lineage, revision, exit.cause, by)
 }
 
 /**
@@ -62,10 +63,15 @@ export function handleVersionCrash(turn: Turn, revision: number, cause: string, 
  *
  * @param isRefused true if the peer now refuses the call that caused the failure, so the simulation object can stay loaded
  */
-function futureFailed(turn: Turn, version: number, cause: string, by: CausedBy | undefined, isRefused = false): void {
+function futureFailed(
+  turn: Turn,
+  version: number,
+  { cause, by, mayBeByStrangers }: Pick<HostExited, 'cause' | 'by' | 'mayBeByStrangers'>,
+  isRefused = false
+): void {
   const progress = turn.state.versions.get(version)
   if (progress === undefined) return
-  if (isEvidence(turn, progress, by)) withdraw(turn, version, cause)
+  if (isEvidence(turn, progress, by)) withdraw(turn, version, cause, mayBeByStrangers)
   else if (!isRefused) leaveOut(turn, version, cause)
 }
 
@@ -82,11 +88,11 @@ function isForTrial(turn: Turn, cause: string, by: CausedBy | undefined): boolea
 }
 
 /** Removes a future simulation object from the host. If it is loaded again later, its state is rebuilt. */
-function withdraw(turn: Turn, version: number, cause: string): void {
+function withdraw(turn: Turn, version: number, cause: string, mayBeByStrangers?: boolean): void {
   const phase = turn.state.versions.get(version)?.phase
   // Do nothing if the host is already switching to this version, because the new object replaces the simulation object anyway.
   if (phase === undefined || isSwitching(phase)) return
-  if (phase === 'introducing' || isIntroduced(phase)) failIntroduction(turn, version, cause)
+  if (phase === 'introducing' || isIntroduced(phase)) failIntroduction(turn, version, cause, mayBeByStrangers)
 }
 
 /**

@@ -1,7 +1,7 @@
 import type { HealthPolicy } from '../../descriptor/health.js'
 import { isAdmitted } from '../../roster/entry.js'
 import { isVouchedFor } from '../../roster/vouched.js'
-import type { CausedBy, Now } from '../input.js'
+import type { CausedBy, HostExited, Now } from '../input.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import type { Turn } from '../turn.js'
 import { oftenFailing, type TrialWatch } from './health.js'
@@ -30,6 +30,12 @@ export function isEvidence({ state, now }: Turn, { witnesses }: VersionProgress,
   if (by.caller === state.config.peer) return true
   if (isVouchedCaller(state, by.caller, now)) witnesses.add(by.caller)
   return witnesses.size >= witnessesMin
+}
+
+/** Returns what a trial records as the cause of a crash. If an untrusted caller may have caused the crash, it is never evidence. */
+export function causeOnTrial({ by, mayBeByStrangers }: HostExited): CausedBy | undefined {
+  if (mayBeByStrangers !== true) return by
+  return typeof by === 'object' ? { ...by, isUncertain: true } : 'unknown'
 }
 
 /**
