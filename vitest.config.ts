@@ -7,8 +7,12 @@ import { skippedIn } from './test/parts.ts'
 const long = process.env['INSTAR_LONG'] === '1'
 const patience = long ? 20 : 1
 
-// Let Node cache compiled code, because the processes of all tests load the same modules.
-const env = { NODE_COMPILE_CACHE: join(import.meta.dirname, 'node_modules/.cache/compiled') }
+const env = {
+  // Let Node cache compiled code, because the processes of all tests load the same modules.
+  NODE_COMPILE_CACHE: join(import.meta.dirname, 'node_modules/.cache/compiled'),
+  // Let esbuild, which is written in Go, collect its garbage less often.
+  GOGC: '400'
+}
 
 // Let Node load the built packages directly. Vitest would transform them first, which makes their code slower.
 const server = { deps: { external: [/packages\/[\w-]+\/dist\//] } }

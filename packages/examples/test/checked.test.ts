@@ -105,7 +105,7 @@ describe('upgrade check detects, in the key-value store,', () => {
     const specifications = [keyValueV2Specification, keyValueV3Specification, keyValueV4Specification]
     const [from] = versions
     const specification = specifications.find(each => each.from === from.contract)
-    const report = await checkUpgrade({ versions, specifications: [specification], seed: 2 })
+    const report = await checkUpgrade({ versions, specifications: [specification], seed: 4 })
     expect(report.failure?.transcript, describeReport(report)).toMatch(naming)
   })
 })

@@ -13,12 +13,13 @@ async function load(file: string): Promise<Mistake> {
   return mistake
 }
 
-/** The main CI job checks only one mistake of each kind. It also skips mistakes that show only in long generated tests. */
+const slowKinds = new Set<Mistake['needs']>(['a long history', 'a large state', 'another clock'])
+
+/** The main CI job checks only one mistake of each kind. It also skips the kinds that take longest to find. */
 const selected = runsEverything
   ? mistakes
   : mistakes.filter(
-      mistake =>
-        mistake.needs !== 'a long history' && mistake === mistakes.find(each => kindOf(each) === kindOf(mistake))
+      mistake => !slowKinds.has(mistake.needs) && mistake === mistakes.find(each => kindOf(each) === kindOf(mistake))
     )
 
 function kindOf({ found, needs }: Mistake): string {
