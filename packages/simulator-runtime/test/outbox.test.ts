@@ -471,6 +471,17 @@ describe('a call in the outbox', () => {
     expect(stats()).toMatchObject({ delivered: 0, givenUp: 1 })
   })
 
+  it('outlasts bans of its sender, even for days', async () => {
+    post.before = () => {
+      if (post.sent.length >= 20) return
+      wallMs += 6 * 3_600_000
+      throw new CallError('MethodBanned', { message: 'another call has crashed the host' })
+    }
+    await pay(1, 2)
+    await settled()
+    expect(await deposits()).toEqual([1, 2])
+  })
+
   it('is abandoned if it is too old, but only after some attempts', async () => {
     post.before = () => {
       throw unreachable('no')

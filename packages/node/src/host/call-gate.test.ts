@@ -240,3 +240,20 @@ describe('the call gate', () => {
     expect(await call('b').settled).toMatchObject({ code: 'Upgrading' })
   })
 })
+
+it('remembers the least trusted kind of caller of a host', () => {
+  gate = new CallGate({
+    limits: defaultHoldLimits,
+    now: Date.now,
+    retryAfterMs: 100,
+    isVouched: caller => caller === 'me'
+  })
+  const host = fakeHost()
+  gate.open(host)
+  const headers = [{ caller: 'other', isProbe: true }, {}, { hops: 1 }, {}, { caller: 'other' }, { hops: 1 }] as const
+  const kinds = headers.map(header => {
+    call('get', header)
+    return gate.calledBy(host)
+  })
+  expect(kinds).toEqual(['nobody', 'trusted', 'forwarder', 'forwarder', 'stranger', 'stranger'])
+})

@@ -217,8 +217,11 @@ export class CallGate {
     this.#running++
     const sentAt = call.arrivedAt + delayMs
     const unsettled = this.#unsettledOf(to)
-    if (call.header.isProbe !== true && unsettled.calledBy !== 'stranger')
-      unsettled.calledBy = this.#init.isVouched?.(originalCaller(call.header.caller)) === true ? 'trusted' : 'stranger'
+    if (call.header.isProbe !== true && unsettled.calledBy !== 'stranger') {
+      if (this.#init.isVouched?.(originalCaller(call.header.caller)) !== true) unsettled.calledBy = 'stranger'
+      else if ((call.header.hops ?? 0) > 0) unsettled.calledBy = 'forwarder'
+      else if (unsettled.calledBy === 'nobody') unsettled.calledBy = 'trusted'
+    }
     if (call.sends++ > 0) this.#count.resent++
     // Copy the header only if it must change. Most calls are sent immediately and unchanged.
     const isRepeat = call.executed === 'unknown'

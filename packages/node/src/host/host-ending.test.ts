@@ -141,8 +141,15 @@ describe('a failure that another caller can have caused is no evidence', () => {
       judge({ ...exited, watch: { type: 'ending', frames: [], call } }, planOf(1), [], [], calledBy).mayBeByStrangers
     expect(mayBeByStrangers(null, 'stranger')).toBe(true)
     expect(mayBeByStrangers({ ...served(1), isAnswered: true }, 'stranger')).toBe(true)
+    expect(mayBeByStrangers(null, 'forwarder')).toBe(true)
     expect(mayBeByStrangers(null, 'trusted')).toBe(false)
     expect(mayBeByStrangers(served(1), 'stranger')).toBe(false)
+  })
+
+  it('and fails no waiting call if an answered call of the same caller has started the work', () => {
+    const watch = { type: 'stalled', silentMs: 1, frames: [], call: { ...served(1), isAnswered: true } } as const
+    const ending = judge({ ...stalled, watch }, planOf(1), [facade(1, 'object')], running(1), 'forwarder')
+    expect(didCrashHost(ending, running(1)[0]!, true, 'forwarder')).toBe(false)
   })
 
   it('if the watchdog could not see which call blocked the host', () => {

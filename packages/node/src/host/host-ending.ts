@@ -18,8 +18,11 @@ export interface RunningCall extends Running {
   readonly isProbe?: true
 }
 
-/** The least trusted kind of caller that has ever called a host process. Probes do not count. */
-export type CalledBy = 'nobody' | 'trusted' | 'stranger'
+/**
+ * The least trusted kind of caller that has ever called a host process. Probes do not count. `forwarder` is a trusted peer that made its
+ * call while handling another call, so the input may come from a stranger.
+ */
+export type CalledBy = 'nobody' | 'trusted' | 'forwarder' | 'stranger'
 
 /** Why a host process ended. Names the code and the call that caused it, if they are known. */
 export interface HostEnding {
@@ -37,7 +40,7 @@ export interface HostEnding {
    * no call. Exception: during a trial, a past simulation object must keep running (P2), so the call is banned instead.
    */
   readonly refused: ServedCall | undefined
-  /** True if the host crashed in background work, such as a module-level timer, and an untrusted caller may have queued that work. */
+  /** True if the host failed in background work, such as a module-level timer, and an untrusted caller may have queued that work. */
   readonly mayBeByStrangers?: boolean
 }
 
@@ -95,7 +98,7 @@ export function judge(
     blame,
     by: isUntraced(exit) || isMemoryShared || isLeftOver ? toUncertain(by) : by,
     refused: isOwn || call === undefined || ranAsShadow(call, blame, plan) ? undefined : call,
-    mayBeByStrangers: kind === 'crashed' && isBackground && calledBy === 'stranger'
+    mayBeByStrangers: isBackground && (calledBy === 'stranger' || calledBy === 'forwarder')
   }
 }
 
@@ -143,14 +146,16 @@ export function isUnrelatedToBuild(ending: HostEnding | undefined): boolean {
  * @param isTrusted - whether the caller of this call is trusted
  */
 export function didCrashHost(
-  { kind, blame, by, refused, mayBeByStrangers }: HostEnding,
+  { kind, blame, by, refused }: HostEnding,
   call: Omit<RunningCall, 'className'> & { readonly session?: string | undefined },
   isTrusted = false,
   calledBy: CalledBy = 'nobody'
 ): boolean {
   // A failed probe would be evidence against the version, although another call may be the cause.
   if (call.isProbe === true) return false
-  const isUncertain = by === 'unknown' || by?.isUncertain === true || mayBeByStrangers === true
+  // The call that started the work already has its answer, so the waiting calls are innocent.
+  if (refused?.isAnswered === true) return false
+  const isUncertain = by === 'unknown' || by?.isUncertain === true
   // Any earlier call of a stranger may have started the work. If the calls of trusted peers failed, these peers would drop queued calls.
   if (isTrusted && isUncertain && calledBy === 'stranger') return false
   // A trusted peer may have passed on a stranger's input in one session. That peer's calls in other sessions must not fail.

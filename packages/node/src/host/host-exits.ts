@@ -53,7 +53,9 @@ export class HostExits {
     return ending
   }
 
-  #banCause({ refused, blame, by, kind, cause }: HostEnding, { facades }: HostProcess): void {
+  #banCause({ refused, blame, by, kind, cause, mayBeByStrangers }: HostEnding, { facades }: HostProcess): void {
+    // A trusted caller may only have started a timer, which then failed on the input of a stranger.
+    if (mayBeByStrangers === true && refused?.hops === 0 && this.#isVouched(refused.caller)) return
     // If the failing method is known but its caller is not, ban the method for all callers without a certificate.
     const call = refused ?? (by === 'unknown' && kind !== 'crashed' ? blame?.entries.at(-1) : undefined)
     const facade = facades.find(each => each.revision === call?.revision)

@@ -19,7 +19,7 @@ import { pbkdf2Sync } from 'node:crypto'
 const any = { '~standard': { version: 1, vendor: 'test', validate: value => ({ value }) } }
 const query = { kind: 'query', input: any, output: any }
 const command = { kind: 'command', input: any, output: any }
-const methods = { add: command, get: query, spin: query, spinLater: query, spinCommand: command, wait: query, fillHeap: query, fillBuffers: query, exit: command, abort: query, throwLater: query, throwWhenTold: query, rejectUnheard: query, spinFor: query, spinWhenIdle: query, work: command, hash: query, hashLater: query }
+const methods = { add: command, get: query, spin: query, spinLater: query, spinCommand: command, wait: query, fillHeap: query, fillBuffers: query, exit: command, abort: query, throwLater: query, throwWhenTold: query, rejectUnheard: query, spinFor: query, spinWhenIdle: query, startTimer: query, failTimer: query, work: command, hash: query, hashLater: query }
 const contract = { name: 'Counter', methods }
 class Counter {
   constructor (ctx) { this.ctx = ctx }
@@ -36,6 +36,8 @@ class Counter {
   throwWhenTold () { this.ctx.signal.addEventListener('abort', () => { throw new Error('told') }); return this.wait() }
   async spinFor (who) { await this.ctx.state.get('n'); await this.ctx.state.get('m'); while (this.ctx.caller === who); return this.wait() }
   spinWhenIdle () { setTimeout(() => { while (true); }, 4000); return 0 }
+  startTimer () { setInterval(() => { if (Counter.fails) throw new Error('bad work') }, 10); return 0 }
+  failTimer () { Counter.fails = true; return 0 }
   work (ms) { const end = performance.now() + ms; while (performance.now() < end); }
   hash (rounds) { pbkdf2Sync('a', 'b', rounds, 8, 'sha256') }
   hashLater (rounds) { setImmediate(() => setImmediate(() => this.hash(rounds))) }
@@ -289,6 +291,16 @@ describe('a host that one of many callers crashes', () => {
     expect(await call(method)).toMatchObject({ code: 'OutOfContract' })
     expect(exits).toMatchObject([{ ending: { kind: 'crashed', by: { caller: 'me' } } }])
     for (const each of others) expect(await each).toMatchObject({ code: 'Upgrading' })
+  })
+
+  it("does not ban a trusted caller whose timer fails after a stranger's call", async () => {
+    await start()
+    const startTimer = () => call('startTimer', [], 30_000, undefined, 'member')
+    expect(await startTimer()).toBe('answered')
+    await call('failTimer')
+    await expect.poll(() => exits, { timeout: 30_000 }).toMatchObject([{ ending: { by: { caller: 'member' } } }])
+    expect(await manager.switchHost(planOf())).toMatchObject({ ok: true })
+    expect(await startTimer()).toBe('answered')
   })
 
   it('blames a shadow of newer code first, and bans no call of the running version (P2)', async () => {

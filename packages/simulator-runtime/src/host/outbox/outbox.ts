@@ -48,6 +48,8 @@ interface Receiver {
   sending: boolean
   /** The call that was first in the queue when the outbox last synced its writes to the disk. */
   synced?: Waiting | undefined
+  /** When the receiver last refused a call because it has banned this peer from the method. */
+  bannedAt?: number
 }
 
 /**
@@ -207,7 +209,7 @@ export class Outbox {
         await this.#sync(receiver, next)
         continue
       }
-      const ended = this.#isTooOld(next) ? 'givenUp' : await this.#attempt(receiver, next)
+      const ended = this.#isTooOld(receiver, next) ? 'givenUp' : await this.#attempt(receiver, next)
       if (ended === undefined) continue
       receiver.queue.shift()
       receiver.synced = undefined
@@ -254,6 +256,7 @@ export class Outbox {
     if (this.#stopped) return undefined
     // Note this before the verdict. The receiver repeats a call when its host exits, so even a first attempt may have run before its error.
     if (isNumbered && (!(error instanceof CallError) || error.detail.executed === 'unknown')) waiting.maybeRan = true
+    if (error instanceof CallError && error.code === 'MethodBanned') receiver.bannedAt = this.#init.now()
     const answer = verdictOf(error, waiting.maybeRan)
     const verdict = answer === 'retryOnce' && waiting.hasFailed ? 'lost' : answer
     switch (verdict) {
@@ -316,11 +319,12 @@ export class Outbox {
 
   /**
    * Returns whether a call has expired: it is too old, and has had the minimum number of attempts. Age alone is not enough, because the
-   * system clock can jump.
+   * system clock can jump. A ban restarts the age, because any caller can get this peer banned by making it pass on a harmful input.
    */
-  #isTooOld(waiting: Waiting): boolean {
+  #isTooOld({ bannedAt = 0 }: Receiver, waiting: Waiting): boolean {
     const { outboxAgeMsMax, outboxAttemptsMin } = this.#init.limits
-    const isTooOld = waiting.attempts >= outboxAttemptsMin && this.#init.now() - waiting.send.at > outboxAgeMsMax
+    const ageMs = this.#init.now() - Math.max(waiting.send.at, bannedAt)
+    const isTooOld = waiting.attempts >= outboxAttemptsMin && ageMs > outboxAgeMsMax
     if (isTooOld) this.#warn(waiting, undefined, 'a call to another peer was given up: it has waited too long')
     return isTooOld
   }
