@@ -39,6 +39,7 @@ interface Waiting extends PendingCall {
 /** The unanswered calls of one host process that has exited. They wait here until the cause of the exit is known. */
 interface UnsettledCalls {
   calledBy: CalledBy
+  lastProbe?: HostCallHeader
   readonly interrupted: Array<{ readonly call: Waiting; readonly error: CallError }>
   /** Calls that timed out since the host last responded. The host may still be running them. */
   readonly overrun: HostCallHeader[]
@@ -143,6 +144,12 @@ export class CallGate {
     return this.#unsettledOf(host).calledBy
   }
 
+  /** Whether a call has the same caller and method as the probes that `host` has received. */
+  isLikeProbe(host: HostChannel, { caller, method }: Pick<HostCallHeader, 'caller' | 'method'>): boolean {
+    const { lastProbe } = this.#unsettledOf(host)
+    return lastProbe?.caller === caller && lastProbe.method === method
+  }
+
   /** Refuses all calls from now on. The gate cannot be opened again. */
   close(): void {
     this.down()
@@ -217,7 +224,8 @@ export class CallGate {
     this.#running++
     const sentAt = call.arrivedAt + delayMs
     const unsettled = this.#unsettledOf(to)
-    if (call.header.isProbe !== true && unsettled.calledBy !== 'stranger') {
+    if (call.header.isProbe === true) unsettled.lastProbe = call.header
+    else if (unsettled.calledBy !== 'stranger') {
       if (this.#init.isVouched?.(originalCaller(call.header.caller)) !== true) unsettled.calledBy = 'stranger'
       else if ((call.header.hops ?? 0) > 0) unsettled.calledBy = 'forwarder'
       else if (unsettled.calledBy === 'nobody') unsettled.calledBy = 'trusted'

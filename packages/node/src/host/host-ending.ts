@@ -24,6 +24,10 @@ export interface RunningCall extends Running {
  */
 export type CalledBy = 'nobody' | 'trusted' | 'forwarder' | 'stranger'
 
+export function mayHaveStrangersInput(calledBy: CalledBy): boolean {
+  return calledBy === 'stranger' || calledBy === 'forwarder'
+}
+
 /** Why a host process ended. Names the code and the call that caused it, if they are known. */
 export interface HostEnding {
   /** A human-readable sentence without a full stop. It says what happened, and which class, version and method were running. */
@@ -98,7 +102,7 @@ export function judge(
     blame,
     by: isUntraced(exit) || isMemoryShared || isLeftOver ? toUncertain(by) : by,
     refused: isOwn || call === undefined || ranAsShadow(call, blame, plan) ? undefined : call,
-    mayBeByStrangers: isBackground && (calledBy === 'stranger' || calledBy === 'forwarder')
+    mayBeByStrangers: isBackground && mayHaveStrangersInput(calledBy)
   }
 }
 

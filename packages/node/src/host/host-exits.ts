@@ -1,7 +1,7 @@
 import type { HostPlan } from '@instar/core'
-import type { CallGate } from './call-gate.js'
+import type { CallGate, HostChannel } from './call-gate.js'
 import type { FaultReporter } from './fault-reporter.js'
-import { didCrashHost, judge, type HostEnding } from './host-ending.js'
+import { didCrashHost, judge, mayHaveStrangersInput, type HostEnding } from './host-ending.js'
 import type { HostProcess } from './host-process.js'
 import { moduleKey } from './host-protocol.js'
 import type { ProcessExit } from './process-exit.js'
@@ -42,7 +42,13 @@ export class HostExits {
   handle(host: HostProcess, exit: ProcessExit, wasServing: boolean): HostEnding {
     const { plan, facades, channel } = host
     const calledBy = this.#gate.calledBy(channel)
-    const ending = judge(exit, plan, facades, this.#gate.underWay(channel), calledBy)
+    const ending = judge(
+      this.#withoutInnocentCall(exit, channel),
+      plan,
+      facades,
+      this.#gate.underWay(channel),
+      calledBy
+    )
     // Ignore the exit of a host that was not serving calls. The peer stopped that host, so the service's code is not at fault.
     if (wasServing) {
       this.#faults.hostEnded(ending)
@@ -53,9 +59,21 @@ export class HostExits {
     return ending
   }
 
-  #banCause({ refused, blame, by, kind, cause, mayBeByStrangers }: HostEnding, { facades }: HostProcess): void {
-    // A trusted caller may only have started a timer, which then failed on the input of a stranger.
-    if (mayBeByStrangers === true && refused?.hops === 0 && this.#isVouched(refused.caller)) return
+  /**
+   * A timer keeps the context of the call that started it, even after that call's answer. Such a call is innocent if it was a probe, or if
+   * its caller is trusted and the timer may have worked on a stranger's input. The failure then counts as one outside any call.
+   */
+  #withoutInnocentCall(exit: ProcessExit, channel: HostChannel): ProcessExit {
+    const { watch } = exit
+    const call = watch?.call
+    if (watch === undefined || call?.isAnswered !== true || call.hops > 0) return exit
+    const isInnocent =
+      this.#gate.isLikeProbe(channel, call) ||
+      (mayHaveStrangersInput(this.#gate.calledBy(channel)) && this.#isVouched(call.caller))
+    return isInnocent ? { ...exit, watch: { ...watch, call: null } } : exit
+  }
+
+  #banCause({ refused, blame, by, kind, cause }: HostEnding, { facades }: HostProcess): void {
     // If the failing method is known but its caller is not, ban the method for all callers without a certificate.
     const call = refused ?? (by === 'unknown' && kind !== 'crashed' ? blame?.entries.at(-1) : undefined)
     const facade = facades.find(each => each.revision === call?.revision)

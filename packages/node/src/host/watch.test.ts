@@ -298,9 +298,21 @@ describe('a host that one of many callers crashes', () => {
     const startTimer = () => call('startTimer', [], 30_000, undefined, 'member')
     expect(await startTimer()).toBe('answered')
     await call('failTimer')
-    await expect.poll(() => exits, { timeout: 30_000 }).toMatchObject([{ ending: { by: { caller: 'member' } } }])
+    await expect
+      .poll(() => exits, { timeout: 30_000 })
+      .toMatchObject([{ ending: { by: undefined, mayBeByStrangers: true } }])
     expect(await manager.switchHost(planOf())).toMatchObject({ ok: true })
     expect(await startTimer()).toBe('answered')
+  })
+
+  it('blames the code, and no caller, if a timer fails that the probe has started', async () => {
+    await start()
+    const header = { version: 1, revision: 1, className: 'Counter', seq: 0, doneBelow: 0, remainingMs: 30_000 }
+    await manager.call({ ...header, method: 'startTimer', caller: 'me', isProbe: true }, encodeValue([]), never)
+    await call('failTimer', [], 30_000, undefined, 'member')
+    await expect
+      .poll(() => exits, { timeout: 30_000 })
+      .toMatchObject([{ ending: { by: undefined, mayBeByStrangers: false } }])
   })
 
   it('blames a shadow of newer code first, and bans no call of the running version (P2)', async () => {
