@@ -178,7 +178,7 @@ describe('a resume', () => {
     const [simulation, peer] = peerIn('waiting')
     peer.input({ fact: 'operator', word: 'hold' })
     let seq = 0
-    const fail = (name: string, phase: Phase = 'rolledBack'): void => {
+    const fail = (name: string, phase: Phase = 'rolledBack', ageMs = 0): void => {
       const [running, second] = peer.state.log.map(({ version, chainId }) => ({
         version,
         chainId: chainId.slice(0, 16)
@@ -188,7 +188,7 @@ describe('a resume', () => {
         ...{ peer: `12D3KooW${name.padEnd(36, 'x')}`, running: running!, versions: [{ ...second!, phase }] },
         ...{ floor: 1, epoch: 1, seq: ++seq }
       }
-      peer.input({ fact: 'announcement', announcement, ageMs: 0, admission: openAdmission })
+      peer.input({ fact: 'announcement', announcement, ageMs, admission: openAdmission })
     }
     const isOpen = (): boolean => {
       const now = { wallMs: simulation.wallMs(), monoMs: simulation.nowMs }
@@ -205,7 +205,8 @@ describe('a resume', () => {
     expect(isOpen()).toBe(true)
     fail('first', 'trial')
     fail('second', 'trial')
-    for (const name of ['first', 'second']) fail(name)
+    // A false age does not move a new failure before the resume.
+    for (const name of ['first', 'second']) fail(name, 'rolledBack', 60_000)
     expect(isOpen()).toBe(false)
     settle(simulation, 1000)
     peer.input({ fact: 'operator', word: 'resume', version: 2 })

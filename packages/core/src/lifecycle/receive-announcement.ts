@@ -17,7 +17,11 @@ export function receiveAnnouncement({ state, now }: Turn, fact: Extract<Fact, { 
   const isExpired = admission.by === 'certificate' && now.wallMs >= admission.untilMs
   if (before === undefined && isExpired && state.roster.size >= knownWithExpiredMax) return
   const isNamed = state.config.namedPeers.has(announcement.peer)
-  const after = state.roster.observe({ announcement, heardMonoMs: now.monoMs - fact.ageMs, admission }, isNamed)
+  const after = state.roster.observe(
+    { announcement, heardMonoMs: now.monoMs - fact.ageMs, admission },
+    isNamed,
+    now.monoMs
+  )
   if (after !== undefined && !isSameJson(readBySchedules(before), readBySchedules(after))) state.rosterRevision++
 }
 

@@ -65,13 +65,16 @@ export class Roster {
    */
   observe(
     { announcement, heardMonoMs, admission }: Omit<RosterEntry, 'troubleMonoMs'>,
-    isNamed: boolean
+    isNamed: boolean,
+    nowMonoMs: number
   ): RosterEntry | undefined {
     const known = this.get(announcement.peer)
     const isFull = admission.by !== 'nothing' && this.size - this.#strangers.length >= admittedMax
     if (known === undefined ? isFull && !isNamed : !isNewer(announcement, known.announcement)) return undefined
     const trouble = announcement.versions.filter(({ phase }) => isFailurePhase(phase))
-    const since = trouble.map(({ version }) => [version, known?.troubleMonoMs.get(version) ?? heardMonoMs] as const)
+    // A known peer's new failure counts from now. Otherwise a neighbour could date it before a resume, by lying about its age.
+    const learnedMonoMs = known === undefined ? heardMonoMs : nowMonoMs
+    const since = trouble.map(({ version }) => [version, known?.troubleMonoMs.get(version) ?? learnedMonoMs] as const)
     const entry = {
       announcement: this.#shared.copyOf(announcement, known?.announcement),
       heardMonoMs,

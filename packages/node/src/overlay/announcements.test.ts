@@ -52,14 +52,22 @@ test('accepts only newer announcements, and keeps them across a restart', async 
   expect(again.statements.get(statementOf(key).peer)).toMatchObject({ epoch: 2, seq: 1 })
 })
 
-test('a neighbour cannot make a peer look silent by relaying its next announcement with a false age', async () => {
-  const { announcements } = await startPeer({ network })
+test('a trusted neighbour cannot make a live peer look silent by relaying its next announcement with a false age', async () => {
+  const { announcements } = await startPeer({ network, namedPeers: new Set(['liar']) })
   const key = await generateKeyPair('Ed25519')
   const { peer } = statementOf(key)
-  await announcements.submit(await sealAnnouncement(statementOf(key), key), peer)
-  const { receivedAtMs } = announcements.heardOf(peer)!
+  await announcements.submit(await sealAnnouncement(statementOf(key), key), peer, 300_000)
+  const beforeMs = Date.now()
   await announcements.hearFrom('liar', await sealAnnouncement(statementOf(key, { seq: 2 }), key), 600_000)
-  expect(announcements.heardOf(peer)).toMatchObject({ statement: { seq: 2 }, receivedAtMs })
+  expect(announcements.heardOf(peer)?.receivedAtMs).toBeGreaterThanOrEqual(beforeMs)
+})
+
+test('an untrusted neighbour cannot shorten the wait for a peer by a false age of a few minutes', async () => {
+  const { announcements } = await startPeer({ network })
+  const key = await generateKeyPair('Ed25519')
+  const beforeMs = Date.now()
+  await announcements.hearFrom('liar', await sealAnnouncement(statementOf(key), key), 660_000)
+  expect(announcements.heardOf(statementOf(key).peer)?.receivedAtMs).toBeGreaterThanOrEqual(beforeMs)
 })
 
 test('a stranger cannot hide the failure of an unlisted peer by being the first to relay it, with a false age', async () => {

@@ -75,6 +75,8 @@ const acceptedRates: AnnouncementRates = { ...defaultRates, urgentPerMinute: 30 
 interface Signed extends Pick<HeardAnnouncement, 'envelope' | 'receivedAtMs'> {
   readonly certificate: string | undefined
   readonly paces: Paces
+  /** When the announcement reached this process. Undefined if it was restored from the disk. */
+  readonly arrivedAtMs: number | undefined
 }
 
 /**
@@ -247,9 +249,13 @@ export class Announcements {
     if (pace.waitMs(true, nowMs) > 0) return ignore('TooOften', 'its peer announces too often')
     pace.sent(true, nowMs)
     const admission = this.#init.judge(statement)
-    // The relaying neighbour can lie about the age. So never date a peer's new announcement earlier than that peer's previous one.
-    const receivedAtMs = Math.min(nowMs, Math.max(toReceivedAtMs(ageMs, nowMs), signed?.receivedAtMs ?? -Infinity))
-    const entry = this.#remember({ statement, receivedAtMs, envelope, admission }, paces)
+    // The relaying neighbour can lie about the age. So ignore the age while the peer's announcements keep arriving, and never date a new
+    // announcement earlier than the previous one.
+    const isLive =
+      nowMs - (signed?.arrivedAtMs ?? -Infinity) <= this.#init.engine.state.config.timing.unreachableAfterMs
+    const claimedAtMs = isLive ? nowMs : toReceivedAtMs(ageMs, nowMs)
+    const receivedAtMs = Math.min(nowMs, Math.max(claimedAtMs, signed?.receivedAtMs ?? -Infinity))
+    const entry = this.#remember({ statement, receivedAtMs, envelope, admission }, paces, nowMs)
     if (entry === undefined && admission.by !== 'nothing') return ignore('Full', `${admittedMax} peers are known`)
     await this.#keep(statement.peer)
     for (const listener of this.#listeners) listener(statement, from, admission)
@@ -263,7 +269,7 @@ export class Announcements {
    *
    * - Only admitted neighbours may relay other peers' announcements.
    * - Announcements of bootstrap peers (`namedPeers`) may be relayed only by bootstrap peers or by neighbours with a certificate.
-   * - Other neighbours may relay only recent announcements, whose peer announces again before it looks silent.
+   * - Other neighbours may relay only recent announcements, and these count as new.
    */
   async hearFrom(neighbour: string, envelope: Uint8Array, ageMs: number): Promise<Verdict<Announcement>> {
     const { engine, namedPeers, overlay } = this.#init
@@ -277,7 +283,7 @@ export class Announcements {
     const isAboutOther = about !== undefined && about !== neighbour && about !== overlay.peerId
     if (isAboutOther && (!counts || !isRecent || namedPeers.has(about)))
       return ignore('Hearsay', 'its sender is not trusted to report about this peer')
-    const verdict = await this.submit(envelope, neighbour, ageMs)
+    const verdict = await this.submit(envelope, neighbour, isAboutOther ? 0 : ageMs)
     if (verdict.verdict === 'accept' && verdict.value.peer === neighbour) await this.#relay(envelope)
     return verdict
   }
@@ -340,7 +346,8 @@ export class Announcements {
   /** Passes an announcement to the core. Returns the core's entry for that peer, or undefined if the core did not keep the announcement. */
   #remember(
     { statement, receivedAtMs, envelope, admission }: HeardAnnouncement,
-    paces: Paces = {}
+    paces: Paces = {},
+    arrivedAtMs?: number
   ): RosterEntry | undefined {
     const nowMs = this.#now()
     // The certificate is large and already checked. The core does not need it.
@@ -348,7 +355,7 @@ export class Announcements {
     this.#init.engine.input({ fact: 'announcement', announcement, ageMs: Math.max(0, nowMs - receivedAtMs), admission })
     const entry = this.#roster.get(statement.peer)
     if (entry === undefined || this.#signed.has(entry.announcement)) return undefined
-    this.#signed.set(entry.announcement, { envelope, receivedAtMs, certificate, paces })
+    this.#signed.set(entry.announcement, { envelope, receivedAtMs, certificate, paces, arrivedAtMs })
     this.#init.onAnnouncement(statement)
     return entry
   }
