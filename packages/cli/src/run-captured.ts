@@ -19,9 +19,7 @@ export interface CapturedRun {
 export async function runCaptured(argv: readonly string[], io: Partial<ProcessIo> = {}): Promise<CapturedRun> {
   let [out, err] = ['', '']
   const refuse = () =>
-    Promise.reject(
-      new InstarError('BadInput', 'This command asks for confirmation, and there is no terminal: confirm with --yes.')
-    )
+    Promise.reject(new InstarError('BadInput', 'This command asks a question, and there is no terminal.'))
   const code = await run(argv, {
     env: {},
     cwd: process.cwd(),
@@ -29,7 +27,7 @@ export async function runCaptured(argv: readonly string[], io: Partial<ProcessIo
     now: () => Date.now(),
     canAsk: false,
     ask: refuse,
-    askSecret: async () => '',
+    askSecret: refuse,
     readLine: async () => '',
     input: () => [],
     onInterrupt: () => () => undefined,

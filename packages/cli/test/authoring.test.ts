@@ -259,7 +259,7 @@ describe('publishing an upgrade', () => {
 
   it('shows the effects of an upgrade and asks before it signs', async () => {
     const before = await readFile(join(folder, 'out/proposal.json'))
-    const asked = await instar(folder, ...sign)
+    const asked = await instarOn([], folder, ...sign)
     expect(asked.code).toBe(2)
     expect(asked.out).toContain('upgrades class counter → counter')
     expect(asked.out).toContain('before the upgrade: version 2 is served by a twin')
