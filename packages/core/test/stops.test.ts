@@ -211,6 +211,10 @@ describe('a resume', () => {
     settle(simulation, 1000)
     peer.input({ fact: 'operator', word: 'resume', version: 2 })
     expect(isOpen()).toBe(true)
+    settle(simulation, 1000)
+    // A newcomer learns of the resume first, and then of peers that have failed since.
+    for (const name of ['third', 'fourth']) fail(name, 'rolledBack', 60_000)
+    expect(isOpen()).toBe(false)
     restart(peer)
     expect(peer.state.resumedHere.get(2)).toMatchObject({ order: resume.order })
   })

@@ -17,10 +17,13 @@ export function receiveAnnouncement({ state, now }: Turn, fact: Extract<Fact, { 
   const isExpired = admission.by === 'certificate' && now.wallMs >= admission.untilMs
   if (before === undefined && isExpired && state.roster.size >= knownWithExpiredMax) return
   const isNamed = state.config.namedPeers.has(announcement.peer)
+  const heardMonoMs = now.monoMs - fact.ageMs
+  // A resume counts from its arrival, so a failure must too. Only the announcements that are restored at startup arrived earlier.
+  const isRestored = !state.started && before === undefined
   const after = state.roster.observe(
-    { announcement, heardMonoMs: now.monoMs - fact.ageMs, admission },
+    { announcement, heardMonoMs, admission },
     isNamed,
-    now.monoMs
+    isRestored ? heardMonoMs : now.monoMs
   )
   if (after !== undefined && !isSameJson(readBySchedules(before), readBySchedules(after))) state.rosterRevision++
 }

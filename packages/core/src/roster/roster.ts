@@ -62,18 +62,17 @@ export class Roster {
    * Stores a verified announcement. Returns undefined if the announcement is not newer than the stored one, or the roster is full.
    *
    * @param isNamed whether the operator has listed the peer as trusted. A full roster still accepts it, so fake peers cannot crowd it out
+   * @param learnedMonoMs the time to record for failures that are new in this announcement
    */
   observe(
     { announcement, heardMonoMs, admission }: Omit<RosterEntry, 'troubleMonoMs'>,
     isNamed: boolean,
-    nowMonoMs: number
+    learnedMonoMs: number
   ): RosterEntry | undefined {
     const known = this.get(announcement.peer)
     const isFull = admission.by !== 'nothing' && this.size - this.#strangers.length >= admittedMax
     if (known === undefined ? isFull && !isNamed : !isNewer(announcement, known.announcement)) return undefined
     const trouble = announcement.versions.filter(({ phase }) => isFailurePhase(phase))
-    // A known peer's new failure counts from now. Otherwise a neighbour could date it before a resume, by lying about its age.
-    const learnedMonoMs = known === undefined ? heardMonoMs : nowMonoMs
     const since = trouble.map(({ version }) => [version, known?.troubleMonoMs.get(version) ?? learnedMonoMs] as const)
     const entry = {
       announcement: this.#shared.copyOf(announcement, known?.announcement),
