@@ -482,6 +482,17 @@ describe('a call in the outbox', () => {
     expect(await deposits()).toEqual([1, 2])
   })
 
+  it('expires despite a ban if it may have caused that ban itself', async () => {
+    post.before = () => {
+      if (post.sent.length >= 20) return
+      wallMs += 6 * 3_600_000
+      throw new CallError('MethodBanned', { message: 'it was repeated after a crash', executed: 'unknown' })
+    }
+    await pay(1)
+    await settled()
+    expect(stats()).toMatchObject({ delivered: 0, givenUp: 1 })
+  })
+
   it('is abandoned if it is too old, but only after some attempts', async () => {
     post.before = () => {
       throw unreachable('no')

@@ -39,6 +39,8 @@ export interface Waiting {
   maybeRan: boolean
   /** True if the receiver has already failed once while handling this call. After a second failure, the call is not retried. */
   hasFailed: boolean
+  /** True if the receiver may have started this call, under any sequence number. */
+  wasTried?: true
 }
 
 interface Receiver {
@@ -256,7 +258,10 @@ export class Outbox {
     if (this.#stopped) return undefined
     // Note this before the verdict. The receiver repeats a call when its host exits, so even a first attempt may have run before its error.
     if (isNumbered && (!(error instanceof CallError) || error.detail.executed === 'unknown')) waiting.maybeRan = true
-    if (error instanceof CallError && error.code === 'MethodBanned') receiver.bannedAt = this.#init.now()
+    const code = error instanceof CallError ? error.code : undefined
+    if (waiting.maybeRan || code === 'DeadlineExceeded') waiting.wasTried = true
+    // A call that was tried may have caused the ban. It must expire, or it would block the calls behind it forever.
+    if (code === 'MethodBanned' && waiting.wasTried !== true) receiver.bannedAt = this.#init.now()
     const answer = verdictOf(error, waiting.maybeRan)
     const verdict = answer === 'retryOnce' && waiting.hasFailed ? 'lost' : answer
     switch (verdict) {
