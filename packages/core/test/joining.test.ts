@@ -45,6 +45,16 @@ describe('a new peer', () => {
     expect(peer.state.running).toBe(1)
   })
 
+  it.each([
+    [1, 3],
+    [2, 1]
+  ])('that hears %i of four peers claim to serve version 1 starts to serve at version %i', (claiming, lowest) => {
+    const peer = newcomer(3)
+    const told = behind.map((name, i): Announcement => ({ ...has(peer, name, 3), served: [i < claiming ? 1 : 3, 3] }))
+    exchange(peer, told[0]!.peer, told)
+    expect([peer.state.running, peer.state.lowest]).toEqual([3, lowest])
+  })
+
   it('starts on a version older than the one that its operator has put on hold, even after a restart', () => {
     for (const restarts of [false, true]) {
       const peer = newcomer(3)

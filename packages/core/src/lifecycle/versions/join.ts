@@ -3,6 +3,7 @@ import type { CountedPeer } from '../../roster/counted-peer.js'
 import type { RosterEntry } from '../../roster/entry.js'
 import type { SortedList } from '../../roster/sorted-list.js'
 import { byId } from '../../roster/tally.js'
+import { stoppingShare } from '../../roster/vouched.js'
 import { chainIdPrefix, findLineage, supersederOf, type VersionLog } from '../../version-log/version-log.js'
 import { learnVersions } from './history.js'
 import type { Now } from '../input.js'
@@ -24,20 +25,26 @@ export function maybeJoin(turn: Turn): void {
   if (!isAlone(state) && !hasSyncedWithTrustedPeer(state, turn.now)) return
   const version = newestAllowed(state, lineage.since, committedByMost(state, turn.now))
   if (version === undefined) return
-  const lowestServed = guides(state, turn.now).reduce(
-    (low, { announcement }) => Math.min(low, announcement.served?.[0] ?? low),
-    version
-  )
   state.lineage = lineage
   state.joinedAt = version
   state.running = version
-  state.lowest = Math.max(lineage.since, lowestServed)
+  state.lowest = Math.max(lineage.since, Math.min(version, lowestServed(state, turn.now)))
   discardOrdersBeforeJoin(state)
   turn.entries.push(
     { type: 'joined', lineage, version, chainId: chainIdPrefix(state.log, version) ?? '' },
     { type: 'served', low: state.lowest }
   )
   learnVersions(turn)
+}
+
+/**
+ * Returns the oldest version that a share of the trusted neighbours serves. One neighbour is enough only if there are at most two.
+ * Otherwise a single liar could make this peer wait forever for the code of a retired version.
+ */
+function lowestServed(state: Readonly<PeerState>, now: Now): number {
+  const lows = guides(state, now).flatMap(({ announcement }) => announcement.served?.[0] ?? [])
+  const needed = lows.length <= 2 ? 1 : Math.max(2, Math.ceil(lows.length * stoppingShare))
+  return lows.sort((a, b) => a - b)[needed - 1] ?? Infinity
 }
 
 /**
