@@ -18,7 +18,8 @@ export function receiveAnnouncement({ state, now }: Turn, fact: Extract<Fact, { 
   if (before === undefined && isExpired && state.roster.size >= knownWithExpiredMax) return
   const isNamed = state.config.namedPeers.has(announcement.peer)
   const heardMonoMs = now.monoMs - fact.ageMs
-  // A resume counts from its arrival, so a failure must too. Only the announcements that are restored at startup arrived earlier.
+  // A resume cancels the failures that this peer knew before it. So date a failure by its arrival, and not by its reported age.
+  // The exception is an announcement that is restored at startup, because it arrived in an earlier run.
   const isRestored = !state.started && before === undefined
   const after = state.roster.observe(
     { announcement, heardMonoMs, admission },

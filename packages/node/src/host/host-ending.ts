@@ -24,6 +24,7 @@ export interface RunningCall extends Running {
  */
 export type CalledBy = 'nobody' | 'trusted' | 'forwarder' | 'stranger'
 
+/** Whether input from an untrusted caller may have reached the host, directly or through a trusted peer. */
 export function mayHaveStrangersInput(calledBy: CalledBy): boolean {
   return calledBy === 'stranger' || calledBy === 'forwarder'
 }

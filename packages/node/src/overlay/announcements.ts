@@ -269,7 +269,7 @@ export class Announcements {
    *
    * - Only admitted neighbours may relay other peers' announcements.
    * - Announcements of bootstrap peers (`namedPeers`) may be relayed only by bootstrap peers or by neighbours with a certificate.
-   * - Other neighbours may relay only recent announcements, and these count as new.
+   * - Other neighbours may relay only recent announcements. This peer then ignores the reported age.
    */
   async hearFrom(neighbour: string, envelope: Uint8Array, ageMs: number): Promise<Verdict<Announcement>> {
     const { engine, namedPeers, overlay } = this.#init

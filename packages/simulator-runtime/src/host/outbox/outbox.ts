@@ -324,7 +324,10 @@ export class Outbox {
 
   /**
    * Returns whether a call has expired: it is too old, and has had the minimum number of attempts. Age alone is not enough, because the
-   * system clock can jump. A ban restarts the age, because any caller can get this peer banned by making it pass on a harmful input.
+   * system clock can jump.
+   *
+   * The age counts from the last refusal due to a ban, if there was one. Otherwise a caller could make innocent calls expire, by making
+   * this peer pass on a harmful input.
    */
   #isTooOld({ bannedAt = 0 }: Receiver, waiting: Waiting): boolean {
     const { outboxAgeMsMax, outboxAttemptsMin } = this.#init.limits
