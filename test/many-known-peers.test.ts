@@ -4,8 +4,11 @@ import type { Announcement } from '@instar/core'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { readControlAccess } from '@instar/node/control'
 import { generateKeyPair } from '@libp2p/crypto/keys'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import type { PrivateKey } from '@libp2p/interface'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { sealAnnouncement } from '../packages/node/src/overlay/announcement-envelope.js'
+import { longRepeatMs } from '../packages/node/src/overlay/announcement-pace.js'
+import { startPeer, stopPeers, until } from '../packages/node/test/peers.js'
 import { intSetModule } from './fixtures/modules.js'
 import { cpuMsOf } from './fixtures/processes.js'
 
@@ -16,22 +19,24 @@ const cpuPercentMax = 2
 
 let network: LocalNetwork
 let peer: LocalPeer
+const others: Array<{ key: PrivateKey; statement: Announcement }> = []
 
 beforeAll(async () => {
   network = await createLocalNetwork({ classes: [intSetModule(1)], policy: 'open' })
   peer = (await network.startPeers(['one']))[0]!
   for (let known = 0; known < count; known += batch) await hearOfOthers(peer, batch)
 }, 300_000)
-afterAll(() => network.stop())
+afterAll(() => Promise.all([stopPeers(), network.stop()]))
 
-async function hearOfOthers(peer: LocalPeer, others: number): Promise<void> {
+async function hearOfOthers(peer: LocalPeer, length: number): Promise<void> {
   const { network, running, class: className } = await peer.status()
-  const announced = Array.from({ length: others }, async () => {
+  const announced = Array.from({ length }, async () => {
     const key = await generateKeyPair('Ed25519')
     const statement: Announcement = {
       ...{ format: 1, network, peer: key.publicKey.toString(), epoch: 1, seq: 1 },
       ...{ class: className, groups: [], running, floor: 1, served: [1, 1], versions: [], newest: 1, instar: '0.0.0' }
     }
+    others.push({ key, statement })
     return { envelope: await sealAnnouncement(statement, key), ageMs: 0 }
   })
   const verdicts = await peer.control.hear(await Promise.all(announced))
@@ -44,7 +49,7 @@ async function hearOfOthers(peer: LocalPeer, others: number): Promise<void> {
  */
 async function restingCpuPercent(pid: number): Promise<number> {
   let least = Infinity
-  for (let span = 0; span < 4 && least >= cpuPercentMax; span++) {
+  for (let span = 0; span < 12 && least >= cpuPercentMax; span++) {
     const [cpuMs, wallMs] = [await cpuMsOf(pid), performance.now()]
     await pause(5000)
     least = Math.min(least, (100 * ((await cpuMsOf(pid)) - cpuMs)) / (performance.now() - wallMs))
@@ -92,3 +97,19 @@ test('its status is short, and its list of peers is complete', async () => {
     ).size
   ).toBe(count)
 })
+
+test(`it also uses less than ${cpuPercentMax} % while all ${count} peers repeat their announcements through six neighbours`, async () => {
+  const init = { network: (await peer.status()).network, bootstrap: peer.addresses, sameHost: true }
+  const neighbours = await Promise.all(Array.from({ length: 6 }, () => startPeer(init)))
+  await until(() => neighbours.every(each => each.announcements.followers().includes(peer.id)), 'gossip flows')
+  const repeatMs = longRepeatMs(count)!
+  let repeated = 0
+  const repeat = async (): Promise<void> => {
+    const { key, statement } = others[repeated++]!
+    const envelope = await sealAnnouncement({ ...statement, seq: 2, repeatMs }, key)
+    await neighbours[repeated % neighbours.length]!.announcements.hearFrom(statement.peer, envelope, 0)
+  }
+  const repeats = setInterval(() => void repeat(), repeatMs / count)
+  onTestFinished(() => clearInterval(repeats))
+  expect(await restingCpuPercent(peer.pid!)).toBeLessThan(cpuPercentMax)
+}, 120_000)

@@ -9,6 +9,8 @@ export {
   encodeAnnouncement,
   epochMax,
   parseAnnouncement,
+  repeatMsMax,
+  repeatMsMin,
   type Announcement,
   type AnnouncementContent,
   type VersionRef

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { deadlineOf, defaultTiming, peerWaits, type ClassUpgrade } from '../src/index.js'
+import { certificate, claim, hear } from './claims.js'
 import { classUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -47,6 +48,23 @@ describe('a wait for a peer that has crashed', () => {
       expect(ended).toBeGreaterThan(0)
     }
   })
+})
+
+it.each([
+  [undefined, 10],
+  [30, 60]
+])('a peer that repeats its announcement every %s minutes is awaited for %i minutes', (repeatMinutes, minutes) => {
+  const simulation = new Simulation({ peers: 1, seed: 1 })
+  const peer = simulation.peers[0]!
+  peer.boot()
+  const publishUpgrade = publish(simulation, {})
+  simulation.run(() => peer.isSettledAt(1))
+  const repeat = repeatMinutes === undefined ? {} : { repeatMs: repeatMinutes * 60_000 }
+  hear(peer, { ...claim(peer, 'silent', 1, 'committed'), ...repeat }, certificate)
+  const heardMs = simulation.nowMs
+  publishUpgrade()
+  simulation.run(() => peer.state.running === 2, day)
+  expect(Math.floor((simulation.nowMs - heardMs) / 60_000)).toBe(minutes)
 })
 
 describe('the announced effect of a deadline', () => {

@@ -91,7 +91,8 @@ function randomEvent(peer: SimulatedPeer, others: number, seq: number): void {
       phase: pick('fetching', pick('failed', 'waiting'), pick(...phases))
     })),
     run: { id: '0', startedMs: mostly(0, wallMs), chosen: 0, refusesCommands: false },
-    ...defined({ labels: mostly(undefined, { region: 'eu' }, { region: 'us' }), load: mostly(undefined, 3) })
+    ...defined({ labels: mostly(undefined, { region: 'eu' }, { region: 'us' }), load: mostly(undefined, 3) }),
+    ...defined({ repeatMs: mostly(undefined, 12 * minute, 20 * minute) })
   }
   mostly<() => unknown>(
     () => peer.input({ fact: 'announcement', announcement, admission, ageMs: mostly(0, 10, 20, 40) * minute }),

@@ -2,7 +2,7 @@ import { nextVersion } from '../lifecycle/host/goal.js'
 import type { Now } from '../lifecycle/input.js'
 import { occupiesLimit } from '../lifecycle/phase.js'
 import type { PeerState, VersionProgress } from '../lifecycle/state.js'
-import { phaseAt, type RosterEntry } from '../roster/entry.js'
+import { phaseAt, silentFromMonoMs, type RosterEntry } from '../roster/entry.js'
 import { firstClosed } from './all-gates.js'
 import { overdueFromMs, scheduleOf } from './schedule-gate.js'
 
@@ -37,7 +37,7 @@ function waitOf(state: Readonly<PeerState>, progress: VersionProgress, now: Now)
   const { phase, version, ramp } = progress
   if (phase === 'rehearsing' && ramp?.waits !== undefined) {
     const { ahead, untilMonoMs } = ramp.waits
-    return { ahead, untilMs: ({ heardMonoMs }) => wallMsOf(Math.min(untilMonoMs, heardMonoMs + unreachableAfterMs)) }
+    return { ahead, untilMs: entry => wallMsOf(Math.min(untilMonoMs, silentFromMonoMs(entry) + unreachableAfterMs)) }
   }
   const schedule = phase === 'introduced' || phase === 'waiting' ? scheduleOf(state, version) : undefined
   const gate = schedule === undefined ? undefined : firstClosed(state, progress, now)
@@ -47,12 +47,12 @@ function waitOf(state: Readonly<PeerState>, progress: VersionProgress, now: Now)
   const patienceMs = gate.rule === 'R15' ? unreachableAfterMs : introduceGraceMs
   return {
     ahead: gate.waitsFor,
-    untilMs({ announcement, heardMonoMs }) {
-      const there = phaseAt(announcement, version)
+    untilMs(entry) {
+      const there = phaseAt(entry.announcement, version)
       // The wait for a silent peer normally times out. If the peer went silent during its own upgrade, wait until the deadline instead
       // (R18).
       const keepsPlace = there !== undefined && occupiesLimit(there)
-      return keepsPlace ? deadlineMs : Math.min(deadlineMs, wallMsOf(heardMonoMs + patienceMs))
+      return keepsPlace ? deadlineMs : Math.min(deadlineMs, wallMsOf(silentFromMonoMs(entry) + patienceMs))
     }
   }
 }

@@ -1,4 +1,4 @@
-import type { Announcement } from '../announcement/announcement.js'
+import { repeatMsMin, type Announcement } from '../announcement/announcement.js'
 import type { Placed } from '../gates/roll-out-position.js'
 import type { Now } from '../lifecycle/input.js'
 import type { Phase } from '../lifecycle/phase.js'
@@ -61,12 +61,19 @@ export function groupsOf({ announcement, admission }: RosterEntry): readonly str
 }
 
 /** Whether a peer has announced itself recently enough to count as reachable. */
-export function isReachable(
-  { heardMonoMs }: Pick<RosterEntry, 'heardMonoMs'>,
-  monoMs: number,
-  unreachableAfterMs: number
-): boolean {
-  return monoMs - heardMonoMs <= unreachableAfterMs
+export function isReachable(entry: RosterEntry, monoMs: number, unreachableAfterMs: number): boolean {
+  return monoMs - silentFromMonoMs(entry) <= unreachableAfterMs
+}
+
+/** A peer may miss one repeat of its announcement. With their jitter, two repeats take up to this many intervals. */
+const toleratedIntervals = 2.5
+
+/**
+ * Returns the time from which all timeouts for a silent peer are counted. This is the arrival of its last announcement. A peer that has
+ * announced a longer interval between its repeats gets more time (§13).
+ */
+export function silentFromMonoMs({ heardMonoMs, announcement: { repeatMs = repeatMsMin } }: RosterEntry): number {
+  return heardMonoMs + toleratedIntervals * (repeatMs - repeatMsMin)
 }
 
 /** Returns the admitted peers, sorted by id. This scans all peers, so code that runs often should use `countPeers` instead. */

@@ -3,7 +3,7 @@ import type { Now } from '../lifecycle/input.js'
 import { isFailurePhase } from '../lifecycle/phase.js'
 import type { Admission } from './admission.js'
 import { isSameViewpoint, silenceLimitsMs, type Viewpoint } from './counted-peer.js'
-import { isNewer, isReachable, type RosterEntry } from './entry.js'
+import { isNewer, isReachable, silentFromMonoMs, type RosterEntry } from './entry.js'
 import { SharedParts } from './shared-parts.js'
 import { SortedList } from './sorted-list.js'
 import { Tallies } from './tallies.js'
@@ -25,8 +25,8 @@ const noTrouble: RosterEntry['troubleMonoMs'] = new Map()
 /** The newest announcement of every other peer. Only `step` may change the entries. */
 export class Roster {
   readonly #entries = new Map<string, RosterEntry>()
-  readonly #byHeard = new SortedList(isHeardBefore)
-  readonly #strangers = new SortedList(isHeardBefore)
+  readonly #bySilence = new SortedList(orderedBy(silentFromMonoMs))
+  readonly #strangers = new SortedList(orderedBy(entry => entry.heardMonoMs))
   readonly #shared = new SharedParts()
   #tallies: Tallies | undefined
   /** When the cached query results were last updated. */
@@ -55,7 +55,10 @@ export class Roster {
 
   /** Returns all entries. The peer that has been silent for longest comes last. */
   newestFirst(): RosterEntry[] {
-    return this.#byHeard.toArray().reverse()
+    return this.#bySilence
+      .toArray()
+      .reverse()
+      .sort((a, b) => b.heardMonoMs - a.heardMonoMs)
   }
 
   /**
@@ -101,7 +104,7 @@ export class Roster {
 
   /** Deletes the peers that have been silent for `departedAfterMs`, unless they hold an unexpired certificate. Returns the deleted ids. */
   forgetDeparted(departedAfterMs: number, { wallMs, monoMs }: Now): string[] {
-    const departed = this.#byHeard
+    const departed = this.#bySilence
       .range(
         () => false,
         entry => !isReachable(entry, monoMs, departedAfterMs)
@@ -115,12 +118,12 @@ export class Roster {
   /** Replaces the entry of a peer without any check. Undefined deletes the entry. */
   set(peer: string, entry: RosterEntry | undefined): void {
     const before = this.get(peer)
-    if (before !== undefined) this.#byHeard.delete(before)
+    if (before !== undefined) this.#bySilence.delete(before)
     if (before?.admission.by === 'nothing') this.#strangers.delete(before)
     if (entry === undefined) this.#entries.delete(peer)
     else {
       this.#entries.set(peer, entry)
-      this.#byHeard.add(entry)
+      this.#bySilence.add(entry)
       if (entry.admission.by === 'nothing') this.#strangers.add(entry)
       this.#narrowSteady(entry)
     }
@@ -159,9 +162,9 @@ export class Roster {
   #silenceChangedSince(then: Now, limitMs: number): RosterEntry[] {
     const earlierMs = Math.min(then.monoMs, this.#now.monoMs)
     const laterMs = Math.max(then.monoMs, this.#now.monoMs)
-    const [oldest] = this.#byHeard.first(1)
+    const [oldest] = this.#bySilence.first(1)
     if (oldest === undefined || isReachable(oldest, laterMs, limitMs)) return []
-    return this.#byHeard.range(
+    return this.#bySilence.range(
       entry => !isReachable(entry, earlierMs, limitMs),
       entry => !isReachable(entry, laterMs, limitMs)
     )
@@ -188,6 +191,6 @@ function certificateTimesMs({ admission }: RosterEntry): readonly number[] {
   return admission.by === 'certificate' ? [admission.fromMs, admission.untilMs] : []
 }
 
-function isHeardBefore(a: RosterEntry, b: RosterEntry): boolean {
-  return a.heardMonoMs === b.heardMonoMs ? a.announcement.peer < b.announcement.peer : a.heardMonoMs < b.heardMonoMs
+function orderedBy(timeOf: (entry: RosterEntry) => number): (a: RosterEntry, b: RosterEntry) => boolean {
+  return (a, b) => (timeOf(a) === timeOf(b) ? a.announcement.peer < b.announcement.peer : timeOf(a) < timeOf(b))
 }

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { AnnouncementPace, defaultRates } from './announcement-pace.js'
+import { AnnouncementPace, defaultRates, longRepeatMs } from './announcement-pace.js'
 
 test('urgent changes go out at once, but at most twelve a minute', () => {
   const pace = new AnnouncementPace(defaultRates, 0)
@@ -26,4 +26,10 @@ test('setting the clock back allows no additional announcements', () => {
   const pace = new AnnouncementPace({ ...defaultRates, urgentPerMinute: 1 }, 10_000)
   pace.sent(true, 10_000)
   expect(pace.waitMs(true, 0)).toBe(60_000)
+})
+
+test('all peers together repeat at most 100 announcements a minute, up to 12,000 peers', () => {
+  const perMinute = (peers: number) => (60_000 * peers) / (longRepeatMs(peers) ?? defaultRates.refreshMs)
+  expect([100, 1000, 5000, 12_000, 24_000].map(perMinute)).toEqual([10, 100, 100, 100, 200])
+  expect(longRepeatMs(1000)).toBeUndefined()
 })

@@ -1,13 +1,27 @@
+import { repeatMsMax, repeatMsMin } from '@instar/core'
+
 export interface AnnouncementRates {
   /** How many urgent changes can be announced in a minute (§13: 12). A new phase of an upgrade is urgent, for example. */
   readonly urgentPerMinute: number
   /** The minimum interval between announcements of non-urgent changes (§13: 10 s). Changes within one interval are combined. */
   readonly coalesceMs: number
-  /** The interval at which an unchanged announcement is repeated (§13: 10 min), with up to 25 % jitter. */
+  /** The interval at which an unchanged announcement is repeated in a small network (§13: 10 min), with up to 25 % jitter. */
   readonly refreshMs: number
 }
 
-export const defaultRates: AnnouncementRates = { urgentPerMinute: 12, coalesceMs: 10_000, refreshMs: 600_000 }
+export const defaultRates: AnnouncementRates = { urgentPerMinute: 12, coalesceMs: 10_000, refreshMs: repeatMsMin }
+
+/** All peers together repeat one announcement in this time, because every peer must verify and store each of them. */
+const msPerRepeat = 600
+
+/**
+ * Returns the longer interval at which each peer of a large network repeats its announcement (decision 111). Returns undefined if the usual
+ * interval is long enough.
+ */
+export function longRepeatMs(livePeers: number): number | undefined {
+  const repeatMs = Math.min(repeatMsMax, livePeers * msPerRepeat)
+  return repeatMs > repeatMsMin ? repeatMs : undefined
+}
 
 /** Limits how often a peer sends announcements. The caller supplies the current time. */
 export class AnnouncementPace {

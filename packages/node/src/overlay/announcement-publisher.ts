@@ -10,7 +10,7 @@ import {
 import type { PrivateKey } from '@libp2p/interface'
 import type { Logger } from 'pino'
 import { sealAnnouncement } from './announcement-envelope.js'
-import { AnnouncementPace, type AnnouncementRates } from './announcement-pace.js'
+import { AnnouncementPace, longRepeatMs, type AnnouncementRates } from './announcement-pace.js'
 import type { RunRecord } from './own-run.js'
 
 export interface AnnouncementPublisherInit {
@@ -27,6 +27,8 @@ export interface AnnouncementPublisherInit {
    */
   readonly onAnswer?: () => void
   readonly rates: AnnouncementRates
+  /** Counts the admitted peers that are not silent. */
+  readonly livePeers: () => number
   readonly now: () => number
   readonly random: () => number
   readonly log: Logger
@@ -157,7 +159,8 @@ export class AnnouncementPublisher {
     if (content === undefined || !this.#running || this.#isSilent()) return
     this.#published = content
     this.#pace.sent(urgent, this.#init.now())
-    this.#refreshAtMs = this.#init.now() + this.#init.rates.refreshMs * (0.75 + this.#init.random() / 2)
+    const repeatMs = longRepeatMs(this.#init.livePeers())
+    this.#refreshAtMs = this.#init.now() + (repeatMs ?? this.#init.rates.refreshMs) * (0.75 + this.#init.random() / 2)
     const { network, peer, identity } = this.#init
     const certificate = this.#init.ownCertificate?.()
     this.#publishedCertificate = certificate
@@ -169,7 +172,7 @@ export class AnnouncementPublisher {
       epoch: this.#epoch,
       seq: ++this.#seq,
       run: this.#init.run.describe(),
-      ...defined({ certificate })
+      ...defined({ repeatMs, certificate })
     }
     this.#publishing = this.#publishing.then(async () => {
       try {

@@ -1,10 +1,10 @@
-import type { Announcement } from '@instar/core'
+import { openAdmission, type Announcement } from '@instar/core'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import type { PrivateKey } from '@libp2p/interface'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { afterEach, expect, test } from 'vitest'
 import { contentAt, startPeer, stopPeers, until } from '../../test/peers.js'
-import { envelopeBytesMax, sealAnnouncement } from './announcement-envelope.js'
+import { envelopeBytesMax, readStoredAnnouncement, sealAnnouncement } from './announcement-envelope.js'
 
 const network = 'ab'.repeat(32)
 afterEach(stopPeers)
@@ -35,6 +35,19 @@ test("a peer gossips a neighbour's own announcement that arrived by sync", async
   const { peer } = statementOf(key)
   await first.announcements.hearFrom(peer, await sealAnnouncement(statementOf(key), key), 0)
   await until(() => second.statements.has(peer), 'the second peer receives the announcement without a sync')
+})
+
+test('a peer announces a longer interval between its repeats if many peers are live, and ignores silent peers', async () => {
+  const { announcements, roster } = await startPeer({ network })
+  const statement = statementOf(await generateKeyPair('Ed25519'))
+  for (let i = 0; i < 3000; i++) {
+    const announcement = { ...statement, peer: `peer ${i}` }
+    const heardMonoMs = performance.now() - (i < 2000 ? 0 : 3_600_000)
+    roster.observe({ announcement, heardMonoMs, admission: openAdmission }, false, 0)
+  }
+  announcements.announce(contentAt(1))
+  await until(() => announcements.own() !== undefined, 'the peer announces itself')
+  expect(readStoredAnnouncement(announcements.own()!)?.repeatMs).toBe(2000 * 600)
 })
 
 test('accepts only newer announcements, and keeps them across a restart', async () => {

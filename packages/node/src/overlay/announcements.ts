@@ -4,6 +4,7 @@ import {
   isAdmitted,
   isAlone,
   isNewer,
+  isReachable,
   messageOf,
   type Admission,
   type Announcement,
@@ -113,6 +114,7 @@ export class Announcements {
       ...init,
       peer: init.overlay.peerId,
       rates: Object.freeze({ ...defaultRates, ...init.rates }),
+      livePeers: () => [...this.#roster.values()].filter(entry => this.#counts(entry) && this.#isLive(entry)).length,
       now: this.#now,
       random: init.random ?? Math.random,
       publish: envelope => this.#topic.publish(envelope)
@@ -251,9 +253,10 @@ export class Announcements {
     const admission = this.#init.judge(statement)
     // The relaying neighbour can lie about the age. So ignore the age while the peer's announcements keep arriving, and never date a new
     // announcement earlier than the previous one.
-    const isLive =
-      nowMs - (signed?.arrivedAtMs ?? -Infinity) <= this.#init.engine.state.config.timing.unreachableAfterMs
-    const claimedAtMs = isLive ? nowMs : toReceivedAtMs(ageMs, nowMs)
+    const sinceArrivalMs = nowMs - (signed?.arrivedAtMs ?? -Infinity)
+    const keepsArriving =
+      before !== undefined && this.#isLive({ ...before, heardMonoMs: this.#init.monoMs() - sinceArrivalMs })
+    const claimedAtMs = keepsArriving ? nowMs : toReceivedAtMs(ageMs, nowMs)
     const receivedAtMs = Math.min(nowMs, Math.max(claimedAtMs, signed?.receivedAtMs ?? -Infinity))
     const entry = this.#remember({ statement, receivedAtMs, envelope, admission }, paces, nowMs)
     if (entry === undefined && admission.by !== 'nothing') return ignore('Full', `${admittedMax} peers are known`)
@@ -317,6 +320,10 @@ export class Announcements {
 
   #counts(entry: RosterEntry): boolean {
     return isAdmitted(this.#init.engine.state, entry, { wallMs: this.#now(), monoMs: this.#init.monoMs() })
+  }
+
+  #isLive(entry: RosterEntry): boolean {
+    return isReachable(entry, this.#init.monoMs(), this.#init.engine.state.config.timing.unreachableAfterMs)
   }
 
   /** Whether a neighbour is trusted: it is admitted, and has a certificate or is in the operator's bootstrap list. */

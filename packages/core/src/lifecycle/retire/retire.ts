@@ -1,7 +1,7 @@
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { namePeers } from '../../gates/gate.js'
-import type { RosterEntry } from '../../roster/entry.js'
+import { silentFromMonoMs, type RosterEntry } from '../../roster/entry.js'
 import { peersWhere } from '../../roster/count.js'
 import type { Sequence } from '../../roster/sorted-list.js'
 import { classAt, upgradeAt, upgradePathTo } from '../../version-log/version-log.js'
@@ -132,12 +132,9 @@ function timerReason({ host, log, lineage }: PeerState, version: number): string
   return isNeeded ? 'timers of the object will call it (`instar timer list`)' : undefined
 }
 
-function toPeerBehind(
-  { config }: PeerState,
-  { announcement, admission, heardMonoMs }: RosterEntry,
-  now: Now
-): PeerBehind {
-  const departsAtMs = now.wallMs + Math.max(0, heardMonoMs + config.timing.departedAfterMs - now.monoMs)
+function toPeerBehind({ config }: PeerState, entry: RosterEntry, now: Now): PeerBehind {
+  const { announcement, admission } = entry
+  const departsAtMs = now.wallMs + Math.max(0, silentFromMonoMs(entry) + config.timing.departedAfterMs - now.monoMs)
   return {
     peer: announcement.peer,
     floor: announcement.floor,
