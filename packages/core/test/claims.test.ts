@@ -14,7 +14,7 @@ import {
 } from '../src/index.js'
 import { certificate, claim, hear } from './claims.js'
 import { classUpgrade, versions } from './descriptors.js'
-import { phaseOf } from './one-peer.js'
+import { onePeer, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
 
 // These tests check that dishonest peers can neither speed up an upgrade nor, in small numbers, stop it (docs/protocol/claims.md). Honest
@@ -234,6 +234,20 @@ describe('dishonest peers with a certificate', () => {
       hear(peer, { ...claim(peer, `member ${i}`, 2, phase, 2), class: 'Nonsense', served: [1, 1] }, certificate)
     expect(gateOf(peer, 'health')).toBeUndefined()
     expect(gateOf(peer, 'schedule')?.reason).not.toContain('not serve')
+  })
+
+  it.each([
+    ['stop it if it changes their class', [classUpgrade(2, { oldClass: 'Small', newClass: 'Small' })], true],
+    ['cannot stop it if it leaves their class unchanged', [], false]
+  ])('of a small class that report the failure of a version %s', (_, upgrades, isStopped) => {
+    const [simulation, peer] = onePeer(0, undefined, true)
+    const small = (version: number) => (version === 1 ? [classUpgrade(1, { newClass: 'Small' })] : upgrades)
+    for (const { descriptor } of versions(2, version => ({ classes: [classUpgrade(version), ...small(version)] })))
+      simulation.publish(descriptor)
+    simulation.run(() => phaseOf(peer, 2) === 'waiting')
+    for (const name of ['first', 'second'])
+      hear(peer, { ...claim(peer, name, 2, 'failed'), class: 'Small' }, { ...certificate, class: 'Small' } as Admission)
+    expect(gateOf(peer, 'health') !== undefined).toBe(isStopped)
   })
 
   it.each([10, 40, 400])(

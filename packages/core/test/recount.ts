@@ -29,7 +29,7 @@ import {
   type VersionProgress
 } from '../src/index.js'
 import { turnMs, waitedMs } from '../src/lifecycle/upgrade/wait-times.js'
-import { classNameAt, type Lineage } from '../src/version-log/version-log.js'
+import { classNameAt, upgradeAt, type Lineage } from '../src/version-log/version-log.js'
 
 const idOf = ({ announcement }: RosterEntry): string => announcement.peer
 const keyOf = (lineage: Lineage | undefined) => lineage && `${lineage.since} ${lineage.className}`
@@ -47,16 +47,18 @@ function ownClass(state: PeerState, version: number, now: Now): RosterEntry[] {
 }
 
 function classes(state: PeerState, version: number, now: Now) {
-  const byClass = Map.groupBy(peersAt(state, version, now), entry => {
+  const classOf = (entry: RosterEntry) => {
     const certified = entry.admission.by === 'certificate' ? findLineage(state.log, entry.admission.class) : undefined
-    return keyOf(certified ?? announcedClass(state, entry))
-  })
+    return certified ?? announcedClass(state, entry)
+  }
+  const byClass = Map.groupBy(peersAt(state, version, now), entry => keyOf(classOf(entry)))
   byClass.delete(undefined)
   return [...byClass.keys()].sort().map(key => {
     const admitted = byClass.get(key)!
     const vouched = admitted.filter(entry => isVouchedFor(state.config, entry))
     const own = key === keyOf(state.lineage) ? 1 : 0
-    return { admitted, vouched, stoppingCount: Math.max(1, Math.ceil(0.05 * (vouched.length + own))) }
+    const isChanged = upgradeAt(state.log, classOf(admitted[0]!)!, version) !== undefined
+    return { admitted, vouched, isChanged, stoppingCount: Math.max(1, Math.ceil(0.05 * (vouched.length + own))) }
   })
 }
 
@@ -64,7 +66,8 @@ function classes(state: PeerState, version: number, now: Now) {
 export function failures(state: PeerState, version: number, now: Now) {
   const untried = [undefined, 'known', 'fetching', 'rehearsing', 'superseded', 'halted', 'forked', 'diverged']
   const resumedMonoMs = state.resumedHere.get(version)?.monoMs ?? -Infinity
-  for (const { admitted, vouched, stoppingCount } of classes(state, version, now)) {
+  for (const { admitted, vouched, isChanged, stoppingCount } of classes(state, version, now)) {
+    if (!isChanged) continue
     const failed = admitted.filter(
       ({ announcement, troubleMonoMs }) =>
         isFailurePhase(phaseAt(announcement, version) ?? 'known') && troubleMonoMs.get(version)! > resumedMonoMs

@@ -1,5 +1,15 @@
 import { describe, expect, it } from 'vitest'
-import { gatesOf, openAdmission, routesOf, type ClassUpgrade, type Descriptor, type Phase } from '../src/index.js'
+import {
+  compactEntries,
+  gatesOf,
+  healthGate,
+  openAdmission,
+  routesOf,
+  type ClassUpgrade,
+  type Descriptor,
+  type Phase
+} from '../src/index.js'
+import { certificate, claim, hear } from './claims.js'
 import { classUpgrade, descriptor, repair, twinUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -219,6 +229,35 @@ describe('a resume', () => {
     expect(peer.state.resumedHere.get(2)).toMatchObject({ order: resume.order })
   })
 })
+
+it.each([false, true])(
+  'a peer that learns of a resume late counts the failures that have followed it (compacted: %s)',
+  compact => {
+    const [simulation, failing] = peerIn('trial')
+    const [, peer] = peerIn('waiting')
+    const isOpen = (): boolean => healthGate(peer.state, 2, peer.now).open
+    let seq = 0
+    const failAndReport = (): void => {
+      failing.input({ fact: 'operator', word: 'rollBack', version: 2 })
+      simulation.run(() => phaseOf(failing, 2) === 'rolledBack')
+      const { versions } = failing.state.announced!
+      for (const name of ['first', 'second'])
+        hear(peer, { ...claim(peer, name, 2, 'rolledBack', ++seq), versions }, certificate)
+    }
+    failAndReport()
+    failing.trust(resume)
+    simulation.run(() => phaseOf(failing, 2) === 'trial')
+    failAndReport()
+    peer.trust(resume)
+    expect(isOpen()).toBe(false)
+    // The operator can still override these failures.
+    peer.input({ fact: 'operator', word: 'resume', version: 2 })
+    expect(isOpen()).toBe(true)
+    if (compact) peer.disk.journal = [...compactEntries(peer.state, peer.now)]
+    restart(peer)
+    expect(peer.state.resumedHere.get(2)).toMatchObject({ order: resume.order, isByOperator: true })
+  }
+)
 
 describe('a superseding version', () => {
   it.each(journey)('that arrives while the previous version is %s replaces that version completely', phase => {

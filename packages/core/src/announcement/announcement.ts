@@ -71,6 +71,8 @@ const announcementSchema = z.strictObject({
          * trying the version. In the phase `introducing`, it means that the twin's build is too slow for other peers to wait for.
          */
         isLocal: z.literal(true).optional(),
+        /** For a failure: the id of the newest signed resume order that the peer had applied before the version failed (§1). */
+        afterResume: z.string().max(80).optional(),
         /** The machine-readable reason why the upgrade is delayed. */
         wait: waitSchema.optional()
       })

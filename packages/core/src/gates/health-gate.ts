@@ -2,11 +2,12 @@ import { isFailurePhase, type Phase } from '../lifecycle/phase.js'
 import type { Now } from '../lifecycle/input.js'
 import type { PeerState, VersionProgress } from '../lifecycle/state.js'
 import { effectiveBack } from '../lifecycle/upgrade/round-trip.js'
+import type { CountedPeer } from '../roster/counted-peer.js'
 import { phaseAt, type RosterEntry } from '../roster/entry.js'
 import { countPeers, stoppingClasses } from '../roster/count.js'
 import { byId, type RosterQuery } from '../roster/tally.js'
 import { trialPolicy } from '../lifecycle/trial/trial-policy.js'
-import { upgradeAt } from '../version-log/version-log.js'
+import { upgradeAt, type VersionLog } from '../version-log/version-log.js'
 import { closed, namePeers, open, type GateState } from './gate.js'
 
 /** How many other peers must fail before the health gate closes. A single failure must never stop the whole network. */
@@ -24,7 +25,7 @@ const untried: ReadonlySet<Phase> = new Set<Phase>([
 
 /**
  * The health gate blocks a version that has failed at this peer (§1). It also blocks the version if enough other peers of one class report
- * a failure. All of these conditions must hold:
+ * a failure, and the version changes that class. All of these conditions must hold:
  *
  * - At least two peers have failed.
  * - At least `abortPercent` of the peers that tried the version have failed.
@@ -64,7 +65,9 @@ export function healthGate(state: PeerState, version: number, now: Now): GateSta
 
 /** Looks for a class with enough failed peers to close the health gate, and returns those peers. */
 function tooManyFailures(state: PeerState, version: number, now: Now, withLocal: boolean) {
-  const counted = { version, withLocal, resumedMonoMs: state.resumedHere.get(version)?.monoMs ?? -Infinity }
+  const resumed = state.resumedHere.get(version)
+  const order = resumed?.isByOperator === false ? resumed.order : undefined
+  const counted = { version, withLocal, order, resumedMonoMs: resumed?.monoMs ?? -Infinity, log: state.log }
   const { abortPercent } = trialPolicy(state, version)
   for (const [key, peers] of stoppingClasses(state, now, whoFailed(counted))) {
     if (peers.length < abortCountMin) continue
@@ -99,18 +102,21 @@ function rollbackLosesWrites(state: PeerState, { version, rehearsal }: VersionPr
 /** The parameters that determine which failures of other peers the health gate takes into account. */
 interface Counted {
   readonly version: number
+  readonly log: VersionLog
   readonly resumedMonoMs: number
+  /** The id of the signed order, if the last resume here was one. */
+  readonly order: string | undefined
   /** Whether to include failed trials that unknown callers may have caused. */
   readonly withLocal: boolean
 }
 
 function whoFailed(counted: Counted): RosterQuery<string> {
-  const { version, resumedMonoMs, withLocal } = counted
+  const { version, resumedMonoMs, order, withLocal } = counted
   return {
     name: withLocal ? 'failed, also locally' : 'failed',
     version,
-    parameter: String(resumedMonoMs),
-    keyOf: ({ entry, objectsIn }) => (hasFailed(entry, counted) ? objectsIn : undefined),
+    parameter: `${resumedMonoMs} ${order}`,
+    keyOf: peer => (hasFailed(peer, counted) ? peer.objectsIn : undefined),
     listing: byId
   }
 }
@@ -120,13 +126,13 @@ function whoFailed(counted: Counted): RosterQuery<string> {
  * fake successes would lower the failure rate.
  */
 function whoTried(counted: Counted): RosterQuery<string> {
-  const { version, resumedMonoMs, withLocal } = counted
+  const { version, resumedMonoMs, order, withLocal } = counted
   return {
     name: withLocal ? 'tried, also locally' : 'tried',
     version,
-    parameter: String(resumedMonoMs),
-    keyOf: ({ entry, isVouched, objectsIn }) =>
-      (isVouched && hasTried(entry, version)) || hasFailed(entry, counted) ? objectsIn : undefined,
+    parameter: `${resumedMonoMs} ${order}`,
+    keyOf: peer =>
+      (peer.isVouched && hasTried(peer.entry, version)) || hasFailed(peer, counted) ? peer.objectsIn : undefined,
     listing: byId
   }
 }
@@ -137,10 +143,15 @@ function hasTried({ announcement }: RosterEntry, version: number): boolean {
 }
 
 function hasFailed(
-  { announcement, troubleMonoMs }: RosterEntry,
-  { version, resumedMonoMs, withLocal }: Counted
+  { entry, objectsAs }: CountedPeer,
+  { version, log, resumedMonoMs, order, withLocal }: Counted
 ): boolean {
-  const { phase, isLocal } = announcement.versions.find(each => each.version === version) ?? {}
+  const { phase, isLocal, afterResume } = entry.announcement.versions.find(each => each.version === version) ?? {}
+  if (phase === undefined || !isFailurePhase(phase)) return false
   if (isLocal === true && !(withLocal && phase === 'rolledBack')) return false
-  return phase !== undefined && isFailurePhase(phase) && (troubleMonoMs.get(version) ?? Infinity) > resumedMonoMs
+  // A version has no code that could fail at a class that it does not change.
+  if (objectsAs === undefined || upgradeAt(log, objectsAs, version) === undefined) return false
+  // A peer that was offline learns of a resume late, possibly after the failures that have followed that resume.
+  if (order !== undefined && afterResume === order) return true
+  return (entry.troubleMonoMs.get(version) ?? Infinity) > resumedMonoMs
 }

@@ -3,7 +3,7 @@ import { isSameJson } from '../codec/json.js'
 import { chainIdPrefix, classAt, type Lineage } from '../version-log/version-log.js'
 import { rollbackTargetOf } from './versions/history.js'
 import { defined } from '../defined.js'
-import type { Phase } from './phase.js'
+import { isFailurePhase, type Phase } from './phase.js'
 import { servedRange } from './host/routes.js'
 import type { PeerState } from './state.js'
 import { crashLoopOf, crashLoopWords } from './host/supervise.js'
@@ -98,11 +98,12 @@ function unsettled(state: PeerState): Announcement['versions'] {
       .slice(0, versionsMax)
       .map(({ version, phase, reason, cause, wait, isLocal }) => {
         const text = reason ?? cause
+        const afterResume = isFailurePhase(phase) ? state.resumedHere.get(version)?.order : undefined
         return {
           version,
           chainId: chainIdPrefix(state.log, version) ?? '',
           phase,
-          ...defined({ reason: text?.slice(0, reasonCharactersMax), wait, isLocal })
+          ...defined({ reason: text?.slice(0, reasonCharactersMax), wait, isLocal, afterResume })
         }
       })
   )

@@ -121,6 +121,8 @@ interface ResumedHere {
    * The id of the signed resume order, kept so that the order is applied only once. Undefined if only the operator has resumed the version.
    */
   readonly order: string | undefined
+  /** Whether the operator has resumed the version since that order. */
+  readonly isByOperator: boolean
   /** Failures that other peers reported before this monotonic time no longer count against the version (§1). */
   readonly monoMs: number
 }

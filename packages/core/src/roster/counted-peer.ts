@@ -28,10 +28,12 @@ export interface CountedPeer {
   /** Whether the other peer runs the same class as the local peer, even if an upgrade has renamed the class. */
   readonly isOwnClass: boolean
   /**
-   * The class for which the peer's failure reports and delays are counted (see `classKey`), or undefined if unknown. The class in the
+   * The class for which the peer's failure reports and delays are counted, or undefined if unknown. The class in the
    * certificate overrides the announced class. Otherwise a peer could claim to belong to a tiny class, where a few reports are enough to
    * stop an upgrade.
    */
+  readonly objectsAs: Lineage | undefined
+  /** The key of that class; see `classKey`. */
   readonly objectsIn: string | undefined
   /** Whether the peer has announced itself within `unreachableAfterMs`. */
   readonly isReachable: boolean
@@ -45,7 +47,7 @@ export function toCountedPeer(viewpoint: Viewpoint, entry: RosterEntry | undefin
   const { config, log, forks, lineage: own } = viewpoint
   const { announcement, admission } = entry
   const lineage = findLineage(log, announcement.class, announcement.running.version)
-  const objectsIn = (admission.by === 'certificate' ? findLineage(log, admission.class) : undefined) ?? lineage
+  const objectsAs = (admission.by === 'certificate' ? findLineage(log, admission.class) : undefined) ?? lineage
   return {
     entry,
     announcement,
@@ -53,7 +55,8 @@ export function toCountedPeer(viewpoint: Viewpoint, entry: RosterEntry | undefin
     differsFrom: firstDifference(log, forks, announcement),
     lineage,
     isOwnClass: lineage !== undefined && lineage.since === own?.since && lineage.className === own.className,
-    objectsIn: objectsIn === undefined ? undefined : classKey(objectsIn),
+    objectsAs,
+    objectsIn: objectsAs === undefined ? undefined : classKey(objectsAs),
     isReachable: isReachable(entry, now.monoMs, config.timing.unreachableAfterMs),
     isInGrace: isReachable(entry, now.monoMs, config.timing.introduceGraceMs)
   }

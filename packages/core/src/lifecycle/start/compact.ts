@@ -48,15 +48,11 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
     if (goNow) entries.push({ type: 'operator', word: 'goNow', ...of })
     if (held) entries.push({ type: 'operator', word: 'hold', ...of })
   }
-  for (const [version, { order, monoMs }] of state.resumedHere) {
+  for (const [version, { order, isByOperator, monoMs }] of state.resumedHere) {
     const atMs = now.wallMs - Math.max(0, now.monoMs - monoMs)
-    entries.push({
-      type: 'resumed',
-      version,
-      chainId: chainId(version),
-      atMs,
-      ...defined({ order })
-    })
+    const resumed = { type: 'resumed', version, chainId: chainId(version), atMs } as const
+    if (order !== undefined) entries.push({ ...resumed, order })
+    if (isByOperator) entries.push(resumed)
   }
   const { keptDown } = state.host
   if (keptDown !== undefined) {

@@ -146,6 +146,7 @@ function fold(state: PeerState, entry: JournalEntry, { wallMs, monoMs }: Now): v
     case 'resumed':
       state.resumedHere.set(entry.version, {
         order: entry.order ?? state.resumedHere.get(entry.version)?.order,
+        isByOperator: entry.order === undefined,
         monoMs: monoMs - Math.max(0, wallMs - entry.atMs)
       })
       foldResumed(state, entry.version)

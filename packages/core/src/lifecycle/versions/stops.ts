@@ -103,7 +103,11 @@ export function applyResumeOrders(turn: Turn): void {
 
 export function recordResume(turn: Turn, version: number, order?: string): void {
   const { state, now } = turn
-  state.resumedHere.set(version, { order: order ?? state.resumedHere.get(version)?.order, monoMs: now.monoMs })
+  state.resumedHere.set(version, {
+    order: order ?? state.resumedHere.get(version)?.order,
+    isByOperator: order === undefined,
+    monoMs: now.monoMs
+  })
   turn.entries.push({
     type: 'resumed',
     version,
