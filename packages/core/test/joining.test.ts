@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import type { Announcement, ClassUpgrade, Descriptor } from '../src/index.js'
+import { openAdmission, type Admission, type Announcement, type ClassUpgrade, type Descriptor } from '../src/index.js'
 import { certificate, claim, hear } from './claims.js'
 import { classUpgrade, versions } from './descriptors.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
@@ -79,6 +79,40 @@ describe('a new peer', () => {
     expect(peer.state.running).toBe(0)
     peer.input({ fact: 'policy', set: { highestVersion: 2 }, unset: [] })
     expect(peer.state.running).toBe(2)
+  })
+})
+
+describe('a new peer in a network of two classes', () => {
+  const shape = (version: number): Partial<Descriptor> => ({
+    classes: [classUpgrade(version), ...(version === 1 ? [classUpgrade(1, { newClass: 'Relay' })] : [])]
+  })
+
+  /** Joins through four relays. No version has changed their class, so they have committed version 3 at once, and still serve version 1. */
+  function joinsAt(
+    ownClass: Partial<Announcement> | undefined,
+    admission: Admission = certificate,
+    ageMs = 0
+  ): number[] {
+    const peer = newcomer(3, shape)
+    const relays = behind.map(name => ({ ...has(peer, name, 3), class: 'Relay' }))
+    for (const relay of relays) hear(peer, relay, { ...certificate, class: 'Relay' } as Admission)
+    const announcement = { ...has(peer, 'a', ownClass?.floor ?? 1), ...ownClass }
+    if (ownClass !== undefined) peer.input({ fact: 'announcement', announcement, ageMs, admission })
+    peer.input({ fact: 'synced', peer: relays[0]!.peer })
+    return [peer.state.running, peer.state.lowest]
+  }
+
+  it.each([
+    ['is trusted', certificate, 0],
+    ['is silent', certificate, 86_400_000],
+    ['is not trusted', openAdmission, 0]
+  ])('follows the only peer of its own class, which %s', (_, admission, ageMs) => {
+    expect(joinsAt({ floor: 2, served: [1, 3] }, admission, ageMs)).toEqual([2, 1])
+    expect(joinsAt({ floor: 3, served: [3, 3] }, admission, ageMs)).toEqual([3, 3])
+  })
+
+  it('follows the other class if it knows no peer of its own', () => {
+    expect(joinsAt(undefined)).toEqual([3, 1])
   })
 })
 

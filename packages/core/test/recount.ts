@@ -139,14 +139,6 @@ export function guides(state: PeerState, now: Now): RosterEntry[] {
   )
 }
 
-export function committedByMost(state: PeerState, now: Now): number {
-  const floors = guides(state, now)
-    .filter(({ announcement }) => announcement.floor < differsFrom(state, announcement))
-    .map(({ announcement }) => announcement.floor)
-    .sort((a, b) => b - a)
-  return Math.min(state.log.length, floors[Math.floor(floors.length / 2)] ?? 0)
-}
-
 /** The part of a schedule's inputs that describes peers. */
 export function schedulePeers(
   state: PeerState,

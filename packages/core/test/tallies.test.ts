@@ -17,7 +17,6 @@ import { lineOf } from '../src/lifecycle/introduce/ramp.js'
 import { isCommittedElsewhere } from '../src/lifecycle/upgrade/catch-up.js'
 import { schedulePeers } from '../src/lifecycle/upgrade/schedule-peers.js'
 import { noteWaits } from '../src/lifecycle/upgrade/wait-times.js'
-import { committedByMost } from '../src/lifecycle/versions/join.js'
 import { claim } from './claims.js'
 import { classUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
@@ -152,7 +151,6 @@ it('the cached counts match a full recount for every rule, after every event', (
           isCommitted: isCommittedElsewhere(state, 3, now),
           behind: servedOldVersions(state, now)[0]?.peers.map(each => each.peer),
           guides: guides(state, now),
-          committedByMost: committedByMost(state, now),
           schedule: schedulePeers(state, progress, { self, isWholeClass }, now)
         }).toEqual({
           failures: recount.failures(state, 3, now),
@@ -161,7 +159,6 @@ it('the cached counts match a full recount for every rule, after every event', (
           isCommitted: recount.isCommittedElsewhere(state, 3, now),
           behind: recount.behind(state, 1, now),
           guides: recount.guides(state, now),
-          committedByMost: recount.committedByMost(state, now),
           schedule: recount.schedulePeers(state, progress, { self, isWholeClass }, now)
         })
       }

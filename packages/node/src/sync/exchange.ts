@@ -1,4 +1,4 @@
-import { InstarError, type Verdict } from '@instar/core'
+import { InstarError, type Admission, type Verdict } from '@instar/core'
 import type { Heads } from '@instar/signer'
 import type { Announcements } from '../overlay/announcements.js'
 import { syncLimits } from '../overlay/limits.js'
@@ -172,8 +172,8 @@ function unknownTo({ announcements }: ExchangeInit, hello: Hello, asking: string
   const own = announcements.heardOf(asking)
   const places = new Map(known.map(([peer], place) => [peer, place]))
   const placeOf = ({ statement }: PassedOn[number]): number => places.get(statement.peer) ?? known.length
-  const others = announcements.passedOn().filter(({ statement }) => statement.peer !== asking)
-  if (hello.announcements.length === 0) shuffle(others)
+  const newestFirst = announcements.passedOn().filter(({ statement }) => statement.peer !== asking)
+  const others = hello.announcements.length === 0 ? toSample(newestFirst) : newestFirst
   others.sort((a, b) => placeOf(a) - placeOf(b))
   const stamps = new Map(known.map(([peer, epoch, seq]) => [peer, [epoch, seq] as const]))
   let bytes = 0
@@ -187,6 +187,20 @@ function unknownTo({ announcements }: ExchangeInit, hello: Hello, asking: string
     lacking.push(heard)
   }
   return lacking
+}
+
+/** A newcomer's sample begins with this many certified peers of each class, so that it cannot miss a small class. */
+const sampledOfEachClass = 20
+
+/** Returns the peers in random order, but with some of each class first. */
+export function toSample<Peer extends { readonly admission: Admission }>(peers: readonly Peer[]): Peer[] {
+  const shuffled = [...peers]
+  shuffle(shuffled)
+  const classes = Map.groupBy(shuffled, ({ admission }) =>
+    admission.by === 'certificate' ? admission.class : undefined
+  )
+  const first = [...classes.values()].flatMap(members => members.slice(0, sampledOfEachClass))
+  return [...new Set([...first, ...shuffled])]
 }
 
 function shuffle(items: unknown[]): void {

@@ -1,10 +1,15 @@
-import { countPeers, peersWhere } from '../../roster/count.js'
-import type { CountedPeer } from '../../roster/counted-peer.js'
+import { differsFrom, peersWhere } from '../../roster/count.js'
+import { classKey, type CountedPeer } from '../../roster/counted-peer.js'
 import type { RosterEntry } from '../../roster/entry.js'
 import type { SortedList } from '../../roster/sorted-list.js'
-import { byId } from '../../roster/tally.js'
 import { stoppingShare } from '../../roster/vouched.js'
-import { chainIdPrefix, findLineage, supersederOf, type VersionLog } from '../../version-log/version-log.js'
+import {
+  chainIdPrefix,
+  findLineage,
+  supersederOf,
+  type Lineage,
+  type VersionLog
+} from '../../version-log/version-log.js'
 import { learnVersions } from './history.js'
 import type { Now } from '../input.js'
 import { effectivePolicy } from '../policy/policy.js'
@@ -13,8 +18,8 @@ import { haltOrForkOf } from './stop.js'
 import type { Turn } from '../turn.js'
 
 /**
- * Joins the network at the first start (§14). The peer begins at the newest version that more than half of its trusted neighbours have
- * committed. The operator's policy can require a lower version. A peer that runs alone begins at the first version of its class.
+ * Joins the network at the first start (§14). The peer begins at the newest version that most other peers have committed; see
+ * `versionsInUse`. The operator's policy can require a lower version. A peer that runs alone begins at the first version of its class.
  */
 export function maybeJoin(turn: Turn): void {
   const { state } = turn
@@ -23,12 +28,13 @@ export function maybeJoin(turn: Turn): void {
   const lineage = className === undefined ? undefined : findLineage(state.log, className)
   if (lineage === undefined) return
   if (!isAlone(state) && !hasSyncedWithTrustedPeer(state, turn.now)) return
-  const version = newestAllowed(state, lineage.since, committedByMost(state, turn.now))
+  const { committed, served } = versionsInUse(state, lineage, turn.now)
+  const version = newestAllowed(state, lineage.since, committed)
   if (version === undefined) return
   state.lineage = lineage
   state.joinedAt = version
   state.running = version
-  state.lowest = Math.max(lineage.since, Math.min(version, lowestServed(state, turn.now)))
+  state.lowest = Math.max(lineage.since, Math.min(version, served))
   discardOrdersBeforeJoin(state)
   turn.entries.push(
     { type: 'joined', lineage, version, chainId: chainIdPrefix(state.log, version) ?? '' },
@@ -38,11 +44,45 @@ export function maybeJoin(turn: Turn): void {
 }
 
 /**
- * Returns the oldest version that a share of the trusted neighbours serves. One neighbour is enough only if there are at most two.
- * Otherwise a single liar could make this peer wait forever for the code of a retired version.
+ * Returns the newest version that most trusted peers have committed, and the oldest version that is still served.
+ *
+ * Other classes prove nothing about this class's code: a peer commits a version at once if the version does not change its class. So most
+ * peers of this class must have committed the version too. If none of them is a trusted neighbour, the silent and untrusted ones are
+ * asked. Those peers can only lower the version, and only to one that the trusted neighbours still serve.
  */
-function lowestServed(state: Readonly<PeerState>, now: Now): number {
-  const lows = guides(state, now).flatMap(({ announcement }) => announcement.served?.[0] ?? [])
+function versionsInUse(state: Readonly<PeerState>, lineage: Lineage, now: Now): { committed: number; served: number } {
+  const all = guides(state, now)
+  const committed = committedByMost(state, all)
+  const ofClass = entriesOf(
+    state,
+    peersWhere(state, now, `class ${classKey(lineage)}`, 0, peer => peer.objectsIn === classKey(lineage))
+  )
+  const trusted = ofClass.filter(({ announcement }) => guideIds(state, now).has(announcement.peer))
+  if (trusted.length > 0)
+    return { committed: Math.min(committed, committedByMost(state, trusted)), served: lowestServed(trusted) }
+  const served = lowestServed(all)
+  if (ofClass.length === 0) return { committed, served }
+  return {
+    committed: Math.min(committed, Math.max(committedByMost(state, ofClass), served)),
+    served: Math.max(served, lowestServed(ofClass))
+  }
+}
+
+/** Returns the newest known version that more than half of these peers have committed, or 0 without peers. */
+function committedByMost(state: Readonly<PeerState>, peers: readonly RosterEntry[]): number {
+  const floors = peers
+    .filter(({ announcement }) => announcement.floor < differsFrom(state, announcement))
+    .map(({ announcement }) => announcement.floor)
+    .sort((a, b) => b - a)
+  return Math.min(state.log.length, floors[Math.floor(floors.length / 2)] ?? 0)
+}
+
+/**
+ * Returns the oldest version that a share of these peers serves. One peer is enough only if there are at most two. Otherwise a single liar
+ * could make this peer wait forever for the code of a retired version.
+ */
+function lowestServed(peers: readonly RosterEntry[]): number {
+  const lows = peers.flatMap(({ announcement }) => announcement.served?.[0] ?? [])
   const needed = lows.length <= 2 ? 1 : Math.max(2, Math.ceil(lows.length * stoppingShare))
   return lows.sort((a, b) => a - b)[needed - 1] ?? Infinity
 }
@@ -52,7 +92,11 @@ function lowestServed(state: Readonly<PeerState>, now: Now): number {
  * recently.
  */
 export function guides(state: Readonly<PeerState>, now: Now): readonly RosterEntry[] {
-  return [...guideIds(state, now)].flatMap(peer => state.roster.get(peer) ?? [])
+  return entriesOf(state, guideIds(state, now))
+}
+
+function entriesOf({ roster }: Readonly<PeerState>, peers: Iterable<string>): RosterEntry[] {
+  return [...peers].flatMap(peer => roster.get(peer) ?? [])
 }
 
 function guideIds(state: Readonly<PeerState>, now: Now): SortedList<string> {
@@ -85,27 +129,6 @@ export function recordSyncedPeer({ asked }: PeerState, peer: string): void {
 /** Discards the operator's earlier commands for versions up to the one at which this peer joins. */
 export function discardOrdersBeforeJoin({ versions, running }: PeerState): void {
   for (const version of [...versions.keys()]) if (version <= running) versions.delete(version)
-}
-
-/** Returns the newest known version that more than half of the trusted neighbours have committed, or 0 without such neighbours. */
-export function committedByMost(state: Readonly<PeerState>, now: Now): number {
-  const newest = state.log.length
-  const byFloor = countPeers(state, now, {
-    name: 'floors',
-    version: 0,
-    keyOf(peer) {
-      const { floor } = peer.announcement
-      return isGuide(peer) && floor < peer.differsFrom ? String(Math.min(floor, newest)) : undefined
-    },
-    listing: byId
-  })
-  const total = [...byFloor.values()].reduce((sum, { length }) => sum + length, 0)
-  let committed = 0
-  for (let version = newest; version >= 1; version--) {
-    committed += byFloor.get(String(version))?.length ?? 0
-    if (committed > total / 2) return version
-  }
-  return 0
 }
 
 /**

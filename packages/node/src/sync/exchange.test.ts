@@ -1,0 +1,24 @@
+import { openAdmission, type Admission } from '@instar/core'
+import { expect, test } from 'vitest'
+import { toSample } from './exchange.js'
+
+function peersOf(length: number, admission: Admission) {
+  return Array.from({ length }, () => ({ admission }))
+}
+
+const certified = (name: string): Admission => ({
+  by: 'certificate',
+  class: name,
+  groups: [],
+  serial: '0',
+  fromMs: 0,
+  untilMs: 1
+})
+
+test('the sample for a newcomer has each peer once, and a small class near its beginning', () => {
+  const small = peersOf(3, certified('Small'))
+  const peers = [...peersOf(5000, certified('Large')), ...peersOf(5000, openAdmission), ...small]
+  const sample = toSample(peers)
+  expect([sample.length, new Set(sample).size]).toEqual([peers.length, peers.length])
+  expect(sample.slice(0, 43).filter(peer => small.includes(peer))).toHaveLength(3)
+})
