@@ -241,7 +241,7 @@ describe('the call gate', () => {
   })
 })
 
-it('remembers the least trusted kind of caller of a host', () => {
+it('remembers the least trusted kind of caller, even across hosts', () => {
   gate = new CallGate({
     limits: defaultHoldLimits,
     now: Date.now,
@@ -253,7 +253,9 @@ it('remembers the least trusted kind of caller of a host', () => {
   const headers = [{ caller: 'other', isProbe: true }, {}, { hops: 1 }, {}, { caller: 'other' }, { hops: 1 }] as const
   const kinds = headers.map(header => {
     call('get', header)
-    return gate.calledBy(host)
+    return gate.calledBy
   })
   expect(kinds).toEqual(['nobody', 'trusted', 'forwarder', 'forwarder', 'stranger', 'stranger'])
+  gate.open(fakeHost())
+  expect(gate.calledBy).toBe('stranger')
 })

@@ -38,7 +38,6 @@ interface Waiting extends PendingCall {
 
 /** The unanswered calls of one host process that has exited. They wait here until the cause of the exit is known. */
 interface UnsettledCalls {
-  calledBy: CalledBy
   lastProbe?: HostCallHeader
   readonly interrupted: Array<{ readonly call: Waiting; readonly error: CallError }>
   /** Calls that timed out since the host last responded. The host may still be running them. */
@@ -67,6 +66,7 @@ export class CallGate {
   readonly #queue: CallQueue
   #state: CallGate['state'] = 'down'
   #host: HostChannel | undefined
+  #calledBy: CalledBy = 'nobody'
   #order = 0
   #running = 0
   readonly #count = { total: 0, cut: 0, resent: 0, heldTotal: 0, refused: 0 }
@@ -139,9 +139,9 @@ export class CallGate {
     return [...each.values()]
   }
 
-  /** Returns the least trusted kind of caller that has ever called `host`. Probes do not count. */
-  calledBy(host: HostChannel): CalledBy {
-    return this.#unsettledOf(host).calledBy
+  /** The least trusted kind of caller so far. Calls to earlier hosts count, because their input can outlive a process in a file. */
+  get calledBy(): CalledBy {
+    return this.#calledBy
   }
 
   /** Whether a call has the same caller and method as the probes that `host` has received. */
@@ -165,7 +165,7 @@ export class CallGate {
   #unsettledOf(host: HostChannel): UnsettledCalls {
     let unsettled = this.#unsettledCalls.get(host)
     if (unsettled === undefined) {
-      unsettled = { calledBy: 'nobody', interrupted: [], overrun: [], ending: undefined }
+      unsettled = { interrupted: [], overrun: [], ending: undefined }
       this.#unsettledCalls.set(host, unsettled)
     }
     return unsettled
@@ -225,10 +225,10 @@ export class CallGate {
     const sentAt = call.arrivedAt + delayMs
     const unsettled = this.#unsettledOf(to)
     if (call.header.isProbe === true) unsettled.lastProbe = call.header
-    else if (unsettled.calledBy !== 'stranger') {
-      if (this.#init.isVouched?.(originalCaller(call.header.caller)) !== true) unsettled.calledBy = 'stranger'
-      else if ((call.header.hops ?? 0) > 0) unsettled.calledBy = 'forwarder'
-      else if (unsettled.calledBy === 'nobody') unsettled.calledBy = 'trusted'
+    else if (this.#calledBy !== 'stranger') {
+      if (this.#init.isVouched?.(originalCaller(call.header.caller)) !== true) this.#calledBy = 'stranger'
+      else if ((call.header.hops ?? 0) > 0) this.#calledBy = 'forwarder'
+      else if (this.#calledBy === 'nobody') this.#calledBy = 'trusted'
     }
     if (call.sends++ > 0) this.#count.resent++
     // Copy the header only if it must change. Most calls are sent immediately and unchanged.

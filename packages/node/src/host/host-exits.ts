@@ -41,7 +41,7 @@ export class HostExits {
    */
   handle(host: HostProcess, exit: ProcessExit, wasServing: boolean): HostEnding {
     const { plan, facades, channel } = host
-    const calledBy = this.#gate.calledBy(channel)
+    const { calledBy } = this.#gate
     const ending = judge(
       this.#withoutInnocentCall(exit, channel),
       plan,
@@ -69,7 +69,7 @@ export class HostExits {
     if (watch === undefined || call?.isAnswered !== true || call.hops > 0) return exit
     const isInnocent =
       this.#gate.isLikeProbe(channel, call) ||
-      (mayHaveStrangersInput(this.#gate.calledBy(channel)) && this.#isVouched(call.caller))
+      (mayHaveStrangersInput(this.#gate.calledBy) && this.#isVouched(call.caller))
     return isInnocent ? { ...exit, watch: { ...watch, call: null } } : exit
   }
 
