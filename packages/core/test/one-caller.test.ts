@@ -93,6 +93,19 @@ describe('an upgrade reaches all five peers while unknown callers', () => {
   })
 })
 
+it('a probation starts again when a caller crashes the host, so that the caller cannot hide a slow fault', () => {
+  const simulation = network(1, { probationMs: minute })
+  const [peer] = simulation.peers as [SimulatedPeer]
+  for (let crashes = 0; crashes < 4; crashes++) {
+    simulation.run(() => phaseOf(peer, 2) === 'probation' && serves(peer, 1))
+    simulation.nowMs += 20_000
+    crashHost(peer, { suspect: 1, by: stranger(1) })
+  }
+  const crashedMs = simulation.nowMs
+  simulation.run(() => phaseOf(peer, 2) !== 'probation')
+  expect(simulation.nowMs - crashedMs).toBeGreaterThanOrEqual(minute)
+})
+
 describe('a simulation object that fails on calls of the old version', () => {
   it('is unloaded at once, loaded again after a pause, and unloaded permanently after three failures', () => {
     const simulation = network(1)

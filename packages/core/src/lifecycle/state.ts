@@ -193,6 +193,8 @@ export interface VersionProgress {
   neededConfig: string | undefined
   /** The monotonic time since which the version has been monitored: the start of its probation, or of its trial's `stableMs` period. */
   watchedMonoMs: number
+  /** How often the host has exited during the probation. */
+  probationRestarts: number
   rehearsal: StateRehearsal
   /** The evidence on which the trial is judged (§15). Set only during the trial. */
   trial: TrialWatch | undefined

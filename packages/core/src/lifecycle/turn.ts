@@ -76,6 +76,7 @@ export function newProgress(version: number, phase: Phase, wallMs: number): Vers
     lack: undefined,
     neededConfig: undefined,
     watchedMonoMs: 0,
+    probationRestarts: 0,
     rehearsal: newRehearsal(),
     trial: undefined,
     returns: 0,

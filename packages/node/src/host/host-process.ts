@@ -167,9 +167,11 @@ export class HostProcess {
    * HostFailed, DiskFull, Stopped
    */
   open({ signal, onStage }: OpenOptions): Promise<StateMeta> {
-    const { steps, reverse, limits } = this.#plan
+    const { steps, reverse, rollback, limits } = this.#plan
+    // A copy of the state takes longer for a larger state, just like a transform.
+    const copies = steps.length > 0 && rollback?.by === 'copy' ? 1 : 0
     // A rollback may run a reverse transform, so it gets the same time limit as an upgrade's transform (§8).
-    const transforms = steps.filter(step => step.transform !== 'none').length + (reverse?.length ?? 0)
+    const transforms = steps.filter(step => step.transform !== 'none').length + (reverse?.length ?? 0) + copies
     const transforming = transforms > 0
     this.building.clear()
     return this.#control.ask('open', undefined, {

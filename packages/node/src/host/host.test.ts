@@ -265,6 +265,15 @@ describe('switching hosts', () => {
     expect(await manager.switchHost(back)).toMatchObject({ ok: true, meta: { current: 1 } })
   })
 
+  it('gives the copy of the state for a rollback as much time as a transform', async () => {
+    manager = managerOf({ openMs: 1 })
+    const plan = upgradePlan('two')
+    const steps = plan.steps.map(step => ({ ...step, transform: 'none' as const }))
+    const copying = { ...plan, steps, limits: { ...limits, transformMs: 30_000 } }
+    expect(await manager.switchHost(copying)).toMatchObject({ ok: false, error: { code: 'HostStartTimeout' } })
+    expect(await manager.switchHost({ ...copying, rollback: { by: 'copy', to: 1 } })).toMatchObject({ ok: true })
+  })
+
   it.each(stagesBeforeMeta)('restores the old host when the new one is killed at %s', async at => {
     await up()
     await call('add', [3])

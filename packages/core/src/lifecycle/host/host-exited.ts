@@ -37,6 +37,7 @@ export function hostExited(turn: Turn, fact: HostExited): void {
   // kill.
   const isObjectCrash = suspect === undefined ? crash === true : suspect === host.plan.object.revision
   if (isObjectCrash) host.objectCrashes = [...host.objectCrashes.slice(-7), { monoMs: now.monoMs, caller }]
+  restartProbations(turn)
   const onTrial = state.versions.get(state.running)
   if (onTrial?.phase === 'trial') {
     // While a later twin is built, a crash outside any call proves nothing: the build reads entries that any caller can have written.
@@ -47,6 +48,16 @@ export function hostExited(turn: Turn, fact: HostExited): void {
   const isBuildBlamed = crash === true && suspect !== host.plan.object.revision && giveUpBuilds(turn, cause, by)
   if (suspect !== undefined) handleVersionCrash(turn, suspect, fact)
   else if (!isBuildBlamed) suspectNewest(turn, fact)
+}
+
+/** Callers must not delay a version forever. Bans usually end their crashes before a probation has restarted this often. */
+const probationRestartsMax = 10
+
+/** Starts each probation again. Otherwise callers could hide a fault that shows only after the code has run for a while. */
+function restartProbations({ state, now }: Turn): void {
+  for (const progress of state.versions.values())
+    if (progress.phase === 'probation' && progress.probationRestarts++ < probationRestartsMax)
+      progress.watchedMonoMs = now.monoMs
 }
 
 /**

@@ -11,7 +11,6 @@ import { withdrawSuspect } from './host-exited.js'
 import type { SwitchOutcome } from '../input.js'
 import { isStopped, isSwitching, type Phase } from '../phase.js'
 import { recordUpgradeTo, leave } from '../upgrade/record-upgrade.js'
-import { needsRehearsal } from '../upgrade/rehearse-state.js'
 import { stopOf } from '../versions/stop.js'
 import { needsRefusedProgram } from './programs.js'
 import { rehearsePendingAgain } from './service-config.js'
@@ -125,6 +124,7 @@ function reached(turn: Turn, goal: Goal): void {
         continue
       }
       progress.watchedMonoMs = turn.now.monoMs
+      progress.probationRestarts = 0
       progress.attempt = 0
       setPhase(turn, version, 'probation')
     } else if (isSwitching(phase) && phase !== 'rollingBack' && version === goal.object) {
@@ -185,6 +185,10 @@ export function switched(turn: Turn, outcome: SwitchOutcome): void {
   if (switching.plan.configChanges !== host.configChanges) host.retryMonoMs = 0
 }
 
+/**
+ * A failed switch is a local failure, which does not stop other peers (decision 103). The version has passed its rehearsal on an empty
+ * state, so this peer's data may be the cause, and any caller can have written that data.
+ */
 function switchFailed(
   turn: Turn,
   switching: NonNullable<PeerState['host']['switching']>,
@@ -195,8 +199,6 @@ function switchFailed(
   const { host } = state
   const { purpose, version } = switching
   const isResourceShortage = outcome.transient === true && !switching.isCancelled
-  // An external program starts after the host has opened the state. If the start fails, a caller's stored data may be at fault rather than
-  // the version (decision 103).
   const isProgramStart = switching.plan.object.program !== undefined && switching.stage === 'opened'
   if (purpose === 'upgrade' && version !== undefined) {
     const moved =
@@ -217,7 +219,7 @@ function switchFailed(
       setPhase(turn, version, 'introduceFailed', {
         cause: outcome.cause,
         reason: outcome.cause,
-        isLocal: isProgramStart
+        isLocal: true
       })
   }
   // If the stored state is already at the old version, the rollback has succeeded. Only the host still needs to start.
@@ -228,7 +230,7 @@ function switchFailed(
     host.retryMonoMs = now.monoMs + backoffMs(timing, host.failures)
     if (purpose === 'start' && !isResourceShortage) {
       countCrash(turn, outcome.cause)
-      withdrawSuspect(turn, outcome.cause, isProgramStart)
+      withdrawSuspect(turn, outcome.cause, true)
       const progress = state.versions.get(state.running)
       if (progress?.phase === 'trial' && isProgramStart) failedOnTrial(turn, progress, outcome.cause, 'unknown')
     }
@@ -254,14 +256,9 @@ function upgradeFailed(turn: Turn, version: number, cause: string, isResourceSho
   const progress = progressOf(turn.state, version)
   progress.attempt++
   if (progress.attempt >= timing.upgradeAttemptsMax && !isResourceShortage) {
-    const { log, lineage } = turn.state
-    const upgrade = lineage === undefined ? undefined : classAt(log, lineage, version).upgrade
     return setPhase(turn, version, 'failed', {
       cause,
-      // Do not stop other peers if this peer's data may have caused the failure. A caller may have written data that breaks the transform
-      // or keeps the new program from starting.
-      isLocal:
-        upgrade?.program !== undefined || upgrade?.transform === 'mapping' || needsRehearsal(turn.state, version),
+      isLocal: true,
       reason: `${progress.attempt} attempts failed, the last one: ${cause}`
     })
   }
