@@ -1,4 +1,4 @@
-import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { branch } from './fixtures/branch.js'
 import { fixtureModule } from './fixtures/modules.js'
@@ -59,6 +59,24 @@ describe('a call that a command sends after its commit', () => {
     await delivered(sender, 1)
     expect(await at(receiver).balance()).toBe(5)
     expect(await at(sender).balance()).toBe(-5)
+  })
+
+  test.runIf(runsEverything)('runs at a receiver that has rolled back from the patch of its sender', async () => {
+    const peers = await network.startPeers(['sender', 'receiver'])
+    const [sender, receiver] = peers as [LocalPeer, LocalPeer]
+    client = await network.client()
+    await network.upgrade(sender, {
+      command: 'patch',
+      modules: [fixtureModule('branch-v2')],
+      schedule: 'eager',
+      stable: '1h'
+    })
+    for (const peer of peers) await peer.until('runs version 2', ({ running }) => running.version === 2)
+    await runInstar(['upgrade', 'back', '2', '--data', receiver.dataDirectory])
+    await receiver.until('serves only version 1', ({ served }) => served?.[1] === 1)
+    await at(sender).pay(receiver.id, 5)
+    await delivered(sender, 1)
+    expect(await at(receiver).balance()).toBe(5)
   })
 })
 

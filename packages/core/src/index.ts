@@ -161,7 +161,7 @@ export { isJournalEntry, type JournalEntry, type OperatorCommand } from './journ
 export { floorOf } from './lifecycle/announce.js'
 export { isVouchedCaller } from './lifecycle/trial/evidence.js'
 export { leftOutWords } from './lifecycle/introduce/leave-out.js'
-export { guides, hasSyncedWithTrustedPeer, isAlone } from './lifecycle/versions/join.js'
+export { guides, hasSyncedWithTrustedPeer, waitsForTicketPeer, isAlone } from './lifecycle/versions/join.js'
 export { compactEntries } from './lifecycle/start/compact.js'
 export { divergedAt } from './lifecycle/versions/history.js'
 export { haltOrForkOf, divergedWords } from './lifecycle/versions/stop.js'
@@ -207,6 +207,7 @@ export { differsFrom } from './roster/count.js'
 export { admittedMax, strangersMax, type Roster } from './roster/roster.js'
 export { firstOf } from './roster/sorted-list.js'
 export { isVouchedFor } from './roster/vouched.js'
+export { findSameContract, type CalledClass } from './version-log/same-contract.js'
 export { flawInHistory } from './version-log/flaw-in-history.js'
 export {
   appendVersion,

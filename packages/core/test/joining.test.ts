@@ -7,16 +7,18 @@ import { Simulation, type SimulatedPeer, type SimulationOptions } from './simula
 // These tests check at which version a new peer begins (§14). This depends on the announcements that it receives from its neighbours, and
 // on the policy of its operator.
 
-/** Creates a new peer that knows `count` versions, but has not connected to any other peer yet. */
+/** Creates a new peer that knows `count` versions, but has not heard any announcement yet. */
 function newcomer(
   count: number,
   shape: (version: number) => Partial<Descriptor> = () => ({}),
-  options: Partial<SimulationOptions> = {}
+  options: Partial<SimulationOptions> = {},
+  hasReachedTicket = true
 ): SimulatedPeer {
   const simulation = new Simulation({ peers: 2, seed: 1, ...options })
   const peer = simulation.peers[1]!
   peer.disk.trusted = versions(count, shape).map(({ descriptor }) => descriptor)
   peer.boot()
+  if (hasReachedTicket) peer.input({ fact: 'synced', peer: simulation.peers[0]!.id })
   return peer
 }
 
@@ -45,6 +47,18 @@ describe('a new peer', () => {
     expect(peer.state.running).toBe(1)
   })
 
+  it('does not choose its version before a peer of its ticket has sent the current documents', () => {
+    const peer = newcomer(2, undefined, {}, false)
+    const revoked = has(peer, 'revoked', 2)
+    exchange(peer, revoked.peer, [revoked])
+    expect(peer.state.running).toBe(0)
+    const admissions = new Map([[revoked.peer, { by: 'nothing', code: 'Excluded', reason: 'it was revoked' } as const]])
+    peer.input({ fact: 'admissions', admissions })
+    const [named] = peer.state.config.namedPeers
+    exchange(peer, named!, [{ ...has(peer, 'named', 1), peer: named! }])
+    expect(peer.state.running).toBe(1)
+  })
+
   it.each([
     [1, 3],
     [2, 1]
@@ -62,6 +76,7 @@ describe('a new peer', () => {
       if (restarts) {
         peer.kill()
         peer.boot()
+        peer.input({ fact: 'synced', peer: peer.simulation.peers[0]!.id })
       }
       const told = ahead.map(name => has(peer, name, 3))
       exchange(peer, told[0]!.peer, told)

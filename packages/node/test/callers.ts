@@ -56,6 +56,7 @@ export async function startCaller(init: Partial<RpcInit> & { network?: string } 
     return body
   }
   const rpc = new Rpc({
+    versionLog: () => [],
     overlay: {
       peerId: id,
       openStream: async (to, protocol) => node.dialProtocol(peerIdFromString(to), protocol),

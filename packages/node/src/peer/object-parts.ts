@@ -149,6 +149,7 @@ function createCallParts(foundation: Foundation, parts: NetworkParts, { host, ou
     overlay,
     hello: () => helloOf(engine, overlay, network),
     routes: () => engine.routes(),
+    versionLog: () => engine.state.log,
     host,
     // If a call uses a version that this peer does not know, the caller must have its descriptor. Fetch it from the caller (R3).
     onHigherVersion: pullInBackground,

@@ -1,4 +1,4 @@
-import { CallError, type Routes } from '@instar/core'
+import { CallError, findSameContract, type Routes, type VersionLog } from '@instar/core'
 import { Caller, type Call, type Channel, type ChannelPool, type RequestId, type RetryCounters } from '@instar/rpc'
 import { openSession, openSessionMethod } from '@instar/simulator-runtime/codec'
 import type { Router } from './router.js'
@@ -16,6 +16,7 @@ export interface OutgoingInit {
   readonly pool: Pick<ChannelPool, 'get'>
   readonly router: Router
   readonly routes: () => Routes
+  readonly versionLog: () => VersionLog
   /** Runs if the called peer has a different descriptor for the same version number (§6). */
   readonly onOtherHistory?: (peer: string) => void
 }
@@ -55,10 +56,31 @@ export class Outgoing {
     try {
       return await (request === undefined && call.method !== openSessionMethod
         ? this.#caller.call(() => [peer], onward)
-        : this.#caller.send(peer, onward, request))
+        : this.#sendQueued(peer, onward, request))
     } catch (thrown) {
       if (thrown instanceof CallError && thrown.code === 'Diverged') this.#init.onOtherHistory?.(peer)
       throw thrown
     }
   }
+
+  /**
+   * Sends a call of the outbox. Such a call can outlive its version, for example after a rollback or a repair. If the receiver does not
+   * serve that version, the call goes to a served version with the same contract (§9).
+   */
+  async #sendQueued(peer: string, call: Omit<CallOut, 'peer'>, request: RequestId | undefined): Promise<Uint8Array> {
+    try {
+      return await this.#caller.send(peer, call, request)
+    } catch (thrown) {
+      const served = servedInstead(thrown)
+      const other = served && findSameContract(this.#init.versionLog(), call, served)
+      if (other === undefined) throw thrown
+      return this.#caller.send(peer, { ...call, ...other }, request)
+    }
+  }
+}
+
+/** Returns the versions that a receiver serves, if it has refused a call because of its version. */
+function servedInstead(thrown: unknown): readonly [number, number] | undefined {
+  if (!(thrown instanceof CallError) || thrown.detail.executed !== 'no') return undefined
+  return ['NotYet', 'Superseded', 'Retired'].includes(thrown.code) ? thrown.detail.served : undefined
 }

@@ -1,4 +1,4 @@
-import { defined, CallError, InstarError, messageOf, type Routes } from '@instar/core'
+import { defined, CallError, InstarError, messageOf, type Routes, type VersionLog } from '@instar/core'
 import {
   CallerQuotas,
   ChannelPool,
@@ -29,6 +29,7 @@ export interface RpcInit extends Pick<
   /** Returns this peer's current hello, the first message on each connection. The remote hello must have the same network id. */
   readonly hello: () => Hello
   readonly routes: () => Routes
+  readonly versionLog: () => VersionLog
   readonly host: Pick<HostPort, 'call'>
   /** Runs when another peer or client sends its hello: once after connecting, and again after each change. */
   readonly onHello?: (peer: string, hello: Hello) => void
@@ -78,6 +79,7 @@ export class Rpc {
       pool: this.#pool,
       router: this.router,
       routes: init.routes,
+      versionLog: init.versionLog,
       ...defined({ onOtherHistory: init.onOtherHistory })
     })
     this.counters = this.#outgoing.counters

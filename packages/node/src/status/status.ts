@@ -11,6 +11,7 @@ import {
   floorOf,
   guides,
   hasSyncedWithTrustedPeer,
+  waitsForTicketPeer,
   isAlone,
   isSwitching,
   leftOutWords,
@@ -265,6 +266,8 @@ function whyNotJoined(state: Readonly<PeerState>, { policy }: AdmissionStatus): 
   if (state.log.length === 0) return 'It has no trust documents yet: it waits for a neighbour to send them.'
   if (!isAlone(state) && !state.synced)
     return 'It has not joined yet: it waits for the first complete exchange with a neighbour.'
+  if (!isAlone(state) && waitsForTicketPeer(state))
+    return 'It has not joined yet: it waits for a peer that its ticket names. If those peers are gone, stop this peer and run `instar join` with a new ticket.'
   const now = readNow()
   if (!isAlone(state) && guides(state, now).length === 0)
     return policy === 'open'

@@ -27,7 +27,7 @@ export function maybeJoin(turn: Turn): void {
   const className = state.config.className ?? onlyClass(state.log)
   const lineage = className === undefined ? undefined : findLineage(state.log, className)
   if (lineage === undefined) return
-  if (!isAlone(state) && !hasSyncedWithTrustedPeer(state, turn.now)) return
+  if (!isAlone(state) && (waitsForTicketPeer(state) || !hasSyncedWithTrustedPeer(state, turn.now))) return
   const { committed, served } = versionsInUse(state, lineage, turn.now)
   const version = newestAllowed(state, lineage.since, committed)
   if (version === undefined) return
@@ -115,6 +115,14 @@ function isGuide({ isVouched, isReachable }: CountedPeer): boolean {
 export function hasSyncedWithTrustedPeer(state: Readonly<PeerState>, now: Now): boolean {
   const ids = guideIds(state, now)
   return [...state.asked].some(peer => ids.has(peer))
+}
+
+/**
+ * Whether a new peer has yet to sync with a peer of its ticket. Any other neighbour may have been revoked, and can hide this by sending old
+ * documents. A peer that was reset does not wait: it has documents of its own, and its ticket may be years old.
+ */
+export function waitsForTicketPeer({ config: { namedPeers }, asked, isReset }: Readonly<PeerState>): boolean {
+  return !isReset && namedPeers.size > 0 && ![...namedPeers].some(peer => asked.has(peer))
 }
 
 const askedMax = 1000
