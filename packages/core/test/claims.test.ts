@@ -228,6 +228,16 @@ describe('dishonest peers with a certificate', () => {
     }
   )
 
+  it('are counted against the live peers only, so that replaced machines cannot keep a bad version going', () => {
+    const peer = among(9)
+    for (let i = 0; i < 200; i++) {
+      const announcement = claim(peer, `replaced ${i}`, 1, 'committed')
+      peer.input({ fact: 'announcement', announcement, ageMs: 7 * 24 * 60 * minute, admission: certificate })
+    }
+    for (const name of ['member 0', 'member 1']) hear(peer, claim(peer, name, 2, 'failed', 2), certificate)
+    expect(gateOf(peer, 'health')?.waitsFor).toHaveLength(2)
+  })
+
   it('gain no influence by announcing a class that few other peers have', () => {
     const peer = among(99)
     for (const [i, phase] of (['failed', 'failed', 'known', 'known'] as const).entries())

@@ -58,7 +58,8 @@ function classes(state: PeerState, version: number, now: Now) {
     const vouched = admitted.filter(entry => isVouchedFor(state.config, entry))
     const own = key === keyOf(state.lineage) ? 1 : 0
     const isChanged = upgradeAt(state.log, classOf(admitted[0]!)!, version) !== undefined
-    return { admitted, vouched, isChanged, stoppingCount: Math.max(1, Math.ceil(0.05 * (vouched.length + own))) }
+    const live = vouched.filter(entry => isReachable(entry, now.monoMs, state.config.timing.unreachableAfterMs))
+    return { admitted, vouched, isChanged, stoppingCount: Math.max(1, Math.ceil(0.05 * (live.length + own))) }
   })
 }
 

@@ -44,8 +44,8 @@ export function talliesOf(state: Readonly<PeerState>, now: Now): Tallies {
 
 /**
  * Returns the classes in which enough peers object to an upgrade to block it. The result is sorted by class and lists the objecting peers.
- * The threshold is a share of the class's trusted peers, including this peer. Each class is counted separately, so that a large class
- * cannot outvote a small one.
+ * The threshold is a share of the class's trusted peers, including this peer. Silent peers are left out, because replaced machines
+ * would otherwise outnumber the live ones. Each class is counted separately, so that a large class cannot outvote a small one.
  *
  * @param objections a query for the objecting peers, keyed by `objectsIn`
  */
@@ -59,7 +59,7 @@ export function stoppingClasses(
   const vouched = countPeers(state, now, {
     name: 'vouched',
     version: objections.version,
-    keyOf: peer => (peer.isVouched ? peer.objectsIn : undefined),
+    keyOf: peer => (peer.isVouched && peer.isReachable ? peer.objectsIn : undefined),
     listing: byId
   })
   const own = state.lineage === undefined ? undefined : classKey(state.lineage)
