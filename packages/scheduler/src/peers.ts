@@ -9,7 +9,7 @@ import { standingOf, type Standing } from './standing.js'
  * The other peers that a schedule can count: by default, all peers with this peer's class.
  *
  * Counts of `ready` and `committed` include only trusted peers (see `vouched`). Other counts include all admitted peers. An unreachable
- * peer is included only if its last announcement said that it was upgrading.
+ * peer is included only if its last announcement said that it was upgrading, or that the version had failed.
  */
 export interface Peers {
   /** Counts the peers with this upgrade status. If `labels` is given, counts only peers that have all those labels. */
@@ -30,6 +30,8 @@ export interface Peers {
   inGroup(group: string): Peers
   /** Selects the peers of another class. `name` is the class name in the version being scheduled. */
   ofClass(name: string): Peers
+  /** Selects the unreachable peers that all other methods leave out. They are counted as they last announced themselves. */
+  silent(): Peers
   /** Narrows the selection to the peers that match the predicate. */
   only(matches: (peer: PeerRow) => boolean): Peers
 }
@@ -49,12 +51,17 @@ export function createPeers({ self, members, counts }: Pick<ScheduleInputs, 'sel
   const rows = [
     ...members.map((each): Row => ({ facts: each, standing: standingOf(each), count: 1, named: [each.peer] })),
     ...counts.map((each): Row => ({ facts: each, standing: standingOf(each), count: each.count, named: each.named }))
-  ].filter(({ facts, standing }) => facts.reachable || standing === 'upgrading')
-  return peersOf(rows, ({ class: name }) => name === self.class)
+  ]
+  return peersOf(rows, ({ class: name }) => name === self.class, false)
 }
 
-function peersOf(all: readonly Row[], matches: (peer: PeerRow) => boolean): Peers {
-  const rows = all.filter(({ facts }) => matches(facts))
+function isSilent({ facts, standing }: Row): boolean {
+  return !facts.reachable && standing !== 'upgrading' && standing !== 'failed'
+}
+
+function peersOf(all: readonly Row[], matches: (peer: PeerRow) => boolean, ofSilent: boolean): Peers {
+  const selected = all.filter(({ facts }) => matches(facts))
+  const rows = selected.filter(row => isSilent(row) === ofSilent)
   const counted = (standing: Standing, labels?: Labels): readonly Row[] =>
     rows.filter(
       row => row.standing === standing && (row.facts.vouched || !needsVouched(standing)) && hasLabels(row.facts, labels)
@@ -71,9 +78,10 @@ function peersOf(all: readonly Row[], matches: (peer: PeerRow) => boolean): Peer
       return total === 0 ? 0 : count(standing, labels) / total
     },
     some: (standing, labels) => counted(standing, labels).flatMap(({ named }) => named),
-    inGroup: group => peersOf(rows, ({ groups }) => groups.includes(group)),
-    ofClass: name => peersOf(all, facts => facts.class === name),
-    only: matchesToo => peersOf(rows, matchesToo)
+    inGroup: group => peersOf(selected, ({ groups }) => groups.includes(group), ofSilent),
+    ofClass: name => peersOf(all, facts => facts.class === name, ofSilent),
+    silent: () => peersOf(selected, () => true, true),
+    only: matchesToo => peersOf(selected, matchesToo, ofSilent)
   }
 }
 

@@ -53,6 +53,9 @@ export function waitForStage(
   const isOneLeft = canOutvote && earlier.vouched() - earlier.count('committed') === 1
   if (isOneLeft && now >= self.readyMs + own * (beginMs + 2 * inputs.stableMs)) return undefined
   if (earlier.vouched() > 0) return waitUntilCommitted(`${stage} waits for`, earlier, doneShare)
+  // Switching off the only canary must not start the next stage.
+  const silent = earlier.silent()
+  if (silent.vouched() > 0) return waitUntilCommitted(`${stage} waits for`, silent, doneShare)
   // No trusted peer can confirm that the earlier stages succeeded. Wait two trial periods per stage, so that failures can be announced.
   const fromMs = self.readyMs + own * 2 * inputs.stableMs
   if (now >= fromMs) return undefined

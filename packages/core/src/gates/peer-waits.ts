@@ -2,7 +2,7 @@ import { nextVersion } from '../lifecycle/host/goal.js'
 import type { Now } from '../lifecycle/input.js'
 import { occupiesLimit } from '../lifecycle/phase.js'
 import type { PeerState, VersionProgress } from '../lifecycle/state.js'
-import { phaseAt, silentFromMonoMs, type RosterEntry } from '../roster/entry.js'
+import { isReachable, phaseAt, silentFromMonoMs, type RosterEntry } from '../roster/entry.js'
 import { firstClosed } from './all-gates.js'
 import { overdueFromMs, scheduleOf } from './schedule-gate.js'
 
@@ -50,8 +50,8 @@ function waitOf(state: Readonly<PeerState>, progress: VersionProgress, now: Now)
     untilMs(entry) {
       const there = phaseAt(entry.announcement, version)
       // The wait for a silent peer normally times out. If the peer went silent during its own upgrade, wait until the deadline instead
-      // (R18).
-      const keepsPlace = there !== undefined && occupiesLimit(there)
+      // (R18). The same holds if the schedule still waits after the timeout, for example for its only canary.
+      const keepsPlace = (there !== undefined && occupiesLimit(there)) || !isReachable(entry, now.monoMs, patienceMs)
       return keepsPlace ? deadlineMs : Math.min(deadlineMs, wallMsOf(silentFromMonoMs(entry) + patienceMs))
     }
   }

@@ -19,6 +19,16 @@ describe('canary', () => {
     expect(ask(schedule, last, [canaryPeer('rolledBack')])).toMatchObject({ kind: 'failures', waitsFor: ['c'] })
   })
 
+  it.each([
+    ['waiting', 'peers'],
+    ['rolledBack', 'failures'],
+    ['committed', undefined]
+  ] as const)('follows the last announcement of its only canary, which went silent in the phase %s', (phase, kind) => {
+    const silent = other('c', phase, { labels: { ring: 'early' }, reachable: false })
+    const decision = ask(schedule, last, [silent], { nowMs: 86_400_000 })
+    expect(decision).toMatchObject(kind === undefined ? { decision: 'upgrade' } : { kind, waitsFor: ['c'] })
+  })
+
   it('lets a stage continue after one failure in it, but not after two', () => {
     expect(ask(schedule, first, [canaryPeer('failed')]).decision).toBe('upgrade')
     expect(ask(schedule, first, [canaryPeer('failed'), other('d', 'failed', { place: 0.01 })]).decision).toBe('wait')
