@@ -493,6 +493,31 @@ describe('a call in the outbox', () => {
     expect(stats()).toMatchObject({ delivered: 0, givenUp: 1 })
   })
 
+  it.each([
+    [2, 23, 'delivered'],
+    [2, 25, 'givenUp'],
+    [8, 0.9, 'delivered'],
+    [8, 1.1, 'givenUp']
+  ] as const)(
+    'whose sender was off for %i days, and whose receiver returns %d hours later, is %s',
+    async (days, hours, end) => {
+      post.before = () => {
+        throw unreachable('no')
+      }
+      await pay(1)
+      await sender.close()
+      wallMs += days * 86_400_000
+      let refusals = 0
+      post.before = () => {
+        if (refusals === 0) wallMs += hours * 3_600_000
+        if (refusals++ < 7) throw unreachable('no')
+      }
+      sender = await open('sender')
+      await settled()
+      expect(stats()).toMatchObject({ [end]: 1 })
+    }
+  )
+
   it('is abandoned if it is too old, but only after some attempts', async () => {
     post.before = () => {
       throw unreachable('no')

@@ -25,6 +25,12 @@ const receiversMax = 1000
 /** If more receivers have queued calls, the longest pause grows with their number. A caller may have invented thousands of receivers. */
 const promptReceiversMax = 100
 
+/**
+ * Each start of a host gives its queued calls another day, because the peer may have been switched off. A peer that restarts every day must
+ * still give up some time. So a call that is older than a week gets only another hour.
+ */
+const afterRestart = { fullUntilAgeMs: 7 * 86_400_000, laterMs: 3_600_000 }
+
 const unnumbered = { session: '', seq: 0 } as const
 
 export interface Waiting {
@@ -72,6 +78,7 @@ export class Outbox {
   readonly #init: OutboxInit
   readonly #receivers = new Map<string, Receiver>()
   readonly #stopping = new AbortController()
+  readonly #startedAt: number
   #nextOrder = 1
   #waiting = 0
   #busyReceivers = 0
@@ -80,6 +87,7 @@ export class Outbox {
 
   private constructor(init: OutboxInit) {
     this.#init = init
+    this.#startedAt = init.now()
   }
 
   static async read(init: OutboxInit): Promise<Outbox> {
@@ -323,8 +331,8 @@ export class Outbox {
   }
 
   /**
-   * Returns whether a call has expired: it is too old, and has had the minimum number of attempts. Age alone is not enough, because the
-   * system clock can jump.
+   * Returns whether a call has expired: it is too old, and this process has retried it enough. Age alone is not enough, because the
+   * system clock can jump, and the peer may have been switched off.
    *
    * The age counts from the last refusal due to a ban, if there was one. Otherwise a caller could make innocent calls expire, by making
    * this peer pass on a harmful input.
@@ -332,7 +340,9 @@ export class Outbox {
   #isTooOld({ bannedAt = 0 }: Receiver, waiting: Waiting): boolean {
     const { outboxAgeMsMax, outboxAttemptsMin } = this.#init.limits
     const ageMs = this.#init.now() - Math.max(waiting.send.at, bannedAt)
-    const isTooOld = waiting.attempts >= outboxAttemptsMin && ageMs > outboxAgeMsMax
+    const retryMs = ageMs > afterRestart.fullUntilAgeMs ? afterRestart.laterMs : outboxAgeMsMax
+    const wasRetried = waiting.attempts >= outboxAttemptsMin && this.#init.now() - this.#startedAt > retryMs
+    const isTooOld = wasRetried && ageMs > outboxAgeMsMax
     if (isTooOld) this.#warn(waiting, undefined, 'a call to another peer was given up: it has waited too long')
     return isTooOld
   }
