@@ -53,7 +53,14 @@ export { isTimerCaller, originalCaller, toTimerCaller } from './call/timer-calle
 export { crc32c } from './codec/crc32c.js'
 export { fromHex, sha256Hex, toHex } from './codec/hash.js'
 export { toIsoTime } from './codec/iso-time.js'
-export { maybeParseJson, parseBoundedJson, toCanonicalJson, type Json, type JsonLimits } from './codec/json.js'
+export {
+  isSameJson,
+  maybeParseJson,
+  parseBoundedJson,
+  toCanonicalJson,
+  type Json,
+  type JsonLimits
+} from './codec/json.js'
 export { toOneLine, toPrintableJson } from './codec/printable.js'
 export {
   bundlesOfUpgrade,

@@ -18,7 +18,7 @@ export const epochMax = 1_000_000_000_000
 
 /** How often a peer repeats an unchanged announcement in a small network, and in the largest networks (§13). */
 export const repeatMsMin = 600_000
-export const repeatMsMax = 7_200_000
+export const repeatMsMax = 10_800_000
 
 /** The highest load that a peer announces. */
 export const loadMax = 1_000_000

@@ -1,24 +1,34 @@
-import { defaultPolicy, defaultTiming, InstarError } from '@instar/core'
+import {
+  defaultPolicy,
+  defaultTiming,
+  InstarError,
+  openAdmission,
+  type Announcement,
+  type PeerConfig
+} from '@instar/core'
 import { pino } from 'pino'
 import { expect, test } from 'vitest'
+import { contentAt } from '../../test/peers.js'
 import { Engine } from './engine.js'
+
+const config: PeerConfig = {
+  peer: 'one',
+  className: undefined,
+  groups: [],
+  labels: {},
+  instar: '0.0.0',
+  alone: true,
+  namedPeers: new Set(),
+  timing: defaultTiming,
+  policy: defaultPolicy,
+  archive: false
+}
 
 test('a caller gets an error while the journal cannot be written, and the entry is written later', async () => {
   const written: string[] = []
   let full = true
   const engine = new Engine({
-    config: {
-      peer: 'one',
-      className: undefined,
-      groups: [],
-      labels: {},
-      instar: '0.0.0',
-      alone: true,
-      namedPeers: new Set(),
-      timing: defaultTiming,
-      policy: defaultPolicy,
-      archive: false
-    },
+    config,
     journal: {
       bytes: 0,
       async append(records) {
@@ -49,4 +59,27 @@ test('a caller gets an error while the journal cannot be written, and the entry 
   expect(engine.problem()).toBeUndefined()
   await expect(engine.kept()).resolves.toBeUndefined()
   await engine.stop()
+})
+
+test('an announcement that only repeats the previous one is not reported as a change', () => {
+  let changes = 0
+  const engine = new Engine({
+    config,
+    journal: { bytes: 0, append: async () => undefined, compact: async () => undefined },
+    ...{ perform: () => undefined, onChange: () => void changes++ },
+    ...{ wallMs: () => 0, monoMs: () => 0, log: pino({ enabled: false }) }
+  })
+  const counts = [1, 1, 2].map((version, i) => {
+    const announcement: Announcement = {
+      ...contentAt(version),
+      format: 1,
+      network: '',
+      peer: 'two',
+      epoch: 1,
+      seq: i + 1
+    }
+    engine.input({ fact: 'announcement', announcement, ageMs: 0, admission: openAdmission })
+    return changes
+  })
+  expect(counts).toEqual([1, 1, 2])
 })

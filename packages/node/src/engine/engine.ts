@@ -3,6 +3,7 @@ import {
   compactEntries,
   createPeerState,
   isJournalEntry,
+  isSameJson,
   messageOf,
   routesOf,
   step,
@@ -27,7 +28,7 @@ export interface EngineInit {
    */
   readonly perform: (effect: Effect) => void
   readonly onEntries?: (entries: readonly JournalEntry[]) => void
-  /** Runs after each input to the core, so that state changes can be announced to other peers. */
+  /** Runs after each input to the core, except for an announcement that only repeats the previous one of its peer. */
   readonly onChange: () => void
   readonly wallMs: () => number
   /** Returns the monotonic time in milliseconds. */
@@ -121,6 +122,7 @@ export class Engine {
 
   #handle(fact: Fact): void {
     if (this.#stopped) return
+    const isNews = !isRepeat(this.#state, fact)
     const result = step(this.#state, { ...fact, now: { wallMs: this.#init.wallMs(), monoMs: this.#init.monoMs() } })
     this.#state = result.state
     this.#routes = undefined
@@ -133,7 +135,7 @@ export class Engine {
       if (entries.length > 0) await this.#persist(entries)
       for (const effect of others) this.#start(effect)
     })
-    this.#init.onChange()
+    if (isNews || result.effects.some(({ effect }) => effect !== 'wake')) this.#init.onChange()
     this.#init.faults?.stepped(version => this.#state.versions.get(version)?.phase)
   }
 
@@ -218,4 +220,15 @@ export function toEntries(
     onUnknown(type)
     return []
   })
+}
+
+/** Whether a peer only shows that it is alive. In a large network, rebuilding the status after each repeat would keep an idle peer busy. */
+function isRepeat({ roster }: Readonly<PeerState>, fact: Fact): boolean {
+  if (fact.fact !== 'announcement') return false
+  const known = roster.get(fact.announcement.peer)
+  const contentOf = ({ announcement, admission }: Pick<typeof fact, 'announcement' | 'admission'>) => [
+    { ...announcement, seq: 0, repeatMs: 0 },
+    admission
+  ]
+  return known !== undefined && isSameJson(contentOf(known), contentOf(fact))
 }

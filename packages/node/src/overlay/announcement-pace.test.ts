@@ -28,8 +28,8 @@ test('setting the clock back allows no additional announcements', () => {
   expect(pace.waitMs(true, 0)).toBe(60_000)
 })
 
-test('all peers together repeat at most 100 announcements a minute, up to 12,000 peers', () => {
+test('all peers together repeat at most one announcement a second, up to 10,800 peers', () => {
   const perMinute = (peers: number) => (60_000 * peers) / (longRepeatMs(peers) ?? defaultRates.refreshMs)
-  expect([100, 1000, 5000, 12_000, 24_000].map(perMinute)).toEqual([10, 100, 100, 100, 200])
-  expect(longRepeatMs(1000)).toBeUndefined()
+  expect([100, 600, 5000, 10_800, 21_600].map(perMinute)).toEqual([10, 60, 60, 60, 120])
+  expect(longRepeatMs(600)).toBeUndefined()
 })

@@ -12,7 +12,7 @@ export interface AnnouncementRates {
 export const defaultRates: AnnouncementRates = { urgentPerMinute: 12, coalesceMs: 10_000, refreshMs: repeatMsMin }
 
 /** All peers together repeat one announcement in this time, because every peer must verify and store each of them. */
-const msPerRepeat = 600
+const msPerRepeat = 1000
 
 /**
  * Returns the longer interval at which each peer of a large network repeats its announcement (decision 111). Returns undefined if the usual

@@ -47,7 +47,7 @@ test('a peer announces a longer interval between its repeats if many peers are l
   }
   announcements.announce(contentAt(1))
   await until(() => announcements.own() !== undefined, 'the peer announces itself')
-  expect(readStoredAnnouncement(announcements.own()!)?.repeatMs).toBe(2000 * 600)
+  expect(readStoredAnnouncement(announcements.own()!)?.repeatMs).toBe(2000 * 1000)
 })
 
 test('accepts only newer announcements, and keeps them across a restart', async () => {
