@@ -4,7 +4,6 @@ import type { Announcement } from '@instar/core'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { readControlAccess } from '@instar/node/control'
 import { generateKeyPair } from '@libp2p/crypto/keys'
-import type { PrivateKey } from '@libp2p/interface'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { sealAnnouncement } from '../packages/node/src/overlay/announcement-envelope.js'
 import { longRepeatMs } from '../packages/node/src/overlay/announcement-pace.js'
@@ -19,7 +18,7 @@ const cpuPercentMax = 2
 
 let network: LocalNetwork
 let peer: LocalPeer
-const others: Array<{ key: PrivateKey; statement: Announcement }> = []
+const others: Array<{ key: Parameters<typeof sealAnnouncement>[1]; statement: Announcement }> = []
 
 beforeAll(async () => {
   network = await createLocalNetwork({ classes: [intSetModule(1)], policy: 'open' })

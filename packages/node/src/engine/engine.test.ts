@@ -66,7 +66,7 @@ test('an announcement that only repeats the previous one is not reported as a ch
   const engine = new Engine({
     config,
     journal: { bytes: 0, append: async () => undefined, compact: async () => undefined },
-    ...{ perform: () => undefined, onChange: () => void changes++ },
+    ...{ perform: () => undefined, onChange: () => changes++ },
     ...{ wallMs: () => 0, monoMs: () => 0, log: pino({ enabled: false }) }
   })
   const counts = [1, 1, 2].map((version, i) => {

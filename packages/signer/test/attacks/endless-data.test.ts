@@ -26,17 +26,20 @@ const admission = () => net.key('admission').key.keyId
 
 describe('endless data', () => {
   /**
-   * Measures the average processor time of one verdict. Other work on the machine and the resolution of the clock do not change the result.
+   * Measures the processor time of one verdict. The result is the fastest of four rounds, because a busy machine slows down some rounds.
    */
   const costMs = (document: Uint8Array) => {
     const judge = (times: number) => {
       for (let i = 0; i < times; i++) expect(trust(net.state, document, nowMs).verdict.verdict).not.toBe('accept')
     }
     judge(10)
-    const before = process.threadCpuUsage()
-    judge(40)
-    const { user, system } = process.threadCpuUsage(before)
-    return (user + system) / 40_000
+    const rounds = Array.from({ length: 4 }, () => {
+      const before = process.threadCpuUsage()
+      judge(20)
+      const { user, system } = process.threadCpuUsage(before)
+      return (user + system) / 20_000
+    })
+    return Math.min(...rounds)
   }
   const forge = (signed: string, keyId = net.key('targets').key.keyId) =>
     Buffer.from(`{"signatures":[{"keyid":"${keyId}","sig":"${'ab'.repeat(64)}"}],"signed":${signed}}`)

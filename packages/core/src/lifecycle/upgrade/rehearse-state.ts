@@ -68,7 +68,7 @@ export function rehearseBeforeUpgrade(turn: Turn, progress: VersionProgress): st
 }
 
 /** Whether the upgrade or its rollback runs the author's code over the whole state. */
-export function needsRehearsal({ log, lineage }: Readonly<PeerState>, version: number): boolean {
+function needsRehearsal({ log, lineage }: Readonly<PeerState>, version: number): boolean {
   const upgrade = lineage === undefined ? undefined : upgradeAt(log, lineage, version)
   if (upgrade?.program !== undefined && rehearsalCommandOf(upgrade.program) !== undefined) return true
   if (upgrade !== undefined && needsRoundTrip(upgrade)) return true
