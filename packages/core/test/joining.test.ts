@@ -113,6 +113,9 @@ describe('a new peer in a network of two classes', () => {
     for (const relay of relays) hear(peer, relay, { ...certificate, class: 'Relay' } as Admission)
     const announcement = { ...has(peer, 'a', ownClass?.floor ?? 1), ...ownClass }
     if (ownClass !== undefined) peer.input({ fact: 'announcement', announcement, ageMs, admission })
+    // Strangers claim that they have committed the newest version.
+    for (const name of ownClass === undefined ? [] : ['x', 'y'])
+      hear(peer, { ...has(peer, name, 3), served: [3, 3] }, openAdmission)
     peer.input({ fact: 'synced', peer: relays[0]!.peer })
     return [peer.state.running, peer.state.lowest]
   }
@@ -122,7 +125,7 @@ describe('a new peer in a network of two classes', () => {
     ['is silent', certificate, 86_400_000],
     ['is not trusted', openAdmission, 0]
   ])('follows the only peer of its own class, which %s', (_, admission, ageMs) => {
-    expect(joinsAt({ floor: 2, served: [1, 3] }, admission, ageMs)).toEqual([2, 1])
+    expect(joinsAt({ floor: 2, served: [2, 3] }, admission, ageMs)).toEqual([2, 2])
     expect(joinsAt({ floor: 3, served: [3, 3] }, admission, ageMs)).toEqual([3, 3])
   })
 

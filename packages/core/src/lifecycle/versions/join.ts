@@ -62,8 +62,10 @@ function versionsInUse(state: Readonly<PeerState>, lineage: Lineage, now: Now): 
     return { committed: Math.min(committed, committedByMost(state, trusted)), served: lowestServed(trusted) }
   const served = lowestServed(all)
   if (ofClass.length === 0) return { committed, served }
+  // Do not take a vote here, because strangers could outvote the honest peer that lowers the version.
+  const floor = ofClass.reduce((lowest, { announcement }) => Math.min(lowest, announcement.floor), Infinity)
   return {
-    committed: Math.min(committed, Math.max(committedByMost(state, ofClass), served)),
+    committed: Math.min(committed, Math.max(floor, served)),
     served: Math.max(served, lowestServed(ofClass))
   }
 }
