@@ -151,6 +151,25 @@ describe('a call in the outbox', () => {
     expect(stats()).toEqual({ waiting: 0, delivered: 2, refused: 0, givenUp: 0 })
   })
 
+  it.each([
+    ['Disallowed', { retryAfterMs: 1 }, [1]],
+    ['OutOfContract', { retryAfterMs: 1 }, [1]],
+    ['OutOfContract', { retryAfterMs: 1, executed: 'unknown' }, [1]],
+    ['OutOfContract', { isStored: true }, [1]],
+    ['OutOfContract', {}, []]
+  ] as const)(
+    'is sent again after %s with %o only if the code of the receiver may change',
+    async (code, detail, ran) => {
+      post.before = () => {
+        post.before = () => undefined
+        throw new CallError(code, { message: 'refused', ...detail })
+      }
+      await pay(1)
+      await settled()
+      expect(await deposits()).toEqual(ran)
+    }
+  )
+
   it('is abandoned if its version was retired after it may have run', async () => {
     post.after = () => {
       post.before = () => {

@@ -1,6 +1,7 @@
-import { CallError, findSameContract, type Routes, type VersionLog } from '@instar/core'
+import { CallError, type Routes, type VersionLog } from '@instar/core'
 import { Caller, type Call, type Channel, type ChannelPool, type RequestId, type RetryCounters } from '@instar/rpc'
 import { openSession, openSessionMethod } from '@instar/simulator-runtime/codec'
+import { readdress } from './readdress.js'
 import type { Router } from './router.js'
 
 export interface CallOut extends Call {
@@ -71,16 +72,7 @@ export class Outgoing {
     try {
       return await this.#caller.send(peer, call, request)
     } catch (thrown) {
-      const served = servedInstead(thrown)
-      const other = served && findSameContract(this.#init.versionLog(), call, served)
-      if (other === undefined) throw thrown
-      return this.#caller.send(peer, { ...call, ...other }, request)
+      return this.#caller.send(peer, { ...call, ...readdress(this.#init.versionLog(), call, thrown) }, request)
     }
   }
-}
-
-/** Returns the versions that a receiver serves, if it has refused a call because of its version. */
-function servedInstead(thrown: unknown): readonly [number, number] | undefined {
-  if (!(thrown instanceof CallError) || thrown.detail.executed !== 'no') return undefined
-  return ['NotYet', 'Superseded', 'Retired'].includes(thrown.code) ? thrown.detail.served : undefined
 }

@@ -4,7 +4,9 @@ import type { CallHeader } from '@instar/rpc'
 /**
  * Where a call goes, or why it is refused. If `news` is true, the caller seems to have trust documents that this peer does not have yet.
  */
-export type Routing = { readonly revision: number } | { readonly refusal: CallError; readonly news: boolean }
+export type Routing =
+  | { readonly revision: number; readonly isProvisional?: true }
+  | { readonly refusal: CallError; readonly news: boolean }
 
 /**
  * Selects the object or simulation object that answers a call (R2), or refuses the call before any code runs (R3). Reads only the header.
@@ -41,7 +43,8 @@ function byState(route: Route, routes: Routes, retryAfterMs: number): Routing {
     case 'served':
       // A served version always has a revision, unless the routing table is wrong. In that case the caller can retry after the table is
       // updated.
-      if (route.revision !== undefined) return { revision: route.revision }
+      if (route.revision !== undefined)
+        return { revision: route.revision, ...defined({ isProvisional: route.isProvisional }) }
       return {
         refusal: notYet(`version ${version} of ${className} is being set up here`, routes, retryAfterMs),
         news: false

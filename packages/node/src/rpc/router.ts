@@ -95,9 +95,21 @@ export function createRouter(init: RouterInit, count = createCountCall(init)): R
       count(caller, header, 'ok')
       return result
     } catch (thrown) {
-      throw failed(caller, header, toCallError(thrown, 'the host failed: '))
+      const error = toCallError(thrown, 'the host failed: ')
+      const isFromObject = (header.hops ?? 0) > 0
+      throw failed(caller, header, routing.isProvisional === true && isFromObject ? toProvisional(error) : error)
     }
   }
+}
+
+/**
+ * Adds a retry time to an error that may end with this peer's upgrade or rollback. The sender then keeps a queued call, instead of dropping
+ * it (§9).
+ */
+function toProvisional(error: CallError): CallError {
+  const { code, detail } = error
+  const mayEnd = code === 'Disallowed' || code === 'OutOfContract'
+  return mayEnd ? new CallError(code, { ...detail, retryAfterMs: 1000 }) : error
 }
 
 function tooManyHops({ className, method, hops, trail }: CallHeader): CallError {

@@ -15,6 +15,8 @@ export interface Route {
   readonly state: 'served' | 'notYet' | 'retired' | 'superseded' | 'forked' | 'halted' | 'down'
   /** The contract revision with which this peer answers the calls. Set only if the version is `served`. */
   readonly revision?: number
+  /** Set if other code may answer this version soon: the peer is on trial, or has not upgraded to this contract yet. */
+  readonly isProvisional?: true
   /** The version that superseded this one. Only with `superseded`. */
   readonly by?: number
   readonly cause?: string
@@ -66,6 +68,7 @@ export function routesOf(state: PeerState): Routes {
   const newest = Math.max(log.length, state.trusted.length)
   const diverged = divergedAt(state)
   if (lineage === undefined) return { entries: [], served: undefined, newest }
+  const isOnTrial = ['trial', 'rollingBack'].includes(state.versions.get(state.running)?.phase ?? '')
   const entries = log
     .filter(({ version }) => version >= lineage.since)
     .map(({ version }): Route => {
@@ -89,7 +92,8 @@ export function routesOf(state: PeerState): Routes {
         const cause = state.versions.get(version)?.cause
         return { ...base, state: 'retired', ...defined({ cause }) }
       }
-      return { ...base, state: 'served', revision: at.revision }
+      const isProvisional = isOnTrial || at.revision > classAt(log, lineage, state.running).revision || undefined
+      return { ...base, state: 'served', revision: at.revision, ...defined({ isProvisional }) }
     })
   return { entries, served, newest, ...defined({ divergedAt: diverged }) }
 }

@@ -1,0 +1,35 @@
+import { CallError, appendVersion, type CallErrorCode, type CallErrorDetail } from '@instar/core'
+import { expect, test } from 'vitest'
+import { classUpgrade, repair, versions } from '../../../core/test/descriptors.js'
+import { readdress } from './readdress.js'
+
+/** Version 2 changes the contract, and version 3 repairs version 2 with the same contract. */
+const bad = versions(2, version => ({ classes: [classUpgrade(version)] }))
+const log = appendVersion(
+  bad,
+  repair(bad, 1, from => ({ compatible: from === 2 }))
+)
+
+function outcome(version: number, code: CallErrorCode, detail: Partial<CallErrorDetail>): number | string {
+  try {
+    const refusal = new CallError(code, { message: 'refused', newest: 3, ...detail })
+    return readdress(log, { className: `Counter${version}`, version }, refusal).version
+  } catch (thrown) {
+    return (thrown as CallError).code
+  }
+}
+
+test('a queued call goes to a served version with its contract', () => {
+  expect(outcome(2, 'Superseded', { served: [1, 3] })).toBe(3)
+})
+
+test('a queued call waits while the receiver may serve its contract later', () => {
+  expect(outcome(2, 'Superseded', {})).toBe('NotYet')
+  expect(outcome(2, 'Superseded', { served: [1, 1] })).toBe('NotYet')
+  expect(outcome(1, 'Retired', { served: [4, 4], newest: 4 })).toBe('NotYet')
+})
+
+test('a queued call keeps its error if its contract is gone, or if it may have run', () => {
+  expect(outcome(1, 'Retired', { served: [3, 3] })).toBe('Retired')
+  expect(outcome(2, 'NotYet', { served: [1, 3], executed: 'unknown' })).toBe('NotYet')
+})
