@@ -66,6 +66,25 @@ function delay(peer: SimulatedPeer): void {
   hear(peer, { ...claim(peer, 'stranger', 2, 'fetching'), served: [1, 1] }, openAdmission)
 }
 
+it.each([
+  ['continues past a trial that one stranger keeps from ending', ['stranger'], 3],
+  ['stops at a trial in which two trusted peers get errors', undefined, 1]
+])('rolling %s', (_, strangers, upgraded) => {
+  const simulation = network(3, rolling)
+  const { peers } = simulation
+  simulation.run(() => peers.some(peer => phaseOf(peer, 2) === 'trial'))
+  const first = peers.find(peer => phaseOf(peer, 2) === 'trial')!
+  const callers = strangers ?? peers.filter(peer => peer !== first).map(({ id }) => id)
+  const figuresOf = ({ length }: readonly string[]) => ({
+    ...{ calls: length, errors: length, callers: length, shares: length },
+    failing: callers.slice(0, length).map(caller => ({ caller, calls: 1, errors: 1 }))
+  })
+  first.input({ fact: 'health', version: 2, round: 0, answered: 0, before: figuresOf([]), figures: figuresOf(callers) })
+  wait(simulation, 2 * hour)
+  expect(phaseOf(first, 2)).toBe('trial')
+  expect(peers.filter(peer => peer.state.running === 2)).toHaveLength(upgraded)
+})
+
 describe('rolling upgrades one peer at a time', () => {
   it('after an unvouched peer has delayed all peers', () => {
     const simulation = network(4, rolling)

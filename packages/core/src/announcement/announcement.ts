@@ -16,8 +16,9 @@ const certificateCharactersMax = Math.ceil(certificateBytesMax / 3) * 4
 /** The upper bound of `epoch`, a peer's restart counter. The bound is too high to reach in practice. */
 export const epochMax = 1_000_000_000_000
 
-/** How often a peer repeats an unchanged announcement in a small network, and in the largest networks (§13). */
+/** How often a peer repeats an unchanged announcement in a small network (§13). */
 export const repeatMsMin = 600_000
+/** How often a peer repeats an unchanged announcement in the largest networks. */
 export const repeatMsMax = 10_800_000
 
 /** The highest load that a peer announces. */
@@ -69,6 +70,7 @@ const announcementSchema = z.strictObject({
         /**
          * Set if the failure may come from the peer's own data or from untrusted callers. Such a failure does not stop other peers from
          * trying the version. In the phase `introducing`, it means that the twin's build is too slow for other peers to wait for.
+         * In the phase `trial`, it means that the commit is late, and that untrusted callers may be the cause.
          */
         isLocal: z.literal(true).optional(),
         /** For a failure: the id of the newest signed resume order that the peer had applied before the version failed (§1). */

@@ -62,6 +62,8 @@ export interface PeerFacts extends CommonFacts {
   readonly vouched: boolean
   /** Whether the other peer has kept this peer waiting for longer than a normal upgrade takes. */
   readonly overstays: boolean
+  /** Set if the peer serves the version, and its trial is late for a reason that untrusted callers can cause. */
+  readonly isDelayedByCallers?: true
 }
 
 /** A set of other peers with identical attributes, summarised as one row with a count. */

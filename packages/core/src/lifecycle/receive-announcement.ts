@@ -34,7 +34,7 @@ function readBySchedules(entry: RosterEntry | undefined): readonly unknown[] {
   // Schedules do not read announcements of peers that are not admitted.
   if (entry === undefined || entry.admission.by === 'nothing') return []
   const { class: className, groups, labels, running, floor, served, versions } = entry.announcement
-  const phases = versions.map(({ version, chainId, phase }) => [version, chainId, phase])
+  const phases = versions.map(({ version, chainId, phase, isLocal }) => [version, chainId, phase, isLocal])
   return [phases, className, groups, labels, running, floor, served, entry.admission]
 }
 

@@ -15,6 +15,7 @@ const stuckShare = 0.05
  * - A peer that goes silent during its upgrade still counts as upgrading, not as failed (R18).
  * - A queued peer is skipped if it is unreachable or does not start in time.
  * - Peers that are stuck in their upgrade are ignored, unless they make up at least 5 % of the group.
+ * - A stuck peer is always ignored if it is up and only callers delay its trial. Otherwise one caller could stop the roll-out.
  *
  * The limit relies on announcements, so it is not a safety guarantee (R17).
  */
@@ -37,6 +38,7 @@ export function rolling({
       if (group !== undefined && !each.groups.includes(group)) continue
       // Count only trusted peers, so that fake peers cannot inflate the group size.
       if (each.vouched) count++
+      if (each.overstays && each.reachable && each.isDelayedByCallers === true) continue
       const standing = standingOf(each)
       if (standing === 'upgrading') upgrading.push(each)
       else if (

@@ -34,7 +34,12 @@ export function endTrials(turn: Turn): void {
   const { unreadable } = trial
   progress.reason = unreadable === undefined ? missing : `it does not roll back by itself: ${unreadable}; ${missing}`
   rememberTrial(turn, progress, trial)
-  const { timeoutMs, idleCommitMs } = trialPolicy(state, progress.version)
+  const policy = trialPolicy(state, progress.version)
+  const { timeoutMs, idleCommitMs, waitMs } = policy
+  // One caller can keep a trial from ending. Announce such a delay as local, so that it does not stop a rolling upgrade (decision 103).
+  const stableMs = upgradeAt(state.log, state.lineage, progress.version)?.stableMs ?? 0
+  const isLate = now.monoMs - trial.begunMonoMs > waitMs + stableMs + idleCommitMs
+  progress.isLocal = (isLate && state.host.status === 'up' && !hasTrialEvidence(turn, trial, policy)) || undefined
   for (const atMs of [timeoutMs, idleCommitMs].map(ms => trial.begunMonoMs + ms))
     if (atMs > now.monoMs) wakeAtMono(turn, atMs)
 }

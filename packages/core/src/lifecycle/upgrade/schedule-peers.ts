@@ -131,7 +131,9 @@ function questionsOf(
         itemOf(peer) {
           const row = rowOf(peer, self.class, version, rollOutPositionOf(chainId, peer).place)
           const endedMs = waited.endedMs.get(peer.announcement.peer) ?? 0
-          return toMember(row, peer, overstays(phaseAt(peer.announcement, version), endedMs))
+          const member = toMember(row, peer, overstays(phaseAt(peer.announcement, version), endedMs))
+          const isLocal = peer.announcement.versions.some(each => each.version === version && each.isLocal === true)
+          return isLocal && member.phase === 'trial' ? { ...member, isDelayedByCallers: true } : member
         },
         isBefore: (a, b) => a.peer < b.peer,
         isVolatile: true
