@@ -139,7 +139,12 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
   })
   const state = createPeerState({
     ...{ peer: overlay.peerId, className: undefined, groups: [], labels: {}, instar: '0.0.0' },
-    ...{ namedPeers: new Set(), timing: defaultTiming, policy: defaultPolicy, archive: false },
+    ...{
+      namedPeers: (init.isJoining === true ? init.namedPeers : undefined) ?? new Set(),
+      timing: defaultTiming,
+      policy: defaultPolicy,
+      archive: false
+    },
     alone: init.isJoining !== true
   })
   const announcements = new Announcements({

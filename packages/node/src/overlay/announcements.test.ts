@@ -166,6 +166,14 @@ test("a stranger's gossip cannot select the peers from which a newcomer chooses 
   expect([...newcomer.statements.keys()]).toEqual([stranger.id])
 })
 
+test('a newcomer takes relayed announcements only from the peers of its ticket at first', async () => {
+  const { announcements } = await startPeer({ network, isJoining: true, namedPeers: new Set(['ticket']) })
+  const key = await generateKeyPair('Ed25519')
+  const envelope = await sealAnnouncement(statementOf(key), key)
+  expect(await announcements.hearFrom('possibly revoked', envelope, 0)).toMatchObject({ code: 'Hearsay' })
+  expect(await announcements.hearFrom('ticket', envelope, 0)).toMatchObject({ verdict: 'accept' })
+})
+
 test('deletes a stored announcement only if the core has forgotten its peer', async () => {
   const peer = await startPeer({ network })
   const [departed, back] = [await generateKeyPair('Ed25519'), await generateKeyPair('Ed25519')]

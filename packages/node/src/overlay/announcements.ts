@@ -6,6 +6,7 @@ import {
   isNewer,
   isReachable,
   messageOf,
+  waitsForTicketPeer,
   type Admission,
   type Announcement,
   type AnnouncementContent,
@@ -280,8 +281,9 @@ export class Announcements {
     const known = claimed && this.#roster.get(claimed.peer)?.announcement
     // In a large network, each sync repeats up to a thousand known announcements. Checking their signatures would keep an idle peer busy.
     if (claimed !== undefined && known !== undefined && !isNewer(claimed, known)) return alreadyKnown
-    const counts = countsAt(this.#judge(neighbour), this.#now())
-    const about = this.isVouched(neighbour) ? undefined : claimed?.peer
+    const mayRelay = this.#mayBeBelieved(neighbour)
+    const counts = mayRelay && countsAt(this.#judge(neighbour), this.#now())
+    const about = mayRelay && this.isVouched(neighbour) ? undefined : claimed?.peer
     const isRecent = ageMs <= engine.state.config.timing.unreachableAfterMs / 2
     const isAboutOther = about !== undefined && about !== neighbour && about !== overlay.peerId
     if (isAboutOther && (!counts || !isRecent || namedPeers.has(about)))
@@ -299,9 +301,16 @@ export class Announcements {
   #mayGossip(envelope: Uint8Array, from: string): boolean {
     const { engine, overlay } = this.#init
     const isJoining = engine.state.lineage === undefined && !isAlone(engine.state)
-    if (isJoining ? this.isVouched(from) : countsAt(this.#judge(from), this.#now())) return true
+    const counts = isJoining ? this.isVouched(from) : countsAt(this.#judge(from), this.#now())
+    if (counts && this.#mayBeBelieved(from)) return true
     const about = readStoredAnnouncement(envelope)?.peer
     return about === undefined || about === from || about === overlay.peerId
+  }
+
+  /** A newcomer believes only the peers of its ticket at first. Any other neighbour may be revoked, and hide that by old documents. */
+  #mayBeBelieved(neighbour: string): boolean {
+    const { state } = this.#init.engine
+    return state.lineage !== undefined || !waitsForTicketPeer(state) || this.#init.namedPeers.has(neighbour)
   }
 
   /**
