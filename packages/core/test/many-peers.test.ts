@@ -1,5 +1,7 @@
 import { expect, it, vi } from 'vitest'
 import { admittedMax, openAdmission, type Phase } from '../src/index.js'
+import { schedulePeers } from '../src/lifecycle/upgrade/schedule-peers.js'
+import { talliesOf } from '../src/roster/count.js'
 import { certificate, claim, hear } from './claims.js'
 import { versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
@@ -57,6 +59,28 @@ it('runs no rule for an announcement that changes nothing', () => {
   expect(peer.state.idleUntilMonoMs).toBe(idleUntilMonoMs)
   announce(0, 'waiting')
   expect(peer.state.idleUntilMonoMs).toBeGreaterThan(idleUntilMonoMs)
+})
+
+it('does not take a repeated announcement for a change of the members that a schedule reads', () => {
+  const { peer, announce } = amongMany()
+  const { state, now } = peer
+  const self = {
+    peer: peer.id,
+    class: 'Counter2',
+    groups: [],
+    labels: {},
+    running: 1,
+    place: 1,
+    callsPerSecond: 0,
+    readyMs: 0
+  }
+  peer.input({ fact: 'tick' })
+  schedulePeers(state, state.versions.get(2)!, { self, isWholeClass: true }, now)
+  const watchReads = vi.spyOn(talliesOf(state, now), 'watchReads')
+  announce(0, 'fetching')
+  expect(watchReads).not.toHaveBeenCalled()
+  announce(0, 'rehearsing')
+  expect(watchReads).toHaveBeenCalledOnce()
 })
 
 it('evaluates the schedule once for many announcements, and does not upgrade on an outdated result', () => {

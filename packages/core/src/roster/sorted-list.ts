@@ -49,8 +49,13 @@ export class SortedList<T> implements Sequence<T> {
   }
 
   has(item: T): boolean {
+    return this.atPlaceOf(item) === item
+  }
+
+  /** Returns the first item that does not come before the given one. */
+  atPlaceOf(item: T): T | undefined {
     const { chunk, index } = this.#find(each => this.#isBefore(each, item))
-    return chunk[index] === item
+    return chunk[index]
   }
 
   add(item: T): void {

@@ -1,3 +1,4 @@
+import { isSameJson } from '../codec/json.js'
 import type { CountedPeer } from './counted-peer.js'
 import { SortedList } from './sorted-list.js'
 
@@ -48,10 +49,17 @@ export class Tally<Item> {
   update(before: CountedPeer | undefined, after: CountedPeer | undefined): boolean {
     const from = this.#keyOf(before)
     const to = this.#keyOf(after)
-    if (from === to && this.question.listing.isVolatile !== true) return false
+    if (from === to && (this.question.listing.isVolatile !== true || this.#isListed(to, after))) return false
     const isDeleted = before !== undefined && from !== undefined && this.#change('delete', from, before)
     const isAdded = after !== undefined && to !== undefined && this.#change('add', to, after)
     return isDeleted || isAdded
+  }
+
+  /** Whether the list already has the current item of this peer. */
+  #isListed(key: string | undefined, peer: CountedPeer | undefined): boolean {
+    if (key === undefined || peer === undefined) return false
+    const item = this.question.listing.itemOf(peer)
+    return item !== undefined && isSameJson(this.lists.get(key)?.atPlaceOf(item), item)
   }
 
   #keyOf(peer: CountedPeer | undefined): string | undefined {
