@@ -22,3 +22,14 @@ test('the sample for a newcomer has each peer once, and a small class near its b
   expect([sample.length, new Set(sample).size]).toEqual([peers.length, peers.length])
   expect(sample.slice(0, 43).filter(peer => small.includes(peer))).toHaveLength(3)
 })
+
+test('the sample begins with one peer of each class', () => {
+  const peers = Array.from({ length: 100 }, (_, i) => peersOf(i + 1, certified(`Class${i}`))).flat()
+  expect(
+    new Set(
+      toSample(peers)
+        .slice(0, 100)
+        .map(({ admission }) => admission)
+    ).size
+  ).toBe(100)
+})

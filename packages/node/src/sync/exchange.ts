@@ -199,7 +199,10 @@ export function toSample<Peer extends { readonly admission: Admission }>(peers: 
   const classes = Map.groupBy(shuffled, ({ admission }) =>
     admission.by === 'certificate' ? admission.class : undefined
   )
-  const first = [...classes.values()].flatMap(members => members.slice(0, sampledOfEachClass))
+  // Take one peer of each class in turn, because only a few hundred announcements fit into a message.
+  const first = Array.from({ length: sampledOfEachClass }, (_, turn) =>
+    [...classes.values()].flatMap(members => members[turn] ?? [])
+  ).flat()
   return [...new Set([...first, ...shuffled])]
 }
 
