@@ -3,6 +3,7 @@
 import { colorSet, intSet } from '@instar/examples'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, describe, expect, it } from 'vitest'
+import { branch } from './fixtures/branch.js'
 import { fixtureModule, intSetModule } from './fixtures/modules.js'
 import { runsEverything } from './fixtures/selection.js'
 
@@ -168,4 +169,19 @@ describe('a peer without calls', () => {
       3990
     )
   })
+})
+
+it('commits a version although some calls had failed before the upgrade', async () => {
+  network = await createLocalNetwork({ classes: [fixtureModule('branch-bad')] })
+  const [peer] = (await network.startPeers(['peer'])) as [LocalPeer]
+  const object = (await network.client()).object(branch, peer.id, { version: 1 })
+  await object.balance()
+  await expect(object.deposit(1)).rejects.toMatchObject({ code: 'OutOfContract' })
+  await network.upgrade(peer, {
+    command: 'patch',
+    modules: [fixtureModule('branch-v2')],
+    schedule: 'eager',
+    stable: '2s'
+  })
+  expect((await untilPhase(peer, 'committed')).problems).toEqual([])
 })

@@ -6,7 +6,7 @@ import { decodeJournal, encodeJournalRecord, type JournalRecord } from './record
 
 const records: JournalRecord[] = [
   { seq: 7, format: 1, type: 'introduced', body: { version: 2 } },
-  { seq: 8, format: 1, type: 'drain', body: { version: 2, attempt: 1, note: 'ä' } },
+  { seq: 8, format: 1, type: 'drain', body: { version: 2, attempt: 1, note: 'ä', share: 0.005 } },
   { seq: 9, format: 2, type: 'committed', body: [1, 'two', null] }
 ]
 const encoded = records.map(encodeJournalRecord)

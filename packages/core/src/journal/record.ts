@@ -2,12 +2,12 @@
 //
 //   u32 payload length | u32 CRC-32C of the payload | u64 seq | u16 format | u16 type length | u32 CRC-32C of all that | type, body
 //
-// All numbers are big-endian, and the body is canonical JSON. The header has its own checksum to protect the payload length. Without it, a
+// All numbers are big-endian, and the body is JSON. The header has its own checksum to protect the payload length. Without it, a
 // damaged length could make the record look like an unfinished last write, and all later records would be deleted.
 
 import { concat, fromString, toString } from 'uint8arrays'
 import { crc32c } from '../codec/crc32c.js'
-import { toCanonicalJson, type Json } from '../codec/json.js'
+import type { Json } from '../codec/json.js'
 import { invariant } from '../errors.js'
 
 const headerBytes = 24
@@ -48,7 +48,8 @@ export type JournalContents =
 /** Encodes one record. The caller must append it to the file in a single write. */
 export function encodeJournalRecord(record: JournalRecord): Uint8Array {
   const type = fromString(record.type, 'utf8')
-  const body = toCanonicalJson(record.body)
+  // Canonical JSON would refuse fractions, such as an error rate. Nothing signs or hashes the body, so plain JSON is enough.
+  const body = fromString(JSON.stringify(record.body), 'utf8')
   invariant(type.length > 0 && type.length <= typeBytesMax, 'a journal record has a short type')
   invariant(type.length + body.length <= journalRecordBytesMax, 'a journal record fits its largest size')
   const header = new Uint8Array(headerBytes)
