@@ -55,6 +55,7 @@ export class AnnouncementPublisher {
   #timer: NodeJS.Timeout | undefined
   #running = false
   #hasAnswered = false
+  #isLargeNetwork = false
   #publishing: Promise<void> = Promise.resolve()
 
   constructor(init: AnnouncementPublisherInit) {
@@ -145,7 +146,7 @@ export class AnnouncementPublisher {
     clearTimeout(this.#timer)
     if (!this.#running || this.#content === undefined || this.#isSilent()) return
     const hasSameCertificate = this.#publishedCertificate === this.#init.ownCertificate?.()
-    const change = hasSameCertificate ? changeBetween(this.#published, this.#content) : 'urgent'
+    const change = hasSameCertificate ? changeBetween(this.#published, this.#content, this.#isLargeNetwork) : 'urgent'
     const waitMs =
       change === 'none'
         ? Math.max(0, this.#refreshAtMs - this.#init.now())
@@ -160,6 +161,7 @@ export class AnnouncementPublisher {
     this.#published = content
     this.#pace.sent(urgent, this.#init.now())
     const repeatMs = longRepeatMs(this.#init.livePeers())
+    this.#isLargeNetwork = repeatMs !== undefined
     this.#refreshAtMs = this.#init.now() + (repeatMs ?? this.#init.rates.refreshMs) * (0.75 + this.#init.random() / 2)
     const { network, peer, identity } = this.#init
     const certificate = this.#init.ownCertificate?.()
@@ -190,10 +192,18 @@ export class AnnouncementPublisher {
 
 function changeBetween(
   before: AnnouncementContent | undefined,
-  after: AnnouncementContent
+  after: AnnouncementContent,
+  isLargeNetwork: boolean
 ): 'urgent' | 'slow' | 'none' {
   if (before === undefined || urgentPart(before) !== urgentPart(after)) return 'urgent'
-  return JSON.stringify(before) === JSON.stringify(after) ? 'none' : 'slow'
+  const textOf = (content: AnnouncementContent) =>
+    JSON.stringify(isLargeNetwork ? withoutExplanations(content) : content)
+  return textOf(before) === textOf(after) ? 'none' : 'slow'
+}
+
+/** No decision reads the reason for a wait. It changes at every waiting peer with each step of a roll-out, so it can wait for the next repeat. */
+function withoutExplanations(content: AnnouncementContent): AnnouncementContent {
+  return { ...content, versions: content.versions.map(({ reason: _reason, wait: _wait, ...rest }) => rest) }
 }
 
 function urgentPart({ running, floor, served, versions }: AnnouncementContent): string {

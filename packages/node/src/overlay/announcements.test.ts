@@ -38,7 +38,7 @@ test("a peer gossips a neighbour's own announcement that arrived by sync", async
 })
 
 test('a peer announces a longer interval between its repeats if many peers are live, and ignores silent peers', async () => {
-  const { announcements, roster } = await startPeer({ network })
+  const { announcements, roster } = await startPeer({ network, rates: { coalesceMs: 0 } })
   const statement = statementOf(await generateKeyPair('Ed25519'))
   for (let i = 0; i < 3000; i++) {
     const announcement = { ...statement, peer: `peer ${i}` }
@@ -48,6 +48,13 @@ test('a peer announces a longer interval between its repeats if many peers are l
   announcements.announce(contentAt(1))
   await until(() => announcements.own() !== undefined, 'the peer announces itself')
   expect(readStoredAnnouncement(announcements.own()!)?.repeatMs).toBe(2000 * 1000)
+  // In such a network, a new reason for a wait is not worth an announcement.
+  const waiting = (reason: string) =>
+    contentAt(1, { versions: [{ version: 2, chainId: '0'.repeat(16), phase: 'waiting', reason }] })
+  for (const reason of ['first', 'second', 'third']) announcements.announce(waiting(reason))
+  announcements.announce(contentAt(2))
+  await until(() => readStoredAnnouncement(announcements.own()!)?.floor === 2, 'the peer announces its upgrade')
+  expect(readStoredAnnouncement(announcements.own()!)?.seq).toBe(3)
 })
 
 test('accepts only newer announcements, and keeps them across a restart', async () => {
