@@ -43,6 +43,7 @@ export {
   isCallErrorCode,
   isHttpAnswer,
   type HttpAnswer,
+  dependsOnCode,
   isRetryable,
   toCallError,
   type CallErrorCode,

@@ -155,6 +155,7 @@ describe('a call in the outbox', () => {
     ['Disallowed', { retryAfterMs: 1 }, [1]],
     ['OutOfContract', { retryAfterMs: 1 }, [1]],
     ['OutOfContract', { retryAfterMs: 1, executed: 'unknown' }, [1]],
+    ['OutgoingCallInCommand', { retryAfterMs: 1 }, [1]],
     ['OutOfContract', { isStored: true }, [1]],
     ['OutOfContract', {}, []]
   ] as const)(

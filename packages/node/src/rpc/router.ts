@@ -1,4 +1,4 @@
-import { CallError, toCallError, type CallErrorCode, type Routes } from '@instar/core'
+import { CallError, dependsOnCode, toCallError, type CallErrorCode, type Routes } from '@instar/core'
 import type { CallHeader, Cancellation } from '@instar/rpc'
 import { contractMethod, openSessionMethod } from '@instar/simulator-runtime/codec'
 import type { HostPort } from '../host/host-port.js'
@@ -96,8 +96,11 @@ export function createRouter(init: RouterInit, count = createCountCall(init)): R
       return result
     } catch (thrown) {
       const error = toCallError(thrown, 'the host failed: ')
+      // Look at the route again, because a switch may have begun since the call arrived.
+      const isProvisional =
+        routing.isProvisional ?? init.routes().entries.find(each => each.version === version)?.isProvisional
       const isFromObject = (header.hops ?? 0) > 0
-      throw failed(caller, header, routing.isProvisional === true && isFromObject ? toProvisional(error) : error)
+      throw failed(caller, header, isProvisional === true && isFromObject ? toProvisional(error) : error)
     }
   }
 }
@@ -108,8 +111,7 @@ export function createRouter(init: RouterInit, count = createCountCall(init)): R
  */
 function toProvisional(error: CallError): CallError {
   const { code, detail } = error
-  const mayEnd = code === 'Disallowed' || code === 'OutOfContract'
-  return mayEnd ? new CallError(code, { ...detail, retryAfterMs: 1000 }) : error
+  return dependsOnCode(code) ? new CallError(code, { ...detail, retryAfterMs: 1000 }) : error
 }
 
 function tooManyHops({ className, method, hops, trail }: CallHeader): CallError {

@@ -3,7 +3,7 @@ import { divergedAt } from '../versions/history.js'
 import { isLeftOut } from '../introduce/leave-out.js'
 import { isSkipped } from '../versions/skipped-versions.js'
 import { isKeptOut, keptOutReason } from '../versions/stop.js'
-import { comparePhases, isFailurePhase } from '../phase.js'
+import { comparePhases, isFailurePhase, occupiesLimit } from '../phase.js'
 import type { PeerState } from '../state.js'
 import { defined } from '../../defined.js'
 
@@ -15,7 +15,7 @@ export interface Route {
   readonly state: 'served' | 'notYet' | 'retired' | 'superseded' | 'forked' | 'halted' | 'down'
   /** The contract revision with which this peer answers the calls. Set only if the version is `served`. */
   readonly revision?: number
-  /** Set if other code may answer this version soon: the peer is on trial, or has not upgraded to this contract yet. */
+  /** Set if other code may answer this version soon: the peer is switching or on trial, or has not upgraded to this contract yet. */
   readonly isProvisional?: true
   /** The version that superseded this one. Only with `superseded`. */
   readonly by?: number
@@ -68,7 +68,7 @@ export function routesOf(state: PeerState): Routes {
   const newest = Math.max(log.length, state.trusted.length)
   const diverged = divergedAt(state)
   if (lineage === undefined) return { entries: [], served: undefined, newest }
-  const isOnTrial = ['trial', 'rollingBack'].includes(state.versions.get(state.running)?.phase ?? '')
+  const isChanging = [...state.versions.values()].some(({ phase }) => occupiesLimit(phase))
   const entries = log
     .filter(({ version }) => version >= lineage.since)
     .map(({ version }): Route => {
@@ -92,7 +92,7 @@ export function routesOf(state: PeerState): Routes {
         const cause = state.versions.get(version)?.cause
         return { ...base, state: 'retired', ...defined({ cause }) }
       }
-      const isProvisional = isOnTrial || at.revision > classAt(log, lineage, state.running).revision || undefined
+      const isProvisional = isChanging || at.revision > classAt(log, lineage, state.running).revision || undefined
       return { ...base, state: 'served', revision: at.revision, ...defined({ isProvisional }) }
     })
   return { entries, served, newest, ...defined({ divergedAt: diverged }) }

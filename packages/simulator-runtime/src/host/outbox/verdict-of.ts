@@ -1,4 +1,4 @@
-import { CallError, isRetryable } from '@instar/core'
+import { CallError, dependsOnCode, isRetryable } from '@instar/core'
 import { answerTooLarge } from '../call/session-records.js'
 
 /**
@@ -53,6 +53,6 @@ export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
  * retry time. A stored error may come from code that is already gone.
  */
 function mayEndWithCode({ code, detail: { executed, retryAfterMs, isStored } }: CallError): boolean {
-  if (code !== 'Disallowed' && code !== 'OutOfContract') return false
+  if (!dependsOnCode(code)) return false
   return retryAfterMs !== undefined || (isStored === true && executed === 'no')
 }
