@@ -22,6 +22,7 @@ import {
   defineClass,
   defineContract,
   defineUpgrade,
+  Disallowed,
   Failed,
   query,
   type DirectoryContext,
@@ -55,7 +56,7 @@ let pause: PromiseWithResolvers<void>
 const notes = defineContract('Notes', {
   add: command(z.tuple([z.string()]), z.int()),
   addSlowly: command(z.tuple([z.string()]), z.boolean()),
-  addAndFail: command(z.tuple([z.string(), z.enum(['failed', 'mistake', 'full'])]), z.void()),
+  addAndFail: command(z.tuple([z.string(), z.enum(['failed', 'disallowed', 'mistake', 'full'])]), z.void()),
   all: query(z.tuple([]), z.array(z.string())),
   wrongState: query(z.tuple([]), z.void())
 })
@@ -72,9 +73,10 @@ class Notes implements ObjectOf<typeof notes> {
     await pause.promise
     return this.ctx.signal.aborted
   }
-  async addAndFail(note: string, how: 'failed' | 'mistake' | 'full') {
+  async addAndFail(note: string, how: 'failed' | 'disallowed' | 'mistake' | 'full') {
     await this.add(note)
     if (how === 'failed') throw new Failed('no')
+    if (how === 'disallowed') throw new Disallowed('not yet')
     throw Object.assign(new Error('not today'), how === 'full' ? { code: 'ENOSPC' } : {})
   }
   async all() {
@@ -401,9 +403,10 @@ describe('a command that changes files', () => {
     await start([v1])
     const failing = (how: string) => object.call(1, 'addAndFail', ['x', how])
     await expect(failing('failed')).rejects.toMatchObject({ code: 'Failed' })
+    await expect(failing('disallowed')).rejects.toMatchObject({ detail: { executed: 'unknown' } })
     await expect(failing('mistake')).rejects.toMatchObject({ code: 'OutOfContract', detail: { executed: 'unknown' } })
     await expect(failing('full')).rejects.toMatchObject({ code: 'Upgrading', detail: { executed: 'unknown' } })
-    expect(await object.at(1, notes).all()).toEqual(['x', 'x', 'x'])
+    expect(await object.at(1, notes).all()).toEqual(['x', 'x', 'x', 'x'])
     expect(object.host.stats().faults).toBe(1)
   })
 })
@@ -421,7 +424,7 @@ describe('an interceptor over directory state', () => {
     addSlowly(note: string) {
       return this.ctx.delegate.addSlowly(note)
     }
-    addAndFail(note: string, how: 'failed' | 'mistake' | 'full') {
+    addAndFail(note: string, how: 'failed' | 'disallowed' | 'mistake' | 'full') {
       return this.ctx.delegate.addAndFail(note, how)
     }
     all() {

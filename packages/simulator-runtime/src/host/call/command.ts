@@ -9,7 +9,7 @@ import type { Chain } from './chain.js'
 import type { Deadline } from './deadlines.js'
 import { currentFacade, withdrawn } from './dispatch.js'
 import { encodeAnswer, validAnswer } from './encode-answer.js'
-import { deadlineExceeded, disallowed, isFault, outOfContract, toCallError, upgrading } from './failures.js'
+import { deadlineExceeded, disallowed, outOfContract, toCallError, upgrading } from './failures.js'
 import type { LaneJob } from './lane.js'
 import type { RequestInit } from './requests.js'
 import { Scope } from './scope.js'
@@ -174,6 +174,7 @@ export class Command implements LaneJob {
     this.#scope = scope
     const facade = currentFacade(chain, this.#init.facade)
     this.#methodRuns = true
+    let isOutboxFull = false
     let outcome: Outcome
     try {
       if (facade === undefined) throw withdrawn(chain, this.#init.facade)
@@ -206,9 +207,11 @@ export class Command implements LaneJob {
       outcome = answer ?? (await encode(value))
     } catch (error) {
       outcome = toCallError(error, facade ?? this.#init.facade, asked.name)
+      isOutboxFull = scope.isFull(outcome)
       const cannotWrite = scope.touchedFiles && isDiskError(error)
       if (cannotWrite) outcome = upgrading(`the files of the object cannot be written (${messageOf(error)})`, 'unknown')
-      else if (scope.touchedFiles && isFault(outcome)) outcome = withUnknown(outcome)
+      // Changes to files cannot be undone. So no error may invite a new attempt, and only the object's own refusal is a clear answer.
+      else if (scope.touchedFiles && outcome.code !== 'Failed') outcome = withUnknown(outcome)
     }
     this.#methodRuns = false
     scope.end('the request has been answered')
@@ -217,8 +220,7 @@ export class Command implements LaneJob {
       written: access.layer,
       sends: scope.sends,
       timers: scope.timers,
-      full:
-        scope.isFull(outcome) || (scope.touchedFiles && outcome instanceof CallError && outcome.code === 'Upgrading'),
+      full: isOutboxFull || (scope.touchedFiles && outcome instanceof CallError && outcome.code === 'Upgrading'),
       touchedFiles: scope.touchedFiles,
       failures: scope.failures,
       again: scope.failures.some(each => each.again)
