@@ -106,10 +106,11 @@ describe('a new peer in a network of two classes', () => {
   function joinsAt(
     ownClass: Partial<Announcement> | undefined,
     admission: Admission = certificate,
-    ageMs = 0
+    ageMs = 0,
+    relaysServe: [number, number] = [1, 3]
   ): number[] {
     const peer = newcomer(3, shape)
-    const relays = behind.map(name => ({ ...has(peer, name, 3), class: 'Relay' }))
+    const relays = behind.map(name => ({ ...has(peer, name, 3), class: 'Relay', served: relaysServe }))
     for (const relay of relays) hear(peer, relay, { ...certificate, class: 'Relay' } as Admission)
     const announcement = { ...has(peer, 'a', ownClass?.floor ?? 1), ...ownClass }
     if (ownClass !== undefined) peer.input({ fact: 'announcement', announcement, ageMs, admission })
@@ -127,6 +128,10 @@ describe('a new peer in a network of two classes', () => {
   ])('follows the only peer of its own class, which %s', (_, admission, ageMs) => {
     expect(joinsAt({ floor: 2, served: [2, 3] }, admission, ageMs)).toEqual([2, 2])
     expect(joinsAt({ floor: 3, served: [3, 3] }, admission, ageMs)).toEqual([3, 3])
+  })
+
+  it('starts below the versions that the other class serves, if its own class is still there', () => {
+    expect(joinsAt({ floor: 1 }, openAdmission, 0, [3, 3])).toEqual([1, 1])
   })
 
   it('follows the other class if it knows no peer of its own', () => {

@@ -48,7 +48,7 @@ export function maybeJoin(turn: Turn): void {
  *
  * Other classes prove nothing about this class's code: a peer commits a version at once if the version does not change its class. So most
  * peers of this class must have committed the version too. If none of them is a trusted neighbour, the silent and untrusted ones are
- * asked. Those peers can only lower the version, and only to one that the trusted neighbours still serve.
+ * asked. Those peers can only lower the version.
  */
 function versionsInUse(state: Readonly<PeerState>, lineage: Lineage, now: Now): { committed: number; served: number } {
   const all = guides(state, now)
@@ -65,7 +65,7 @@ function versionsInUse(state: Readonly<PeerState>, lineage: Lineage, now: Now): 
   // Do not take a vote here, because strangers could outvote the honest peer that lowers the version.
   const floor = ofClass.reduce((lowest, { announcement }) => Math.min(lowest, announcement.floor), Infinity)
   return {
-    committed: Math.min(committed, Math.max(floor, served)),
+    committed: Math.min(committed, floor),
     served: Math.max(served, lowestServed(ofClass))
   }
 }
