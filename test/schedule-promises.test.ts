@@ -85,6 +85,16 @@ it.each([
   expect(peers.filter(peer => peer.state.running === 2)).toHaveLength(upgraded)
 })
 
+it('rolling continues past a peer whose rollback is stuck after a local failure', () => {
+  const simulation = network(3, rolling)
+  for (const peer of simulation.peers) {
+    const stuck = claim(peer, 'stuck', 2, 'rollingBack')
+    hear(peer, { ...stuck, versions: stuck.versions.map(each => ({ ...each, isLocal: true })) }, certificate)
+  }
+  simulation.run(() => simulation.peers.every(peer => peer.isCommittedAt(2)), 2 * hour)
+  expect(simulation.nowMs).toBeGreaterThan(30 * minute)
+})
+
 describe('rolling upgrades one peer at a time', () => {
   it('after an unvouched peer has delayed all peers', () => {
     const simulation = network(4, rolling)

@@ -62,7 +62,7 @@ export interface PeerFacts extends CommonFacts {
   readonly vouched: boolean
   /** Whether the other peer has kept this peer waiting for longer than a normal upgrade takes. */
   readonly overstays: boolean
-  /** Set if the peer serves the version, and its trial is late for a reason that untrusted callers can cause. */
+  /** Set if the peer's trial or rollback is late for a reason that untrusted callers can cause. */
   readonly isDelayedByCallers?: true
 }
 

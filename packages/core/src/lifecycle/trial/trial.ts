@@ -39,7 +39,8 @@ export function endTrials(turn: Turn): void {
   // One caller can keep a trial from ending. Announce such a delay as local, so that it does not stop a rolling upgrade (decision 103).
   const stableMs = upgradeAt(state.log, state.lineage, progress.version)?.stableMs ?? 0
   const isLate = now.monoMs - trial.begunMonoMs > waitMs + stableMs + idleCommitMs
-  progress.isLocal = (isLate && state.host.status === 'up' && !hasTrialEvidence(turn, trial, policy)) || undefined
+  const isServing = state.host.status === 'up' && trial.failure === undefined
+  progress.isLocal = (isLate && isServing && !hasTrialEvidence(turn, trial, policy)) || undefined
   for (const atMs of [timeoutMs, idleCommitMs].map(ms => trial.begunMonoMs + ms))
     if (atMs > now.monoMs) wakeAtMono(turn, atMs)
 }

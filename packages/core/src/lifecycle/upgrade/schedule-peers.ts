@@ -133,7 +133,8 @@ function questionsOf(
           const endedMs = waited.endedMs.get(peer.announcement.peer) ?? 0
           const member = toMember(row, peer, overstays(phaseAt(peer.announcement, version), endedMs))
           const isLocal = peer.announcement.versions.some(each => each.version === version && each.isLocal === true)
-          return isLocal && member.phase === 'trial' ? { ...member, isDelayedByCallers: true } : member
+          const isDelayed = isLocal && (member.phase === 'trial' || member.phase === 'rollingBack')
+          return isDelayed ? { ...member, isDelayedByCallers: true } : member
         },
         isBefore: (a, b) => a.peer < b.peer,
         isVolatile: true
