@@ -201,6 +201,12 @@ export class Announcements {
     return entry === undefined ? undefined : this.#withEnvelope(entry)
   }
 
+  /** Whether a peer is known and has announced itself recently. */
+  isLive(peer: string): boolean {
+    const entry = this.#roster.get(peer)
+    return entry !== undefined && this.#isLive(entry)
+  }
+
   followers(): readonly string[] {
     return this.#topic.subscribers()
   }

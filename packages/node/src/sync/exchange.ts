@@ -173,7 +173,10 @@ function unknownTo({ announcements }: ExchangeInit, hello: Hello, asking: string
   const places = new Map(known.map(([peer], place) => [peer, place]))
   const placeOf = ({ statement }: PassedOn[number]): number => places.get(statement.peer) ?? known.length
   const newestFirst = announcements.passedOn().filter(({ statement }) => statement.peer !== asking)
-  const others = hello.announcements.length === 0 ? toSample(newestFirst) : newestFirst
+  const others =
+    hello.announcements.length === 0
+      ? toSample(newestFirst, ({ statement }) => announcements.isLive(statement.peer))
+      : newestFirst
   others.sort((a, b) => placeOf(a) - placeOf(b))
   const stamps = new Map(known.map(([peer, epoch, seq]) => [peer, [epoch, seq] as const]))
   let bytes = 0
@@ -192,10 +195,14 @@ function unknownTo({ announcements }: ExchangeInit, hello: Hello, asking: string
 /** A newcomer's sample begins with this many certified peers of each class, so that it cannot miss a small class. */
 const sampledOfEachClass = 20
 
-/** Returns the peers in random order, but with some of each class first. */
-export function toSample<Peer extends { readonly admission: Admission }>(peers: readonly Peer[]): Peer[] {
-  const shuffled = [...peers]
-  shuffle(shuffled)
+/** Returns the peers in random order, but with some of each class first, and with live peers before silent ones. */
+export function toSample<Peer extends { readonly admission: Admission }>(
+  peers: readonly Peer[],
+  isLive: (peer: Peer) => boolean
+): Peer[] {
+  const random = [...peers]
+  shuffle(random)
+  const shuffled = [...random.filter(isLive), ...random.filter(peer => !isLive(peer))]
   const classes = Map.groupBy(shuffled, ({ admission }) =>
     admission.by === 'certificate' ? admission.class : undefined
   )
