@@ -59,6 +59,14 @@ describe('a new peer', () => {
     expect(peer.state.running).toBe(1)
   })
 
+  it('does not rely on a sync from before it reached a peer of its ticket', () => {
+    const peer = newcomer(2, undefined, {}, false)
+    const canary = has(peer, 'canary', 2)
+    exchange(peer, canary.peer, [canary])
+    exchange(peer, peer.simulation.peers[0]!.id, [])
+    expect(peer.state.running).toBe(0)
+  })
+
   it.each([
     [1, 3],
     [2, 1]

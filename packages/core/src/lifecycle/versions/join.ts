@@ -130,7 +130,10 @@ export function waitsForTicketPeer({ config: { namedPeers }, asked, isReset }: R
 const askedMax = 1000
 
 /** Records a neighbour with which this peer has completed a sync. See {@link hasSyncedWithTrustedPeer}. */
-export function recordSyncedPeer({ asked }: PeerState, peer: string): void {
+export function recordSyncedPeer(state: PeerState, peer: string): void {
+  const { asked, lineage, config } = state
+  // A newcomer ignores what other neighbours relay before it has reached a peer of its ticket, so such a sync has brought no sample.
+  if (lineage === undefined && waitsForTicketPeer(state) && !config.namedPeers.has(peer)) return
   const [oldest] = asked
   if (asked.size >= askedMax && oldest !== undefined) asked.delete(oldest)
   asked.add(peer)
