@@ -43,7 +43,6 @@ export {
   isCallErrorCode,
   isHttpAnswer,
   type HttpAnswer,
-  dependsOnCode,
   isRetryable,
   toCallError,
   type CallErrorCode,

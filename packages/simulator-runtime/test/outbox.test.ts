@@ -153,10 +153,8 @@ describe('a call in the outbox', () => {
 
   it.each([
     ['Disallowed', { retryAfterMs: 1 }, [1]],
-    ['OutOfContract', { retryAfterMs: 1 }, [1]],
-    ['OutOfContract', { retryAfterMs: 1, executed: 'unknown' }, [1]],
-    ['OutgoingCallInCommand', { retryAfterMs: 1 }, [1]],
-    ['OutOfContract', { isStored: true }, [1]],
+    ['Disallowed', { isStored: true }, [1]],
+    ['Disallowed', {}, []],
     ['OutOfContract', {}, []]
   ] as const)(
     'is sent again after %s with %o only if the code of the receiver may change',

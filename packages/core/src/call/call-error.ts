@@ -118,11 +118,6 @@ export function isRetryable(code: CallErrorCode): boolean {
   return ['NotYet', 'Upgrading', 'Busy', 'Unreachable', 'HostDown', 'Copied'].includes(code)
 }
 
-/** Whether other code at the same peer might answer the call: a simulation object has refused it, or the code has a bug. */
-export function dependsOnCode(code: CallErrorCode): boolean {
-  return code === 'Disallowed' || code === 'OutOfContract' || code === 'OutgoingCallInCommand'
-}
-
 const known: ReadonlySet<string> = new Set(callErrorCodes)
 
 /** Whether a text is an error code that this release knows. */

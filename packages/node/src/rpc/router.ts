@@ -1,4 +1,4 @@
-import { CallError, dependsOnCode, toCallError, type CallErrorCode, type Routes } from '@instar/core'
+import { CallError, toCallError, type CallErrorCode, type Routes } from '@instar/core'
 import type { CallHeader, Cancellation } from '@instar/rpc'
 import { contractMethod, openSessionMethod } from '@instar/simulator-runtime/codec'
 import type { HostPort } from '../host/host-port.js'
@@ -106,12 +106,12 @@ export function createRouter(init: RouterInit, count = createCountCall(init)): R
 }
 
 /**
- * Adds a retry time to an error that may end with this peer's upgrade or rollback. The sender then keeps a queued call, instead of dropping
- * it (§9).
+ * Adds a retry time to a refusal that may end with this peer's upgrade or rollback. The sender then keeps a queued call, instead of dropping
+ * it (§9). Bugs get no retry time, because the repeats would distort the error rate of a trial (decision 18).
  */
 function toProvisional(error: CallError): CallError {
   const { code, detail } = error
-  return dependsOnCode(code) ? new CallError(code, { ...detail, retryAfterMs: 1000 }) : error
+  return code === 'Disallowed' ? new CallError(code, { ...detail, retryAfterMs: 1000 }) : error
 }
 
 function tooManyHops({ className, method, hops, trail }: CallHeader): CallError {

@@ -1,4 +1,4 @@
-import { CallError, dependsOnCode, messageOf } from '@instar/core'
+import { CallError, messageOf } from '@instar/core'
 import { openSession } from '../../codec/index.js'
 import type { Deadlines } from '../call/deadlines.js'
 import { busy } from '../call/failures.js'
@@ -30,9 +30,6 @@ const promptReceiversMax = 100
  * still give up some time. So a call that is older than a week gets only another hour.
  */
 const afterRestart = { fullUntilAgeMs: 7 * 86_400_000, laterMs: 3_600_000 }
-
-/** The pause grows only after this many errors of the receiver's code, because its trial needs 20 calls by default to judge that code. */
-const promptAttemptsOnTrial = 20
 
 const unnumbered = { session: '', seq: 0 } as const
 
@@ -352,8 +349,7 @@ export class Outbox {
 
   async #wait(attempts: number, error: unknown): Promise<void> {
     const { outboxRetryMsMin, outboxRetryMsMax } = this.#init.limits
-    const prompt = error instanceof CallError && dependsOnCode(error.code) ? promptAttemptsOnTrial : 1
-    const backOffMs = outboxRetryMsMin * 2 ** Math.min(Math.max(0, attempts - prompt), 20)
+    const backOffMs = outboxRetryMsMin * 2 ** Math.min(attempts - 1, 20)
     const askedMs = error instanceof CallError ? (error.detail.retryAfterMs ?? 0) : 0
     const longestMs = outboxRetryMsMax * Math.max(1, this.#busyReceivers / promptReceiversMax)
     const waitMs = Math.min(Math.max(backOffMs, askedMs), longestMs) * (0.75 + 0.25 * this.#init.random())

@@ -1,4 +1,4 @@
-import { CallError, dependsOnCode, isRetryable } from '@instar/core'
+import { CallError, isRetryable } from '@instar/core'
 import { answerTooLarge } from '../call/session-records.js'
 
 /**
@@ -49,10 +49,10 @@ export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
 }
 
 /**
- * Whether the call failed in code that the receiver may replace, such as a version on trial. The receiver marks such an error with a
+ * Whether the call was disallowed by a simulation object that the receiver may replace. The receiver marks such an error with a
  * retry time. A stored error may come from code that is already gone.
  */
 function mayEndWithCode({ code, detail: { executed, retryAfterMs, isStored } }: CallError): boolean {
-  if (!dependsOnCode(code)) return false
+  if (code !== 'Disallowed') return false
   return retryAfterMs !== undefined || (isStored === true && executed === 'no')
 }
