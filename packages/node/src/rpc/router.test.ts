@@ -59,6 +59,28 @@ describe('the router', () => {
     expect(counters.perCode()).toEqual({ TooManyHops: 1 })
   })
 
+  it.each([
+    ['Disallowed', true, 1, 1000],
+    ['Disallowed', false, 1, undefined],
+    ['Disallowed', true, 0, undefined],
+    ['OutOfContract', true, 1, undefined]
+  ] as const)(
+    'answers %s of provisional code (%s) after %i hops with the retry time %s',
+    async (code, isProvisional, hops, retryAfterMs) => {
+      const entries = routes.entries.map(each => (isProvisional ? { ...each, isProvisional } : each))
+      const router = createRouter({
+        routes: () => ({ ...routes, entries }),
+        host: { call: () => Promise.reject(new CallError(code, { message: 'refused' })) },
+        counters: new CallCounters(),
+        now: () => 0
+      })
+      const error = (await router('alice', { ...header, hops }, noBytes, call).catch(
+        (thrown: unknown) => thrown
+      )) as CallError
+      expect([error.code, error.detail.retryAfterMs]).toEqual([code, retryAfterMs])
+    }
+  )
+
   it('still counts the calls of a real version after calls of many invented ones', async () => {
     const { router, counters } = setUp()
     for (let version = 2; version < 1000; version++)
