@@ -25,22 +25,18 @@ const halt = () => net.key('halt').key.keyId
 const admission = () => net.key('admission').key.keyId
 
 describe('endless data', () => {
-  /**
-   * Measures the processor time of one verdict. The result is the fastest of four rounds, because a busy machine slows down some rounds.
-   */
-  const costMs = (document: Uint8Array) => {
-    const judge = (times: number) => {
-      for (let i = 0; i < times; i++) expect(trust(net.state, document, nowMs).verdict.verdict).not.toBe('accept')
-    }
-    judge(10)
+  /** Measures the processor time of some work. The result is the fastest of four rounds, because a busy machine slows down some rounds. */
+  const timeMs = (work: () => unknown) => {
     const rounds = Array.from({ length: 4 }, () => {
       const before = process.threadCpuUsage()
-      judge(20)
+      for (let i = 0; i < 20; i++) work()
       const { user, system } = process.threadCpuUsage(before)
       return (user + system) / 20_000
     })
     return Math.min(...rounds)
   }
+  const costMs = (document: Uint8Array) =>
+    timeMs(() => expect(trust(net.state, document, nowMs).verdict.verdict).not.toBe('accept'))
   const forge = (signed: string, keyId = net.key('targets').key.keyId) =>
     Buffer.from(`{"signatures":[{"keyid":"${keyId}","sig":"${'ab'.repeat(64)}"}],"signed":${signed}}`)
   const frame = (targets: string, role = 'targets') =>
@@ -64,12 +60,13 @@ describe('endless data', () => {
     expect(costMs(Buffer.from(`{${'"":0,'.repeat(10_000)}"":0}`))).toBeLessThan(5)
   })
 
-  it('spends less than 5 ms on a forged document of 64 KiB', () => {
+  it('spends less time on a forged document of 64 KiB than on parsing it 30 times', () => {
     const forged = forge(frame(entries(560)))
     expect(forged.byteLength).toBeGreaterThan(60_000)
     expect(outcome(net.state, forged)).toBe('reject BadSignature')
-    expect(costMs(forged)).toBeLessThan(5)
-    expect(costMs(forge(frame(entries(560)), 'cd'.repeat(32)))).toBeLessThan(5)
+    const limitMs = 3 * timeMs(() => Array.from({ length: 10 }, (): unknown => JSON.parse(forged.toString())))
+    expect(costMs(forged)).toBeLessThan(limitMs)
+    expect(costMs(forge(frame(entries(560)), 'cd'.repeat(32)))).toBeLessThan(limitMs)
   })
 
   it('takes linear time: a document of four times the size costs far less than sixteen times as much', () => {
@@ -84,7 +81,8 @@ describe('endless data', () => {
     expect(outcome(net.state, forge(own('admission', entries(700)), admission()))).toBe('reject TooLarge')
     const forged = forge(own('admission', entries(550)), admission())
     expect(outcome(net.state, forged)).toBe('reject BadSignature')
-    expect(costMs(forged)).toBeLessThan(5)
+    const limitMs = 3 * timeMs(() => Array.from({ length: 10 }, (): unknown => JSON.parse(forged.toString())))
+    expect(costMs(forged)).toBeLessThan(limitMs)
   })
 
   it('refuses too many keys or signatures in a root and in delegations', async () => {
@@ -113,6 +111,7 @@ describe('endless data', () => {
     expect(forged.byteLength).toBeGreaterThan(60_000)
     expect(forged.byteLength).toBeLessThan(64 * 1024)
     expect(outcome(net.state, forged)).toBe('reject BadMetadata')
-    expect(costMs(forged)).toBeLessThan(5)
+    const limitMs = 3 * timeMs(() => Array.from({ length: 10 }, (): unknown => JSON.parse(forged.toString())))
+    expect(costMs(forged)).toBeLessThan(limitMs)
   })
 })
