@@ -1,7 +1,7 @@
 import { CallError, appendVersion, type CallErrorCode, type CallErrorDetail } from '@instar/core'
 import { expect, test } from 'vitest'
-import { classUpgrade, repair, versions } from '../../../core/test/descriptors.js'
-import { readdress } from './readdress.js'
+import { classUpgrade, repair, versions } from '../packages/core/test/descriptors.js'
+import { readdress } from '../packages/node/src/rpc/readdress.js'
 
 /** Version 2 changes the contract, and version 3 repairs version 2 with the same contract. */
 const bad = versions(2, version => ({ classes: [classUpgrade(version)] }))
