@@ -29,7 +29,7 @@ export function findSameContract(
   return undefined
 }
 
-/** A repair that keeps the contract of the superseded version can still have a revision of its own, counted from an earlier version. */
+/** Returns the revisions that have the called contract. A repair can keep that contract and still have another revision number. */
 function revisionsOf(log: VersionLog, lineage: Lineage, { className, version }: CalledClass): number[] {
   const { revision } = classAt(log, lineage, version)
   const repair = supersederOf(log, version)

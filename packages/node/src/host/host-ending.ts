@@ -19,8 +19,8 @@ export interface RunningCall extends Running {
 }
 
 /**
- * The least trusted kind of caller that has called the object since the peer started. Probes do not count. `forwarder` is a trusted peer that made its
- * call while handling another call, so the input may come from a stranger.
+ * The least trusted kind of caller that has called the object since the peer started. Probes do not count.
+ * `forwarder` is a trusted peer that made its call while handling another call, so the input may come from a stranger.
  */
 export type CalledBy = 'nobody' | 'trusted' | 'forwarder' | 'stranger'
 

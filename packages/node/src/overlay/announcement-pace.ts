@@ -11,7 +11,7 @@ export interface AnnouncementRates {
 
 export const defaultRates: AnnouncementRates = { urgentPerMinute: 12, coalesceMs: 10_000, refreshMs: repeatMsMin }
 
-/** All peers together repeat one announcement in this time, because every peer must verify and store each of them. */
+/** The average time between two repeats in the whole network. Every peer must verify and store each repeat. */
 const msPerRepeat = 1000
 
 /**

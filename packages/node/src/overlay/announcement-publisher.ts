@@ -201,7 +201,7 @@ function changeBetween(
   return textOf(before) === textOf(after) ? 'none' : 'slow'
 }
 
-/** No decision reads the reason for a wait. It changes at every waiting peer with each step of a roll-out, so it can wait for the next repeat. */
+/** Removes the reasons for waits. They change with each step of a roll-out, and no decision reads them, so the next repeat is soon enough. */
 function withoutExplanations(content: AnnouncementContent): AnnouncementContent {
   return { ...content, versions: content.versions.map(({ reason: _reason, wait: _wait, ...rest }) => rest) }
 }

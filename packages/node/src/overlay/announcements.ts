@@ -287,9 +287,9 @@ export class Announcements {
     const known = claimed && this.#roster.get(claimed.peer)?.announcement
     // In a large network, each sync repeats up to a thousand known announcements. Checking their signatures would keep an idle peer busy.
     if (claimed !== undefined && known !== undefined && !isNewer(claimed, known)) return alreadyKnown
-    const mayRelay = this.#mayBeBelieved(neighbour)
-    const counts = mayRelay && countsAt(this.#judge(neighbour), this.#now())
-    const about = mayRelay && this.isVouched(neighbour) ? undefined : claimed?.peer
+    const isBelieved = this.#mayBeBelieved(neighbour)
+    const counts = isBelieved && countsAt(this.#judge(neighbour), this.#now())
+    const about = isBelieved && this.isVouched(neighbour) ? undefined : claimed?.peer
     const isRecent = ageMs <= engine.state.config.timing.unreachableAfterMs / 2
     const isAboutOther = about !== undefined && about !== neighbour && about !== overlay.peerId
     if (isAboutOther && (!counts || !isRecent || namedPeers.has(about)))

@@ -210,7 +210,7 @@ export class Command implements LaneJob {
       isOutboxFull = scope.isFull(outcome)
       const cannotWrite = scope.touchedFiles && isDiskError(error)
       if (cannotWrite) outcome = upgrading(`the files of the object cannot be written (${messageOf(error)})`, 'unknown')
-      // Changes to files cannot be undone. So no error may invite a new attempt, and only the object's own refusal is a clear answer.
+      // Changes to files cannot be undone, so the error must not say that the call has not run. `Failed` is the object's own answer.
       else if (scope.touchedFiles && outcome.code !== 'Failed') outcome = withUnknown(outcome)
     }
     this.#methodRuns = false

@@ -26,8 +26,8 @@ const receiversMax = 1000
 const promptReceiversMax = 100
 
 /**
- * Each start of a host gives its queued calls another day, because the peer may have been switched off. A peer that restarts every day must
- * still give up some time. So a call that is older than a week gets only another hour.
+ * Each start of a host gives its queued calls another day, because the peer may have been switched off. But calls must also expire at a
+ * peer that restarts every day. So a call that is older than a week gets only another hour.
  */
 const afterRestart = { fullUntilAgeMs: 7 * 86_400_000, laterMs: 3_600_000 }
 

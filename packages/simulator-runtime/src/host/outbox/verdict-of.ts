@@ -16,13 +16,13 @@ export type SendVerdict = 'delivered' | 'refused' | 'retry' | 'retryOnce' | 'ren
 /** @param maybeRan whether this attempt or an earlier one may have run */
 export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
   if (!(thrown instanceof CallError)) return 'retry'
-  const isTemporary = isRetryable(thrown.code) || thrown.code === 'DeadlineExceeded' || mayEndWithCode(thrown)
+  const isTemporary = isRetryable(thrown.code) || thrown.code === 'DeadlineExceeded' || isDisallowedForNow(thrown)
   // The receiver has stored a temporary error, so every retry with this sequence number would get the same error.
   if (isTemporary && thrown.detail.isStored === true) return thrown.detail.executed === 'no' ? 'renumber' : 'lost'
   // A call that has not run waits without a number. After a restart, the sender must assume that a numbered call may have run. It would
   // then drop the call if the receiver had evicted the session.
   const later = maybeRan || thrown.detail.executed === 'unknown' ? 'retry' : 'renumber'
-  if (isRetryable(thrown.code) || mayEndWithCode(thrown)) return later
+  if (isRetryable(thrown.code) || isDisallowedForNow(thrown)) return later
   switch (thrown.code) {
     case 'SessionLost':
       return maybeRan ? 'lost' : 'renumber'
@@ -52,7 +52,7 @@ export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
  * Whether the call was disallowed by a simulation object that the receiver may replace. The receiver marks such an error with a
  * retry time. A stored error may come from code that is already gone.
  */
-function mayEndWithCode({ code, detail: { executed, retryAfterMs, isStored } }: CallError): boolean {
+function isDisallowedForNow({ code, detail: { executed, retryAfterMs, isStored } }: CallError): boolean {
   if (code !== 'Disallowed') return false
   return retryAfterMs !== undefined || (isStored === true && executed === 'no')
 }
