@@ -231,6 +231,27 @@ describe('instar revoke', () => {
     expect([...admissionOf(await trusted()).excluded.keys()].sort()).toEqual([...before, ...liars].sort())
   })
 
+  it('revokes in one command the peers that delay a version, unless most peers do not serve it yet', async () => {
+    const id = (i: number): string => `12D3KooW${`tardy${i}`.replaceAll('0', 'z').padEnd(44, 'x')}`
+    const serving = (i: number, high: number) => ({
+      ...{ peer: id(i), running: 1, served: [1, high] as [number, number] },
+      ...{ versions: [], reachable: true }
+    })
+    const late = Array.from({ length: 30 }, (_, i) => serving(i, 1))
+    showPeers([
+      ...late,
+      ...Array.from({ length: 60 }, (_, i) => serving(30 + i, 2)),
+      { ...serving(90, 1), reachable: false },
+      { ...serving(91, 1), versions: [{ version: 2, phase: 'introduceFailed' }] }
+    ])
+    const before = [...admissionOf(await trusted()).excluded.keys()]
+    expect(await run('revoke', '--late', '1', '--yes')).toMatchObject({ code: 2 })
+    expect(await run('revoke', '--late', '3', '--yes')).toMatchObject({ code: 2 })
+    expect(await run('revoke', '--late', '2', '--yes', '--wait', '0s')).toMatchObject({ code: 0 })
+    const expected = [...before, ...late.map(({ peer }) => peer)]
+    expect([...admissionOf(await trusted()).excluded.keys()].sort()).toEqual(expected.sort())
+  })
+
   it('also revokes the invitation of a peer, unless other peers used it', async () => {
     const [own, shared] = ['2'.repeat(32), '3'.repeat(32)]
     const guest = `12D3KooW${'guest'.padEnd(44, 'x')}`

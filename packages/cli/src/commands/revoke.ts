@@ -14,6 +14,7 @@ import { resolveAnyPeer, shortPeer } from '../output/peer-name.js'
 interface Options extends SignAndPublishOptions {
   readonly undo?: true
   readonly failed?: number
+  readonly late?: number
 }
 
 export function addRevoke(program: Command): void {
@@ -31,6 +32,11 @@ export function addRevoke(program: Command): void {
       'also revoke all other admitted peers that report a failure of this version',
       parseVersion
     )
+    .option(
+      '--late <version>',
+      'also revoke all other admitted peers that are online but do not serve this version yet, and so delay its upgrade',
+      parseVersion
+    )
     .option('--undo', 'undo instar revoke or instar gone for these peers')
     .examples(
       'instar revoke …vnc6iDEp …LGsjwLE2 --keys ./keys',
@@ -39,11 +45,19 @@ export function addRevoke(program: Command): void {
       'instar revoke --undo …vnc6iDEp --keys ./keys'
     )
     .run(async (io, given: readonly string[], options: Options) => {
-      if (given.length === 0 && options.failed === undefined)
-        throw new InstarError('BadInput', 'Name the peers or serials to revoke, or give a version with --failed.')
+      const { failed, late } = options
+      if (given.length === 0 && failed === undefined && late === undefined)
+        throw new InstarError(
+          'BadInput',
+          'Name the peers or serials to revoke, or give a version with --failed or --late.'
+        )
       const { admissionOf } = await import('@instar/signer')
       const status = await withPeer(options, io, async client => client.wholeStatus())
-      const names = options.failed === undefined ? given : [...given, ...failedAt(options.failed, status)]
+      const names = [
+        ...given,
+        ...(failed === undefined ? [] : failedAt(failed, status)),
+        ...(late === undefined ? [] : lateAt(late, status))
+      ]
       if (options.undo === true) {
         await changeAdmission(trusted => undone(names, status, admissionOf(trusted)), options, io)
         return
@@ -67,6 +81,26 @@ function failedAt(version: number, { peers }: PeerStatus): readonly string[] {
     'BadInput',
     `Nothing was changed, because no other admitted peer reports a failure of version ${version}.`
   )
+}
+
+/**
+ * Returns the other admitted peers that are online, and neither serve a version nor report its failure.
+ *
+ * @throws InstarError BadInput if there are no such peers, or if most peers are late, because the version is then still spreading
+ */
+function lateAt(version: number, { peers }: PeerStatus): readonly string[] {
+  const online = peers.filter(({ admitted, reachable }) => admitted && reachable)
+  const late = online.filter(
+    ({ running, served, versions }) =>
+      (served?.[1] ?? running) < version &&
+      !versions.some(each => each.version === version && isFailurePhase(each.phase))
+  )
+  if (late.length > 0 && late.length <= online.length / 2) return late.map(({ peer }) => peer)
+  const why =
+    late.length === 0
+      ? `no other admitted peer is late with version ${version}`
+      : `most other peers do not serve version ${version} yet (${late.length} of ${online.length}): wait for the version to spread, or name the peers`
+  throw new InstarError('BadInput', `Nothing was changed, because ${why}.`)
 }
 
 const serialText = /^[0-9a-f]{32}$/
