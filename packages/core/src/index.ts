@@ -43,6 +43,7 @@ export {
   isCallErrorCode,
   isHttpAnswer,
   type HttpAnswer,
+  dependsOnCode,
   isRetryable,
   toCallError,
   type CallErrorCode,
@@ -182,7 +183,7 @@ export {
 export { effectivePolicy } from './lifecycle/policy/policy.js'
 export { crashLoopOf, crashLoopWords } from './lifecycle/host/supervise.js'
 export type { Effect } from './lifecycle/effect.js'
-export type { CallFigures, CallerFigures } from './lifecycle/trial/health.js'
+export type { CallFigures, CallerFigures } from './lifecycle/trial/error-rate.js'
 export type { CausedBy, Fact, FoundState, Now, Outcome, ProbeOutcome, RehearsalOutcome } from './lifecycle/input.js'
 export { introduceOverMsDefault } from './lifecycle/introduce/ramp.js'
 export type { MachineFacts } from './lifecycle/introduce/machine.js'

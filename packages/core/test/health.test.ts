@@ -1,13 +1,8 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { healthPolicyOf, type CallerFigures, type CallFigures, type Health } from '../src/index.js'
-import {
-  countCrash,
-  createTrialWatch,
-  judgeTrial,
-  baselineErrorRate,
-  type Judgement
-} from '../src/lifecycle/trial/health.js'
+import { baselineErrorRate, toBefore } from '../src/lifecycle/trial/error-rate.js'
+import { countCrash, createTrialWatch, judgeTrial, type Judgement } from '../src/lifecycle/trial/health.js'
 
 function figures(...callers: ReadonlyArray<readonly [calls: number, errors: number]>): CallFigures {
   const all = callers.map(([calls, errors], i): CallerFigures => ({ caller: `caller ${i}`, calls, errors }))
@@ -25,7 +20,7 @@ const quiet = figures([1000, 0], [1000, 0])
 
 function judge(now: CallFigures, before: CallFigures = quiet, health: Health = {}): Judgement {
   const watch = createTrialWatch({ wallMs: 0, monoMs: 0 })
-  watch.before = { calls: before.calls, callers: before.callers, share: baselineErrorRate(before) }
+  watch.before = toBefore(before)
   watch.figures = now
   watch.answered = now.calls - now.errors
   return judgeTrial(watch, healthPolicyOf({ health }), 0)
@@ -46,6 +41,25 @@ describe('a trial', () => {
 
   it('is not judged by its errors if the previous version was unhealthy', () => {
     expect(judge(figures([100, 90], [100, 90], [100, 90]), figures([100, 30], [100, 30]))).toEqual({ is: 'healthy' })
+  })
+
+  it('is unhealthy if the calls of trusted callers fail, however many calls of strangers succeed', () => {
+    const trusted = figures([40, 40], [40, 40])
+    expect(judge({ ...figures([40, 40], [40, 40], [5000, 0]), trusted }, { ...quiet, trusted: quiet })).toEqual({
+      is: 'unhealthy',
+      cause: '100 % of its calls from trusted callers failed, 0 % before the switch (80 of 80 calls, 2 of 2 callers)'
+    })
+  })
+
+  it('is judged by the errors of trusted callers if only strangers had errors before the switch', () => {
+    const failing = figures([40, 40], [40, 40])
+    const before = { ...figures([100, 100], [100, 100], [100, 0]), trusted: figures([100, 0]) }
+    expect(judge({ ...failing, trusted: failing }, before)).toMatchObject({ is: 'unhealthy' })
+  })
+
+  it('is healthy if the calls of trusted callers fail as often as before the switch', () => {
+    const usual = { ...figures([40, 10], [40, 10], [5000, 0]), trusted: figures([40, 10], [40, 10]) }
+    expect(judge(usual, usual)).toEqual({ is: 'healthy' })
   })
 
   it('is neither failed nor committed while it has fewer calls than its policy requires', () => {

@@ -118,6 +118,11 @@ export function isRetryable(code: CallErrorCode): boolean {
   return ['NotYet', 'Upgrading', 'Busy', 'Unreachable', 'HostDown', 'Copied'].includes(code)
 }
 
+/** Whether other code at the same peer might answer the call. `Failed` does not count, because it is an answer that the contract declares. */
+export function dependsOnCode(code: CallErrorCode): boolean {
+  return ['Disallowed', 'InvalidInput', 'OutOfContract', 'OutgoingCallInCommand', 'UnknownMethod'].includes(code)
+}
+
 const known: ReadonlySet<string> = new Set(callErrorCodes)
 
 /** Whether a text is an error code that this release knows. */

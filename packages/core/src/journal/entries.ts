@@ -1,4 +1,4 @@
-import type { Before } from '../lifecycle/trial/health.js'
+import type { Before } from '../lifecycle/trial/error-rate.js'
 import type { Phase } from '../lifecycle/phase.js'
 import type { RehearsedState } from '../lifecycle/upgrade/rehearsed-state.js'
 import type { PolicyOverrides } from '../lifecycle/policy/local-policy.js'

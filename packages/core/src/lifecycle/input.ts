@@ -9,7 +9,7 @@ import type { Admission } from '../roster/admission.js'
 import type { RehearsedState } from './upgrade/rehearsed-state.js'
 import type { OldState } from './retire/old-state.js'
 import type { PolicyField, PolicyOverrides } from './policy/local-policy.js'
-import type { CallFigures } from './trial/health.js'
+import type { CallFigures } from './trial/error-rate.js'
 
 /** The time at which an input reaches the core. The core has no other clock (§11). */
 export interface Now {

@@ -78,6 +78,7 @@ beforeEach(() => {
   watch = new HealthWatch({
     state: () => state,
     input: fact => void reports.push(fact as Health),
+    isVouched: caller => caller.startsWith('trusted'),
     now: () => Date.now()
   })
   watch.changed()
@@ -106,11 +107,29 @@ const headerOf = (change: Partial<HostCallHeader>): HostCallHeader => ({
 })
 
 function call(change: Partial<HostCallHeader> = {}, code?: CallErrorCode): void {
-  const account = watch.accountOf(headerOf(change))
-  if (account !== undefined) watch.answered(account, code)
+  watch.answered(watch.accountsOf(headerOf(change)), code)
 }
 
 describe('watching the health of a trial', () => {
+  it('counts trusted callers on their own too, however many strangers call', () => {
+    call({ caller: 'trusted' })
+    runs(2, { round: 0 })
+    call({ caller: 'trusted' }, 'OutOfContract')
+    for (let i = 0; i < 1000; i++) call({ caller: `stranger ${i}` })
+    vi.advanceTimersByTime(100)
+    expect(reports.at(-1)).toMatchObject({
+      before: { trusted: { calls: 1, errors: 0 } },
+      figures: { calls: 1001, trusted: { calls: 1, failing: [{ caller: 'trusted', errors: 1 }] } }
+    })
+  })
+
+  it('does not count built-in methods, because they run no code of the version', () => {
+    runs(2, { round: 0 })
+    for (const method of ['$open', '$contract']) call({ method })
+    vi.advanceTimersByTime(1000)
+    expect(reports.at(-1)).toMatchObject({ answered: 0, figures: { calls: 0 } })
+  })
+
   it('reports the call statistics of the old version, and then those of the new one', () => {
     for (let i = 0; i < 9; i++) call()
     call({}, 'OutOfContract')
@@ -152,22 +171,22 @@ describe('watching the health of a trial', () => {
     [504, 1]
   ])("counts a program's status %i as an error, and %i times as an overload", (status, overloads) => {
     runs(2, { round: 0 })
-    watch.answered(watch.accountOf(headerOf({}))!, 'Failed', status)
+    watch.answered(watch.accountsOf(headerOf({})), 'Failed', status)
     vi.advanceTimersByTime(1000)
     expect(reports.at(-1)?.figures.failing).toEqual([{ caller: 'a', calls: 1, errors: 1, overloads }])
   })
 
   it('does not count probes and calls to simulation objects of newer versions', () => {
     runs(2, { round: 0 })
-    expect(watch.accountOf(headerOf({ revision: 2, isProbe: true }))).toBeUndefined()
-    expect(watch.accountOf(headerOf({ revision: 3 }))).toBeUndefined()
-    expect(watch.accountOf(headerOf({ revision: 2 }))).toBeDefined()
+    expect(watch.accountsOf(headerOf({ revision: 2, isProbe: true }))).toEqual([])
+    expect(watch.accountsOf(headerOf({ revision: 3 }))).toEqual([])
+    expect(watch.accountsOf(headerOf({ revision: 2 }))).toHaveLength(1)
   })
 
   it('counts an answer for the version that received the call', () => {
-    const account = watch.accountOf(headerOf({}))
+    const accounts = watch.accountsOf(headerOf({}))
     runs(2, { round: 0 })
-    watch.answered(account!, 'OutOfContract')
+    watch.answered(accounts, 'OutOfContract')
     vi.advanceTimersByTime(1000)
     expect(reports.at(-1)).toMatchObject({ figures: { calls: 0, errors: 0 } })
   })

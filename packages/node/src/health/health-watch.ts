@@ -8,12 +8,15 @@ import {
   type Fact,
   type PeerState
 } from '@instar/core'
+import { isBuiltInMethod } from '@instar/simulator-runtime/codec'
 import type { HostCallHeader } from '../host/host-port.js'
 import { CallWindow, type CallerAccount } from './call-window.js'
 
 export interface HealthWatchInit {
   readonly state: () => Readonly<PeerState>
   readonly input: (fact: Fact) => void
+  /** Whether a caller is trusted. The calls of trusted callers are also counted on their own. */
+  readonly isVouched: (caller: string) => boolean
   /** Returns monotonic milliseconds. */
   readonly now: () => number
 }
@@ -41,6 +44,8 @@ export const overloadStatuses: ReadonlySet<number | undefined> = new Set([429, 5
 export class HealthWatch {
   readonly #init: HealthWatchInit
   readonly #window: CallWindow
+  /** A window of their own keeps strangers from pushing trusted callers out of the figures. */
+  readonly #trustedWindow: CallWindow
   /** The version that is being measured. Undefined before the first call of `changed`. */
   #measured: Measured | undefined
   #before: CallFigures | undefined
@@ -53,39 +58,45 @@ export class HealthWatch {
   constructor(init: HealthWatchInit) {
     this.#init = init
     this.#window = new CallWindow(init.now)
+    this.#trustedWindow = new CallWindow(init.now)
     this.#timer = setInterval(() => {
       this.#window.rotate()
+      this.#trustedWindow.rotate()
       if (this.#hasChanged) this.#report()
     }, reportEveryMs).unref()
   }
 
   /**
-   * Returns the caller's counters, or undefined if the call is not counted. Get the counters when the host receives the call, so that the
+   * Returns the caller's counters, or none if the call is not counted. Get the counters when the host receives the call, so that the
    * answer is attributed to the version that handled it.
    */
-  accountOf(header: Pick<HostCallHeader, 'revision' | 'caller' | 'isProbe'>): CallerAccount | undefined {
+  accountsOf(header: Pick<HostCallHeader, 'revision' | 'method' | 'caller' | 'isProbe'>): readonly CallerAccount[] {
     // Calls to newer versions are answered by simulation objects, so they say nothing about the health of the running version.
     if (
       header.revision > this.#revision ||
       header.isProbe === true ||
+      isBuiltInMethod(header.method) ||
       (this.#countFromMs > 0 && this.#init.now() < this.#countFromMs)
     )
-      return undefined
-    return this.#window.accountOf(originalCaller(header.caller))
+      return []
+    const caller = originalCaller(header.caller)
+    const account = this.#window.accountOf(caller)
+    return this.#init.isVouched(caller) ? [account, this.#trustedWindow.accountOf(caller)] : [account]
   }
 
   /**
    * Counts the answer to a call. `code` is the error code of a failed call. A program's HTTP `status` of 500 or above counts as an error,
    * although the caller gets `Failed`.
    */
-  answered(account: CallerAccount, code?: CallErrorCode, status = 0): void {
-    if (code !== undefined && (code !== 'Failed' || status >= 500)) {
-      if (!faults.has(code) && status < 500) return
-      account.errors++
-      if (overloadStatuses.has(status)) account.overloads++
-      if (this.#measured?.isTrial === true) this.#reportSoon(errorDelayMs)
+  answered(accounts: readonly CallerAccount[], code?: CallErrorCode, status = 0): void {
+    const isError = code !== undefined && (code !== 'Failed' || status >= 500)
+    if (accounts.length === 0 || (isError && !faults.has(code) && status < 500)) return
+    for (const account of accounts) {
+      account.calls++
+      if (isError) account.errors++
+      if (isError && overloadStatuses.has(status)) account.overloads++
     }
-    account.calls++
+    if (isError && this.#measured?.isTrial === true) this.#reportSoon(errorDelayMs)
     this.#hasChanged = true
   }
 
@@ -112,9 +123,13 @@ export class HealthWatch {
     this.#hasChanged = false
     if (this.#measured?.isTrial !== true) return
     const { version, round } = this.#measured
-    const figures = this.#window.figures()
+    const figures = this.#figures()
     const answered = this.#window.answered()
     this.#init.input({ fact: 'health', version, round, figures, answered, ...defined({ before: this.#before }) })
+  }
+
+  #figures(): CallFigures {
+    return { ...this.#window.figures(), trusted: this.#trustedWindow.figures() }
   }
 
   #reportSoon(ms: number): void {
@@ -124,10 +139,11 @@ export class HealthWatch {
   /** Starts counting calls for another version or trial attempt. After an upgrade, the old version's counts are kept for comparison. */
   #measure(next: Measured): void {
     const isSuccessor = this.#measured !== undefined && next.version > this.#measured.version
-    if (next.isTrial && isSuccessor) this.#before = this.#window.figures()
+    if (next.isTrial && isSuccessor) this.#before = this.#figures()
     else if (this.#measured?.version !== next.version) this.#before = undefined
     this.#measured = next
     this.#window.clear()
+    this.#trustedWindow.clear()
     const { waitMs } = trialPolicy(this.#init.state(), next.version)
     this.#countFromMs = next.isTrial && waitMs > 0 ? this.#init.now() + waitMs : 0
     if (next.isTrial) this.#reportSoon(0)

@@ -223,13 +223,24 @@ describe('the call gate', () => {
 
   it("passes a program's HTTP status to the health check", async () => {
     const [host, answered] = [fakeHost(), vi.fn()]
-    const health = { accountOf: () => ({ calls: 0, errors: 0, overloads: 0 }), answered }
+    const health = { accountsOf: () => [{ calls: 0, errors: 0, overloads: 0 }], answered }
     gate = new CallGate({ limits: defaultHoldLimits, now: () => Date.now(), retryAfterMs: 100, health })
     gate.open(host)
     const refused = call('a')
     host.requests[0]!.reject(new CallError('Failed', { message: 'busy', http: { status: 503, headers: [] } }))
     await refused.settled
     expect(answered).toHaveBeenCalledWith(expect.anything(), 'Failed', 503)
+  })
+
+  it('does not count the stored error of a repeated call in the health check', async () => {
+    const [host, answered] = [fakeHost(), vi.fn()]
+    const health = { accountsOf: () => [], answered }
+    gate = new CallGate({ limits: defaultHoldLimits, now: () => Date.now(), retryAfterMs: 100, health })
+    gate.open(host)
+    const repeat = call('a')
+    host.requests[0]!.reject(new CallError('OutOfContract', { message: 'a bug', isStored: true }))
+    await repeat.settled
+    expect(answered).not.toHaveBeenCalled()
   })
 
   it('answers all held calls when it is closed', async () => {

@@ -26,7 +26,7 @@ export interface CallGateInit {
   readonly isVouched?: ((caller: string) => boolean) | undefined
   readonly onFailed?: (header: HostCallHeader, error: CallError, elapsedMs: number) => void
   /** Counts the results and errors of each version. The peer uses these counts to judge a version's health (§15). */
-  readonly health?: Pick<HealthWatch, 'accountOf' | 'answered'> | undefined
+  readonly health?: Pick<HealthWatch, 'accountsOf' | 'answered'> | undefined
 }
 
 const sendsMax = 2
@@ -237,18 +237,19 @@ export class CallGate {
       delayMs < 1 && !isRepeat
         ? call.header
         : { ...call.header, remainingMs, ...defined({ isRepeat: isRepeat || undefined }) }
-    const account = health?.accountOf(header)
+    const accounts = health?.accountsOf(header) ?? []
     to.request(header, call.body, { signal: call.signal }).then(
       result => {
         this.#running--
         if (unsettled.overrun.length > 0) unsettled.overrun.length = 0
-        if (account !== undefined) health?.answered(account)
+        health?.answered(accounts)
         call.resolve(result)
       },
       (thrown: unknown) => {
         this.#running--
         const error = toCallError(thrown)
-        if (account !== undefined) health?.answered(account, error.code, error.detail.http?.status)
+        // A stored error answers the repeat of a call, and that call was already counted.
+        if (error.detail.isStored !== true) health?.answered(accounts, error.code, error.detail.http?.status)
         this.#failed(call, to, error, now() - sentAt)
       }
     )

@@ -53,7 +53,7 @@ export interface HostManagerInit {
   /** Returns an error if the peer currently refuses calls that can change the state (commands and flows). Queries are always answered. */
   readonly refuseCommands?: () => CallError | undefined
   readonly queue?: Partial<HoldLimits>
-  readonly health?: Pick<HealthWatch, 'accountOf' | 'answered'>
+  readonly health?: Pick<HealthWatch, 'accountsOf' | 'answered'>
   /** Callers are asked to retry after this time if no host is running. */
   readonly retryAfterMs?: number
   /** How long a process is allowed to take to open its state, not counting transforms. Default 30 s. */

@@ -32,7 +32,7 @@ export interface DispatcherInit {
   readonly isProgram: () => boolean
   readonly programGate: Pick<ProgramGate, 'enter' | 'opened'>
   readonly rpc: Pick<Rpc, 'router' | 'countCall'>
-  readonly health: Pick<HealthWatch, 'accountOf' | 'answered'>
+  readonly health: Pick<HealthWatch, 'accountsOf' | 'answered'>
   readonly refuseCommands: () => CallError | undefined
   readonly keys: KeyStore
   /** Returns monotonic milliseconds. */
@@ -150,7 +150,7 @@ export class Dispatcher {
       rpc.countCall(caller, header, refusal.code)
       throw refusal
     }
-    const account = health.accountOf({ revision: target.revision, caller })
+    const accounts = health.accountsOf({ revision: target.revision, method: header.method, caller })
     return new Pipe({
       exchange,
       agent: this.#agent,
@@ -161,7 +161,7 @@ export class Dispatcher {
       onStatus: status => {
         const code = codeOf(status)
         rpc.countCall(caller, header, code ?? 'ok')
-        if (account !== undefined) health.answered(account, code, status)
+        health.answered(accounts, code, status)
       }
     })
   }

@@ -65,7 +65,7 @@ function createHostParts(foundation: Foundation, { run }: NetworkParts) {
   const scratch = new ScratchFolder(paths.scratch)
 
   // The host process
-  const health = new HealthWatch({ state: () => engine.state, input, now: monoMs })
+  const health = new HealthWatch({ state: () => engine.state, input, isVouched, now: monoMs })
   events.on('stateChanged', () => health.changed())
   const faultRecord = new FaultRecord(wallMs)
   events.on('fault', fault => faultRecord.add(fault))

@@ -4,7 +4,8 @@ import { isVouchedFor } from '../../roster/vouched.js'
 import type { CausedBy, HostExited, Now } from '../input.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import type { Turn } from '../turn.js'
-import { oftenFailing, type TrialWatch } from './health.js'
+import { oftenFailing, ofTrusted } from './error-rate.js'
+import type { TrialWatch } from './health.js'
 
 // When a peer announces that a version has failed, that report can stop the upgrade at all peers (§1). But anyone can call a peer, and a
 // malicious caller must not be able to stop an upgrade, even with many identities.
@@ -47,7 +48,9 @@ export function hasTrialEvidence({ state, now }: Turn, watch: TrialWatch, policy
   // Crashes and missed probes prove nothing if the previous version had them too.
   if (crashes.isOutsideCalls && !crashedBefore) return true
   if (probes.missed > 0 && !probes.isUncertain && !missedBefore) return true
-  const failing = oftenFailing(watch, policy, ({ errors, overloads = 0 }) => errors - overloads)
+  const failing = [watch, ofTrusted(watch)].flatMap(sample =>
+    oftenFailing(sample, policy, ({ errors, overloads = 0 }) => errors - overloads)
+  )
   const callers = new Set([...crashes.witnesses, ...failing.map(({ caller }) => caller)])
   return [...callers].filter(caller => isVouchedCaller(state, caller, now)).length >= witnessesMin
 }

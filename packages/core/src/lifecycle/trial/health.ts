@@ -1,47 +1,12 @@
 import { originalCaller } from '../../call/timer-caller.js'
 import { durationWords } from '../../descriptor/duration-words.js'
 import type { HealthPolicy } from '../../descriptor/health.js'
+import { errorCause, oftenFailing, type Before, type CallFigures } from './error-rate.js'
 
 // Decides whether a version on trial is healthy (§15), from the numbers of calls, errors, crashes and probes.
 //
-// A single caller must never be able to make a peer roll back. So the check leaves out each failing caller in turn, computes the error rate
-// of the others, and uses the lowest result. It also ignores one caller when it counts host crashes.
-//
-// Each error rate is the lower of two averages: one weights all calls equally, and the other weights all callers equally. This keeps a few
-// busy callers from dominating the result.
-
-/** The results of recent calls to the object. */
-export interface CallFigures {
-  /** The number of calls that ended with a result, with an error that the contract declares, or with an unexpected error. */
-  readonly calls: number
-  /**
-   * Calls that ended with an unexpected error. Invalid inputs, disallowed calls and missed deadlines are counted neither here nor in
-   * `calls`.
-   */
-  readonly errors: number
-  readonly callers: number
-  /** The sum of the error rates of all individual callers. */
-  readonly shares: number
-  /** The callers that had errors. A long list is truncated, but the totals in the other fields still include all callers. */
-  readonly failing: readonly CallerFigures[]
-}
-
-/** The results of one caller's calls. */
-export interface CallerFigures {
-  readonly caller: string
-  readonly calls: number
-  readonly errors: number
-  /** How many of the errors came from an overloaded program. Any other caller can have caused them. Default: 0. */
-  readonly overloads?: number
-}
-
-/** The results of calls before the upgrade. The journal keeps them during the trial. */
-export interface Before {
-  readonly calls: number
-  readonly callers: number
-  /** The baseline error rate, from 0 to 1; see {@link baselineErrorRate}. */
-  readonly share: number
-}
+// A single caller must never be able to make a peer roll back. So the check ignores one caller when it counts host crashes, and when it
+// computes the error rate (`error-rate.ts`).
 
 /** Everything that a peer knows about the current trial. */
 export interface TrialWatch {
@@ -175,26 +140,6 @@ function probeCause({ probes, missedBefore }: TrialWatch, { probe }: HealthPolic
   return `it missed ${probes.missed} probes of ${probe.method} in a row: ${probes.cause ?? 'no cause is known'}`
 }
 
-function errorCause(watch: TrialWatch, policy: HealthPolicy, minCalls: number): string | undefined {
-  const { figures, before } = watch
-  const allowed = allowedShare(watch, policy, minCalls)
-  if (figures === undefined || before === undefined || allowed === undefined) return undefined
-  const standing = standingShare(figures, minCalls)
-  if (standing === undefined || standing.share <= allowed) return undefined
-  const { failing } = figures
-  // The message shows the overall error rate, so that it matches the call counts in the same message. The verdict above used a lower rate,
-  // which leaves out one caller.
-  const share = figures.errors / figures.calls
-  return `${percent(share)} of its calls failed, ${percent(before.share)} before the switch (${figures.errors} of ${figures.calls} calls, ${failing.length} of ${figures.callers} callers)`
-}
-
-/** Returns the highest error rate allowed during the trial, or undefined if errors are not judged. */
-function allowedShare({ before }: TrialWatch, policy: HealthPolicy, minCalls: number): number | undefined {
-  if (before === undefined || wasUnhealthy(before, policy)) return undefined
-  // The baseline error rate gets less weight if it comes from only a few calls.
-  return before.share * Math.min(1, before.calls / minCalls) + policy.errorPercent / 100
-}
-
 /**
  * Returns a reason to wait if one caller gets many errors and the other callers have made too few calls. The fault could lie with the
  * version or with that caller, so the trial stays undecided.
@@ -206,21 +151,6 @@ function unvouched(watch: TrialWatch, policy: HealthPolicy): string | undefined 
       return `one caller (…${caller.caller.slice(-8)}) has many errors, but other callers made fewer than ${policy.minCalls} calls to compare with: waiting for more, or for \`instar upgrade approve\``
   }
   return undefined
-}
-
-/** Returns the callers whose own error rate is above the rate that the trial allows. */
-export function oftenFailing(
-  watch: TrialWatch,
-  policy: HealthPolicy,
-  errorsOf = ({ errors }: CallerFigures) => errors
-): readonly CallerFigures[] {
-  const allowed = allowedShare(watch, policy, 1) ?? Infinity
-  return watch.figures?.failing.filter(each => errorsOf(each) / each.calls > allowed) ?? []
-}
-
-/** Whether the previous version already had too many errors. If so, errors of the new version are not judged. */
-export function wasUnhealthy({ share, calls }: Before, { errorPercent, minCalls }: HealthPolicy): boolean {
-  return calls >= minCalls && share > errorPercent / 100
 }
 
 function missingProbe({ probes, missedBefore }: TrialWatch, { probe }: HealthPolicy): string | undefined {
@@ -236,53 +166,4 @@ function missingCalls(watch: TrialWatch, policy: HealthPolicy, elapsedMs: number
     return `fewer than ${policy.minCalls} calls so far, and too many of them failed: waiting for more calls or \`instar upgrade approve\``
   if (watch.answered >= policy.minCalls || elapsedMs >= policy.idleCommitMs) return undefined
   return `fewer than ${policy.minCalls} calls have succeeded; it can be committed anyway ${durationWords(policy.idleCommitMs)} after the switch`
-}
-
-/**
- * Returns the lowest error rate that results from excluding any one caller.
- *
- * @returns undefined if too few calls remain to judge
- */
-function standingShare(
-  figures: CallFigures,
-  minCalls: number
-): { readonly share: number; readonly calls: number } | undefined {
-  let least: { share: number; calls: number } | undefined
-  for (const caller of figures.failing) {
-    const rest = withoutCaller(figures, caller)
-    if (rest.callers < 1 || rest.calls < minCalls) return undefined
-    const share = Math.min(rest.errors / rest.calls, rest.shares / rest.callers)
-    if (least === undefined || share < least.share) least = { share, calls: rest.calls }
-  }
-  return least
-}
-
-/**
- * Returns the baseline error rate before the upgrade. With several callers, the caller with the highest rate is excluded, because an
- * inflated baseline could hide a bad new version.
- */
-export function baselineErrorRate(figures: CallFigures): number {
-  const [first, ...others] = figures.failing
-  if (first === undefined || figures.calls === 0) return 0
-  const worst = others.reduce((a, b) => (b.errors / b.calls > a.errors / a.calls ? b : a), first)
-  const rest = figures.callers > 1 ? withoutCaller(figures, worst) : figures
-  if (rest.calls === 0) return 0
-  return Math.max(rest.errors / rest.calls, rest.shares / rest.callers)
-}
-
-function withoutCaller(
-  { calls, errors, callers, shares }: CallFigures,
-  caller: CallerFigures
-): Omit<CallFigures, 'failing'> {
-  return {
-    calls: calls - caller.calls,
-    errors: errors - caller.errors,
-    callers: callers - 1,
-    // Rounding can make this difference slightly negative.
-    shares: Math.max(0, shares - caller.errors / caller.calls)
-  }
-}
-
-function percent(share: number): string {
-  return `${Math.round(share * 1000) / 10} %`
 }

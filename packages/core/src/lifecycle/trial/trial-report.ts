@@ -1,5 +1,6 @@
 import { upgradeAt } from '../../version-log/version-log.js'
-import { wasUnhealthy, type CallerFigures, type TrialWatch } from './health.js'
+import { wasUnhealthy, type CallerFigures } from './error-rate.js'
+import type { TrialWatch } from './health.js'
 import type { PeerState } from '../state.js'
 import { trialPolicy } from './trial-policy.js'
 import { defined } from '../../defined.js'
@@ -79,7 +80,10 @@ export function trialReport(state: Readonly<PeerState>, version: number, nowMono
 }
 
 function wasUnhealthyBefore({ before }: TrialWatch, state: Readonly<PeerState>, version: number): boolean {
-  return before !== undefined && wasUnhealthy(before, trialPolicy(state, version))
+  const policy = trialPolicy(state, version)
+  // The rate of the trusted callers is still checked if only strangers had many errors.
+  const groups = [before, before?.trusted].flatMap(each => (each !== undefined && each.calls > 0 ? [each] : []))
+  return groups.length > 0 && groups.every(each => wasUnhealthy(each, policy))
 }
 
 function remarksOf(trial: TrialWatch, unhealthyBefore: boolean): readonly string[] {

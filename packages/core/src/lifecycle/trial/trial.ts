@@ -5,7 +5,8 @@ import { healthGate } from '../../gates/health-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { upgradeAt } from '../../version-log/version-log.js'
 import { hasTrialEvidence } from './evidence.js'
-import { countCrash, judgeTrial, baselineErrorRate, type TrialWatch } from './health.js'
+import { toBefore } from './error-rate.js'
+import { countCrash, judgeTrial, type TrialWatch } from './health.js'
 import type { CausedBy, Fact } from '../input.js'
 import { isSwitching } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state.js'
@@ -183,8 +184,7 @@ export function recordCallFigures(turn: Turn, fact: Extract<Fact, { fact: 'healt
   const watch = progress?.trial
   if (progress?.phase !== 'trial' || fact.version !== state.running || watch === undefined) return
   if (watch.before === undefined && fact.before !== undefined) {
-    const { calls, callers } = fact.before
-    watch.before = { calls, callers, share: baselineErrorRate(fact.before) }
+    watch.before = toBefore(fact.before)
     note(turn, fact.version, { before: watch.before })
   }
   if (fact.round !== watch.round) return

@@ -1,0 +1,162 @@
+import { defined } from '../../defined.js'
+import type { HealthPolicy } from '../../descriptor/health.js'
+
+// Compares the error rate of a version on trial with the rate before the upgrade (§15).
+//
+// A single caller must never be able to make a peer roll back. So the check leaves out each failing caller in turn, computes the error rate
+// of the others, and uses the lowest result.
+//
+// Each error rate is the lower of two averages: one weights all calls equally, and the other weights all callers equally. This keeps a few
+// busy callers from failing a trial.
+//
+// The check runs twice: for all callers, and for the trusted callers alone. Otherwise strangers could hide a bad version, by successful
+// calls during the trial or by failed calls before it.
+
+/** The results of recent calls to the object. */
+export interface CallFigures {
+  /** The number of calls that ended with a result, with an error that the contract declares, or with an unexpected error. */
+  readonly calls: number
+  /**
+   * Calls that ended with an unexpected error. Invalid inputs, disallowed calls and missed deadlines are counted neither here nor in
+   * `calls`.
+   */
+  readonly errors: number
+  readonly callers: number
+  /** The sum of the error rates of all individual callers. */
+  readonly shares: number
+  /** The callers that had errors. A long list is truncated, but the totals in the other fields still include all callers. */
+  readonly failing: readonly CallerFigures[]
+  /** The same results for the trusted callers only. */
+  readonly trusted?: CallFigures
+}
+
+/** The results of one caller's calls. */
+export interface CallerFigures {
+  readonly caller: string
+  readonly calls: number
+  readonly errors: number
+  /** How many of the errors came from an overloaded program. Any other caller can have caused them. Default: 0. */
+  readonly overloads?: number
+}
+
+/** The results of calls before the upgrade. The journal keeps them during the trial. */
+export interface Before {
+  readonly calls: number
+  readonly callers: number
+  /** The baseline error rate, from 0 to 1; see {@link baselineErrorRate}. */
+  readonly share: number
+  /** The same results for the trusted callers only. */
+  readonly trusted?: Before
+}
+
+/** The results of one group of callers, during a trial and before it. */
+export interface Sample {
+  readonly figures: CallFigures | undefined
+  readonly before: Before | undefined
+}
+
+/** Returns the part of a sample that comes from trusted callers. */
+export function ofTrusted({ figures, before }: Sample): Sample {
+  return { figures: figures?.trusted, before: before?.trusted }
+}
+
+/** Explains why the error rate of all callers, or that of the trusted callers, is too high. Returns undefined if neither is. */
+export function errorCause(sample: Sample, policy: HealthPolicy, minCalls: number): string | undefined {
+  return (
+    causeIn(sample, policy, minCalls, 'its calls') ??
+    causeIn(ofTrusted(sample), policy, minCalls, 'its calls from trusted callers')
+  )
+}
+
+function causeIn(
+  { figures, before }: Sample,
+  policy: HealthPolicy,
+  minCalls: number,
+  calls: string
+): string | undefined {
+  const allowed = allowedShare(before, policy, minCalls)
+  if (figures === undefined || before === undefined || allowed === undefined) return undefined
+  const standing = standingShare(figures, minCalls)
+  if (standing === undefined || standing.share <= allowed) return undefined
+  // The message shows the overall error rate, so that it matches the call counts in the same message. The verdict above used a lower rate,
+  // which leaves out one caller.
+  const share = figures.errors / figures.calls
+  return `${percent(share)} of ${calls} failed, ${percent(before.share)} before the switch (${figures.errors} of ${figures.calls} calls, ${figures.failing.length} of ${figures.callers} callers)`
+}
+
+/** Returns the highest error rate allowed during the trial, or undefined if errors are not judged. */
+function allowedShare(before: Before | undefined, policy: HealthPolicy, minCalls: number): number | undefined {
+  if (before === undefined || wasUnhealthy(before, policy)) return undefined
+  // The baseline error rate gets less weight if it comes from only a few calls.
+  return before.share * Math.min(1, before.calls / minCalls) + policy.errorPercent / 100
+}
+
+/** Returns the callers whose own error rate is above the rate that the trial allows. */
+export function oftenFailing(
+  { figures, before }: Sample,
+  policy: HealthPolicy,
+  errorsOf = ({ errors }: CallerFigures) => errors
+): readonly CallerFigures[] {
+  const allowed = allowedShare(before, policy, 1) ?? Infinity
+  return figures?.failing.filter(each => errorsOf(each) / each.calls > allowed) ?? []
+}
+
+/** Whether the previous version already had too many errors. If so, errors of the new version are not judged. */
+export function wasUnhealthy({ share, calls }: Before, { errorPercent, minCalls }: HealthPolicy): boolean {
+  return calls >= minCalls && share > errorPercent / 100
+}
+
+/** Reduces the results of calls before the upgrade to the numbers that the journal keeps. */
+export function toBefore(figures: CallFigures): Before {
+  const { calls, callers, trusted } = figures
+  return { calls, callers, share: baselineErrorRate(figures), ...defined({ trusted: trusted && toBefore(trusted) }) }
+}
+
+/**
+ * Returns the lowest error rate that results from excluding any one caller.
+ *
+ * @returns undefined if too few calls remain to judge
+ */
+function standingShare(
+  figures: CallFigures,
+  minCalls: number
+): { readonly share: number; readonly calls: number } | undefined {
+  let least: { share: number; calls: number } | undefined
+  for (const caller of figures.failing) {
+    const rest = withoutCaller(figures, caller)
+    if (rest.callers < 1 || rest.calls < minCalls) return undefined
+    const share = Math.min(rest.errors / rest.calls, rest.shares / rest.callers)
+    if (least === undefined || share < least.share) least = { share, calls: rest.calls }
+  }
+  return least
+}
+
+/**
+ * Returns the baseline error rate before the upgrade. With several callers, the caller with the highest rate is excluded, because an
+ * inflated baseline could hide a bad new version.
+ */
+export function baselineErrorRate(figures: CallFigures): number {
+  const [first, ...others] = figures.failing
+  if (first === undefined || figures.calls === 0) return 0
+  const worst = others.reduce((a, b) => (b.errors / b.calls > a.errors / a.calls ? b : a), first)
+  const rest = figures.callers > 1 ? withoutCaller(figures, worst) : figures
+  if (rest.calls === 0) return 0
+  return Math.max(rest.errors / rest.calls, rest.shares / rest.callers)
+}
+
+function withoutCaller(
+  { calls, errors, callers, shares }: CallFigures,
+  caller: CallerFigures
+): Omit<CallFigures, 'failing'> {
+  return {
+    calls: calls - caller.calls,
+    errors: errors - caller.errors,
+    callers: callers - 1,
+    // Rounding can make this difference slightly negative.
+    shares: Math.max(0, shares - caller.errors / caller.calls)
+  }
+}
+
+function percent(share: number): string {
+  return `${Math.round(share * 1000) / 10} %`
+}
