@@ -155,6 +155,10 @@ describe('a call in the outbox', () => {
     ['Disallowed', { retryAfterMs: 1 }, [1]],
     ['Disallowed', { isStored: true }, [1]],
     ['Disallowed', {}, []],
+    ['OutOfContract', { retryAfterMs: 1 }, [1]],
+    ['OutOfContract', { isStored: true }, [1]],
+    ['InvalidInput', { retryAfterMs: 1 }, [1]],
+    ['Failed', { retryAfterMs: 1 }, []],
     ['OutOfContract', {}, []]
   ] as const)(
     'is sent again after %s with %o only if the code of the receiver may change',
@@ -548,6 +552,91 @@ describe('a call in the outbox', () => {
     expect(warnings.join()).toContain('waited too long')
     await sender.restart()
     expect(stats().waiting).toBe(0)
+  })
+})
+
+describe('a call that fails in code that its receiver has not committed', () => {
+  const attempts = (): unknown[] => post.sent.map(({ args }) => (decodeValue(args) as unknown[])[0])
+
+  /** Puts the receiver on trial with code that throws on odd amounts. */
+  beforeEach(() => {
+    post.isCommitted = false
+    post.before = ({ args }) => {
+      const [amount] = decodeValue(args) as [number]
+      if (!post.isCommitted || amount === 13) {
+        const retryAfter = post.isCommitted ? {} : { retryAfterMs: 1 }
+        if (amount % 2 === 1) throw new CallError('OutOfContract', { message: 'a bug', ...retryAfter })
+      }
+    }
+  })
+
+  it('is sent once during the trial, lets later calls pass, and comes first after a rollback', async () => {
+    await pay(1, 2, 3, 4)
+    await until(() => stats().delivered === 2)
+    expect(stats().waiting).toBe(2)
+    post.isCommitted = true
+    await pay(6)
+    await settled()
+    expect(attempts()).toEqual([1, 2, 3, 4, 1, 3, 6])
+    expect(await deposits()).toEqual([2, 4, 1, 3, 6])
+  })
+
+  it('is dropped if it fails in committed code too', async () => {
+    await pay(13, 2)
+    await until(() => stats().delivered === 1)
+    post.isCommitted = true
+    await settled()
+    expect(stats()).toEqual({ waiting: 0, delivered: 1, refused: 1, givenUp: 0 })
+  })
+
+  it('does not expire during a long trial', async () => {
+    await pay(1)
+    let questions = 0
+    post.onTheWay = () => {
+      wallMs += 6 * 3_600_000
+      post.isCommitted = ++questions > 40
+    }
+    await settled()
+    expect(await deposits()).toEqual([1])
+  })
+
+  it('expires if its receiver never answers again', async () => {
+    await pay(1)
+    await until(() => warnings.length > 0)
+    post.onTheWay = () => {
+      wallMs += 6 * 3_600_000
+      throw unreachable('no')
+    }
+    await settled()
+    expect(stats()).toMatchObject({ givenUp: 1 })
+  })
+
+  it('survives a crash of its sender, and the unanswered call behind it runs once', async () => {
+    const hasRun = Promise.withResolvers<undefined>()
+    post.after = () => {
+      hasRun.resolve(undefined)
+      return new Promise(() => undefined)
+    }
+    await pay(1, 2)
+    await hasRun.promise
+    post.after = () => undefined
+    post.isCommitted = true
+    await sender.crash()
+    await settled()
+    expect(await deposits()).toEqual([2, 1])
+  })
+
+  it('keeps its number if an earlier attempt may have run', async () => {
+    post.before = () => {
+      if (post.sent.length === 2) throw new CallError('InvalidInput', { message: 'too strict', retryAfterMs: 1 })
+    }
+    post.after = () => {
+      if (post.sent.length === 1) throw unreachable('unknown')
+    }
+    post.isCommitted = true
+    await pay(1)
+    await settled()
+    expect(await deposits()).toEqual([1])
   })
 })
 

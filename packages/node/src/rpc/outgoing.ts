@@ -1,6 +1,6 @@
 import { CallError, type Routes, type VersionLog } from '@instar/core'
 import { Caller, type Call, type Channel, type ChannelPool, type RequestId, type RetryCounters } from '@instar/rpc'
-import { openSession, openSessionMethod } from '@instar/simulator-runtime/codec'
+import { committedMethod, openSession, openSessionMethod } from '@instar/simulator-runtime/codec'
 import { readdress } from './readdress.js'
 import type { Router } from './router.js'
 
@@ -45,8 +45,8 @@ export class Outgoing {
   }
 
   /**
-   * Makes a call, and retries until its deadline (§12). A call that has a request id or opens a session is sent only once, because it
-   * comes from the outbox, which handles retries. A call to this peer itself bypasses the network.
+   * Makes a call, and retries until its deadline (§12). A call of the outbox is sent only once, because the outbox handles
+   * retries. A call to this peer itself bypasses the network.
    *
    * @throws CallError
    */
@@ -54,10 +54,9 @@ export class Outgoing {
     // If this peer's service makes the call, add this peer to the call's trail of visited peers. An operator's call starts here and has no
     // trail.
     const onward = call.hops === 0 ? call : { ...call, trail: `${call.trail} at …${this.#init.self.slice(-8)}` }
+    const isQueued = request !== undefined || call.method === openSessionMethod || call.method === committedMethod
     try {
-      return await (request === undefined && call.method !== openSessionMethod
-        ? this.#caller.call(() => [peer], onward)
-        : this.#sendQueued(peer, onward, request))
+      return await (isQueued ? this.#sendQueued(peer, onward, request) : this.#caller.call(() => [peer], onward))
     } catch (thrown) {
       if (thrown instanceof CallError && thrown.code === 'Diverged') this.#init.onOtherHistory?.(peer)
       throw thrown

@@ -63,7 +63,9 @@ describe('the router', () => {
     ['Disallowed', true, 1, 1000],
     ['Disallowed', false, 1, undefined],
     ['Disallowed', true, 0, undefined],
-    ['OutOfContract', true, 1, undefined]
+    ['OutOfContract', true, 1, 1000],
+    ['InvalidInput', true, 1, 1000],
+    ['Failed', true, 1, undefined]
   ] as const)(
     'answers %s of provisional code (%s) after %i hops with the retry time %s',
     async (code, isProvisional, hops, retryAfterMs) => {

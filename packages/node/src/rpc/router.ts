@@ -1,6 +1,6 @@
-import { CallError, toCallError, type CallErrorCode, type Routes } from '@instar/core'
+import { CallError, dependsOnCode, toCallError, type CallErrorCode, type Routes } from '@instar/core'
 import type { CallHeader, Cancellation } from '@instar/rpc'
-import { contractMethod, openSessionMethod } from '@instar/simulator-runtime/codec'
+import { committedMethod, contractMethod, encodeValue, isBuiltInMethod } from '@instar/simulator-runtime/codec'
 import type { HostPort } from '../host/host-port.js'
 import type { CallOutcome } from '../metrics/call-tally.js'
 import type { CallCounters } from './call-counters.js'
@@ -64,7 +64,7 @@ export function createCountCall(init: RouterInit): CountCall {
     const hasRun = outcome === 'ok' || (answers.has(outcome) && (header.hops ?? 0) <= hopsMax)
     if (!hasRun) return
     // Clients read the contract and open sessions automatically, so these calls do not count as use of the version.
-    if (method === contractMethod || method === openSessionMethod) return
+    if (isBuiltInMethod(method)) return
     init.onCaller?.(version, caller)
     if (isUseDue(version)) init.onUse?.(version)
   }
@@ -80,6 +80,10 @@ export function createRouter(init: RouterInit, count = createCountCall(init)): R
     return error
   }
 
+  function isProvisional(version: number): boolean {
+    return init.routes().entries.find(each => each.version === version)?.isProvisional === true
+  }
+
   return async (caller, header, body, call) => {
     const { version } = header
     if ((header.hops ?? 0) > hopsMax) throw failed(caller, header, tooManyHops(header))
@@ -88,30 +92,35 @@ export function createRouter(init: RouterInit, count = createCountCall(init)): R
       if (routing.news && isNewsDue(caller)) init.onHigherVersion?.(caller, version)
       throw failed(caller, header, routing.refusal)
     }
+    const isFromObject = (header.hops ?? 0) > 0
+    // The question `$committed` passes through the host as a trivial call, so that it waits for the end of a switch.
+    const asksIfCommitted = isFromObject && header.method === committedMethod
+    const method = asksIfCommitted ? contractMethod : header.method
     try {
       // The caller named in the header can be forged. Replace it with the connection's authenticated identity.
       const { revision } = routing
-      const result = await host.call({ ...header, revision, caller, remainingMs: call.remainingMs }, body, call.signal)
+      const { remainingMs, signal } = call
+      const result = await host.call({ ...header, method, revision, caller, remainingMs }, body, signal)
       count(caller, header, 'ok')
-      return result
+      return asksIfCommitted ? encodeValue(!isProvisional(version)) : result
     } catch (thrown) {
       const error = toCallError(thrown, 'the host failed: ')
       // Look at the route again, because a switch may have begun since the call arrived.
-      const isProvisional =
-        routing.isProvisional ?? init.routes().entries.find(each => each.version === version)?.isProvisional
-      const isFromObject = (header.hops ?? 0) > 0
-      throw failed(caller, header, isProvisional === true && isFromObject ? toProvisional(error) : error)
+      const mayEnd = isFromObject && (routing.isProvisional ?? isProvisional(version))
+      throw failed(caller, header, mayEnd ? toProvisional(error) : error)
     }
   }
 }
 
 /**
- * Adds a retry time to a refusal that may end with this peer's upgrade or rollback. The sender then keeps a queued call, instead of dropping
- * it (§9). Bugs get no retry time, because the repeats would distort the error rate of a trial (decision 18).
+ * Adds a retry time to an error that may end with this peer's upgrade or rollback. The sender then keeps a queued call, instead of dropping
+ * it (§9).
  */
 function toProvisional(error: CallError): CallError {
   const { code, detail } = error
-  return code === 'Disallowed' ? new CallError(code, { ...detail, retryAfterMs: 1000 }) : error
+  return dependsOnCode(code) && detail.executed === 'no'
+    ? new CallError(code, { ...detail, retryAfterMs: 1000 })
+    : error
 }
 
 function tooManyHops({ className, method, hops, trail }: CallHeader): CallError {

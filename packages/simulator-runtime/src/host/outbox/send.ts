@@ -24,6 +24,9 @@ export interface StoredSend extends Send {
   readonly at: number
 }
 
+/** The session and sequence number of a call that has certainly not run. */
+export const unnumbered = { session: '', seq: 0 } as const
+
 /** The key range of the outbox. Upgrades replace only object states, which lie outside this range, so queued calls survive upgrades. */
 export const outboxSpace = { lower: 'o!', lowerInside: true, upper: 'o"', upperInside: false }
 

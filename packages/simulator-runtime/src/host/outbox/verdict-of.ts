@@ -1,4 +1,4 @@
-import { CallError, isRetryable } from '@instar/core'
+import { CallError, dependsOnCode, isRetryable } from '@instar/core'
 import { answerTooLarge } from '../call/session-records.js'
 
 /**
@@ -9,20 +9,25 @@ import { answerTooLarge } from '../call/session-records.js'
  * - `retry`: send it again with the same number
  * - `retryOnce`: send it again with the same number, but only once, because the call itself may make the receiver fail
  * - `renumber`: the call has not run. Send it later with a new number.
+ * - `park`: the call has not run, and has failed in code that the receiver may replace. Send it again when that code is committed or gone.
  * - `lost`: it is impossible to find out whether the call has run, so it must not be sent again (§12)
  */
-export type SendVerdict = 'delivered' | 'refused' | 'retry' | 'retryOnce' | 'renumber' | 'lost'
+export type SendVerdict = 'delivered' | 'refused' | 'retry' | 'retryOnce' | 'renumber' | 'park' | 'lost'
 
 /** @param maybeRan whether this attempt or an earlier one may have run */
 export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
   if (!(thrown instanceof CallError)) return 'retry'
-  const isTemporary = isRetryable(thrown.code) || thrown.code === 'DeadlineExceeded' || isDisallowedForNow(thrown)
+  const isDisallowedForNow = thrown.code === 'Disallowed' && mayEndWithCode(thrown)
+  // Only a stored error proves that no earlier attempt has run. A retry with the same number gets that stored error.
+  if (!isDisallowedForNow && mayEndWithCode(thrown))
+    return !maybeRan || thrown.detail.isStored === true ? 'park' : 'retry'
+  const isTemporary = isRetryable(thrown.code) || thrown.code === 'DeadlineExceeded' || isDisallowedForNow
   // The receiver has stored a temporary error, so every retry with this sequence number would get the same error.
   if (isTemporary && thrown.detail.isStored === true) return thrown.detail.executed === 'no' ? 'renumber' : 'lost'
   // A call that has not run waits without a number. After a restart, the sender must assume that a numbered call may have run. It would
   // then drop the call if the receiver had evicted the session.
   const later = maybeRan || thrown.detail.executed === 'unknown' ? 'retry' : 'renumber'
-  if (isRetryable(thrown.code) || isDisallowedForNow(thrown)) return later
+  if (isRetryable(thrown.code) || isDisallowedForNow) return later
   switch (thrown.code) {
     case 'SessionLost':
       return maybeRan ? 'lost' : 'renumber'
@@ -49,10 +54,20 @@ export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
 }
 
 /**
- * Whether the call was disallowed by a simulation object that the receiver may replace. The receiver marks such an error with a
- * retry time. A stored error may come from code that is already gone.
+ * Whether the receiver holds a call back for a reason that will end: a ban, or code that it has not committed. Such a call does not expire.
+ * Otherwise a caller could make innocent calls expire, by making the sender pass on a harmful input.
+ *
+ * @param wasTried whether the receiver may have started the call. Such a call may have caused the ban. It must expire, or it would block
+ *   the calls behind it forever.
  */
-function isDisallowedForNow({ code, detail: { executed, retryAfterMs, isStored } }: CallError): boolean {
-  if (code !== 'Disallowed') return false
-  return retryAfterMs !== undefined || (isStored === true && executed === 'no')
+export function isHeldByReceiver(thrown: unknown, wasTried: boolean): boolean {
+  return thrown instanceof CallError && (thrown.code === 'MethodBanned' ? !wasTried : mayEndWithCode(thrown))
+}
+
+/**
+ * Whether the call has failed without effect, in code that the receiver may replace. The receiver marks such an error with a retry time. A
+ * stored error may come from code that is already gone.
+ */
+function mayEndWithCode({ code, detail: { executed, retryAfterMs, isStored } }: CallError): boolean {
+  return dependsOnCode(code) && executed === 'no' && (retryAfterMs !== undefined || isStored === true)
 }

@@ -1,0 +1,244 @@
+import { CallError, isRetryable, messageOf } from '@instar/core'
+import { callWithValues, committedMethod, openSession } from '../../codec/index.js'
+import type { HostLog, HostRuntimeLimits, OutgoingCall } from '../host-types.js'
+import { unnumbered, type Send } from './send.js'
+import { isHeldByReceiver, verdictOf } from './verdict-of.js'
+import { hasExpired, type Waiting } from './waiting.js'
+
+/** How a call leaves the outbox. */
+export type Ending = 'delivered' | 'refused' | 'givenUp'
+
+export interface DeliveryInit {
+  readonly outgoing: (call: OutgoingCall) => Promise<Uint8Array>
+  readonly limits: HostRuntimeLimits
+  readonly now: () => number
+  readonly log: HostLog
+  /** When this process opened the outbox, in milliseconds since 1970. */
+  readonly startedAt: number
+  /** Aborts when the outbox stops. */
+  readonly signal: AbortSignal
+  /** Writes a call to the database, and syncs the database to the disk. */
+  readonly store: (waiting: Waiting) => Promise<void>
+  readonly remove: (waiting: Waiting, ending: Ending) => Promise<void>
+  /** Waits before the next attempt. The pause grows with `attempts`, and respects the retry time in `error`. */
+  readonly pause: (attempts: number, error?: unknown) => Promise<void>
+  /** Runs when the number of queued calls leaves zero (1), or returns to zero (-1). */
+  readonly onBusy: (change: 1 | -1) => void
+}
+
+/**
+ * Sends the queued calls to one receiver, one at a time and in commit order (§9).
+ *
+ * A call gets its session sequence number just before its first attempt, and keeps the number for retries. So the receiver runs the call
+ * only once, even after crashes (§12). A call gets its number no earlier, because a restarted sender must assume that a numbered call may
+ * have run. The number is synced to the disk before the call is sent. The sync also makes the call's command durable, and the removal of
+ * the previous call.
+ *
+ * Each process opens a new session, because a power loss can erase the latest sequence numbers. In an old session, a new call could reuse a
+ * number and receive another call's answer.
+ *
+ * If a call fails in code that the receiver has not committed, the call is parked until the receiver has committed or rolled back. Later
+ * calls go ahead, because the receiver's trial needs them to judge its code (decision 112).
+ */
+export class Delivery {
+  readonly #init: DeliveryInit
+  #queue: Waiting[] = []
+  #parked: Waiting[] = []
+  #session: { readonly name: string; nextSeq: number } | undefined
+  #isSending = false
+  #isPollDue = false
+  /** The call that was first in the queue when the outbox last synced its writes to the disk. */
+  #synced: Waiting | undefined
+  /** When the receiver last held calls back, by a ban or by code that it has not committed. A call's age counts from then. */
+  #heldAt = 0
+
+  constructor(init: DeliveryInit) {
+    this.#init = init
+  }
+
+  /** The number of calls that wait for this receiver. */
+  get size(): number {
+    return this.#queue.length + this.#parked.length
+  }
+
+  get isIdle(): boolean {
+    return this.size === 0 && !this.#isSending
+  }
+
+  add(waiting: Waiting): void {
+    if (this.size === 0) this.#init.onBusy(1)
+    this.#queue.push(waiting)
+  }
+
+  /** Starts to send the committed calls, unless that is already under way. */
+  pump(): void {
+    if (!this.#isSending) void this.#sendAll()
+  }
+
+  async #sendAll(): Promise<void> {
+    this.#isSending = true
+    while (!this.#init.signal.aborted) {
+      // Ask before each new call, so that parked calls come first again after a rollback.
+      const [parked] = this.#parked
+      if (parked !== undefined && (this.#queue[0]?.send.session ?? '') === '' && !(await this.#checkParked(parked)))
+        continue
+      const [next] = this.#queue
+      if (next?.committed !== true || this.#stopped) break
+      await this.#advance(next)
+    }
+    this.#isSending = false
+    void this.#pollLater()
+  }
+
+  get #stopped(): boolean {
+    return this.#init.signal.aborted
+  }
+
+  /** Takes one step with the first call in the queue: syncs it, or makes one attempt. */
+  async #advance(next: Waiting): Promise<void> {
+    const session = this.#session
+    if (next.send.session === '' && session !== undefined) {
+      next.send = { ...next.send, session: session.name, seq: session.nextSeq++ }
+      return this.#sync(next)
+    }
+    if (next.send.session !== '' && this.#synced !== next) return this.#sync(next)
+    const isTooOld = this.#isTooOld(next)
+    if (isTooOld) this.#warn(next, undefined, 'a call to another peer was given up: it has waited too long')
+    const ending = isTooOld ? 'givenUp' : await this.#attempt(next)
+    if (ending === undefined) return
+    this.#queue.shift()
+    this.#synced = undefined
+    if (this.size === 0) this.#init.onBusy(-1)
+    await this.#init.remove(next, ending)
+  }
+
+  /** Tries once to send a call, and pauses after a failure. Returns `undefined` if the call needs another attempt. */
+  async #attempt(waiting: Waiting): Promise<Ending | undefined> {
+    const { session, seq, method, args } = waiting.send
+    waiting.attempts++
+    try {
+      if (session === '') {
+        const name = await openSession((method, args) => this.#outgoing(waiting.send, { method, args, kind: 'query' }))
+        this.#session = { name, nextSeq: 1 }
+        // The receiver is reachable again, so forget the failed attempts, except those after which the call needed a new number.
+        waiting.attempts = waiting.renumbered
+        return undefined
+      }
+      const request = { session, seq, doneBelow: seq, isRepeat: waiting.maybeRan }
+      await this.#outgoing(waiting.send, { method, args, kind: 'command', request })
+      // If the outbox has stopped, the answer cannot be recorded. The next host repeats the call and gets the stored answer.
+      return this.#stopped ? undefined : 'delivered'
+    } catch (error) {
+      return this.#stopped ? undefined : this.#failed(waiting, error)
+    }
+  }
+
+  async #failed(waiting: Waiting, error: unknown): Promise<Ending | undefined> {
+    const isNumbered = waiting.send.session !== ''
+    // Note this before the verdict. The receiver repeats a call when its host exits, so even a first attempt may have run before its error.
+    if (isNumbered && (!(error instanceof CallError) || error.detail.executed === 'unknown')) waiting.maybeRan = true
+    if (waiting.maybeRan || (error instanceof CallError && error.code === 'DeadlineExceeded')) waiting.wasTried = true
+    if (isHeldByReceiver(error, waiting.wasTried === true)) this.#heldAt = this.#init.now()
+    const answer = verdictOf(error, waiting.maybeRan)
+    const verdict = answer === 'retryOnce' && waiting.hasFailed ? 'lost' : answer
+    switch (verdict) {
+      case 'delivered':
+        return verdict
+      case 'refused':
+        this.#warn(waiting, error, `a call to another peer was refused: ${messageOf(error)}`)
+        return verdict
+      case 'lost':
+        this.#warn(waiting, error, 'it is unknown whether a call to another peer has run; it is not sent again')
+        return 'givenUp'
+      case 'park':
+        if (!isNumbered) break
+        this.#warn(waiting, error, `a call waits until its receiver has committed or rolled back: ${messageOf(error)}`)
+        this.#parked.push(waiting)
+        this.#queue.shift()
+        await this.#dropNumber(waiting)
+        return undefined
+      case 'renumber':
+        if (!isNumbered) break
+        waiting.renumbered++
+        // The receiver may have lost the session.
+        this.#session = undefined
+        await this.#dropNumber(waiting)
+        break
+      case 'retryOnce':
+        waiting.hasFailed = true
+        break
+      case 'retry':
+    }
+    await this.#init.pause(waiting.attempts, error)
+    return undefined
+  }
+
+  /**
+   * Asks the receiver whether its code is committed. If so, puts the parked calls back at the front of the queue. Does the same if the
+   * receiver refuses the question for good, because only an attempt can end a call.
+   *
+   * @returns false, after a pause, if the receiver gave no answer
+   */
+  async #checkParked(first: Waiting): Promise<boolean> {
+    try {
+      const ask = (args: Uint8Array) => this.#outgoing(first.send, { method: committedMethod, args, kind: 'query' })
+      if ((await callWithValues(committedMethod, [], ask)) !== true) {
+        this.#heldAt = this.#init.now()
+        return true
+      }
+    } catch (error) {
+      const isTemporary = !(error instanceof CallError) || isRetryable(error.code) || error.code === 'DeadlineExceeded'
+      if (isTemporary && !this.#isTooOld(first)) {
+        await this.#init.pause(++first.attempts, error)
+        return false
+      }
+    }
+    // Pause, so that a receiver cannot keep this peer busy by parking and releasing the same calls.
+    await this.#init.pause(1)
+    this.#queue = [...this.#parked, ...this.#queue]
+    this.#parked = []
+    return true
+  }
+
+  /** Looks after parked calls while the queue is empty. The pause runs beside `#sendAll`, so that it does not delay new calls. */
+  async #pollLater(): Promise<void> {
+    const [first] = this.#parked
+    if (first === undefined || this.#isPollDue || this.#stopped) return
+    this.#isPollDue = true
+    await this.#init.pause(++first.attempts)
+    this.#isPollDue = false
+    this.pump()
+  }
+
+  #outgoing(
+    { peer, className, version, hops, trail }: Send,
+    call: Pick<OutgoingCall, 'method' | 'args' | 'kind' | 'request'>
+  ): Promise<Uint8Array> {
+    const { outgoing, limits, signal } = this.#init
+    return outgoing({ peer, className, version, hops, trail, ...call, remainingMs: limits.outboxAttemptMs, signal })
+  }
+
+  /** Removes the number of a call that has certainly not run. */
+  #dropNumber(waiting: Waiting): Promise<void> {
+    waiting.send = { ...waiting.send, ...unnumbered }
+    waiting.maybeRan = false
+    return this.#sync(waiting)
+  }
+
+  /** Stores a call durably. Its number must be on disk before the call is sent, because a power loss could otherwise make it run twice. */
+  #sync(waiting: Waiting): Promise<void> {
+    this.#synced = waiting
+    return this.#init.store(waiting)
+  }
+
+  #isTooOld({ attempts, send }: Waiting): boolean {
+    const { now, startedAt, limits } = this.#init
+    return hasExpired({ attempts, ageMs: now() - Math.max(send.at, this.#heldAt), uptimeMs: now() - startedAt }, limits)
+  }
+
+  #warn({ send, attempts }: Waiting, error: unknown, message: string): void {
+    const { peer, className, version, method } = send
+    const code = error instanceof CallError ? error.code : undefined
+    this.#init.log.warn({ peer, class: className, version, method, attempts, code }, message)
+  }
+}
