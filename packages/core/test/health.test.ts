@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { healthPolicyOf, type CallerFigures, type CallFigures, type Health } from '../src/index.js'
-import { baselineErrorRate, toBefore } from '../src/lifecycle/trial/error-rate.js'
+import { toBefore } from '../src/lifecycle/trial/error-rate.js'
 import { countCrash, createTrialWatch, judgeTrial, type Judgement } from '../src/lifecycle/trial/health.js'
 
 function figures(...callers: ReadonlyArray<readonly [calls: number, errors: number]>): CallFigures {

@@ -200,6 +200,7 @@ describe('watching the health of a trial', () => {
     expect(reports.at(-1)).toMatchObject({ round: 1, figures: { calls: 0 }, before: { calls: 1 } })
     watch.stop()
     watch = new HealthWatch({
+      isVouched: () => false,
       state: () => state,
       input: fact => void reports.push(fact as Health),
       now: () => Date.now()

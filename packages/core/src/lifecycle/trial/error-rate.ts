@@ -135,7 +135,7 @@ function standingShare(
  * Returns the baseline error rate before the upgrade. With several callers, the caller with the highest rate is excluded, because an
  * inflated baseline could hide a bad new version.
  */
-export function baselineErrorRate(figures: CallFigures): number {
+function baselineErrorRate(figures: CallFigures): number {
   const [first, ...others] = figures.failing
   if (first === undefined || figures.calls === 0) return 0
   const worst = others.reduce((a, b) => (b.errors / b.calls > a.errors / a.calls ? b : a), first)
