@@ -2,11 +2,9 @@ import {
   admittedMax,
   ignore,
   isAdmitted,
-  isAlone,
   isNewer,
   isReachable,
   messageOf,
-  waitsForTicketPeer,
   type Admission,
   type Announcement,
   type AnnouncementContent,
@@ -19,6 +17,7 @@ import type { StoredAnnouncement } from '../store/store.js'
 import { envelopeBytesMax, openAnnouncement, readStoredAnnouncement, toReceivedAtMs } from './announcement-envelope.js'
 import { AnnouncementPace, defaultRates, type AnnouncementRates } from './announcement-pace.js'
 import type { Topic } from './gossip.js'
+import { believedAgeMs, mayGossip, type Relayer } from './hearsay.js'
 import type { Overlay } from './overlay.js'
 import { AnnouncementPublisher, type AnnouncementPublisherInit } from './announcement-publisher.js'
 import { announcementTopicName } from './topics.js'
@@ -273,50 +272,32 @@ export class Announcements {
     return entry !== undefined && this.#counts(entry) ? opened : ignore('NotAdmitted', 'its peer is not admitted now')
   }
 
-  /**
-   * Like `submit`, for an announcement received during a sync. A neighbour could lie about `ageMs` to make other peers look offline, so
-   * relaying is restricted:
-   *
-   * - Only admitted neighbours may relay other peers' announcements.
-   * - Announcements of bootstrap peers (`namedPeers`) may be relayed only by bootstrap peers or by neighbours with a certificate.
-   * - Other neighbours may relay only recent announcements. This peer then ignores the reported age.
-   */
+  /** Like `submit`, for an announcement received during a sync. See {@link believedAgeMs} for those that a neighbour only passes on. */
   async hearFrom(neighbour: string, envelope: Uint8Array, ageMs: number): Promise<Verdict<Announcement>> {
-    const { engine, namedPeers, overlay } = this.#init
+    const { engine, namedPeers } = this.#init
     const claimed = readStoredAnnouncement(envelope)
     const known = claimed && this.#roster.get(claimed.peer)?.announcement
     // In a large network, each sync repeats up to a thousand known announcements. Checking their signatures would keep an idle peer busy.
     if (claimed !== undefined && known !== undefined && !isNewer(claimed, known)) return alreadyKnown
-    const isBelieved = this.#mayBeBelieved(neighbour)
-    const counts = isBelieved && countsAt(this.#judge(neighbour), this.#now())
-    const about = isBelieved && this.isVouched(neighbour) ? undefined : claimed?.peer
-    const isRecent = ageMs <= engine.state.config.timing.unreachableAfterMs / 2
-    const isAboutOther = about !== undefined && about !== neighbour && about !== overlay.peerId
-    if (isAboutOther && (!counts || !isRecent || namedPeers.has(about)))
-      return ignore('Hearsay', 'its sender is not trusted to report about this peer')
-    const verdict = await this.submit(envelope, neighbour, isAboutOther ? 0 : ageMs)
+    const believedMs = this.#isHearsay(claimed, neighbour)
+      ? believedAgeMs(engine.state, this.#relayer(neighbour), { ageMs, isOfNamedPeer: namedPeers.has(claimed.peer) })
+      : ageMs
+    if (believedMs === undefined) return ignore('Hearsay', 'its sender is not trusted to report about this peer')
+    const verdict = await this.submit(envelope, neighbour, believedMs)
     if (verdict.verdict === 'accept' && verdict.value.peer === neighbour) await this.#relay(envelope)
     return verdict
   }
 
-  /**
-   * Whether a neighbour may gossip this announcement. After its start, a peer knows only a sample of a large network, and a stranger must
-   * not choose that sample. So only admitted neighbours may relay other peers' announcements, and only trusted ones until this peer has
-   * joined (§14).
-   */
   #mayGossip(envelope: Uint8Array, from: string): boolean {
-    const { engine, overlay } = this.#init
-    const isJoining = engine.state.lineage === undefined && !isAlone(engine.state)
-    const counts = isJoining ? this.isVouched(from) : countsAt(this.#judge(from), this.#now())
-    if (counts && this.#mayBeBelieved(from)) return true
-    const about = readStoredAnnouncement(envelope)?.peer
-    return about === undefined || about === from || about === overlay.peerId
+    return (
+      mayGossip(this.#init.engine.state, this.#relayer(from)) ||
+      !this.#isHearsay(readStoredAnnouncement(envelope), from)
+    )
   }
 
-  /** A newcomer believes only the peers of its ticket at first. Any other neighbour may be revoked, and hide that by old documents. */
-  #mayBeBelieved(neighbour: string): boolean {
-    const { state } = this.#init.engine
-    return state.lineage !== undefined || !waitsForTicketPeer(state) || this.#init.namedPeers.has(neighbour)
+  /** Whether an announcement comes from a third peer, and not from this peer or the neighbour that has sent it. */
+  #isHearsay(claimed: Announcement | undefined, neighbour: string): claimed is Announcement {
+    return claimed !== undefined && claimed.peer !== neighbour && claimed.peer !== this.#init.overlay.peerId
   }
 
   /**
@@ -343,10 +324,14 @@ export class Announcements {
 
   /** Whether a neighbour is trusted: it is admitted, and has a certificate or is in the operator's bootstrap list. */
   isVouched(neighbour: string): boolean {
+    return this.#relayer(neighbour).isVouched
+  }
+
+  #relayer(neighbour: string): Relayer {
     // Recheck the neighbour's admission. The cached result may be outdated, or missing if the neighbour has not announced anything yet.
     const admission = this.#judge(neighbour)
-    const isApproved = admission.by === 'certificate' || this.#init.namedPeers.has(neighbour)
-    return isApproved && countsAt(admission, this.#now())
+    const [isAdmitted, isNamed] = [countsAt(admission, this.#now()), this.#init.namedPeers.has(neighbour)]
+    return { isAdmitted, isNamed, isVouched: isAdmitted && (admission.by === 'certificate' || isNamed) }
   }
 
   #judge(peer: string): Admission {
