@@ -57,6 +57,16 @@ describe('a trial', () => {
     expect(judge({ ...failing, trusted: failing }, before)).toMatchObject({ is: 'unhealthy' })
   })
 
+  it('waits for more calls of trusted callers after two failed ones, but only for its idle time', () => {
+    const watch = createTrialWatch({ wallMs: 0, monoMs: 0 })
+    const policy = healthPolicyOf({ health: { idleCommitMs: 60_000 } })
+    watch.before = toBefore({ ...quiet, trusted: figures() })
+    watch.figures = { ...figures([1, 1], [1, 1], [3000, 0]), trusted: figures([1, 1], [1, 1]) }
+    watch.answered = 3000
+    expect(judgeTrial(watch, policy, 59_999)).toMatchObject({ is: 'undecided' })
+    expect(judgeTrial(watch, policy, 60_000)).toEqual({ is: 'healthy' })
+  })
+
   it('is healthy if the calls of trusted callers fail as often as before the switch', () => {
     const usual = { ...figures([40, 10], [40, 10], [5000, 0]), trusted: figures([40, 10], [40, 10]) }
     expect(judge(usual, usual)).toEqual({ is: 'healthy' })

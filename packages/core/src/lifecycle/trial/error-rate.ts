@@ -9,7 +9,7 @@ import type { HealthPolicy } from '../../descriptor/health.js'
 // Each error rate is the lower of two averages: one weights all calls equally, and the other weights all callers equally. This keeps a few
 // busy callers from failing a trial.
 //
-// The check runs twice: for all callers, and for the trusted callers alone. Otherwise strangers could hide a bad version, by successful
+// The check runs twice: for all callers, and for the trusted callers alone. Otherwise strangers could hide a bad version, by their own successful
 // calls during the trial or by failed calls before it.
 
 /** The results of recent calls to the object. */
@@ -61,11 +61,16 @@ export function ofTrusted({ figures, before }: Sample): Sample {
 }
 
 /** Explains why the error rate of all callers, or that of the trusted callers, is too high. Returns undefined if neither is. */
-export function errorCause(sample: Sample, policy: HealthPolicy, minCalls: number): string | undefined {
+export function errorCause(sample: Sample, policy: HealthPolicy): string | undefined {
   return (
-    causeIn(sample, policy, minCalls, 'its calls') ??
-    causeIn(ofTrusted(sample), policy, minCalls, 'its calls from trusted callers')
+    causeIn(sample, policy, policy.minCalls, 'its calls') ??
+    causeIn(ofTrusted(sample), policy, policy.minCalls, 'its calls from trusted callers')
   )
+}
+
+/** Whether the error rate is too high so far, even if the calls are too few for a verdict. */
+export function isSuspect(sample: Sample, policy: HealthPolicy): boolean {
+  return causeIn(sample, policy, 1, 'its calls') !== undefined
 }
 
 function causeIn(

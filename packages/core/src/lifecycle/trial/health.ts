@@ -1,7 +1,7 @@
 import { originalCaller } from '../../call/timer-caller.js'
 import { durationWords } from '../../descriptor/duration-words.js'
 import type { HealthPolicy } from '../../descriptor/health.js'
-import { errorCause, oftenFailing, type Before, type CallFigures } from './error-rate.js'
+import { errorCause, isSuspect, oftenFailing, ofTrusted, type Before, type CallFigures } from './error-rate.js'
 
 // Decides whether a version on trial is healthy (§15), from the numbers of calls, errors, crashes and probes.
 //
@@ -120,7 +120,7 @@ export const crashesMax = 2
 /** Judges the health of a version on trial from the results so far. The calling code checks the trial's minimum duration. */
 export function judgeTrial(watch: TrialWatch, policy: HealthPolicy, elapsedMs: number): Judgement {
   if (watch.approved) return { is: 'healthy' }
-  const cause = crashCause(watch) ?? probeCause(watch, policy) ?? errorCause(watch, policy, policy.minCalls)
+  const cause = crashCause(watch) ?? probeCause(watch, policy) ?? errorCause(watch, policy)
   if (cause !== undefined) return { is: 'unhealthy', cause }
   const missing = missingProbe(watch, policy) ?? missingCalls(watch, policy, elapsedMs)
   if (missing !== undefined) return { is: 'undecided', missing }
@@ -160,10 +160,13 @@ function missingProbe({ probes, missedBefore }: TrialWatch, { probe }: HealthPol
 }
 
 function missingCalls(watch: TrialWatch, policy: HealthPolicy, elapsedMs: number): string | undefined {
-  const early = errorCause(watch, policy, 1)
   // The text omits live call counts, because each change would trigger a new announcement.
-  if (early !== undefined)
+  if (isSuspect(watch, policy))
     return `fewer than ${policy.minCalls} calls so far, and too many of them failed: waiting for more calls or \`instar upgrade approve\``
-  if (watch.answered >= policy.minCalls || elapsedMs >= policy.idleCommitMs) return undefined
-  return `fewer than ${policy.minCalls} calls have succeeded; it can be committed anyway ${durationWords(policy.idleCommitMs)} after the switch`
+  // Trusted callers may call rarely, so the wait for their calls must end. Otherwise two failed calls could hold a busy trial forever.
+  if (elapsedMs >= policy.idleCommitMs) return undefined
+  const anyway = `it can be committed anyway ${durationWords(policy.idleCommitMs)} after the switch`
+  if (watch.answered < policy.minCalls) return `fewer than ${policy.minCalls} calls have succeeded; ${anyway}`
+  if (!isSuspect(ofTrusted(watch), policy)) return undefined
+  return `trusted callers have made too few calls, and too many of them failed; ${anyway}`
 }
