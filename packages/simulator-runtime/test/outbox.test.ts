@@ -626,6 +626,26 @@ describe('a call that fails in code that its receiver has not committed', () => 
     expect(await deposits()).toEqual([2, 1])
   })
 
+  it('is not given up if it crashes the host again and again', async () => {
+    post.before = () => {
+      if (post.sent.length <= 5)
+        throw new CallError('OutOfContract', { message: 'a crash', executed: 'unknown', retryAfterMs: 1 })
+    }
+    await pay(1)
+    await settled()
+    expect(await deposits()).toEqual([1])
+    expect(new Set(post.sent.map(({ request }) => request?.seq))).toEqual(new Set([1]))
+  })
+
+  it('is given up if its stored error says that it may have had an effect', async () => {
+    post.before = () => {
+      throw new CallError('OutOfContract', { message: 'a bug', executed: 'unknown', isStored: true, retryAfterMs: 1 })
+    }
+    await pay(1)
+    await settled()
+    expect(stats()).toMatchObject({ givenUp: 1 })
+  })
+
   it('keeps its number if an earlier attempt may have run', async () => {
     post.before = () => {
       if (post.sent.length === 2) throw new CallError('InvalidInput', { message: 'too strict', retryAfterMs: 1 })

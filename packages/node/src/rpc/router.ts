@@ -118,9 +118,7 @@ export function createRouter(init: RouterInit, count = createCountCall(init)): R
  */
 function toProvisional(error: CallError): CallError {
   const { code, detail } = error
-  return dependsOnCode(code) && detail.executed === 'no'
-    ? new CallError(code, { ...detail, retryAfterMs: 1000 })
-    : error
+  return dependsOnCode(code) ? new CallError(code, { ...detail, retryAfterMs: 1000 }) : error
 }
 
 function tooManyHops({ className, method, hops, trail }: CallHeader): CallError {

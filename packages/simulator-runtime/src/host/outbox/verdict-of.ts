@@ -65,9 +65,9 @@ export function isHeldByReceiver(thrown: unknown, wasTried: boolean): boolean {
 }
 
 /**
- * Whether the call has failed without effect, in code that the receiver may replace. The receiver marks such an error with a retry time. A
- * stored error may come from code that is already gone.
+ * Whether the call has failed in code that the receiver may replace. The receiver marks such an error with a retry time. A stored error
+ * may come from code that is already gone. But if that error says that the call may have had an effect, other code cannot help.
  */
 function mayEndWithCode({ code, detail: { executed, retryAfterMs, isStored } }: CallError): boolean {
-  return dependsOnCode(code) && executed === 'no' && (retryAfterMs !== undefined || isStored === true)
+  return dependsOnCode(code) && (isStored === true ? executed === 'no' : retryAfterMs !== undefined)
 }
