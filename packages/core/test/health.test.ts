@@ -63,7 +63,7 @@ describe('a trial', () => {
     watch.before = toBefore({ ...quiet, trusted: figures() })
     watch.figures = { ...figures([1, 1], [1, 1], [3000, 0]), trusted: figures([1, 1], [1, 1]) }
     watch.answered = 3000
-    expect(judgeTrial(watch, policy, 59_999)).toMatchObject({ is: 'undecided' })
+    expect(judgeTrial(watch, policy, 59_999)).toMatchObject({ is: 'undecided', byOne: true })
     expect(judgeTrial(watch, policy, 60_000)).toEqual({ is: 'healthy' })
   })
 

@@ -58,7 +58,7 @@ export interface TrialWatch {
 
 export type Judgement =
   | { readonly is: 'healthy' }
-  /** `byOne` is set if the trial is undecided only because of a single caller's errors. Such a trial does not time out. */
+  /** `byOne` is set if the trial is undecided only because of errors that a single caller can have caused. Such a trial does not time out. */
   | { readonly is: 'undecided'; readonly missing: string; readonly byOne?: true }
   | { readonly is: 'unhealthy'; readonly cause: string }
 
@@ -124,7 +124,7 @@ export function judgeTrial(watch: TrialWatch, policy: HealthPolicy, elapsedMs: n
   if (cause !== undefined) return { is: 'unhealthy', cause }
   const missing = missingProbe(watch, policy) ?? missingCalls(watch, policy, elapsedMs)
   if (missing !== undefined) return { is: 'undecided', missing }
-  const alone = unvouched(watch, policy)
+  const alone = unvouched(watch, policy) ?? missingTrustedCalls(watch, policy, elapsedMs)
   return alone === undefined ? { is: 'healthy' } : { is: 'undecided', missing: alone, byOne: true }
 }
 
@@ -163,10 +163,15 @@ function missingCalls(watch: TrialWatch, policy: HealthPolicy, elapsedMs: number
   // The text omits live call counts, because each change would trigger a new announcement.
   if (isSuspect(watch, policy))
     return `fewer than ${policy.minCalls} calls so far, and too many of them failed: waiting for more calls or \`instar upgrade approve\``
-  // Trusted callers may call rarely, so the wait for their calls must end. Otherwise two failed calls could hold a busy trial forever.
-  if (elapsedMs >= policy.idleCommitMs) return undefined
-  const anyway = `it can be committed anyway ${durationWords(policy.idleCommitMs)} after the switch`
-  if (watch.answered < policy.minCalls) return `fewer than ${policy.minCalls} calls have succeeded; ${anyway}`
-  if (!isSuspect(ofTrusted(watch), policy)) return undefined
-  return `trusted callers have made too few calls, and too many of them failed; ${anyway}`
+  if (watch.answered >= policy.minCalls || elapsedMs >= policy.idleCommitMs) return undefined
+  return `fewer than ${policy.minCalls} calls have succeeded; it can be committed anyway ${durationWords(policy.idleCommitMs)} after the switch`
+}
+
+/**
+ * Returns a reason to wait if trusted callers have errors, but too few calls for a verdict. Such callers may call rarely, and one stranger
+ * can make them pass on a failing call. So the wait ends after `idleCommitMs`.
+ */
+function missingTrustedCalls(watch: TrialWatch, policy: HealthPolicy, elapsedMs: number): string | undefined {
+  if (elapsedMs >= policy.idleCommitMs || !isSuspect(ofTrusted(watch), policy)) return undefined
+  return `trusted callers have made too few calls, and too many of them failed; it can be committed anyway ${durationWords(policy.idleCommitMs)} after the switch`
 }
