@@ -173,11 +173,12 @@ test("a stranger's gossip cannot select the peers from which a newcomer chooses 
   expect([...newcomer.statements.keys()]).toEqual([stranger.id])
 })
 
-test('a newcomer takes relayed announcements only from the peers of its ticket at first', async () => {
+test('a newcomer takes announcements only from the peers of its ticket at first', async () => {
   const { announcements } = await startPeer({ network, isJoining: true, namedPeers: new Set(['ticket']) })
   const key = await generateKeyPair('Ed25519')
   const envelope = await sealAnnouncement(statementOf(key), key)
   expect(await announcements.hearFrom('possibly revoked', envelope, 0)).toMatchObject({ code: 'Hearsay' })
+  expect(await announcements.hearFrom(statementOf(key).peer, envelope, 0)).toMatchObject({ code: 'Hearsay' })
   expect(await announcements.hearFrom('ticket', envelope, 0)).toMatchObject({ verdict: 'accept' })
 })
 

@@ -17,7 +17,7 @@ import type { StoredAnnouncement } from '../store/store.js'
 import { envelopeBytesMax, openAnnouncement, readStoredAnnouncement, toReceivedAtMs } from './announcement-envelope.js'
 import { AnnouncementPace, defaultRates, type AnnouncementRates } from './announcement-pace.js'
 import type { Topic } from './gossip.js'
-import { believedAgeMs, mayGossip, type Relayer } from './hearsay.js'
+import { believedAgeMs, listensTo, mayGossip, type Relayer } from './hearsay.js'
 import type { Overlay } from './overlay.js'
 import { AnnouncementPublisher, type AnnouncementPublisherInit } from './announcement-publisher.js'
 import { announcementTopicName } from './topics.js'
@@ -274,14 +274,18 @@ export class Announcements {
 
   /** Like `submit`, for an announcement received during a sync. See {@link believedAgeMs} for those that a neighbour only passes on. */
   async hearFrom(neighbour: string, envelope: Uint8Array, ageMs: number): Promise<Verdict<Announcement>> {
-    const { engine, namedPeers } = this.#init
+    const { engine, namedPeers, overlay } = this.#init
     const claimed = readStoredAnnouncement(envelope)
     const known = claimed && this.#roster.get(claimed.peer)?.announcement
     // In a large network, each sync repeats up to a thousand known announcements. Checking their signatures would keep an idle peer busy.
     if (claimed !== undefined && known !== undefined && !isNewer(claimed, known)) return alreadyKnown
-    const believedMs = this.#isHearsay(claimed, neighbour)
-      ? believedAgeMs(engine.state, this.#relayer(neighbour), { ageMs, isOfNamedPeer: namedPeers.has(claimed.peer) })
-      : ageMs
+    const isOwn = claimed?.peer === overlay.peerId
+    if (!isOwn && !listensTo(engine.state, neighbour))
+      return ignore('Hearsay', 'this peer waits for a peer of its ticket')
+    const believedMs =
+      claimed === undefined || isOwn || claimed.peer === neighbour
+        ? ageMs
+        : believedAgeMs(engine.state, this.#relayer(neighbour), { ageMs, isOfNamedPeer: namedPeers.has(claimed.peer) })
     if (believedMs === undefined) return ignore('Hearsay', 'its sender is not trusted to report about this peer')
     const verdict = await this.submit(envelope, neighbour, believedMs)
     if (verdict.verdict === 'accept' && verdict.value.peer === neighbour) await this.#relay(envelope)
@@ -289,15 +293,10 @@ export class Announcements {
   }
 
   #mayGossip(envelope: Uint8Array, from: string): boolean {
-    return (
-      mayGossip(this.#init.engine.state, this.#relayer(from)) ||
-      !this.#isHearsay(readStoredAnnouncement(envelope), from)
-    )
-  }
-
-  /** Whether an announcement comes from a third peer, and not from this peer or the neighbour that has sent it. */
-  #isHearsay(claimed: Announcement | undefined, neighbour: string): claimed is Announcement {
-    return claimed !== undefined && claimed.peer !== neighbour && claimed.peer !== this.#init.overlay.peerId
+    const { engine, overlay } = this.#init
+    if (mayGossip(engine.state, this.#relayer(from))) return true
+    const about = readStoredAnnouncement(envelope)?.peer
+    return about === undefined || about === overlay.peerId || (about === from && listensTo(engine.state, from))
   }
 
   /**
@@ -330,8 +329,9 @@ export class Announcements {
   #relayer(neighbour: string): Relayer {
     // Recheck the neighbour's admission. The cached result may be outdated, or missing if the neighbour has not announced anything yet.
     const admission = this.#judge(neighbour)
-    const [isAdmitted, isNamed] = [countsAt(admission, this.#now()), this.#init.namedPeers.has(neighbour)]
-    return { isAdmitted, isNamed, isVouched: isAdmitted && (admission.by === 'certificate' || isNamed) }
+    const isAdmitted = countsAt(admission, this.#now())
+    const isApproved = admission.by === 'certificate' || this.#init.namedPeers.has(neighbour)
+    return { isAdmitted, isVouched: isAdmitted && isApproved }
   }
 
   #judge(peer: string): Admission {

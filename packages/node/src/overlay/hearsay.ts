@@ -3,13 +3,20 @@ import { isAlone, waitsForTicketPeer, type PeerState } from '@instar/core'
 // A neighbour can pass on the announcements of other peers (§13). It cannot forge them, but it can select them, and lie about their age.
 // This file decides which neighbours may pass on which announcements.
 
+/**
+ * Whether this peer takes any announcement from a neighbour. A newcomer listens only to the peers of its ticket at first, and chooses its
+ * version from their random sample (§14). Any other neighbour may be revoked, and hide that by old documents. And a minority could
+ * outvote the sample, if each of its peers introduced itself.
+ */
+export function listensTo(state: Readonly<PeerState>, neighbour: string): boolean {
+  return state.lineage !== undefined || !waitsForTicketPeer(state) || state.config.namedPeers.has(neighbour)
+}
+
 /** A neighbour that passes on another peer's announcement. */
 export interface Relayer {
   /** Whether the neighbour is admitted now (R21). */
   readonly isAdmitted: boolean
-  /** Whether the neighbour is in the operator's bootstrap list. */
-  readonly isNamed: boolean
-  /** Whether the neighbour is trusted: it is admitted, and has a certificate or is named. */
+  /** Whether the neighbour is trusted: it is admitted, and has a certificate or is in the operator's bootstrap list. */
   readonly isVouched: boolean
 }
 
@@ -18,8 +25,9 @@ export interface Relayer {
  * must not choose that sample. So only admitted neighbours may do so, and only trusted ones until this peer has joined (§14).
  */
 export function mayGossip(state: Readonly<PeerState>, relayer: Relayer): boolean {
-  const isJoining = state.lineage === undefined && !isAlone(state)
-  return (isJoining ? relayer.isVouched : relayer.isAdmitted) && mayBeBelieved(state, relayer)
+  if (state.lineage !== undefined || isAlone(state)) return relayer.isAdmitted
+  // Gossip is no random sample, even from a peer of the ticket: it brings the peers that announce most often.
+  return relayer.isVouched && !waitsForTicketPeer(state)
 }
 
 /**
@@ -32,12 +40,7 @@ export function believedAgeMs(
   relayer: Relayer,
   { ageMs, isOfNamedPeer }: { readonly ageMs: number; readonly isOfNamedPeer: boolean }
 ): number | undefined {
-  if (!relayer.isAdmitted || !mayBeBelieved(state, relayer)) return undefined
+  if (!relayer.isAdmitted) return undefined
   if (relayer.isVouched) return ageMs
   return ageMs <= state.config.timing.unreachableAfterMs / 2 && !isOfNamedPeer ? 0 : undefined
-}
-
-/** A newcomer believes only the peers of its ticket at first. Any other neighbour may be revoked, and hide that by old documents. */
-function mayBeBelieved(state: Readonly<PeerState>, { isNamed }: Relayer): boolean {
-  return state.lineage !== undefined || !waitsForTicketPeer(state) || isNamed
 }
