@@ -231,25 +231,16 @@ describe('instar revoke', () => {
     expect([...admissionOf(await trusted()).excluded.keys()].sort()).toEqual([...before, ...liars].sort())
   })
 
-  it('revokes in one command the peers that delay a version, unless most peers do not serve it yet', async () => {
-    const id = (i: number): string => `12D3KooW${`tardy${i}`.replaceAll('0', 'z').padEnd(44, 'x')}`
-    const serving = (i: number, high: number) => ({
-      ...{ peer: id(i), running: 1, served: [1, high] as [number, number] },
-      ...{ versions: [], reachable: true }
-    })
-    const late = Array.from({ length: 30 }, (_, i) => serving(i, 1))
-    showPeers([
-      ...late,
-      ...Array.from({ length: 60 }, (_, i) => serving(30 + i, 2)),
-      { ...serving(90, 1), reachable: false },
-      { ...serving(91, 1), versions: [{ version: 2, phase: 'introduceFailed' }] }
-    ])
+  it('revokes in one command the peers that an upgrade waits for, unless they are most of the network', async () => {
+    const ids = Array.from({ length: 90 }, (_, i) => `12D3KooW${`tardy${i}`.replaceAll('0', 'z').padEnd(44, 'x')}`)
+    showPeers(ids.map(peer => ({ peer, reachable: true })))
     const before = [...admissionOf(await trusted()).excluded.keys()]
-    expect(await run('revoke', '--late', '1', '--yes')).toMatchObject({ code: 2 })
-    expect(await run('revoke', '--late', '3', '--yes')).toMatchObject({ code: 2 })
-    expect(await run('revoke', '--late', '2', '--yes', '--wait', '0s')).toMatchObject({ code: 0 })
-    const expected = [...before, ...late.map(({ peer }) => peer)]
-    expect([...admissionOf(await trusted()).excluded.keys()].sort()).toEqual(expected.sort())
+    peer.waitsFor = ids.slice(0, 60)
+    expect(await run('revoke', '--blocking', '2', '--yes')).toMatchObject({ code: 2 })
+    peer.waitsFor = ids.slice(0, 30)
+    expect(await run('revoke', '--blocking', '3', '--yes')).toMatchObject({ code: 2 })
+    expect(await run('revoke', '--blocking', '2', '--yes', '--wait', '0s')).toMatchObject({ code: 0 })
+    expect([...admissionOf(await trusted()).excluded.keys()].sort()).toEqual([...before, ...ids.slice(0, 30)].sort())
   })
 
   it('also revokes the invitation of a peer, unless other peers used it', async () => {

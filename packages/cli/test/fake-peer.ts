@@ -12,6 +12,8 @@ export interface FakePeer extends PeerControl {
   readonly asked: string[]
   /** Overrides for fields of the fake status. */
   readonly changes: Partial<PeerStatus>
+  /** The peers that the schedule of version 2 waits for. */
+  waitsFor: readonly string[]
   readonly certificates: Uint8Array[]
   readonly emit: (event: ControlEvent) => void
   /** Documents that this peer lacks, and receives from connected peers when it catches up. */
@@ -92,7 +94,7 @@ export async function startFakePeer(
         outcome: 'waits'
       }
     },
-    why: (peer = self) => ({
+    why: (peer = self, limit) => ({
       peer: knownHere(peer),
       self: peer === self,
       summary: 'It runs version 1; version 2 waits.',
@@ -114,8 +116,8 @@ export async function startFakePeer(
               open: false,
               reason: 'One peer upgrades at a time.',
               rule: 'R16',
-              waitsForCount: 1,
-              waitsFor: [other]
+              waitsForCount: fake.waitsFor.length,
+              waitsFor: fake.waitsFor.slice(0, limit)
             }
           ]
         }
@@ -244,6 +246,7 @@ export async function startFakePeer(
     stuck: [],
     neighbours: [],
     changes: {},
+    waitsFor: [other],
     certificates: [],
     stays: false,
     callFailure: undefined,

@@ -1,6 +1,6 @@
 import { join, resolve } from 'node:path'
 import { InstarError, isFailurePhase } from '@instar/core'
-import type { PeerStatus } from '@instar/node/control'
+import type { PeerStatus, Why } from '@instar/node/control'
 import type { AdmissionChange, AdmissionMetadata, TrustState } from '@instar/signer'
 import { admissionLedgerFile } from '../authoring/admission-keys.js'
 import type { SignAndPublishOptions } from '../authoring/sign-and-publish.js'
@@ -14,7 +14,7 @@ import { resolveAnyPeer, shortPeer } from '../output/peer-name.js'
 interface Options extends SignAndPublishOptions {
   readonly undo?: true
   readonly failed?: number
-  readonly late?: number
+  readonly blocking?: number
 }
 
 export function addRevoke(program: Command): void {
@@ -33,8 +33,8 @@ export function addRevoke(program: Command): void {
       parseVersion
     )
     .option(
-      '--late <version>',
-      'also revoke all other admitted peers that are online but do not serve this version yet, and so delay its upgrade',
+      '--blocking <version>',
+      'also revoke all peers that this peer waits for before it upgrades to this version, as shown by instar why',
       parseVersion
     )
     .option('--undo', 'undo instar revoke or instar gone for these peers')
@@ -45,19 +45,20 @@ export function addRevoke(program: Command): void {
       'instar revoke --undo …vnc6iDEp --keys ./keys'
     )
     .run(async (io, given: readonly string[], options: Options) => {
-      const { failed, late } = options
-      if (given.length === 0 && failed === undefined && late === undefined)
+      const { failed, blocking: blocked } = options
+      if (given.length === 0 && failed === undefined && blocked === undefined)
         throw new InstarError(
           'BadInput',
-          'Name the peers or serials to revoke, or give a version with --failed or --late.'
+          'Name the peers or serials to revoke, or give a version with --failed or --blocking.'
         )
       const { admissionOf } = await import('@instar/signer')
-      const status = await withPeer(options, io, async client => client.wholeStatus())
-      const names = [
-        ...given,
-        ...(failed === undefined ? [] : failedAt(failed, status)),
-        ...(late === undefined ? [] : lateAt(late, status))
-      ]
+      const { status, names } = await withPeer(options, io, async client => {
+        const status = await client.wholeStatus()
+        const names = [...given]
+        if (failed !== undefined) names.push(...failedAt(failed, status))
+        if (blocked !== undefined) names.push(...blocking(blocked, await client.why(undefined, knownPeersMax), status))
+        return { status, names }
+      })
       if (options.undo === true) {
         await changeAdmission(trusted => undone(names, status, admissionOf(trusted)), options, io)
         return
@@ -83,24 +84,24 @@ function failedAt(version: number, { peers }: PeerStatus): readonly string[] {
   )
 }
 
+/** No peer knows more peers than this, so `why` lists all of them. */
+const knownPeersMax = 100_000
+
 /**
- * Returns the other admitted peers that are online, and neither serve a version nor report its failure.
+ * Returns the other peers for which this peer's upgrade to a version waits.
  *
- * @throws InstarError BadInput if there are no such peers, or if most peers are late, because the version is then still spreading
+ * @throws InstarError BadInput if there are no such peers, or if they are most of the network, because the version is then still spreading
  */
-function lateAt(version: number, { peers }: PeerStatus): readonly string[] {
-  const online = peers.filter(({ admitted, reachable }) => admitted && reachable)
-  const late = online.filter(
-    ({ running, served, versions }) =>
-      (served?.[1] ?? running) < version &&
-      !versions.some(each => each.version === version && isFailurePhase(each.phase))
-  )
-  if (late.length > 0 && late.length <= online.length / 2) return late.map(({ peer }) => peer)
-  const why =
-    late.length === 0
-      ? `no other admitted peer is late with version ${version}`
-      : `most other peers do not serve version ${version} yet (${late.length} of ${online.length}): wait for the version to spread, or name the peers`
-  throw new InstarError('BadInput', `Nothing was changed, because ${why}.`)
+function blocking(version: number, { versions }: Why, status: PeerStatus): readonly string[] {
+  const gates = versions.find(each => each.version === version)?.gates ?? []
+  const peers = [...new Set(gates.flatMap(({ waitsFor }) => waitsFor))].filter(peer => peer !== status.peer)
+  const online = status.peers.filter(({ admitted, reachable }) => admitted && reachable).length + 1
+  if (peers.length > 0 && peers.length <= online / 2) return peers
+  const reason =
+    peers.length === 0
+      ? `this peer does not wait for other peers to upgrade to version ${version}: run the command at a peer that waits`
+      : `version ${version} waits for most of the network (${peers.length} of ${online} peers): let the version spread, or name the peers`
+  throw new InstarError('BadInput', `Nothing was changed, because ${reason}.`)
 }
 
 const serialText = /^[0-9a-f]{32}$/

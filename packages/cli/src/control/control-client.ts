@@ -75,8 +75,8 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
       ...(await ask<PeerStatus>('GET', '/v1/status')),
       peers: await peers()
     }),
-    why: (peer?: string): Promise<Why> =>
-      ask('GET', `/v1/why${peer === undefined ? '' : `?peer=${encodeURIComponent(peer)}`}`),
+    why: (peer?: string, limit = 20): Promise<Why> =>
+      ask('GET', `/v1/why?limit=${limit}${peer === undefined ? '' : `&peer=${encodeURIComponent(peer)}`}`),
     ticket: async (): Promise<string> => (await ask<{ ticket: string }>('GET', '/v1/ticket')).ticket,
     log: async (linesMax: number): Promise<readonly string[]> =>
       (await ask<{ lines: string[] }>('GET', `/v1/log?lines=${linesMax}`)).lines,

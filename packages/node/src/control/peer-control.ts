@@ -106,10 +106,10 @@ export class PeerController {
   }
 
   /** Explains what this peer or another one is waiting for. @throws InstarError `BadInput` for an unknown peer */
-  why(peer?: string): Why {
+  why(peer: string | undefined, limit: number): Why {
     const { engine, faultRecord, admission } = this.#init
     const now = readNow()
-    return whyOf(engine.state, now, faultRecord.list(), admission.ownAdmission(), peer)
+    return whyOf(engine.state, now, faultRecord.list(), admission.ownAdmission(), { peer, limit })
   }
 
   /**

@@ -31,26 +31,28 @@ import { untilOf, waitChain } from './wait-chain.js'
 import { fallbackReason } from '../round-trip/round-trip-words.js'
 
 /**
- * Explains why this peer is in its current state. For another peer, uses what that peer has announced (R18). @throws InstarError BadInput
- * for an unknown peer
+ * Explains why this peer is in its current state. For another peer, uses what that peer has announced (R18). Each gate lists at most `limit`
+ * peers, because an upgrade may be waiting for thousands.
+ *
+ * @throws InstarError BadInput for an unknown peer
  */
 export function whyOf(
   state: Readonly<PeerState>,
   now: Now,
   faults: readonly Fault[],
   own: Admission,
-  peer?: string
+  { peer, limit }: { readonly peer: string | undefined; readonly limit: number }
 ): Why {
   return peer === undefined || peer === state.config.peer
-    ? whyHere(state, now, faults, own)
+    ? whyHere(state, now, faults, own, limit)
     : whyThere(state, now, peer)
 }
 
-function whyHere(state: Readonly<PeerState>, now: Now, faults: readonly Fault[], own: Admission): Why {
+function whyHere(state: Readonly<PeerState>, now: Now, faults: readonly Fault[], own: Admission, limit: number): Why {
   const versions = [...state.versions.values()]
     .filter(({ version, phase }) => phase !== 'retired' && !(phase === 'committed' && version === state.running))
     .sort((a, b) => a.version - b.version)
-    .map(progress => reasonHere(state, progress, now))
+    .map(progress => reasonHere(state, progress, now, limit))
   const stranger =
     own.by === 'nothing' && !isNewcomer(state)
       ? ` It is not admitted (${own.reason}), so other peers ignore its announcements (R21).`
@@ -119,7 +121,7 @@ function summaryHere(state: Readonly<PeerState>, versions: readonly VersionReaso
   return `It runs version ${state.running}; ${pending.length === 1 ? `version ${pending[0]?.version} is` : `${pending.length} versions are`} pending.`
 }
 
-function reasonHere(state: Readonly<PeerState>, progress: VersionProgress, now: Now): VersionReason {
+function reasonHere(state: Readonly<PeerState>, progress: VersionProgress, now: Now, limit: number): VersionReason {
   const { version, phase } = progress
   const asksGates =
     version > state.running &&
@@ -142,7 +144,7 @@ function reasonHere(state: Readonly<PeerState>, progress: VersionProgress, now: 
     ...defined({ deadline: deadline && { at: new Date(deadline.atMs).toISOString(), then: deadline.then } }),
     gates: asksGates
       ? gatesOf(state, progress, now).map(gate => ({
-          ...gateReason(gate.name, gate.state, progress),
+          ...gateReason(gate.name, gate.state, progress, limit),
           ...(gate.state.open || gate.name !== 'schedule'
             ? {}
             : waitChain(state, version, firstOf(gate.state.waitsFor, 1)[0], now)),
@@ -152,10 +154,7 @@ function reasonHere(state: Readonly<PeerState>, progress: VersionProgress, now: 
   }
 }
 
-/** The maximum number of peers listed for one unmet condition. An upgrade may be waiting for thousands of peers. */
-const waitsForMax = 20
-
-function gateReason(gate: GateReason['gate'], state: GateState, progress: VersionProgress): GateReason {
+function gateReason(gate: GateReason['gate'], state: GateState, progress: VersionProgress, limit: number): GateReason {
   if (state.open) return { gate, open: true, reason: 'open', waitsForCount: 0, waitsFor: [] }
   const lookAgainAtMs = gate === 'schedule' ? progress.schedule?.lookAgainAtMs : undefined
   return {
@@ -166,7 +165,7 @@ function gateReason(gate: GateReason['gate'], state: GateState, progress: Versio
     kind: state.cause.kind,
     ...untilOf(state.cause),
     waitsForCount: state.waitsFor.length,
-    waitsFor: firstOf(state.waitsFor, waitsForMax),
+    waitsFor: firstOf(state.waitsFor, limit),
     ...defined({
       lookAgainAt:
         lookAgainAtMs === undefined || !Number.isFinite(lookAgainAtMs)

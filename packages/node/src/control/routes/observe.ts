@@ -34,9 +34,12 @@ export const observeRoutes: readonly Route[] = [
     name: 'why',
     summary:
       'Why a peer does not upgrade: each failing check (closed gate), its rule, and the peers that it waits for.',
-    query: z.object({ peer: z.string().min(1).optional().describe('A peer id; absent: this peer.') }),
+    query: z.object({
+      peer: z.string().min(1).optional().describe('A peer id; absent: this peer.'),
+      limit: z.coerce.number().int().min(1).max(100_000).default(20).describe('How many peers to list for each gate.')
+    }),
     answer: 'Why',
-    handle: (control, { query }) => control.why(query.peer)
+    handle: (control, { query }) => control.why(query.peer, query.limit)
   }),
   defineRoute({
     method: 'GET',

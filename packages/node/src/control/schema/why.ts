@@ -11,7 +11,7 @@ const gateReasonSchema = z.object({
   reason: z.string().describe('One sentence.'),
   rule: z.string().optional().describe('The rule or section that closes the gate, for example `R17` or `§1`.'),
   waitsForCount: z.int().min(0).describe('How many peers the gate waits for.'),
-  waitsFor: z.array(z.string()).describe('The first 20 of these peers, by id.'),
+  waitsFor: z.array(z.string()).describe('The first of these peers by id, up to the `limit` of the request.'),
   kind: z
     .enum(waitKinds)
     .optional()
