@@ -609,6 +609,13 @@ describe('a call that fails in code that its receiver has not committed', () => 
     expect(await deposits()).toEqual([1])
   })
 
+  it('expires after a month if the trial never ends', async () => {
+    await pay(1, 3)
+    post.onTheWay = () => void (wallMs += 6 * 3_600_000)
+    await settled()
+    expect(stats()).toMatchObject({ givenUp: 2 })
+  })
+
   it('expires if its receiver never answers again', async () => {
     await pay(1)
     await until(() => warnings.length > 0)

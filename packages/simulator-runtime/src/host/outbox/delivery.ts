@@ -26,6 +26,9 @@ export interface DeliveryInit {
   readonly onBusy: (change: 1 | -1) => void
 }
 
+/** A receiver can put off the expiry of a call by 30 days at most. Otherwise a dishonest one could take room in the outbox forever. */
+const heldMsMax = 30 * 86_400_000
+
 /**
  * The pause between two questions about a trial is as long as the pause after this many attempts: 1.6 s by default. It does not grow,
  * because a restarted trial must see the parked calls before it commits.
@@ -197,7 +200,9 @@ export class Delivery {
       this.#trial ??= trial
       if (trial !== null && trial === this.#trial) {
         this.#heldAt = this.#init.now()
-        return true
+        // The call may have had only one attempt, and a call needs several to expire.
+        first.attempts = Math.max(first.attempts, this.#init.limits.outboxAttemptsMin)
+        if (!this.#isTooOld(first)) return true
       }
     } catch (error) {
       const isTemporary = !(error instanceof CallError) || isRetryable(error.code) || error.code === 'DeadlineExceeded'
@@ -246,7 +251,8 @@ export class Delivery {
 
   #isTooOld({ attempts, send }: Waiting): boolean {
     const { now, startedAt, limits } = this.#init
-    return hasExpired({ attempts, ageMs: now() - Math.max(send.at, this.#heldAt), uptimeMs: now() - startedAt }, limits)
+    const since = Math.min(Math.max(send.at, this.#heldAt), send.at + heldMsMax)
+    return hasExpired({ attempts, ageMs: now() - since, uptimeMs: now() - startedAt }, limits)
   }
 
   #warn({ send, attempts }: Waiting, error: unknown, message: string): void {

@@ -54,7 +54,7 @@ export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
 }
 
 /**
- * Whether the receiver holds a call back for a reason that will end: a ban, or code that it has not committed. Such a call does not expire.
+ * Whether the receiver holds a call back for a reason that will end: a ban, or code that it has not committed. Such a call expires much later.
  * Otherwise a caller could make innocent calls expire, by making the sender pass on a harmful input.
  *
  * @param wasTried whether the receiver may have started the call. Such a call may have caused the ban. It must expire, or it would block
