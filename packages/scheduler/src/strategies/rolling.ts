@@ -40,9 +40,9 @@ export function rolling({
     let count = 1
     for (const each of inputs.members) {
       if (group !== undefined && !each.groups.includes(group)) continue
-      // Count only trusted peers, so that fake peers cannot inflate the group size.
-      if (each.vouched) count++
       const standing = standingOf(each)
+      // Neither fake peers nor departed peers may inflate the group size.
+      if (each.vouched && (each.reachable || standing === 'upgrading')) count++
       if (standing === 'upgrading') upgrading.push(each)
       else if (
         each.running < version &&

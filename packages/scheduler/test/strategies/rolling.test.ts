@@ -83,4 +83,6 @@ it.each([
     i < delayed ? other(`p${i}`, 'trial', { overstays: true, isDelayedByCallers: true }) : other(`p${i}`, 'committed')
   )
   expect(ask(one, self('z'), others).decision).toBe(decision)
+  const departed = Array.from({ length: 20 }, (_, i) => other(`q${i}`, 'waiting', { reachable: false }))
+  expect(ask(one, self('z'), [...others, ...departed]).decision).toBe(decision)
 })
