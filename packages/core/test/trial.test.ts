@@ -258,6 +258,40 @@ describe('the number and duration of trials', () => {
   })
 })
 
+describe('after three strangers have crashed the previous version', () => {
+  it.each([
+    ['strangers', 'committed', ['x', 'y', 'z']],
+    ['unknown causes', 'rolledBack', [undefined, undefined]]
+  ] as const)('a trial that is crashed by %s is %s, even after a restart', (_, end, callers) => {
+    const simulation = new Simulation({ peers: 1, seed: 1 })
+    const peer = simulation.peers[0]!
+    const crash = (suspect: number, caller: string | undefined): void => {
+      simulation.run(() => peer.state.host.status === 'up' && peer.state.host.switching === undefined)
+      const by = caller === undefined ? {} : { by: { caller, revision: suspect } }
+      peer.input({
+        fact: 'hostExited',
+        plan: peer.state.host.plan!.plan,
+        cause: 'it exited',
+        crash: true,
+        suspect,
+        ...by
+      })
+    }
+    peer.boot()
+    const log = versions(2, version => ({
+      classes: [classUpgrade(version, version === 1 ? {} : { back: 'copy', stableMs: 60_000 })]
+    }))
+    simulation.publish(log[0]!.descriptor)
+    for (const caller of ['a', 'b', 'c']) crash(1, caller)
+    simulation.publish(log[1]!.descriptor)
+    simulation.run(() => phaseOf(peer, 2) === 'trial')
+    restart(peer)
+    for (const caller of callers) crash(2, caller)
+    later(simulation, 120_000)
+    expect(phaseOf(peer, 2)).toBe(end)
+  })
+})
+
 describe('a probe', () => {
   const missed: Outcome = { of: 'probe', ok: false, code: 'OutOfContract', cause: 'it threw' }
   const probed = (version: number): Partial<ClassUpgrade> =>
@@ -291,6 +325,12 @@ describe('a probe', () => {
   it('that the previous version also missed is ignored', () => {
     const [simulation, peer] = world(() => missed)
     simulation.run(() => phaseOf(peer, 2) === 'committed')
+  })
+
+  it('that was only late before the switch still applies to the new version', () => {
+    const late: Outcome = { of: 'probe', ok: false, code: 'DeadlineExceeded', cause: 'too late', isUncertain: true }
+    const [simulation, peer] = world(({ version }) => (version === 2 ? missed : late))
+    simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
   })
 
   it('that the previous version does not support still applies to the new version', () => {

@@ -56,6 +56,8 @@ export type JournalEntry =
        */
       readonly crashedBefore?: true
       readonly missedBefore?: true
+      /** Set instead of `crashedBefore` if the host crashed repeatedly only with the help of strangers. */
+      readonly strangersCrashedBefore?: true
       readonly before?: Before
       /** Why the trial failed. Used if the peer keeps the failed version instead of rolling back. An empty string clears the failure. */
       readonly failure?: string

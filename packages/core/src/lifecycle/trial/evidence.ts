@@ -1,3 +1,4 @@
+import { originalCaller } from '../../call/timer-caller.js'
 import type { HealthPolicy } from '../../descriptor/health.js'
 import { isAdmitted } from '../../roster/entry.js'
 import { isVouchedFor } from '../../roster/vouched.js'
@@ -21,6 +22,11 @@ export function isVouchedCaller(state: Readonly<PeerState>, caller: string, now:
   if (caller === state.config.peer) return true
   const entry = state.roster.get(caller)
   return entry !== undefined && isAdmitted(state, entry, now) && isVouchedFor(state.config, entry)
+}
+
+/** Whether a crash was traced to a caller that is not trusted, or to a timer of such a caller. */
+export function isStranger({ state, now }: Turn, caller: string | undefined): boolean {
+  return caller !== undefined && !isVouchedCaller(state, originalCaller(caller), now)
 }
 
 /** Whether a failure is evidence against the version, so that this peer announces it. Also records the caller if it is trusted. */

@@ -24,6 +24,8 @@ export interface TrialWatch {
    */
   readonly crashedBefore: boolean
   readonly missedBefore: boolean
+  /** Whether the calls of strangers crashed the host repeatedly before the upgrade. If so, the trial ignores the crashes of strangers. */
+  readonly strangersCrashedBefore: boolean
   figures: CallFigures | undefined
   /** The number of successful calls of all callers since the trial began. */
   answered: number
@@ -64,7 +66,7 @@ export type Judgement =
 
 export function createTrialWatch(
   { wallMs, monoMs }: { readonly wallMs: number; readonly monoMs: number },
-  before: { readonly crashed?: boolean; readonly missed?: boolean } = {}
+  before: { readonly crashed?: boolean; readonly missed?: boolean; readonly strangersCrashed?: boolean } = {}
 ): TrialWatch {
   return {
     begunMonoMs: monoMs,
@@ -73,6 +75,7 @@ export function createTrialWatch(
     before: undefined,
     crashedBefore: before.crashed === true,
     missedBefore: before.missed === true,
+    strangersCrashedBefore: before.strangersCrashed === true,
     figures: undefined,
     answered: 0,
     crashes: { own: 0, isOutsideCalls: false, callers: new Set(), witnesses: new Set(), cause: undefined },

@@ -1,6 +1,7 @@
 import { healthPolicyOf } from '../../descriptor/health.js'
 import type { JournalEntry } from '../../journal/entries.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
+import { isStranger } from './evidence.js'
 import { crashesMax, crashesOf, createTrialWatch, crashesExceptOneCaller, type TrialWatch } from './health.js'
 import type { Now } from '../input.js'
 import type { PeerState, VersionProgress } from '../state.js'
@@ -34,8 +35,10 @@ export function beginTrial(turn: Turn, progress: VersionProgress): void {
   if (state.lineage === undefined || progress.phase !== 'trial') return
   const lately = state.host.objectCrashes.filter(each => each.monoMs >= now.monoMs - habitMs)
   // A trial ignores crashes if the old version was already crashing. This does not apply if one caller caused the old crashes. Otherwise an
-  // attacker could crash the old version to hide a bad new version.
-  const was = { crashed: crashesExceptOneCaller(crashesOf(lately)) >= crashesMax, missed: probe.before === 'missed' }
+  // attacker could crash the old version to hide a bad new version. For the same reason, crashes of strangers excuse only those of strangers.
+  const areMany = (crashes: typeof lately): boolean => crashesExceptOneCaller(crashesOf(crashes)) >= crashesMax
+  const crashed = areMany(lately.filter(({ caller }) => !isStranger(turn, caller)))
+  const was = { crashed, strangersCrashed: !crashed && areMany(lately), missed: probe.before === 'missed' }
   progress.trial = createTrialWatch(now, was)
   const upgrade = upgradeAt(state.log, state.lineage, version)
   // Discard any unanswered probe, because it was sent to the old version.
@@ -44,7 +47,11 @@ export function beginTrial(turn: Turn, progress: VersionProgress): void {
   if (upgrade === undefined) return
   note(turn, version, {
     beganAtMs: now.wallMs,
-    ...defined({ crashedBefore: was.crashed || undefined, missedBefore: was.missed || undefined })
+    ...defined({
+      crashedBefore: was.crashed || undefined,
+      missedBefore: was.missed || undefined,
+      strangersCrashedBefore: was.strangersCrashed || undefined
+    })
   })
 }
 
@@ -57,7 +64,11 @@ export function foldTrial(
   if (progress === undefined) return
   const { beganAtMs, lastedMs, before, failure, returns, retryAtMs } = entry
   if (beganAtMs !== undefined) {
-    const was = { crashed: entry.crashedBefore === true, missed: entry.missedBefore === true }
+    const was = {
+      crashed: entry.crashedBefore === true,
+      missed: entry.missedBefore === true,
+      strangersCrashed: entry.strangersCrashedBefore === true
+    }
     progress.trial = createTrialWatch({ wallMs: beganAtMs, monoMs }, was)
     progress.retryTrialMonoMs = undefined
   }
@@ -122,6 +133,7 @@ export function compactTrial(
           ...defined({
             crashedBefore: trial.crashedBefore || undefined,
             missedBefore: trial.missedBefore || undefined,
+            strangersCrashedBefore: trial.strangersCrashedBefore || undefined,
             before: trial.before,
             failure: trial.failure,
             unreadable: trial.unreadable,

@@ -87,13 +87,16 @@ function wasUnhealthyBefore({ before }: TrialWatch, state: Readonly<PeerState>, 
 }
 
 function remarksOf(trial: TrialWatch, unhealthyBefore: boolean): readonly string[] {
-  const { before, approved, crashedBefore, missedBefore, unreadable } = trial
+  const { before, approved, crashedBefore, strangersCrashedBefore, missedBefore, unreadable } = trial
   if (approved) return ['an operator has approved it, so its health is not checked']
   return [
     ...(unreadable === undefined ? [] : [`it does not roll back by itself: ${unreadable}`]),
     ...(before === undefined ? ['its error rate is not checked: nothing was measured before the switch'] : []),
     ...(unhealthyBefore ? ['its error rate is not checked: just as many calls failed before the switch'] : []),
     ...(crashedBefore ? ['its crashes are ignored: the host process already kept crashing before the switch'] : []),
+    ...(strangersCrashedBefore
+      ? ['crashes by untrusted callers are ignored: such callers crashed the previous version too']
+      : []),
     ...(missedBefore ? ['its probes are ignored: the previous version missed them too'] : [])
   ]
 }

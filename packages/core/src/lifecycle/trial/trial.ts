@@ -4,7 +4,7 @@ import { healthPolicyOf } from '../../descriptor/health.js'
 import { healthGate } from '../../gates/health-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { upgradeAt } from '../../version-log/version-log.js'
-import { hasTrialEvidence } from './evidence.js'
+import { hasTrialEvidence, isStranger } from './evidence.js'
 import { toBefore } from './error-rate.js'
 import { countCrash, judgeTrial, type TrialWatch } from './health.js'
 import type { CausedBy, Fact } from '../input.js'
@@ -196,10 +196,10 @@ export function recordCallFigures(turn: Turn, fact: Extract<Fact, { fact: 'healt
  * Records that the object on trial crashed its host or failed to serve an older version (§15). The `stableMs` period restarts only if no
  * known caller triggered the failure. Otherwise a caller could delay the commit forever.
  */
-export function failedOnTrial({ now }: Turn, progress: VersionProgress, cause: string, by: CausedBy | undefined): void {
+export function failedOnTrial(turn: Turn, progress: VersionProgress, cause: string, by: CausedBy | undefined): void {
   const caller = by === 'unknown' ? undefined : by?.caller
-  if (caller === undefined) progress.watchedMonoMs = now.monoMs
-  if (progress.trial === undefined) return
+  if (caller === undefined) progress.watchedMonoMs = turn.now.monoMs
+  if (progress.trial === undefined || (progress.trial.strangersCrashedBefore && isStranger(turn, caller))) return
   countCrash(progress.trial, cause, caller, by !== 'unknown' && by?.isUncertain === true)
   if (by === undefined) progress.trial.crashes.isOutsideCalls = true
 }
