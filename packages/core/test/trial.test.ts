@@ -133,12 +133,10 @@ describe('a version that fails on trial', () => {
     simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
   })
 
-  it('is not judged by its errors if there are no call statistics from before the switch', () => {
+  it('is compared with an error rate of zero if the call statistics from before the switch are lost', () => {
     const [simulation, peer] = onTrial()
     reportCalls(peer, bad, null)
-    peer.input({ fact: 'tick' })
-    expect(phaseOf(peer, 2)).toBe('trial')
-    simulation.run(() => phaseOf(peer, 2) === 'committed')
+    simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
   })
 
   it('ignores call statistics of an earlier trial, and of a version that is not on trial', () => {

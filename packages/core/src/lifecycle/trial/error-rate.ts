@@ -30,6 +30,9 @@ export interface CallFigures {
   readonly trusted?: CallFigures
 }
 
+/** The results if there were no calls. */
+export const noCalls: CallFigures = { calls: 0, errors: 0, callers: 0, shares: 0, failing: [] }
+
 /** The results of one caller's calls. */
 export interface CallerFigures {
   readonly caller: string

@@ -16,7 +16,7 @@ export interface TrialReport {
   /** The number of successful calls. A commit waits until this number reaches `answeredMin`, or until `idleLeftMs` has passed. */
   readonly answered: number
   readonly answeredMin: number
-  /** The results of calls before the upgrade. Absent if they were not measured. */
+  /** The results of calls before the upgrade. Absent until the first report on the trial's calls. */
   readonly before?: { readonly calls: number; readonly callers: number; readonly errorPercent: number }
   /**
    * How often the object crashed its host. `byCallers` is the number of callers whose calls led to a crash. `otherwise` counts the crashes
@@ -87,11 +87,10 @@ function wasUnhealthyBefore({ before }: TrialWatch, state: Readonly<PeerState>, 
 }
 
 function remarksOf(trial: TrialWatch, unhealthyBefore: boolean): readonly string[] {
-  const { before, approved, crashedBefore, strangersCrashedBefore, missedBefore, unreadable } = trial
+  const { approved, crashedBefore, strangersCrashedBefore, missedBefore, unreadable } = trial
   if (approved) return ['an operator has approved it, so its health is not checked']
   return [
     ...(unreadable === undefined ? [] : [`it does not roll back by itself: ${unreadable}`]),
-    ...(before === undefined ? ['its error rate is not checked: nothing was measured before the switch'] : []),
     ...(unhealthyBefore ? ['its error rate is not checked: just as many calls failed before the switch'] : []),
     ...(crashedBefore ? ['its crashes are ignored: the host process already kept crashing before the switch'] : []),
     ...(strangersCrashedBefore

@@ -5,7 +5,7 @@ import { healthGate } from '../../gates/health-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { upgradeAt } from '../../version-log/version-log.js'
 import { hasTrialEvidence, isStranger } from './evidence.js'
-import { toBefore } from './error-rate.js'
+import { noCalls, toBefore } from './error-rate.js'
 import { countCrash, judgeTrial, type TrialWatch } from './health.js'
 import type { CausedBy, Fact } from '../input.js'
 import { isSwitching } from '../phase.js'
@@ -183,8 +183,9 @@ export function recordCallFigures(turn: Turn, fact: Extract<Fact, { fact: 'healt
   const progress = state.versions.get(fact.version)
   const watch = progress?.trial
   if (progress?.phase !== 'trial' || fact.version !== state.running || watch === undefined) return
-  if (watch.before === undefined && fact.before !== undefined) {
-    watch.before = toBefore(fact.before)
+  if (watch.before === undefined) {
+    // A peer that was killed during its switch has lost the baseline. Assume no errors, because a rollback is safer than a blind commit.
+    watch.before = toBefore(fact.before ?? { ...noCalls, trusted: noCalls })
     note(turn, fact.version, { before: watch.before })
   }
   if (fact.round !== watch.round) return
