@@ -8,7 +8,7 @@ import { standingOf } from '../standing.js'
 /** Peers that are stuck in their upgrade are ignored, unless they make up at least this share of the group. */
 const stuckShare = 0.05
 
-/** If callers delay the trials of more than this share of the group, the version is probably at fault. */
+/** If callers delay the trials of more than this share of the group's live peers, the version is probably at fault. */
 const delayedShare = 1 / 3
 
 /**
@@ -38,11 +38,13 @@ export function rolling({
     const upgrading: PeerFacts[] = []
     const before: PeerFacts[] = []
     let count = 1
+    let liveCount = 1
     for (const each of inputs.members) {
       if (group !== undefined && !each.groups.includes(group)) continue
       const standing = standingOf(each)
-      // Neither fake peers nor departed peers may inflate the group size.
-      if (each.vouched && (each.reachable || standing === 'upgrading')) count++
+      // Count only trusted peers, so that fake peers cannot inflate the group size.
+      if (each.vouched) count++
+      if (each.vouched && each.reachable) liveCount++
       if (standing === 'upgrading') upgrading.push(each)
       else if (
         each.running < version &&
@@ -57,7 +59,7 @@ export function rolling({
       upgrading.filter(each => each.overstays && each.reachable && each.isDelayedByCallers === true)
     )
     const counted =
-      delayed.size <= Math.max(1, delayedShare * count) ? upgrading.filter(each => !delayed.has(each)) : upgrading
+      delayed.size <= Math.max(1, delayedShare * liveCount) ? upgrading.filter(each => !delayed.has(each)) : upgrading
     const inTime = counted.filter(each => !each.overstays)
     const away = counted.length - inTime.length < stuckShare * count ? inTime : counted
     const taken = away.length + before.length
