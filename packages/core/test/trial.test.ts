@@ -133,6 +133,18 @@ describe('a version that fails on trial', () => {
     simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
   })
 
+  it('is not committed as idle after a restart if its few calls had failed', () => {
+    const [simulation, peer] = onTrial({ stableMs: 60_000 })
+    const failing = ['a', 'b'].map(caller => ({ caller, calls: 4, errors: 4 }))
+    reportCalls(peer, { calls: 8, errors: 8, callers: 2, shares: 2, failing })
+    restart(peer)
+    reportCalls(peer, none, null)
+    later(simulation, 7_200_000)
+    expect(phaseOf(peer, 2)).toBe('trial')
+    reportCalls(peer, usual, null)
+    simulation.run(() => phaseOf(peer, 2) === 'committed')
+  })
+
   it('is compared with an error rate of zero if the call statistics from before the switch are lost', () => {
     const [simulation, peer] = onTrial()
     reportCalls(peer, bad, null)
@@ -329,6 +341,13 @@ describe('a probe', () => {
     const late: Outcome = { of: 'probe', ok: false, code: 'DeadlineExceeded', cause: 'too late', isUncertain: true }
     const [simulation, peer] = world(({ version }) => (version === 2 ? missed : late))
     simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
+  })
+
+  it('that the previous version missed is still ignored after a late one', () => {
+    const late: Outcome = { of: 'probe', ok: false, code: 'DeadlineExceeded', cause: 'too late', isUncertain: true }
+    let times = 0
+    const [simulation, peer] = world(({ version }) => (version === 1 && ++times > 1 ? late : missed))
+    simulation.run(() => phaseOf(peer, 2) === 'committed')
   })
 
   it('that the previous version does not support still applies to the new version', () => {

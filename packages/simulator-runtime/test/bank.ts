@@ -1,6 +1,6 @@
 import { CallError } from '@instar/core'
 import { z } from 'zod'
-import { trialMethod, encodeValue } from '../src/codec/index.js'
+import { committedMethod, encodeValue } from '../src/codec/index.js'
 import type { OutgoingCall } from '../src/host/host-types.js'
 import {
   callsOf,
@@ -270,9 +270,8 @@ export class Post {
   afterOpening: () => void = () => undefined
   /** Called first for every call, even for one that opens a session. If it throws, the call does not reach the receiver. */
   onTheWay: () => void = () => undefined
-  /** Whether the receiver's code is committed. If not, the receiver answers `$trial` with `trialId`. */
+  /** The receiver's answer to the question whether its code is committed. */
   isCommitted = true
-  trialId = 'first'
 
   deliverTo(peer: string, object: TestObject): void {
     this.#objects.set(peer, object)
@@ -282,7 +281,7 @@ export class Post {
     const { request, signal, version, method, args, remainingMs } = call
     const isOpening = method === openSessionMethod
     this.onTheWay()
-    if (method === trialMethod) return encodeValue(this.isCommitted ? null : this.trialId)
+    if (method === committedMethod) return encodeValue(this.isCommitted)
     if (!isOpening) {
       this.sent.push(call)
       await this.before(call)

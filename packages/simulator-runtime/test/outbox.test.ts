@@ -581,15 +581,6 @@ describe('a call that fails in code that its receiver has not committed', () => 
     expect(await deposits()).toEqual([2, 4, 1, 3, 6])
   })
 
-  it('is sent once more if the trial starts to count anew', async () => {
-    await pay(1, 2)
-    await until(() => stats().delivered === 1)
-    post.trialId = 'second'
-    await pay(4, 6)
-    await until(() => stats().delivered === 3)
-    expect(attempts()).toEqual([1, 2, 1, 4, 6])
-  })
-
   it('is dropped if it fails in committed code too', async () => {
     await pay(13, 2)
     await until(() => stats().delivered === 1)

@@ -59,6 +59,8 @@ export type JournalEntry =
       /** Set instead of `crashedBefore` if the host crashed repeatedly only with the help of strangers. */
       readonly strangersCrashedBefore?: true
       readonly before?: Before
+      /** Whether too many calls have failed during the trial, so that it must not be committed as idle. */
+      readonly wasSuspect?: boolean
       /** Why the trial failed. Used if the peer keeps the failed version instead of rolling back. An empty string clears the failure. */
       readonly failure?: string
       /** Why the previous version cannot use the current state (§8). */

@@ -123,22 +123,6 @@ describe('watching the health of a trial', () => {
     })
   })
 
-  it('changes its id whenever it starts to count anew, and only then', () => {
-    const ids = [watch.countId]
-    for (const [version, round] of [
-      [2, 0],
-      [2, 0],
-      [2, 1],
-      [3, 0]
-    ] as const) {
-      runs(version, { round })
-      ids.push(watch.countId)
-    }
-    vi.advanceTimersByTime(5000)
-    ids.push(watch.countId)
-    expect(ids.map(id => ids.indexOf(id))).toEqual([0, 1, 1, 3, 4, 5])
-  })
-
   it('does not count built-in methods, because they run no code of the version', () => {
     runs(2, { round: 0 })
     for (const method of ['$open', '$contract']) call({ method })

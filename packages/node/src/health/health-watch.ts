@@ -1,4 +1,3 @@
-import { randomUUID } from 'node:crypto'
 import {
   defined,
   classAt,
@@ -52,7 +51,6 @@ export class HealthWatch {
   #before: CallFigures | undefined
   #revision = 0
   #countFromMs = 0
-  #countId = ''
   #hasChanged = false
   #soon: NodeJS.Timeout | undefined
   readonly #timer: NodeJS.Timeout
@@ -68,15 +66,6 @@ export class HealthWatch {
     }, reportEveryMs).unref()
   }
 
-  /** An id that changes whenever counting starts anew: with each process, version and round of a trial, and after the trial's `waitMs`. */
-  get countId(): string {
-    return this.#isWarmingUp ? '' : this.#countId
-  }
-
-  get #isWarmingUp(): boolean {
-    return this.#countFromMs > 0 && this.#init.now() < this.#countFromMs
-  }
-
   /**
    * Returns the caller's counters, or none if the call is not counted. Get the counters when the host receives the call, so that the
    * answer is attributed to the version that handled it.
@@ -87,7 +76,7 @@ export class HealthWatch {
       header.revision > this.#revision ||
       header.isProbe === true ||
       isBuiltInMethod(header.method) ||
-      this.#isWarmingUp
+      (this.#countFromMs > 0 && this.#init.now() < this.#countFromMs)
     )
       return []
     const caller = originalCaller(header.caller)
@@ -153,7 +142,6 @@ export class HealthWatch {
     if (next.isTrial && isSuccessor) this.#before = this.#figures()
     else if (this.#measured?.version !== next.version) this.#before = undefined
     this.#measured = next
-    this.#countId = randomUUID()
     this.#window.clear()
     this.#trustedWindow.clear()
     const { waitMs } = trialPolicy(this.#init.state(), next.version)

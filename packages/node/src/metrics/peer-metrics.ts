@@ -1,6 +1,6 @@
 import { divergedAt, servedRange, type PeerState, type Routes } from '@instar/core'
 import type { RetryCounters } from '@instar/rpc'
-import { trialMethod, contractMethod, openSessionMethod } from '@instar/simulator-runtime/codec'
+import { committedMethod, contractMethod, openSessionMethod } from '@instar/simulator-runtime/codec'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import type * as Prometheus from 'prom-client'
 import type { Fault } from '../host/fault-record.js'
@@ -20,7 +20,7 @@ export interface MetricsInit {
 /** The built-in methods that every service has, each with the `kind` that the metrics show for it. */
 const ownKinds: ReadonlyMap<string, string> = new Map([
   [contractMethod, 'describe'],
-  [trialMethod, 'describe'],
+  [committedMethod, 'describe'],
   [openSessionMethod, 'session']
 ])
 

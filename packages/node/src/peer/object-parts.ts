@@ -136,7 +136,7 @@ function createHostParts(foundation: Foundation, { run }: NetworkParts) {
 }
 
 // Call handling
-function createCallParts(foundation: Foundation, parts: NetworkParts, { host, health, outgoing }: HostParts) {
+function createCallParts(foundation: Foundation, parts: NetworkParts, { host, outgoing }: HostParts) {
   const { config, log, signal, events, refusals, overlay, engine, input } = foundation
   const { histories, pullInBackground, run } = parts
   const { network } = config
@@ -150,7 +150,6 @@ function createCallParts(foundation: Foundation, parts: NetworkParts, { host, he
     hello: () => helloOf(engine, overlay, network),
     routes: () => engine.routes(),
     versionLog: () => engine.state.log,
-    trialId: () => health.countId,
     host,
     // If a call uses a version that this peer does not know, the caller must have its descriptor. Fetch it from the caller (R3).
     onHigherVersion: pullInBackground,

@@ -1,6 +1,6 @@
 import { CallError, type Routes, type VersionLog } from '@instar/core'
 import { Caller, type Call, type Channel, type ChannelPool, type RequestId, type RetryCounters } from '@instar/rpc'
-import { trialMethod, openSession, openSessionMethod } from '@instar/simulator-runtime/codec'
+import { committedMethod, openSession, openSessionMethod } from '@instar/simulator-runtime/codec'
 import { readdress } from './readdress.js'
 import type { Router } from './router.js'
 
@@ -54,7 +54,7 @@ export class Outgoing {
     // If this peer's service makes the call, add this peer to the call's trail of visited peers. An operator's call starts here and has no
     // trail.
     const onward = call.hops === 0 ? call : { ...call, trail: `${call.trail} at …${this.#init.self.slice(-8)}` }
-    const isQueued = request !== undefined || call.method === openSessionMethod || call.method === trialMethod
+    const isQueued = request !== undefined || call.method === openSessionMethod || call.method === committedMethod
     try {
       return await (isQueued ? this.#sendQueued(peer, onward, request) : this.#caller.call(() => [peer], onward))
     } catch (thrown) {

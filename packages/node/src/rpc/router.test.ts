@@ -1,5 +1,4 @@
 import { CallError, callErrorCodes, type CallErrorCode, type Routes } from '@instar/core'
-import { decodeValue } from '@instar/simulator-runtime/codec'
 import { describe, expect, it } from 'vitest'
 import type { HostCallHeader } from '../host/host-port.js'
 import { CallCounters } from './call-counters.js'
@@ -83,27 +82,6 @@ describe('the router', () => {
       expect([error.code, error.detail.retryAfterMs]).toEqual([code, retryAfterMs])
     }
   )
-
-  it('tells another object whether its code is on trial, once the host has answered', async () => {
-    let entries = routes.entries.map(each => ({ ...each, isProvisional: true as const })) as Routes['entries']
-    let rollsBack = false
-    const router = createRouter({
-      routes: () => ({ ...routes, entries }),
-      host: {
-        call: async () => {
-          if (rollsBack) entries = routes.entries
-          return noBytes
-        }
-      },
-      trialId: () => 'round 1',
-      counters: new CallCounters(),
-      now: () => 0
-    })
-    const ask = async () => decodeValue(await router('bob', { ...header, method: '$trial', hops: 1 }, noBytes, call))
-    expect(await ask()).toBe('round 1')
-    rollsBack = true
-    expect(await ask()).toBeNull()
-  })
 
   it('still counts the calls of a real version after calls of many invented ones', async () => {
     const { router, counters } = setUp()

@@ -1,6 +1,6 @@
 import { CallError, dependsOnCode, toCallError, type CallErrorCode, type Routes } from '@instar/core'
 import type { CallHeader, Cancellation } from '@instar/rpc'
-import { trialMethod, contractMethod, encodeValue, isBuiltInMethod } from '@instar/simulator-runtime/codec'
+import { committedMethod, contractMethod, encodeValue, isBuiltInMethod } from '@instar/simulator-runtime/codec'
 import type { HostPort } from '../host/host-port.js'
 import type { CallOutcome } from '../metrics/call-tally.js'
 import type { CallCounters } from './call-counters.js'
@@ -23,8 +23,6 @@ export interface RouterInit {
   readonly onUse?: (version: number) => void
   /** Runs for every executed call, so it must be fast. */
   readonly onCaller?: (version: number, caller: string) => void
-  /** Returns the answer to `$trial` for code that is not committed; see `HealthWatch.countId`. */
-  readonly trialId?: () => string
   /** If a version is not served yet, its callers are asked to retry after this time. */
   readonly notYetRetryAfterMs?: number
   readonly now: () => number
@@ -95,16 +93,16 @@ export function createRouter(init: RouterInit, count = createCountCall(init)): R
       throw failed(caller, header, routing.refusal)
     }
     const isFromObject = (header.hops ?? 0) > 0
-    // The question `$trial` passes through the host as a trivial call, so that it waits for the end of a switch.
-    const asksForTrial = isFromObject && header.method === trialMethod
-    const method = asksForTrial ? contractMethod : header.method
+    // The question `$committed` passes through the host as a trivial call, so that it waits for the end of a switch.
+    const asksIfCommitted = isFromObject && header.method === committedMethod
+    const method = asksIfCommitted ? contractMethod : header.method
     try {
       // The caller named in the header can be forged. Replace it with the connection's authenticated identity.
       const { revision } = routing
       const { remainingMs, signal } = call
       const result = await host.call({ ...header, method, revision, caller, remainingMs }, body, signal)
       count(caller, header, 'ok')
-      return asksForTrial ? encodeValue(isProvisional(version) ? (init.trialId?.() ?? '') : null) : result
+      return asksIfCommitted ? encodeValue(!isProvisional(version)) : result
     } catch (thrown) {
       const error = toCallError(thrown, 'the host failed: ')
       // Look at the route again, because a switch may have begun since the call arrived.

@@ -23,7 +23,7 @@ import { createCountCall, createRouter, type CountCall, type Router, type Router
 
 export interface RpcInit extends Pick<
   RouterInit,
-  'onOutcome' | 'onHigherVersion' | 'onUse' | 'onCaller' | 'trialId' | 'notYetRetryAfterMs'
+  'onOutcome' | 'onHigherVersion' | 'onUse' | 'onCaller' | 'notYetRetryAfterMs'
 > {
   readonly overlay: Pick<Overlay, 'peerId' | 'openStream' | 'handle'>
   /** Returns this peer's current hello, the first message on each connection. The remote hello must have the same network id. */

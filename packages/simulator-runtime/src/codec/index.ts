@@ -1,5 +1,5 @@
 // The functions and types that both ends of a call use.
-export { trialMethod, isBuiltInMethod } from './built-in-methods.js'
+export { committedMethod, isBuiltInMethod } from './built-in-methods.js'
 export { decodeValue, encodeValue, InvalidInput } from './codec.js'
 export {
   contractMethod,

@@ -1,6 +1,6 @@
 import { backoffMs } from '../config.js'
 import { failIntroduction, isBuilding } from '../introduce/building.js'
-import { causeOnTrial, isEvidence } from '../trial/evidence.js'
+import { causeOnTrial, mayBeByStranger, isEvidence } from '../trial/evidence.js'
 import type { CausedBy, HostExited } from '../input.js'
 import { leaveOut } from '../introduce/leave-out.js'
 import { handleVersionCrash } from './simulation-failed.js'
@@ -36,7 +36,10 @@ export function hostExited(turn: Turn, fact: HostExited): void {
   // Blame the object if its own code caused the exit, or if the process crashed for an unknown reason. Do not blame it for an external
   // kill.
   const isObjectCrash = suspect === undefined ? crash === true : suspect === host.plan.object.revision
-  if (isObjectCrash) host.objectCrashes = [...host.objectCrashes.slice(-7), { monoMs: now.monoMs, caller }]
+  if (isObjectCrash) {
+    const latest = { monoMs: now.monoMs, caller, mayBeByStranger: mayBeByStranger(turn, causeOnTrial(fact)) }
+    host.objectCrashes = [...host.objectCrashes.slice(-7), latest]
+  }
   restartProbations(turn)
   const onTrial = state.versions.get(state.running)
   if (onTrial?.phase === 'trial') {

@@ -57,7 +57,11 @@ export interface HostState {
   /** Crashes since the start of the peer. */
   crashes: number
   /** The last few crashes that the object itself caused, oldest first. `caller` made the call that led to the crash, if known. */
-  objectCrashes: ReadonlyArray<{ readonly monoMs: number; readonly caller: string | undefined }>
+  objectCrashes: ReadonlyArray<{
+    readonly monoMs: number
+    readonly caller: string | undefined
+    readonly mayBeByStranger: boolean
+  }>
   /** The number of crashes and failed starts in a row while the host ran only committed code; see supervise.ts. */
   committedCrashes: number
   /** The cause of the last crash that happened while the host ran only committed code. */

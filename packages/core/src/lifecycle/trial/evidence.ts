@@ -24,9 +24,10 @@ export function isVouchedCaller(state: Readonly<PeerState>, caller: string, now:
   return entry !== undefined && isAdmitted(state, entry, now) && isVouchedFor(state.config, entry)
 }
 
-/** Whether a crash was traced to a caller that is not trusted, or to a timer of such a caller. */
-export function isStranger({ state, now }: Turn, caller: string | undefined): boolean {
-  return caller !== undefined && !isVouchedCaller(state, originalCaller(caller), now)
+/** Whether a caller that is not trusted may have caused a crash. `by` is the result of {@link causeOnTrial}. */
+export function mayBeByStranger({ state, now }: Turn, by: CausedBy | undefined): boolean {
+  if (by === undefined) return false
+  return by === 'unknown' || by.isUncertain === true || !isVouchedCaller(state, originalCaller(by.caller), now)
 }
 
 /** Whether a failure is evidence against the version, so that this peer announces it. Also records the caller if it is trusted. */
@@ -47,14 +48,16 @@ export function causeOnTrial({ by, mayBeByStrangers }: HostExited): CausedBy | u
 
 /**
  * Whether a failure during the trial can be blamed on the version. Any one of these is enough: a crash while no call was running, a missed
- * probe that other callers cannot have delayed, or failed calls of several trusted callers. Answers of an overloaded program do not count.
+ * probe that other callers cannot have delayed, or failed calls of several trusted callers. Answers of an overloaded program do not count,
+ * and nor do errors among too few calls for a verdict.
  */
 export function hasTrialEvidence({ state, now }: Turn, watch: TrialWatch, policy: HealthPolicy): boolean {
   const { crashes, probes, crashedBefore, missedBefore } = watch
   // Crashes and missed probes prove nothing if the previous version had them too.
   if (crashes.isOutsideCalls && !crashedBefore) return true
   if (probes.missed > 0 && !probes.isUncertain && !missedBefore) return true
-  const failing = [watch, ofTrusted(watch)].flatMap(sample =>
+  const samples = [watch, ofTrusted(watch)].filter(({ figures }) => (figures?.calls ?? 0) >= policy.minCalls)
+  const failing = samples.flatMap(sample =>
     oftenFailing(sample, policy, ({ errors, overloads = 0 }) => errors - overloads)
   )
   const callers = new Set([...crashes.witnesses, ...failing.map(({ caller }) => caller)])

@@ -27,6 +27,8 @@ export interface TrialWatch {
   /** Whether the calls of strangers crashed the host repeatedly before the upgrade. If so, the trial ignores the crashes of strangers. */
   readonly strangersCrashedBefore: boolean
   figures: CallFigures | undefined
+  /** Whether too many calls have failed at some time of this round. Unlike `figures`, this survives a restart. */
+  wasSuspect: boolean
   /** The number of successful calls of all callers since the trial began. */
   answered: number
   /**
@@ -77,6 +79,7 @@ export function createTrialWatch(
     missedBefore: before.missed === true,
     strangersCrashedBefore: before.strangersCrashed === true,
     figures: undefined,
+    wasSuspect: false,
     answered: 0,
     crashes: { own: 0, isOutsideCalls: false, callers: new Set(), witnesses: new Set(), cause: undefined },
     probes: { missed: 0, answered: 0, cause: undefined, isUncertain: false },
@@ -164,7 +167,7 @@ function missingProbe({ probes, missedBefore }: TrialWatch, { probe }: HealthPol
 
 function missingCalls(watch: TrialWatch, policy: HealthPolicy, elapsedMs: number): string | undefined {
   // The text omits live call counts, because each change would trigger a new announcement.
-  if (isSuspect(watch, policy))
+  if (isSuspect(watch, policy) || (watch.wasSuspect && (watch.figures?.calls ?? 0) < policy.minCalls))
     return `fewer than ${policy.minCalls} calls so far, and too many of them failed: waiting for more calls or \`instar upgrade approve\``
   if (watch.answered >= policy.minCalls || elapsedMs >= policy.idleCommitMs) return undefined
   return `fewer than ${policy.minCalls} calls have succeeded; it can be committed anyway ${durationWords(policy.idleCommitMs)} after the switch`

@@ -66,9 +66,9 @@ export function probeAnswered(turn: Turn, progress: VersionProgress, outcome: Pr
   const { trial } = progress
   if (progress.phase !== 'trial' || trial === undefined || progress.version !== turn.state.running) {
     if (progress.version <= turn.state.running) return
-    // One caller can make a probe late. That must not turn off the probes of the trial.
-    const provesNothing = !outcome.ok && (notComparable.has(outcome.code) || outcome.isUncertain === true)
-    progress.probe.before = outcome.ok ? 'answered' : provesNothing ? undefined : 'missed'
+    // One caller can make a probe late. That must neither turn off the probes of the trial, nor turn them on.
+    if (!outcome.ok && outcome.isUncertain === true) return
+    progress.probe.before = outcome.ok ? 'answered' : notComparable.has(outcome.code) ? undefined : 'missed'
     return
   }
   if (outcome.ok) {

@@ -1,7 +1,6 @@
 import { healthPolicyOf } from '../../descriptor/health.js'
 import type { JournalEntry } from '../../journal/entries.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
-import { isStranger } from './evidence.js'
 import { crashesMax, crashesOf, createTrialWatch, crashesExceptOneCaller, type TrialWatch } from './health.js'
 import type { Now } from '../input.js'
 import type { PeerState, VersionProgress } from '../state.js'
@@ -37,7 +36,7 @@ export function beginTrial(turn: Turn, progress: VersionProgress): void {
   // A trial ignores crashes if the old version was already crashing. This does not apply if one caller caused the old crashes. Otherwise an
   // attacker could crash the old version to hide a bad new version. For the same reason, crashes of strangers excuse only those of strangers.
   const areMany = (crashes: typeof lately): boolean => crashesExceptOneCaller(crashesOf(crashes)) >= crashesMax
-  const crashed = areMany(lately.filter(({ caller }) => !isStranger(turn, caller)))
+  const crashed = areMany(lately.filter(({ mayBeByStranger }) => !mayBeByStranger))
   const was = { crashed, strangersCrashed: !crashed && areMany(lately), missed: probe.before === 'missed' }
   progress.trial = createTrialWatch(now, was)
   const upgrade = upgradeAt(state.log, state.lineage, version)
@@ -82,6 +81,7 @@ export function foldTrial(
   if (trial === undefined) return
   if (lastedMs !== undefined) trial.begunMonoMs = monoMs - lastedMs
   if (before !== undefined) trial.before = before
+  if (entry.wasSuspect !== undefined) trial.wasSuspect = entry.wasSuspect
   if (failure !== undefined) trial.failure = failure === '' ? undefined : failure
   if (entry.unreadable !== undefined) trial.unreadable = entry.unreadable
   if (entry.approved === true) trial.approved = true
@@ -135,6 +135,7 @@ export function compactTrial(
             missedBefore: trial.missedBefore || undefined,
             strangersCrashedBefore: trial.strangersCrashedBefore || undefined,
             before: trial.before,
+            wasSuspect: trial.wasSuspect || undefined,
             failure: trial.failure,
             unreadable: trial.unreadable,
             approved: trial.approved || undefined

@@ -94,7 +94,7 @@ function remarksOf(trial: TrialWatch, unhealthyBefore: boolean): readonly string
     ...(unhealthyBefore ? ['its error rate is not checked: just as many calls failed before the switch'] : []),
     ...(crashedBefore ? ['its crashes are ignored: the host process already kept crashing before the switch'] : []),
     ...(strangersCrashedBefore
-      ? ['crashes by untrusted callers are ignored: such callers crashed the previous version too']
+      ? ['crashes that untrusted callers may have caused are ignored: the previous version had them too']
       : []),
     ...(missedBefore ? ['its probes are ignored: the previous version missed them too'] : [])
   ]

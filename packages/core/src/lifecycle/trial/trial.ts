@@ -4,8 +4,8 @@ import { healthPolicyOf } from '../../descriptor/health.js'
 import { healthGate } from '../../gates/health-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { upgradeAt } from '../../version-log/version-log.js'
-import { hasTrialEvidence, isStranger } from './evidence.js'
-import { noCalls, toBefore } from './error-rate.js'
+import { hasTrialEvidence, mayBeByStranger } from './evidence.js'
+import { isSuspect, noCalls, toBefore } from './error-rate.js'
 import { countCrash, judgeTrial, type TrialWatch } from './health.js'
 import type { CausedBy, Fact } from '../input.js'
 import { isSwitching } from '../phase.js'
@@ -191,6 +191,9 @@ export function recordCallFigures(turn: Turn, fact: Extract<Fact, { fact: 'healt
   if (fact.round !== watch.round) return
   watch.figures = fact.figures
   watch.answered = fact.answered
+  if (watch.wasSuspect || !isSuspect(watch, trialPolicy(state, fact.version))) return
+  watch.wasSuspect = true
+  note(turn, fact.version, { wasSuspect: true })
 }
 
 /**
@@ -200,7 +203,7 @@ export function recordCallFigures(turn: Turn, fact: Extract<Fact, { fact: 'healt
 export function failedOnTrial(turn: Turn, progress: VersionProgress, cause: string, by: CausedBy | undefined): void {
   const caller = by === 'unknown' ? undefined : by?.caller
   if (caller === undefined) progress.watchedMonoMs = turn.now.monoMs
-  if (progress.trial === undefined || (progress.trial.strangersCrashedBefore && isStranger(turn, caller))) return
+  if (progress.trial === undefined || (progress.trial.strangersCrashedBefore && mayBeByStranger(turn, by))) return
   countCrash(progress.trial, cause, caller, by !== 'unknown' && by?.isUncertain === true)
   if (by === undefined) progress.trial.crashes.isOutsideCalls = true
 }
@@ -211,6 +214,7 @@ export function restartTrialChecks(turn: Turn, progress: VersionProgress): void 
   if (progress.phase !== 'trial' || trial === undefined) return
   trial.round++
   trial.figures = undefined
+  trial.wasSuspect = false
   trial.answered = 0
   trial.crashes.own = 0
   trial.crashes.isOutsideCalls = false
@@ -221,7 +225,7 @@ export function restartTrialChecks(turn: Turn, progress: VersionProgress): void 
   trial.failure = undefined
   progress.cause = undefined
   progress.watchedMonoMs = turn.now.monoMs
-  note(turn, version, { failure: '', lastedMs: 0 })
+  note(turn, version, { failure: '', lastedMs: 0, wasSuspect: false })
 }
 
 export function approveTrial(turn: Turn, progress: VersionProgress): void {

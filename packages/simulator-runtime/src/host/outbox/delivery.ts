@@ -1,5 +1,5 @@
 import { CallError, isRetryable, messageOf } from '@instar/core'
-import { callWithValues, trialMethod, openSession } from '../../codec/index.js'
+import { callWithValues, committedMethod, openSession } from '../../codec/index.js'
 import type { HostLog, HostRuntimeLimits, OutgoingCall } from '../host-types.js'
 import { unnumbered, type Send } from './send.js'
 import { isHeldByReceiver, verdictOf } from './verdict-of.js'
@@ -30,12 +30,6 @@ export interface DeliveryInit {
 const heldMsMax = 30 * 86_400_000
 
 /**
- * The pause between two questions about a trial is as long as the pause after this many attempts: 1.6 s by default. It does not grow,
- * because a restarted trial must see the parked calls before it commits.
- */
-const pollAttempts = 5
-
-/**
  * Sends the queued calls to one receiver, one at a time and in commit order (§9).
  *
  * A call gets its session sequence number just before its first attempt, and keeps the number for retries. So the receiver runs the call
@@ -53,8 +47,6 @@ export class Delivery {
   readonly #init: DeliveryInit
   #queue: Waiting[] = []
   #parked: Waiting[] = []
-  /** The receiver's last answer to `$trial`. Undefined if it has not been asked since a call was parked. */
-  #trial: unknown
   #session: { readonly name: string; nextSeq: number } | undefined
   #isSending = false
   #isPollDue = false
@@ -185,20 +177,15 @@ export class Delivery {
   }
 
   /**
-   * Asks the receiver about its trial, and puts the parked calls back at the front of the queue in three cases:
-   *
-   * - The trial is over.
-   * - The receiver counts calls anew, for example after a restart. Its trial must see the failures again.
-   * - The receiver refuses the question for good. Only an attempt can end a call.
+   * Asks the receiver whether its code is committed. If so, puts the parked calls back at the front of the queue. Does the same if the
+   * receiver refuses the question for good, because only an attempt can end a call.
    *
    * @returns false, after a pause, if the receiver gave no answer
    */
   async #checkParked(first: Waiting): Promise<boolean> {
     try {
-      const ask = (args: Uint8Array) => this.#outgoing(first.send, { method: trialMethod, args, kind: 'query' })
-      const trial = await callWithValues(trialMethod, [], ask)
-      this.#trial ??= trial
-      if (trial !== null && trial === this.#trial) {
+      const ask = (args: Uint8Array) => this.#outgoing(first.send, { method: committedMethod, args, kind: 'query' })
+      if ((await callWithValues(committedMethod, [], ask)) !== true) {
         this.#heldAt = this.#init.now()
         // The call may have had only one attempt, and a call needs several to expire.
         first.attempts = Math.max(first.attempts, this.#init.limits.outboxAttemptsMin)
@@ -215,15 +202,15 @@ export class Delivery {
     await this.#init.pause(1)
     this.#queue = [...this.#parked, ...this.#queue]
     this.#parked = []
-    this.#trial = undefined
     return true
   }
 
   /** Looks after parked calls while the queue is empty. The pause runs beside `#sendAll`, so that it does not delay new calls. */
   async #pollLater(): Promise<void> {
-    if (this.#parked.length === 0 || this.#isPollDue || this.#stopped) return
+    const [first] = this.#parked
+    if (first === undefined || this.#isPollDue || this.#stopped) return
     this.#isPollDue = true
-    await this.#init.pause(pollAttempts)
+    await this.#init.pause(++first.attempts)
     this.#isPollDue = false
     this.pump()
   }
