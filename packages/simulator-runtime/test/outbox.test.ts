@@ -589,6 +589,19 @@ describe('a call that fails in code that its receiver has not committed', () => 
     expect(stats()).toEqual({ waiting: 0, delivered: 1, refused: 1, givenUp: 0 })
   })
 
+  it.each([
+    ['most calls succeed, is dropped', [1, 2, 4], { waiting: 5, refused: 3 }],
+    ['all calls fail, is kept', [1], { waiting: 8, refused: 0 }]
+  ])('and finds the outbox half full while %s', async (_, amounts, expected) => {
+    await sender.close()
+    sender = await open('sender', { outboxCallsPerPeerMax: 10 })
+    for (let round = 1; round <= 8; round++) {
+      await pay(...amounts)
+      await until(() => warnings.length === round && stats().delivered === round * (amounts.length - 1))
+    }
+    expect(stats()).toMatchObject(expected)
+  })
+
   it('does not expire during a long trial', async () => {
     await pay(1)
     let questions = 0

@@ -34,7 +34,7 @@ export function addRevoke(program: Command): void {
     )
     .option(
       '--blocking <version>',
-      'also revoke all peers that this peer waits for before it upgrades to this version, as shown by instar why',
+      'also revoke the peers that this peer waits for before it upgrades to this version; some schedules name only a sample of them',
       parseVersion
     )
     .option('--undo', 'undo instar revoke or instar gone for these peers')

@@ -22,6 +22,8 @@ export interface DeliveryInit {
   readonly remove: (waiting: Waiting, ending: Ending) => Promise<void>
   /** Waits before the next attempt. The pause grows with `attempts`, and respects the retry time in `error`. */
   readonly pause: (attempts: number, error?: unknown) => Promise<void>
+  /** Whether the outbox, or its room for a receiver with this many calls, is at least half full. */
+  readonly isHalfFull: (calls: number) => boolean
   /** Runs when the number of queued calls leaves zero (1), or returns to zero (-1). */
   readonly onBusy: (change: 1 | -1) => void
 }
@@ -47,6 +49,8 @@ export class Delivery {
   readonly #init: DeliveryInit
   #queue: Waiting[] = []
   #parked: Waiting[] = []
+  /** How many calls have been delivered since the oldest parked call has failed. */
+  #passed = 0
   #session: { readonly name: string; nextSeq: number } | undefined
   #isSending = false
   #isPollDue = false
@@ -109,6 +113,7 @@ export class Delivery {
     if (isTooOld) this.#warn(next, undefined, 'a call to another peer was given up: it has waited too long')
     const ending = isTooOld ? 'givenUp' : await this.#attempt(next)
     if (ending === undefined) return
+    if (ending === 'delivered' && this.#parked.length > 0) this.#passed++
     this.#queue.shift()
     this.#synced = undefined
     if (this.size === 0) this.#init.onBusy(-1)
@@ -143,7 +148,8 @@ export class Delivery {
     if (waiting.maybeRan || (error instanceof CallError && error.code === 'DeadlineExceeded')) waiting.wasTried = true
     if (isHeldByReceiver(error, waiting.wasTried === true)) this.#heldAt = this.#init.now()
     const answer = verdictOf(error, waiting.maybeRan)
-    const verdict = answer === 'retryOnce' && waiting.hasFailed ? 'lost' : answer
+    const verdict =
+      answer === 'retryOnce' && waiting.hasFailed ? 'lost' : answer === 'park' && !this.#mayPark ? 'refused' : answer
     switch (verdict) {
       case 'delivered':
         return verdict
@@ -177,6 +183,14 @@ export class Delivery {
   }
 
   /**
+   * Whether there is room to park another call. If most calls succeed, the failures probably come from an old bug. They must not fill the
+   * outbox during a long roll-out, because all commands that queue a call would then get `Busy`.
+   */
+  get #mayPark(): boolean {
+    return this.#passed <= this.#parked.length || !this.#init.isHalfFull(this.#parked.length)
+  }
+
+  /**
    * Asks the receiver whether its code is committed. If so, puts the parked calls back at the front of the queue. Does the same if the
    * receiver refuses the question for good, because only an attempt can end a call.
    *
@@ -202,6 +216,7 @@ export class Delivery {
     await this.#init.pause(1)
     this.#queue = [...this.#parked, ...this.#queue]
     this.#parked = []
+    this.#passed = 0
     return true
   }
 

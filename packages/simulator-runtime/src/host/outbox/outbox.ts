@@ -49,6 +49,7 @@ export class Outbox {
       store: waiting => this.#store(waiting),
       remove: (waiting, ending) => this.#remove(waiting, ending),
       pause: (attempts, error) => this.#pause(attempts, error),
+      isHalfFull: calls => this.#isHalfFull(calls),
       onBusy: change => (this.#busyReceivers += change)
     }
   }
@@ -110,6 +111,11 @@ export class Outbox {
   committed(added: readonly Waiting[]): void {
     for (const each of added) each.committed = true
     for (const each of added) this.#receivers.get(each.send.peer)?.pump()
+  }
+
+  #isHalfFull(toPeer: number): boolean {
+    const { outboxCallsMax, outboxCallsPerPeerMax, outboxBytesMax } = this.#init.limits
+    return Math.max(toPeer / outboxCallsPerPeerMax, this.#waiting / outboxCallsMax, this.#bytes / outboxBytesMax) >= 0.5
   }
 
   #found(key: ByteKey, value: Buffer): void {
