@@ -59,6 +59,13 @@ describe('a new peer', () => {
     expect(peer.state.running).toBe(1)
   })
 
+  it('starts no higher than the peer of its ticket, even if most peers of the sample claim more', () => {
+    const peer = newcomer(2, undefined, {}, false)
+    const [named] = peer.state.config.namedPeers
+    exchange(peer, named!, [{ ...has(peer, 'named', 1), peer: named! }, ...behind.map(name => has(peer, name, 2))])
+    expect(peer.state.joinedAt).toBe(1)
+  })
+
   it('does not rely on a sync from before it reached a peer of its ticket', () => {
     const peer = newcomer(2, undefined, {}, false)
     const canary = has(peer, 'canary', 2)

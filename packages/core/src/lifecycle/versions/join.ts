@@ -52,7 +52,7 @@ export function maybeJoin(turn: Turn): void {
  */
 function versionsInUse(state: Readonly<PeerState>, lineage: Lineage, now: Now): { committed: number; served: number } {
   const all = guides(state, now)
-  const committed = committedByMost(state, all)
+  const committed = Math.min(committedByMost(state, all), committedByTicketPeer(state, all))
   const ofClass = entriesOf(
     state,
     peersWhere(state, now, `class ${classKey(lineage)}`, 0, peer => peer.objectsIn === classKey(lineage))
@@ -68,6 +68,15 @@ function versionsInUse(state: Readonly<PeerState>, lineage: Lineage, now: Now): 
     committed: Math.min(committed, floor),
     served: Math.max(served, lowestServed(ofClass))
   }
+}
+
+/**
+ * Returns the newest version that a live peer of the ticket has committed, or Infinity without such a peer. The vote rests on that peer's
+ * sample, which liars can distort while the peer is itself new. They cannot distort what the peer has committed.
+ */
+function committedByTicketPeer({ config }: Readonly<PeerState>, peers: readonly RosterEntry[]): number {
+  const named = peers.filter(({ announcement }) => config.namedPeers.has(announcement.peer))
+  return named.length === 0 ? Infinity : Math.max(...named.map(({ announcement }) => announcement.floor))
 }
 
 /** Returns the newest known version that more than half of these peers have committed, or 0 without peers. */
