@@ -147,9 +147,9 @@ export class Delivery {
     if (isNumbered && (!(error instanceof CallError) || error.detail.executed === 'unknown')) waiting.maybeRan = true
     if (waiting.maybeRan || (error instanceof CallError && error.code === 'DeadlineExceeded')) waiting.wasTried = true
     if (isHeldByReceiver(error, waiting.wasTried === true)) this.#heldAt = this.#init.now()
-    const answer = verdictOf(error, waiting.maybeRan)
-    const verdict =
-      answer === 'retryOnce' && waiting.hasFailed ? 'lost' : answer === 'park' && !this.#mayPark ? 'refused' : answer
+    let verdict = verdictOf(error, waiting.maybeRan)
+    if (verdict === 'retryOnce' && waiting.hasFailed) verdict = 'lost'
+    if (verdict === 'park' && !this.#mayPark) verdict = 'refused'
     switch (verdict) {
       case 'delivered':
         return verdict
@@ -192,7 +192,7 @@ export class Delivery {
 
   /**
    * Asks the receiver whether its code is committed. If so, puts the parked calls back at the front of the queue. Does the same if the
-   * receiver refuses the question for good, because only an attempt can end a call.
+   * receiver refuses the question for good, or if the first call has expired, because calls end only in the queue.
    *
    * @returns false, after a pause, if the receiver gave no answer
    */
