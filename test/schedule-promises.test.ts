@@ -67,17 +67,18 @@ function delay(peer: SimulatedPeer): void {
 }
 
 it.each([
-  ['continues past a trial that one stranger keeps from ending', ['stranger'], 3],
-  ['stops at a trial in which two trusted peers get errors', undefined, 1]
-])('rolling %s', (_, strangers, upgraded) => {
+  ['continues past a trial that one stranger keeps from ending', ['stranger'], 1, 3],
+  ['continues past a trial in which two trusted peers get one error each', undefined, 1, 3],
+  ['stops at a trial in which two trusted peers get many errors', undefined, 10, 1]
+])('rolling %s', (_, strangers, errors, upgraded) => {
   const simulation = network(3, rolling)
   const { peers } = simulation
   simulation.run(() => peers.some(peer => phaseOf(peer, 2) === 'trial'))
   const first = peers.find(peer => phaseOf(peer, 2) === 'trial')!
   const callers = strangers ?? peers.filter(peer => peer !== first).map(({ id }) => id)
   const figuresOf = ({ length }: readonly string[]) => ({
-    ...{ calls: length, errors: length, callers: length, shares: length },
-    failing: callers.slice(0, length).map(caller => ({ caller, calls: 1, errors: 1 }))
+    ...{ calls: errors * length, errors: errors * length, callers: length, shares: length },
+    failing: callers.slice(0, length).map(caller => ({ caller, calls: errors, errors }))
   })
   first.input({ fact: 'health', version: 2, round: 0, answered: 0, before: figuresOf([]), figures: figuresOf(callers) })
   wait(simulation, 2 * hour)
