@@ -39,8 +39,16 @@ describe('a trial', () => {
     expect(judge(usual, usual)).toEqual({ is: 'healthy' })
   })
 
-  it('is not judged by its errors if the previous version was unhealthy', () => {
-    expect(judge(figures([100, 90], [100, 90], [100, 90]), figures([100, 30], [100, 30]))).toEqual({ is: 'healthy' })
+  it.each([
+    [8, 20, 'healthy'],
+    [8, 100, 'unhealthy'],
+    [30, 90, 'unhealthy'],
+    [50, 100, 'healthy']
+  ])('may double a high error rate: from %i to %i in a hundred calls, it is %s', (before, now, is) => {
+    const rate = (errors: number) => figures([1000, 10 * errors], [1000, 10 * errors], [1000, 10 * errors])
+    const watch = createTrialWatch({ wallMs: 0, monoMs: 0 })
+    Object.assign(watch, { before: toBefore(rate(before)), figures: rate(now), answered: 20 })
+    expect(judgeTrial(watch, healthPolicyOf({ health: {} }), 0).is).toBe(is)
   })
 
   it('is unhealthy if the calls of trusted callers fail, however many calls of strangers succeed', () => {

@@ -82,21 +82,22 @@ function causeIn(
   minCalls: number,
   calls: string
 ): string | undefined {
-  const allowed = allowedShare(before, policy, minCalls)
-  if (figures === undefined || before === undefined || allowed === undefined) return undefined
+  if (figures === undefined || before === undefined) return undefined
   const standing = standingShare(figures, minCalls)
-  if (standing === undefined || standing.share <= allowed) return undefined
+  if (standing === undefined || standing.share <= allowedShare(before, policy, minCalls)) return undefined
   // The message shows the overall error rate, so that it matches the call counts in the same message. The verdict above used a lower rate,
   // which leaves out one caller.
   const share = figures.errors / figures.calls
   return `${percent(share)} of ${calls} failed, ${percent(before.share)} before the switch (${figures.errors} of ${figures.calls} calls, ${figures.failing.length} of ${figures.callers} callers)`
 }
 
-/** Returns the highest error rate allowed during the trial, or undefined if errors are not judged. */
-function allowedShare(before: Before | undefined, policy: HealthPolicy, minCalls: number): number | undefined {
-  if (before === undefined || wasUnhealthy(before, policy)) return undefined
+/** Returns the highest error rate allowed during the trial. From 1 on, no rate is too high. */
+export function allowedShare(before: Before, { errorPercent }: HealthPolicy, minCalls: number): number {
   // The baseline error rate gets less weight if it comes from only a few calls.
-  return before.share * Math.min(1, before.calls / minCalls) + policy.errorPercent / 100
+  const usual = before.share * Math.min(1, before.calls / minCalls)
+  const margin = errorPercent / 100
+  // A high rate also varies more by chance, so it may double.
+  return (usual > margin ? 2 * usual : usual) + margin
 }
 
 /** Returns the callers whose own error rate is above the rate that the trial allows. */
@@ -105,13 +106,8 @@ export function oftenFailing(
   policy: HealthPolicy,
   errorsOf = ({ errors }: CallerFigures) => errors
 ): readonly CallerFigures[] {
-  const allowed = allowedShare(before, policy, 1) ?? Infinity
+  const allowed = before === undefined ? Infinity : allowedShare(before, policy, 1)
   return figures?.failing.filter(each => errorsOf(each) / each.calls > allowed) ?? []
-}
-
-/** Whether the previous version already had too many errors. If so, errors of the new version are not judged. */
-export function wasUnhealthy({ share, calls }: Before, { errorPercent, minCalls }: HealthPolicy): boolean {
-  return calls >= minCalls && share > errorPercent / 100
 }
 
 /** Reduces the results of calls before the upgrade to the numbers that the journal keeps. */

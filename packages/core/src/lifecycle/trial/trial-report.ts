@@ -1,5 +1,5 @@
 import { upgradeAt } from '../../version-log/version-log.js'
-import { wasUnhealthy, type CallerFigures } from './error-rate.js'
+import { allowedShare, type CallerFigures } from './error-rate.js'
 import type { TrialWatch } from './health.js'
 import type { PeerState } from '../state.js'
 import { trialPolicy } from './trial-policy.js'
@@ -83,7 +83,7 @@ function wasUnhealthyBefore({ before }: TrialWatch, state: Readonly<PeerState>, 
   const policy = trialPolicy(state, version)
   // The rate of the trusted callers is still checked if only strangers had many errors.
   const groups = [before, before?.trusted].flatMap(each => (each !== undefined && each.calls > 0 ? [each] : []))
-  return groups.length > 0 && groups.every(each => wasUnhealthy(each, policy))
+  return groups.length > 0 && groups.every(each => allowedShare(each, policy, policy.minCalls) >= 1)
 }
 
 function remarksOf(trial: TrialWatch, unhealthyBefore: boolean): readonly string[] {
@@ -91,7 +91,9 @@ function remarksOf(trial: TrialWatch, unhealthyBefore: boolean): readonly string
   if (approved) return ['an operator has approved it, so its health is not checked']
   return [
     ...(unreadable === undefined ? [] : [`it does not roll back by itself: ${unreadable}`]),
-    ...(unhealthyBefore ? ['its error rate is not checked: just as many calls failed before the switch'] : []),
+    ...(unhealthyBefore
+      ? ['its error rate is not checked: about half of the calls or more failed before the switch']
+      : []),
     ...(crashedBefore ? ['its crashes are ignored: the host process already kept crashing before the switch'] : []),
     ...(strangersCrashedBefore
       ? ['crashes that untrusted callers may have caused are ignored: the previous version had them too']

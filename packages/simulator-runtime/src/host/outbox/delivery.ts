@@ -212,7 +212,7 @@ export class Delivery {
         return false
       }
     }
-    // Pause, so that a receiver cannot keep this peer busy by parking and releasing the same calls.
+    // Pause, to avoid a tight loop if a receiver keeps parking and releasing the same call.
     await this.#init.pause(1)
     this.#queue = [...this.#parked, ...this.#queue]
     this.#parked = []
