@@ -233,7 +233,7 @@ describe('instar revoke', () => {
 
   it('revokes in one command the peers that an upgrade waits for, unless they are most of the network', async () => {
     const ids = Array.from({ length: 90 }, (_, i) => `12D3KooW${`tardy${i}`.replaceAll('0', 'z').padEnd(44, 'x')}`)
-    showPeers(ids.map(peer => ({ peer, reachable: true })))
+    showPeers(ids.map((peer, i) => ({ peer, reachable: i < 50 })))
     const before = [...admissionOf(await trusted()).excluded.keys()]
     peer.waitsFor = ids.slice(0, 60)
     expect(await run('revoke', '--blocking', '2', '--yes')).toMatchObject({ code: 2 })

@@ -95,12 +95,12 @@ const knownPeersMax = 100_000
 function blocking(version: number, { versions }: Why, status: PeerStatus): readonly string[] {
   const gates = versions.find(each => each.version === version)?.gates ?? []
   const peers = [...new Set(gates.flatMap(({ waitsFor }) => waitsFor))].filter(peer => peer !== status.peer)
-  const online = status.peers.filter(({ admitted, reachable }) => admitted && reachable).length + 1
-  if (peers.length > 0 && peers.length <= online / 2) return peers
+  const size = status.peers.filter(({ admitted }) => admitted).length + 1
+  if (peers.length > 0 && peers.length <= size / 2) return peers
   const reason =
     peers.length === 0
       ? `this peer does not wait for other peers to upgrade to version ${version}: run the command at a peer that waits`
-      : `version ${version} waits for most of the network (${peers.length} of ${online} peers): let the version spread, or name the peers`
+      : `version ${version} waits for most of the network (${peers.length} of ${size} peers): let the version spread, or name the peers`
   throw new InstarError('BadInput', `Nothing was changed, because ${reason}.`)
 }
 
