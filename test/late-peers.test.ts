@@ -51,7 +51,8 @@ describe('a peer that was down', () => {
       await network.upgrade(here!, { modules: [intSetModule(version)], stable: '0s' })
       await Promise.all([here!, twin!].map(peer => settledAt(peer, version)))
     }
-    expect(await versionsRun(twin!)).toEqual([1, 2, 3])
+    // Poll, because the journal on disk can lag behind the status.
+    await expect.poll(() => versionsRun(twin!), { timeout: deadlineMs }).toEqual([1, 2, 3])
     expect(await versionsRun(late!)).toEqual([1])
 
     // Wait until each peer has learned of the other's commit. Announcements are rate-limited, so this can take a few seconds.
@@ -59,8 +60,7 @@ describe('a peer that was down', () => {
       await peer.until('has heard of the other commit', ({ peers }) => peers.some(({ floor }) => floor === 3))
     await late!.start()
     await settledAt(late!, 3)
-    // The late peer upgrades from version 1 directly to version 3, because the other peers have committed versions 2 and 3 (§14). Poll,
-    // because the journal on disk can lag behind the status.
+    // The late peer upgrades from version 1 directly to version 3, because the other peers have committed versions 2 and 3 (§14).
     await expect.poll(() => versionsRun(late!), { timeout: deadlineMs }).toEqual([1, 3])
     expect((await recordsOf(late!, 'walk')).map(({ body }) => body)).toMatchObject([{ from: 1, version: 3 }])
     expect((await late!.status()).served).toEqual((await twin!.status()).served)
