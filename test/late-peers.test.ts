@@ -125,7 +125,7 @@ describe('a new peer', () => {
       const joined = await newcomer.until('serves', status => status.served !== undefined)
       expect(joined).toMatchObject({ running: { version: 2 }, floor: 2, newest: 2, served: [1, 2] })
       expect((await behind!.status()).running.version).toBe(1)
-      expect(await versionsRun(newcomer)).toEqual([2])
+      await expect.poll(() => versionsRun(newcomer), { timeout: deadlineMs }).toEqual([2])
 
       const client = await network.client()
       const old = client.object(intSet, newcomer.id, { version: 1, deadlineMs })
@@ -140,7 +140,7 @@ describe('a new peer', () => {
       await network.upgrade(newcomer, { modules: [intSetModule(3)], stable: '0s' })
       await Promise.all([ahead!, newcomer].map(peer => settledAt(peer, 3)))
       expect((await behind!.status()).running.version).toBe(1)
-      expect(await versionsRun(newcomer)).toEqual([2, 3])
+      await expect.poll(() => versionsRun(newcomer), { timeout: deadlineMs }).toEqual([2, 3])
       const newest = client.object(countingColorSet, newcomer.id, { version: 3, deadlineMs })
       expect(await newest.countByColor()).toEqual({ red: 1, blue: 1 })
       expect(await old.contains(8)).toBe(true)
