@@ -25,6 +25,19 @@ async function start(name: string, faults?: string): Promise<LocalPeer> {
   return peer
 }
 
+/** Publishes a patch whose `deposit` always throws, and starts its trial at the receiver only. */
+async function tryBadPatch(via: LocalPeer, receiver: LocalPeer): Promise<void> {
+  await network.upgrade(via, {
+    command: 'patch',
+    modules: [fixtureModule('branch-bad')],
+    schedule: 'manual',
+    stable: '1h'
+  })
+  await receiver.until('waits', ({ versions }) => versions.some(({ phase }) => phase === 'waiting'))
+  await receiver.control.approve(2)
+  await receiver.until('runs version 2', ({ running }) => running.version === 2)
+}
+
 describe('a call that a command sends after its commit', () => {
   const killed = [
     ['the sending host', 'kill-host:after:command:1', undefined],
@@ -66,15 +79,7 @@ describe('a call that a command sends after its commit', () => {
   test.runIf(runsEverything)('runs after the rollback of a bad patch that has thrown on it', async () => {
     const [sender, receiver] = (await network.startPeers(['sender', 'receiver'])) as [LocalPeer, LocalPeer]
     client = await network.client()
-    await network.upgrade(sender, {
-      command: 'patch',
-      modules: [fixtureModule('branch-bad')],
-      schedule: 'manual',
-      stable: '1h'
-    })
-    await receiver.until('waits', ({ versions }) => versions.some(({ phase }) => phase === 'waiting'))
-    await receiver.control.approve(2)
-    await receiver.until('runs version 2', ({ running }) => running.version === 2)
+    await tryBadPatch(sender, receiver)
     await at(sender).pay(receiver.id, 5)
     await expect
       .poll(() => readFile(join(receiver.dataDirectory, 'log'), 'utf8'), { timeout: 30_000 })
@@ -91,15 +96,7 @@ describe('a call that a command sends after its commit', () => {
       LocalPeer
     ]
     client = await network.client()
-    await network.upgrade(one, {
-      command: 'patch',
-      modules: [fixtureModule('branch-bad')],
-      schedule: 'manual',
-      stable: '1h'
-    })
-    await receiver.until('waits', ({ versions }) => versions.some(({ phase }) => phase === 'waiting'))
-    await receiver.control.approve(2)
-    await receiver.until('runs version 2', ({ running }) => running.version === 2)
+    await tryBadPatch(one, receiver)
     for (let i = 0; i < 1000; i++) await at(receiver).balance()
     for (let i = 0; i < 25; i++) for (const sender of [one, other]) await at(sender).pay(receiver.id, 1)
     await receiver.until('has rolled back', ({ versions }) => versions.some(({ phase }) => phase === 'rolledBack'))

@@ -45,8 +45,8 @@ export function addRevoke(program: Command): void {
       'instar revoke --undo …vnc6iDEp --keys ./keys'
     )
     .run(async (io, given: readonly string[], options: Options) => {
-      const { failed, blocking: blocked } = options
-      if (given.length === 0 && failed === undefined && blocked === undefined)
+      const { failed, blocking } = options
+      if (given.length === 0 && failed === undefined && blocking === undefined)
         throw new InstarError(
           'BadInput',
           'Name the peers or serials to revoke, or give a version with --failed or --blocking.'
@@ -56,7 +56,8 @@ export function addRevoke(program: Command): void {
         const status = await client.wholeStatus()
         const names = [...given]
         if (failed !== undefined) names.push(...failedAt(failed, status))
-        if (blocked !== undefined) names.push(...blocking(blocked, await client.why(undefined, knownPeersMax), status))
+        if (blocking !== undefined)
+          names.push(...waitedFor(blocking, await client.why(undefined, knownPeersMax), status))
         return { status, names }
       })
       if (options.undo === true) {
@@ -92,7 +93,7 @@ const knownPeersMax = 100_000
  *
  * @throws InstarError BadInput if there are no such peers, or if they are most of the network, because the version is then still spreading
  */
-function blocking(version: number, { versions }: Why, status: PeerStatus): readonly string[] {
+function waitedFor(version: number, { versions }: Why, status: PeerStatus): readonly string[] {
   const gates = versions.find(each => each.version === version)?.gates ?? []
   const peers = [...new Set(gates.flatMap(({ waitsFor }) => waitsFor))].filter(peer => peer !== status.peer)
   const size = status.peers.filter(({ admitted }) => admitted).length + 1

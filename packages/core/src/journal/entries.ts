@@ -56,7 +56,7 @@ export type JournalEntry =
        */
       readonly crashedBefore?: true
       readonly missedBefore?: true
-      /** Set instead of `crashedBefore` if the host crashed repeatedly only with the help of strangers. */
+      /** Set instead of `crashedBefore` if strangers may have caused those crashes. */
       readonly strangersCrashedBefore?: true
       readonly before?: Before
       /** Whether too many calls have failed during the trial, so that it must not be committed as idle. */

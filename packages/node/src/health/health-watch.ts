@@ -44,7 +44,7 @@ export const overloadStatuses: ReadonlySet<number | undefined> = new Set([429, 5
 export class HealthWatch {
   readonly #init: HealthWatchInit
   readonly #window: CallWindow
-  /** A window of their own keeps strangers from pushing trusted callers out of the figures. */
+  /** Counts only the calls of trusted callers. In the main window, many strangers could push these callers out. */
   readonly #trustedWindow: CallWindow
   /** The version that is being measured. Undefined before the first call of `changed`. */
   #measured: Measured | undefined

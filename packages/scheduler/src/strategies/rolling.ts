@@ -18,8 +18,8 @@ const delayedShare = 1 / 3
  * - A peer that goes silent during its upgrade still counts as upgrading, not as failed (R18).
  * - A queued peer is skipped if it is unreachable or does not start in time.
  * - Peers that are stuck in their upgrade are ignored, unless they make up at least 5 % of the group.
- * - Up to a third of the group is ignored if only callers delay the trials or rollbacks of these peers. Otherwise one failed call could stop
- *   the roll-out.
+ * - Up to a third of the live peers are ignored if only callers delay their trials or rollbacks. Otherwise one failed call could stop the
+ *   roll-out.
  *
  * The limit relies on announcements, so it is not a safety guarantee (R17).
  */

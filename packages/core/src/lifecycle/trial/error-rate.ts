@@ -9,8 +9,8 @@ import type { HealthPolicy } from '../../descriptor/health.js'
 // Each error rate is the lower of two averages: one weights all calls equally, and the other weights all callers equally. This keeps a few
 // busy callers from failing a trial.
 //
-// The check runs twice: for all callers, and for the trusted callers alone. Otherwise strangers could hide a bad version, by their own successful
-// calls during the trial or by failed calls before it.
+// The check runs twice: for all callers, and for the trusted callers alone. Otherwise strangers could hide a bad version, by their own
+// successful calls during the trial or by failed calls before it.
 
 /** The results of recent calls to the object. */
 export interface CallFigures {

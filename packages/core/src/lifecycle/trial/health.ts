@@ -24,7 +24,7 @@ export interface TrialWatch {
    */
   readonly crashedBefore: boolean
   readonly missedBefore: boolean
-  /** Whether the calls of strangers crashed the host repeatedly before the upgrade. If so, the trial ignores the crashes of strangers. */
+  /** Whether strangers may have crashed the host repeatedly before the upgrade. If so, the trial ignores crashes of that kind. */
   readonly strangersCrashedBefore: boolean
   figures: CallFigures | undefined
   /** Whether too many calls have failed at some time of this round. Unlike `figures`, this survives a restart. */
