@@ -12,13 +12,17 @@ function newcomer(
   count: number,
   shape: (version: number) => Partial<Descriptor> = () => ({}),
   options: Partial<SimulationOptions> = {},
-  hasReachedTicket = true
+  hasTicket = false
 ): SimulatedPeer {
-  const simulation = new Simulation({ peers: 2, seed: 1, ...options })
+  const simulation = new Simulation({
+    peers: 2,
+    seed: 1,
+    ...(!hasTicket && { config: () => ({ namedPeers: new Set<string>() }) }),
+    ...options
+  })
   const peer = simulation.peers[1]!
   peer.disk.trusted = versions(count, shape).map(({ descriptor }) => descriptor)
   peer.boot()
-  if (hasReachedTicket) peer.input({ fact: 'synced', peer: simulation.peers[0]!.id })
   return peer
 }
 
@@ -48,7 +52,7 @@ describe('a new peer', () => {
   })
 
   it('does not choose its version before a peer of its ticket has sent the current documents', () => {
-    const peer = newcomer(2, undefined, {}, false)
+    const peer = newcomer(2, undefined, {}, true)
     const revoked = has(peer, 'revoked', 2)
     exchange(peer, revoked.peer, [revoked])
     expect(peer.state.running).toBe(0)
@@ -59,15 +63,23 @@ describe('a new peer', () => {
     expect(peer.state.running).toBe(1)
   })
 
+  it('keeps waiting if the peer of its ticket has not joined yet', () => {
+    const peer = newcomer(2, undefined, {}, true)
+    exchange(peer, peer.simulation.peers[0]!.id, [])
+    const liar = has(peer, 'liar', 2)
+    exchange(peer, liar.peer, [liar])
+    expect(peer.state.running).toBe(0)
+  })
+
   it('starts no higher than the peer of its ticket, even if most peers of the sample claim more', () => {
-    const peer = newcomer(2, undefined, {}, false)
+    const peer = newcomer(2, undefined, {}, true)
     const [named] = peer.state.config.namedPeers
     exchange(peer, named!, [{ ...has(peer, 'named', 1), peer: named! }, ...behind.map(name => has(peer, name, 2))])
     expect(peer.state.joinedAt).toBe(1)
   })
 
   it('does not rely on a sync from before it reached a peer of its ticket', () => {
-    const peer = newcomer(2, undefined, {}, false)
+    const peer = newcomer(2, undefined, {}, true)
     const canary = has(peer, 'canary', 2)
     exchange(peer, canary.peer, [canary])
     exchange(peer, peer.simulation.peers[0]!.id, [])
