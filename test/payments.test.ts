@@ -76,6 +76,17 @@ describe('a call that a command sends after its commit', () => {
     expect(await at(sender).balance()).toBe(-5)
   })
 
+  test.runIf(runsEverything)('is reported as a problem if it almost fills the outbox', async () => {
+    const [sender, receiver] = (await network.startPeers(['sender', 'receiver'])) as [LocalPeer, LocalPeer]
+    client = await network.client()
+    await receiver.kill()
+    for (let i = 0; i < 900; i++) await at(sender).pay(receiver.id, 1)
+    const { problems } = await sender.until('warns', ({ problems }) => problems.some(each => each.includes('outbox')))
+    expect(problems).toContainEqual(
+      expect.stringContaining(`900 calls wait, and the longest queue is for peer ${receiver.id}`)
+    )
+  })
+
   test.runIf(runsEverything)('runs after the rollback of a bad patch that has thrown on it', async () => {
     const [sender, receiver] = (await network.startPeers(['sender', 'receiver'])) as [LocalPeer, LocalPeer]
     client = await network.client()

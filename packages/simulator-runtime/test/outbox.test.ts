@@ -688,6 +688,7 @@ describe('a full outbox', () => {
       throw unreachable('no')
     }
     await pay(1, 2)
+    expect(stats().fullest).toBe('other')
     const request = { session: await sender.openSession(), seq: 1 }
     const third = (): Promise<unknown> => sender.call(1, 'pay', ['other', [3]], request)
     await expect(third()).rejects.toMatchObject({ code: 'Busy' })
@@ -698,6 +699,7 @@ describe('a full outbox', () => {
       if (call.peer === 'another') throw unreachable('no')
     }
     await until(() => stats().waiting === 1)
+    expect(stats().fullest).toBeUndefined()
     expect(await third()).toBe(-7)
   })
 })

@@ -102,6 +102,7 @@ export class StatusReporter {
         init.renewal?.status().problem,
         clock === undefined ? undefined : clockProblem(clock),
         init.run.problem(),
+        outboxProblem(hostStats?.outbox),
         ...timerProblems(engine),
         ...configProblems(engine.state),
         ...admissionProblems(admission, engine.state, readNow())
@@ -161,4 +162,9 @@ export class StatusReporter {
 
 function timeNow(): string {
   return new Date(wallMs()).toISOString()
+}
+
+function outboxProblem(outbox: PeerStatus['host']['outbox']): string | undefined {
+  if (outbox?.fullest === undefined) return undefined
+  return `The outbox is full or almost full: ${outbox.waiting} calls wait, and the longest queue is for peer ${outbox.fullest}. Commands that find no room for a call get \`Busy\`. Check that the receiver is running and has finished its upgrade.`
 }

@@ -253,4 +253,6 @@ export interface OutboxStats {
   readonly refused: number
   /** The number of calls that expired before delivery, or whose outcome cannot be determined. */
   readonly givenUp: number
+  /** The receiver with the most waiting calls. Present only if the outbox is almost full, in total or for that receiver. */
+  readonly fullest?: string
 }

@@ -130,7 +130,8 @@ const hostStatusSchema = z.object({
       waiting: count,
       delivered: count,
       refused: count.describe('Calls that failed with a final error.'),
-      givenUp: count.describe('Calls that could not be delivered for too long, or whose result is unknown.')
+      givenUp: count.describe('Calls that could not be delivered for too long, or whose result is unknown.'),
+      fullest: z.string().optional().describe('The receiver with the most waiting calls, if the outbox is almost full.')
     })
     .optional()
     .describe('Calls to other peers that commands of the object have queued (§9), since the start of the host.'),

@@ -25,6 +25,9 @@ const receiversMax = 1000
 /** If more receivers have queued calls, the longest pause grows with their number. A caller may have invented thousands of receivers. */
 const promptReceiversMax = 100
 
+/** The status warns the operator once this share of the outbox's room is taken. */
+const almostFullShare = 0.9
+
 /**
  * Keeps the calls that commands have queued for other peers (§9). Each call is stored in the same batch as its command. A {@link Delivery}
  * for each receiver sends the calls, and retries each call until it gets a final answer.
@@ -49,7 +52,7 @@ export class Outbox {
       store: waiting => this.#store(waiting),
       remove: (waiting, ending) => this.#remove(waiting, ending),
       pause: (attempts, error) => this.#pause(attempts, error),
-      isHalfFull: calls => this.#isHalfFull(calls),
+      isHalfFull: calls => this.#usedShare(calls) >= 0.5,
       onBusy: change => (this.#busyReceivers += change)
     }
   }
@@ -68,7 +71,9 @@ export class Outbox {
   }
 
   get stats(): OutboxStats {
-    return { waiting: this.#waiting, ...this.#counts }
+    let [fullest, most] = ['', 0]
+    for (const [peer, { size }] of this.#receivers) if (size > most) [fullest, most] = [peer, size]
+    return { waiting: this.#waiting, ...this.#counts, ...(this.#usedShare(most) >= almostFullShare && { fullest }) }
   }
 
   /** Starts to send the calls that an earlier process has left. */
@@ -113,9 +118,10 @@ export class Outbox {
     for (const each of added) this.#receivers.get(each.send.peer)?.pump()
   }
 
-  #isHalfFull(toPeer: number): boolean {
+  /** Returns the used share of the tightest limit, for a receiver with this many waiting calls. */
+  #usedShare(toPeer: number): number {
     const { outboxCallsMax, outboxCallsPerPeerMax, outboxBytesMax } = this.#init.limits
-    return Math.max(toPeer / outboxCallsPerPeerMax, this.#waiting / outboxCallsMax, this.#bytes / outboxBytesMax) >= 0.5
+    return Math.max(toPeer / outboxCallsPerPeerMax, this.#waiting / outboxCallsMax, this.#bytes / outboxBytesMax)
   }
 
   #found(key: ByteKey, value: Buffer): void {
