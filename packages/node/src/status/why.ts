@@ -17,6 +17,7 @@ import {
   upgradeAt,
   upgradeWords,
   type Admission,
+  waitedForBySchedule,
   type GateState,
   type Now,
   type PeerState,
@@ -144,7 +145,7 @@ function reasonHere(state: Readonly<PeerState>, progress: VersionProgress, now: 
     ...defined({ deadline: deadline && { at: new Date(deadline.atMs).toISOString(), then: deadline.then } }),
     gates: asksGates
       ? gatesOf(state, progress, now).map(gate => ({
-          ...gateReason(gate.name, gate.state, progress, limit),
+          ...gateReason(gate.name, withAllPeers(state, progress, gate.state, now), progress, limit),
           ...(gate.state.open || gate.name !== 'schedule'
             ? {}
             : waitChain(state, version, firstOf(gate.state.waitsFor, 1)[0], now)),
@@ -152,6 +153,12 @@ function reasonHere(state: Readonly<PeerState>, progress: VersionProgress, now: 
         }))
       : []
   }
+}
+
+/** Replaces the sample of peers in a schedule's decision by all of these peers, so that one `instar revoke --blocking` excludes them. */
+function withAllPeers(state: Readonly<PeerState>, progress: VersionProgress, gate: GateState, now: Now): GateState {
+  if (gate.open || gate.waitsFor !== progress.schedule?.waitsFor) return gate
+  return { ...gate, waitsFor: waitedForBySchedule(state, progress, now) }
 }
 
 function gateReason(gate: GateReason['gate'], state: GateState, progress: VersionProgress, limit: number): GateReason {

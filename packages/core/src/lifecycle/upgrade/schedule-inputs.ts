@@ -1,4 +1,5 @@
 import { defined } from '../../defined.js'
+import { scheduleOf } from '../../gates/schedule-gate.js'
 import { placeOf } from '../../gates/roll-out-position.js'
 import type { ScheduleInputs, SelfFacts } from '../../gates/schedule-inputs.js'
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
@@ -7,7 +8,7 @@ import { classNameAt, entryOf } from '../../version-log/version-log.js'
 import type { Now } from '../input.js'
 import { effectivePolicy } from '../policy/policy.js'
 import type { PeerState, VersionProgress } from '../state.js'
-import { schedulePeers } from './schedule-peers.js'
+import { expandSamples, schedulePeers } from './schedule-peers.js'
 import { standstillMs } from './standstill.js'
 
 /** Collects everything that the schedule of a version may read (R15). Reads only its arguments. */
@@ -28,6 +29,18 @@ export function scheduleInputs(
     isWholeClass,
     ...schedulePeers(state, progress, { self, isWholeClass }, now)
   }
+}
+
+/** Returns all peers for which the last decision of a version's schedule waits (R18). The decision itself may name only a sample. */
+export function waitedForBySchedule(
+  state: Readonly<PeerState>,
+  progress: VersionProgress,
+  now: Now
+): readonly string[] {
+  const schedule = scheduleOf(state, progress.version)
+  if (schedule === undefined) return []
+  const inputs = { self: selfFacts(state, progress, now), isWholeClass: readsWholeClass(schedule.strategy) }
+  return expandSamples(state, progress, inputs, now)
 }
 
 function selfFacts(state: Readonly<PeerState>, progress: VersionProgress, now: Now): SelfFacts {

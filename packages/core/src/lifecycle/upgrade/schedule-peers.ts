@@ -42,9 +42,9 @@ export function schedulePeers(
   now: Now
 ): Pick<ScheduleInputs, 'self' | 'members' | 'counts'> {
   const { version, waited } = progress
-  const [beginMs, upgradeMs] = [turnMs(state, version, 'waiting'), turnMs(state, version, 'trial')]
-  const overstays: Overstays = (phase, ms) => ms > (phase !== undefined && occupiesLimit(phase) ? upgradeMs : beginMs)
-  const questions = questionsOf(state, progress, { self, isWholeClass }, overstays)
+  const beginMs = turnMs(state, version, 'waiting')
+  const overstays = overstaysIn(state, version)
+  const questions = questionsOf(state, progress, { self, isWholeClass })
   const firsts = firstsOf(self, kind => countPeers(state, now, questions.order(kind)))
 
   const members = countPeers(state, now, questions.members).get('members')?.toArray() ?? []
@@ -57,6 +57,26 @@ export function schedulePeers(
 
   const counts = countsOf(countPeers(state, now, questions.rows), firsts)
   return { self: firsts.some(each => each.class === self.class) ? self : { ...self, place: 0 }, members, counts }
+}
+
+/**
+ * Returns all peers that the schedule waits for. A schedule sees only a sample of the ids in each `PeerCount` row. If it has named that
+ * sample, it waits for the whole row.
+ */
+export function expandSamples(
+  state: Readonly<PeerState>,
+  progress: VersionProgress,
+  inputs: Pick<ScheduleInputs, 'self' | 'isWholeClass'>,
+  now: Now
+): readonly string[] {
+  const peers = new Set(progress.schedule?.waitsFor)
+  const { rows } = questionsOf(state, progress, inputs)
+  for (const row of countPeers(state, now, rows).values()) {
+    // The sample may have skipped one peer, because the first peer of a class gets a row of its own.
+    const named = row.first(namedMax + 1).filter(peer => peers.has(peer))
+    if (named.length >= namedMax) for (const peer of row) peers.add(peer)
+  }
+  return [...peers]
 }
 
 type First = Pick<PeerFacts, 'peer' | 'place' | 'class'>
@@ -91,8 +111,12 @@ function firstsOf(self: SelfFacts, orderOf: (kind: Kind) => Order): readonly Fir
   return firsts
 }
 
-/** Whether another peer has kept this peer waiting for longer than the timeout for its phase. */
-type Overstays = (phase: Phase | undefined, waitedMs: number) => boolean
+/** Returns a test of whether another peer has kept this peer waiting for longer than the timeout for its phase. */
+function overstaysIn(state: Readonly<PeerState>, version: number) {
+  const [beginMs, upgradeMs] = [turnMs(state, version, 'waiting'), turnMs(state, version, 'trial')]
+  return (phase: Phase | undefined, ms: number) =>
+    ms > (phase !== undefined && occupiesLimit(phase) ? upgradeMs : beginMs)
+}
 
 interface Questions {
   /** The reachable peers of each class, in the order of the roll-out. */
@@ -103,11 +127,12 @@ interface Questions {
 }
 
 function questionsOf(
-  { log }: Readonly<PeerState>,
+  state: Readonly<PeerState>,
   { version, waited }: VersionProgress,
-  { self, isWholeClass }: { readonly self: SelfFacts; readonly isWholeClass: boolean },
-  overstays: Overstays
+  { self, isWholeClass }: Pick<ScheduleInputs, 'self' | 'isWholeClass'>
 ): Questions {
+  const { log } = state
+  const overstays = overstaysIn(state, version)
   const { chainId } = entryOf(log, version)
   const classOf = ({ lineage }: CountedPeer) => (lineage === undefined ? undefined : classNameAt(log, lineage, version))
   const isMember = (peer: CountedPeer): boolean =>
