@@ -9,6 +9,7 @@ import { classUpgrade, versions } from '../packages/core/test/descriptors.js'
 import { phaseOf } from '../packages/core/test/one-peer.js'
 import { Simulation, type SimulatedPeer } from '../packages/core/test/simulation.js'
 import { heldBackProblems } from '../packages/node/src/status/held-back.js'
+import { whyOf } from '../packages/node/src/status/why.js'
 import { runsEverything } from './fixtures/selection.js'
 
 const minute = 60_000
@@ -80,7 +81,8 @@ it.each([
     ...{ calls: errors * length, errors: errors * length, callers: length, shares: length },
     failing: callers.slice(0, length).map(caller => ({ caller, calls: errors, errors }))
   })
-  first.input({ fact: 'health', version: 2, round: 0, answered: 0, before: figuresOf([]), figures: figuresOf(callers) })
+  const before = { ...figuresOf([]), calls: 100, callers: 2 }
+  first.input({ fact: 'health', version: 2, round: 0, answered: 0, before, figures: figuresOf(callers) })
   wait(simulation, 2 * hour)
   expect(phaseOf(first, 2)).toBe('trial')
   expect(peers.filter(peer => peer.state.running === 2)).toHaveLength(upgraded)
@@ -315,4 +317,24 @@ describe('the status of a waiting peer', () => {
     wait(simulation, 3 * hour)
     expect(problemsOf(simulation.peers[0]!)).toMatch(problem)
   })
+})
+
+it.each<Strategy>([
+  { type: 'canary', stages: [{ labels: { ring: 'a' } }] },
+  { type: 'bigFlip', time: '2026-01-01T00:00:00.000Z' }
+])('`why` names every peer that blocks the schedule $type, and no other', strategy => {
+  const simulation = network(1, strategy)
+  const peer = simulation.peers[0]!
+  const announce = (name: string, phase: 'known' | 'committed'): string => {
+    const announcement = { ...claim(peer, name, 2, phase), labels: { ring: 'a' }, served: [1, 2] as const }
+    hear(peer, announcement, certificate)
+    return announcement.peer
+  }
+  const liars = Array.from({ length: 100 }, (_, i) => announce(`liar ${i}`, 'known'))
+  for (let i = 0; i < 200; i++) announce(`honest ${i}`, 'committed')
+  wait(simulation, 5 * minute)
+  const now = { wallMs: simulation.wallMs(), monoMs: simulation.nowMs }
+  const { versions } = whyOf(peer.state, now, [], certificate, { peer: undefined, limit: 1000 })
+  const named = versions.find(each => each.version === 2)?.gates.flatMap(gate => gate.waitsFor)
+  expect(named?.toSorted()).toEqual(liars.toSorted())
 })

@@ -167,6 +167,21 @@ describe('after callers have made two peers roll back, a third peer', () => {
     expect(phaseOf(afterAttack(overload, programUpgrade), 2)).toBe('trial')
   })
 
+  it.each([
+    [0, 'trial'],
+    [20, 'trial'],
+    [1000, 'waiting']
+  ])('stops only if the errors are surely new: with a baseline of %i calls, its phase is %s', (calls, phase) => {
+    const oldBug: Attack = victim => {
+      if (phaseOf(victim, 2) !== 'trial') return
+      const failing = vouchedCallers(victim).map(caller => ({ caller, calls: 100, errors: 10 }))
+      const before = { calls, errors: 0, callers: Math.min(calls, 2), shares: 0, failing: [] }
+      const figures = { calls: 200, errors: 20, callers: 2, shares: 0.2, failing }
+      victim.input({ fact: 'health', version: 2, round: 0, figures, answered: 180, before })
+    }
+    expect(phaseOf(afterAttack(oldBug, twinUpgrade), 2)).toBe(phase)
+  })
+
   it('tries the version if callers with certificates have seen only a few errors', () => {
     const rare: Attack = victim => {
       if (phaseOf(victim, 2) !== 'trial') return

@@ -337,6 +337,25 @@ describe('a probe', () => {
     simulation.run(() => phaseOf(peer, 2) === 'committed')
   })
 
+  it.each([0, 2000])(
+    'that fails in both versions is ignored by a peer that upgrades at once (probation: %i ms)',
+    probationMs => {
+      const simulation = new Simulation({ peers: 1, seed: 1, probe: () => missed })
+      const peer = simulation.peers[0]!
+      peer.boot()
+      const health = { probe: { method: 'size' } }
+      const classes = (version: number) => [
+        classUpgrade(version, version === 1 ? {} : { back: 'copy', probationMs, health })
+      ]
+      for (const { descriptor } of versions(2, version => ({ classes: classes(version) }))) {
+        simulation.publish(descriptor)
+        simulation.run(() => peer.state.host.status === 'up')
+      }
+      simulation.run(() => /committed|rolledBack/.test(phaseOf(peer, 2) ?? ''))
+      expect(phaseOf(peer, 2)).toBe('committed')
+    }
+  )
+
   it('that was only late before the switch still applies to the new version', () => {
     const late: Outcome = { of: 'probe', ok: false, code: 'DeadlineExceeded', cause: 'too late', isUncertain: true }
     const [simulation, peer] = world(({ version }) => (version === 2 ? missed : late))

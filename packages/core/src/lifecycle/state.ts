@@ -254,7 +254,8 @@ export interface StateRehearsal {
 interface ProbeState {
   effect: number | undefined
   nextMonoMs: number
-  before: 'answered' | 'missed' | undefined
+  /** How the running version has answered the probe. Undefined until the first of these probes has ended. */
+  before: 'answered' | 'missed' | 'unknown' | undefined
 }
 
 /** A peer's progress in the staggered introduction of a version. */

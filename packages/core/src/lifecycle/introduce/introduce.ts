@@ -230,7 +230,7 @@ function watch(turn: Turn, progress: VersionProgress, probationMs: number): void
   if (turn.now.monoMs < endsAt) wakeAtMono(turn, endsAt)
   else if (turn.state.host.status === 'up') {
     // Discard any unanswered probe. From now on, the probe calls the running version, to get a baseline for judging the new version.
-    progress.probe.effect = undefined
+    progress.probe = { effect: undefined, nextMonoMs: 0, before: undefined }
     setPhase(turn, progress.version, 'introduced')
   }
 }

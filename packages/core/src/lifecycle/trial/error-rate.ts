@@ -88,7 +88,8 @@ function causeIn(
   // The message shows the overall error rate, so that it matches the call counts in the same message. The verdict above used a lower rate,
   // which leaves out one caller.
   const share = figures.errors / figures.calls
-  return `${percent(share)} of ${calls} failed, ${percent(before.share)} before the switch (${figures.errors} of ${figures.calls} calls, ${figures.failing.length} of ${figures.callers} callers)`
+  const usual = before.calls === 0 ? 'with no calls to compare from' : percent(before.share)
+  return `${percent(share)} of ${calls} failed, ${usual} before the switch (${figures.errors} of ${figures.calls} calls, ${figures.failing.length} of ${figures.callers} callers)`
 }
 
 /** Returns the highest error rate allowed during the trial. From 1 on, no rate is too high. */
@@ -101,13 +102,18 @@ export function allowedShare(before: Before, { errorPercent }: HealthPolicy, min
 }
 
 /** Returns the callers whose own error rate is above the rate that the trial allows. */
-export function oftenFailing(
-  { figures, before }: Sample,
-  policy: HealthPolicy,
-  errorsOf = ({ errors }: CallerFigures) => errors
-): readonly CallerFigures[] {
+export function oftenFailing({ figures, before }: Sample, policy: HealthPolicy): readonly CallerFigures[] {
   const allowed = before === undefined ? Infinity : allowedShare(before, policy, 1)
-  return figures?.failing.filter(each => errorsOf(each) / each.calls > allowed) ?? []
+  return figures?.failing.filter(({ calls, errors }) => errors / calls > allowed) ?? []
+}
+
+/**
+ * Returns the callers whose errors are too many for an old bug that the baseline has missed. A baseline of n calls can miss an error rate
+ * of up to 3/n (the "rule of three", for 95 % confidence). Answers of an overloaded program are left out.
+ */
+export function newlyFailing({ figures, before }: Sample, policy: HealthPolicy): readonly CallerFigures[] {
+  const allowed = before === undefined ? Infinity : allowedShare(before, policy, 1) + 3 / before.calls
+  return figures?.failing.filter(({ calls, errors, overloads = 0 }) => (errors - overloads) / calls > allowed) ?? []
 }
 
 /** Reduces the results of calls before the upgrade to the numbers that the journal keeps. */

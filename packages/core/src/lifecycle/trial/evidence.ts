@@ -5,7 +5,7 @@ import { isVouchedFor } from '../../roster/vouched.js'
 import type { CausedBy, HostExited, Now } from '../input.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import type { Turn } from '../turn.js'
-import { oftenFailing, ofTrusted } from './error-rate.js'
+import { newlyFailing, ofTrusted } from './error-rate.js'
 import type { TrialWatch } from './health.js'
 
 // When a peer announces that a version has failed, that report can stop the upgrade at all peers (§1). But anyone can call a peer, and a
@@ -48,8 +48,8 @@ export function causeOnTrial({ by, mayBeByStrangers }: HostExited): CausedBy | u
 
 /**
  * Whether a failure during the trial can be blamed on the version. Any one of these is enough: a crash while no call was running, a missed
- * probe that other callers cannot have delayed, or failed calls of several trusted callers. Answers of an overloaded program do not count,
- * and nor do errors among too few calls for a verdict.
+ * probe that other callers cannot have delayed, or failed calls of several trusted callers. Errors count only if the peer has
+ * measured enough calls, both before the upgrade and during the trial.
  */
 export function hasTrialEvidence({ state, now }: Turn, watch: TrialWatch, policy: HealthPolicy): boolean {
   const { crashes, probes, crashedBefore, missedBefore } = watch
@@ -57,9 +57,7 @@ export function hasTrialEvidence({ state, now }: Turn, watch: TrialWatch, policy
   if (crashes.isOutsideCalls && !crashedBefore) return true
   if (probes.missed > 0 && !probes.isUncertain && !missedBefore) return true
   const samples = [watch, ofTrusted(watch)].filter(({ figures }) => (figures?.calls ?? 0) >= policy.minCalls)
-  const failing = samples.flatMap(sample =>
-    oftenFailing(sample, policy, ({ errors, overloads = 0 }) => errors - overloads)
-  )
+  const failing = samples.flatMap(sample => newlyFailing(sample, policy))
   const callers = new Set([...crashes.witnesses, ...failing.map(({ caller }) => caller)])
   return [...callers].filter(caller => isVouchedCaller(state, caller, now)).length >= witnessesMin
 }

@@ -6,6 +6,7 @@ import type { ProbeOutcome } from '../input.js'
 import { isLeftOut } from '../introduce/leave-out.js'
 import type { VersionProgress } from '../state.js'
 import { nextEffectId, wakeAtMono, type Turn } from '../turn.js'
+import { trialPolicy } from './trial-policy.js'
 
 /**
  * Sends the health probe that the descriptor defines (§15). The probe's target depends on the phase:
@@ -59,16 +60,27 @@ const saysNothing: ReadonlySet<CallErrorCode> = new Set(['Upgrading', 'Busy', 'N
 /** These errors do not show that the old version is unhealthy. That version may just lack the probe's method or expect other arguments. */
 const notComparable: ReadonlySet<CallErrorCode> = new Set(['UnknownMethod', 'InvalidInput', 'Disallowed'])
 
+/**
+ * Whether the upgrade must wait for a probe of the running version. Without that baseline, a probe that fails in both versions would roll
+ * back a harmless version. Any outcome ends the wait, so that callers cannot extend it.
+ */
+export function lacksProbeBaseline(turn: Turn, progress: VersionProgress): boolean {
+  const { state } = turn
+  if (progress.probe.before !== undefined || state.host.status !== 'up' || probed(turn) !== progress) return false
+  return trialPolicy(state, progress.version).probe !== undefined
+}
+
 export function probeAnswered(turn: Turn, progress: VersionProgress, outcome: ProbeOutcome): void {
   progress.probe.effect = undefined
   if (progress.phase === 'probation') return
+  if (progress.version > turn.state.running) progress.probe.before ??= 'unknown'
   if (!outcome.ok && saysNothing.has(outcome.code)) return
   const { trial } = progress
   if (progress.phase !== 'trial' || trial === undefined || progress.version !== turn.state.running) {
     if (progress.version <= turn.state.running) return
     // One caller can make a probe late. That must neither turn off the probes of the trial, nor turn them on.
     if (!outcome.ok && outcome.isUncertain === true) return
-    progress.probe.before = outcome.ok ? 'answered' : notComparable.has(outcome.code) ? undefined : 'missed'
+    progress.probe.before = outcome.ok ? 'answered' : notComparable.has(outcome.code) ? 'unknown' : 'missed'
     return
   }
   if (outcome.ok) {

@@ -17,6 +17,7 @@ import { ensureFunctions } from '../introduce/bundles.js'
 import { maybeMeasureMachine, preflight } from '../introduce/preflight.js'
 import { recordUpgradeTo } from './record-upgrade.js'
 import { isLooping } from '../host/supervise.js'
+import { lacksProbeBaseline } from '../trial/probe.js'
 import { isStuckRollingBack } from '../trial/trial.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { nextEffectId, progressOf, setPhase, wakeAtMono, wakeAtWall, type Turn } from '../turn.js'
@@ -79,6 +80,10 @@ export function decideUpgrade(turn: Turn): void {
     return
   }
   if (host.switching !== undefined) return
+  if (lacksProbeBaseline(turn, progress)) {
+    setPhase(turn, version, 'waiting', { reason: 'it probes the running version first, to compare the two versions' })
+    return
+  }
   // Check the machine's resources last, so that the measurement is fresh. A shortage during the switch would make the upgrade fail.
   const checked = preflight(turn, progress, 'upgrade')
   if (checked === 'asked') return
