@@ -82,7 +82,8 @@ it.each([
     failing: callers.slice(0, length).map(caller => ({ caller, calls: errors, errors }))
   })
   const before = { ...figuresOf([]), calls: 100, callers: 2 }
-  first.input({ fact: 'health', version: 2, round: 0, answered: 0, before, figures: figuresOf(callers) })
+  const figures = { ...figuresOf(callers), trusted: figuresOf(strangers === undefined ? callers : []) }
+  first.input({ fact: 'health', version: 2, round: 0, answered: 0, before: { ...before, trusted: before }, figures })
   wait(simulation, 2 * hour)
   expect(phaseOf(first, 2)).toBe('trial')
   expect(peers.filter(peer => peer.state.running === 2)).toHaveLength(upgraded)
@@ -326,7 +327,7 @@ it.each<Strategy>([
   const simulation = network(1, strategy)
   const peer = simulation.peers[0]!
   const announce = (name: string, phase: 'known' | 'committed'): string => {
-    const announcement = { ...claim(peer, name, 2, phase), labels: { ring: 'a' }, served: [1, 2] as const }
+    const announcement = { ...claim(peer, name, 2, phase), labels: { ring: 'a' }, served: [1, 2] as [number, number] }
     hear(peer, announcement, certificate)
     return announcement.peer
   }
@@ -334,7 +335,7 @@ it.each<Strategy>([
   for (let i = 0; i < 200; i++) announce(`honest ${i}`, 'committed')
   wait(simulation, 5 * minute)
   const now = { wallMs: simulation.wallMs(), monoMs: simulation.nowMs }
-  const { versions } = whyOf(peer.state, now, [], certificate, { peer: undefined, limit: 1000 })
+  const { versions } = whyOf(peer.state as unknown as PeerState, now, [], certificate, { peer: undefined, limit: 1000 })
   const named = versions.find(each => each.version === 2)?.gates.flatMap(gate => gate.waitsFor)
   expect(named?.toSorted()).toEqual(liars.toSorted())
 })

@@ -75,6 +75,17 @@ describe('a trial', () => {
     expect(judgeTrial(watch, policy, 60_000)).toEqual({ is: 'healthy' })
   })
 
+  it('is healthy if strangers have hidden an old bug of the trusted callers by successful calls', () => {
+    const trusted = figures([80, 10], [80, 10])
+    const before = { ...figures([80, 10], [80, 10], ...Array<[number, number]>(12).fill([100, 0])), trusted }
+    expect(judge({ ...trusted, trusted }, before)).toEqual({ is: 'healthy' })
+  })
+
+  it('is not excused by the errors of a single trusted caller before the switch', () => {
+    const before = { ...figures([100, 100], [100, 0], [100, 0]), trusted: figures([100, 100]) }
+    expect(judge({ ...figures([40, 40], [40, 40]), trusted: figures() }, before)).toMatchObject({ is: 'unhealthy' })
+  })
+
   it('is healthy if the calls of trusted callers fail as often as before the switch', () => {
     const usual = { ...figures([40, 10], [40, 10], [5000, 0]), trusted: figures([40, 10], [40, 10]) }
     expect(judge(usual, usual)).toEqual({ is: 'healthy' })

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { defined, isFailurePhase, sha256Hex, type CausedBy, type ClassUpgrade } from '../src/index.js'
+import { defined, isFailurePhase, sha256Hex, type CallFigures, type CausedBy, type ClassUpgrade } from '../src/index.js'
 import { classUpgrade, twinUpgrade, versions } from './descriptors.js'
 import { onePeer, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -47,7 +47,13 @@ function reportCalls(peer: SimulatedPeer, failingCallers: readonly string[], ove
   const before = { calls: 90, errors: 0, callers: 3, shares: 0, failing: [] }
   const failing = failingCallers.map(caller => ({ caller, calls: 30, errors: 30, overloads }))
   const figures = { ...before, errors: 30 * failing.length, shares: failing.length, failing }
-  peer.input({ fact: 'health', version: 2, round: 0, figures, answered: 90 - figures.errors, before })
+  reportTrusted(peer, figures, before)
+}
+
+/** Reports these results for all callers, and also for the trusted callers. The core checks whether a failing caller is trusted. */
+function reportTrusted(peer: SimulatedPeer, figures: CallFigures, before: CallFigures, allBefore = before): void {
+  const results = { figures: { ...figures, trusted: figures }, before: { ...allBefore, trusted: before } }
+  peer.input({ fact: 'health', version: 2, round: 0, answered: figures.calls - figures.errors, ...results })
 }
 
 describe('entries that two peers cannot convert do not stop a third peer', () => {
@@ -177,7 +183,8 @@ describe('after callers have made two peers roll back, a third peer', () => {
       const failing = vouchedCallers(victim).map(caller => ({ caller, calls: 100, errors: 10 }))
       const before = { calls, errors: 0, callers: Math.min(calls, 2), shares: 0, failing: [] }
       const figures = { calls: 200, errors: 20, callers: 2, shares: 0.2, failing }
-      victim.input({ fact: 'health', version: 2, round: 0, figures, answered: 180, before })
+      // The successful calls of strangers do not make the baseline of trusted callers longer.
+      reportTrusted(victim, figures, before, { ...before, calls: calls + 5000, callers: 10 })
     }
     expect(phaseOf(afterAttack(oldBug, twinUpgrade), 2)).toBe(phase)
   })
@@ -192,7 +199,7 @@ describe('after callers have made two peers roll back, a third peer', () => {
       ]
       const before = { calls: 2000, errors: 0, callers: 2, shares: 0, failing: [] }
       const figures = { calls: 4000, errors: 2002, callers: 4, shares: 2.002, failing }
-      victim.input({ fact: 'health', version: 2, round: 0, figures, answered: 1998, before })
+      reportTrusted(victim, figures, before)
     }
     expect(phaseOf(afterAttack(rare, twinUpgrade), 2)).toBe('trial')
   })

@@ -93,12 +93,17 @@ function causeIn(
 }
 
 /** Returns the highest error rate allowed during the trial. From 1 on, no rate is too high. */
-export function allowedShare(before: Before, { errorPercent }: HealthPolicy, minCalls: number): number {
+export function allowedShare(before: Before, policy: HealthPolicy, minCalls: number): number {
   // The baseline error rate gets less weight if it comes from only a few calls.
   const usual = before.share * Math.min(1, before.calls / minCalls)
-  const margin = errorPercent / 100
+  const margin = policy.errorPercent / 100
   // A high rate also varies more by chance, so it may double.
-  return (usual > margin ? 2 * usual : usual) + margin
+  const allowed = (usual > margin ? 2 * usual : usual) + margin
+  // Strangers must not make an old bug look new, by many successful calls before the upgrade. So the baseline of trusted callers applies
+  // too, unless a single caller has set it.
+  const { trusted } = before
+  if (trusted === undefined || trusted.callers < 2) return allowed
+  return Math.max(allowed, allowedShare(trusted, policy, policy.minCalls))
 }
 
 /** Returns the callers whose own error rate is above the rate that the trial allows. */

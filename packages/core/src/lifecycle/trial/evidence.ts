@@ -49,15 +49,16 @@ export function causeOnTrial({ by, mayBeByStrangers }: HostExited): CausedBy | u
 /**
  * Whether a failure during the trial can be blamed on the version. Any one of these is enough: a crash while no call was running, a missed
  * probe that other callers cannot have delayed, or failed calls of several trusted callers. Errors count only if the peer has
- * measured enough calls, both before the upgrade and during the trial.
+ * measured enough calls of trusted callers, both before the upgrade and during the trial.
  */
 export function hasTrialEvidence({ state, now }: Turn, watch: TrialWatch, policy: HealthPolicy): boolean {
   const { crashes, probes, crashedBefore, missedBefore } = watch
   // Crashes and missed probes prove nothing if the previous version had them too.
   if (crashes.isOutsideCalls && !crashedBefore) return true
   if (probes.missed > 0 && !probes.isUncertain && !missedBefore) return true
-  const samples = [watch, ofTrusted(watch)].filter(({ figures }) => (figures?.calls ?? 0) >= policy.minCalls)
-  const failing = samples.flatMap(sample => newlyFailing(sample, policy))
+  // Compare trusted callers only with their own baseline. Strangers can lower the baseline of all callers, by successful calls.
+  const trusted = ofTrusted(watch)
+  const failing = (trusted.figures?.calls ?? 0) < policy.minCalls ? [] : newlyFailing(trusted, policy)
   const callers = new Set([...crashes.witnesses, ...failing.map(({ caller }) => caller)])
   return [...callers].filter(caller => isVouchedCaller(state, caller, now)).length >= witnessesMin
 }
