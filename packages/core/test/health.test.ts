@@ -81,6 +81,12 @@ describe('a trial', () => {
     expect(judge({ ...trusted, trusted }, before)).toEqual({ is: 'healthy' })
   })
 
+  it('allows for chance if the old version had errors too, and the trial has few calls', () => {
+    const before = figures([1000, 40], [1000, 40])
+    expect(judge(figures([20, 3], [20, 3]), before)).toEqual({ is: 'healthy' })
+    expect(judge(figures([400, 60], [400, 60]), before)).toMatchObject({ is: 'unhealthy' })
+  })
+
   it('is not excused by the errors of a single trusted caller before the switch', () => {
     const before = { ...figures([100, 100], [100, 0], [100, 0]), trusted: figures([100, 100]) }
     expect(judge({ ...figures([40, 40], [40, 40]), trusted: figures() }, before)).toMatchObject({ is: 'unhealthy' })

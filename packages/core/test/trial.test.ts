@@ -360,6 +360,8 @@ describe('a probe', () => {
     const late: Outcome = { of: 'probe', ok: false, code: 'DeadlineExceeded', cause: 'too late', isUncertain: true }
     const [simulation, peer] = world(({ version }) => (version === 2 ? missed : late))
     simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
+    // The previous version may have failed the probe too, so this peer does not stop the others.
+    expect(peer.announced!.versions[0]?.isLocal).toBe(true)
   })
 
   it('that the previous version missed is still ignored after a late one', () => {
@@ -373,6 +375,7 @@ describe('a probe', () => {
     const unknown: Outcome = { of: 'probe', ok: false, code: 'UnknownMethod', cause: 'no such method' }
     const [simulation, peer] = world(({ version }) => (version === 2 ? missed : unknown))
     simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
+    expect(peer.announced!.versions[0]?.isLocal).toBeUndefined()
   })
 
   it('that finds no running host does not count as missed', () => {

@@ -255,7 +255,7 @@ interface ProbeState {
   effect: number | undefined
   nextMonoMs: number
   /** How the running version has answered the probe. Undefined until the first of these probes has ended. */
-  before: 'answered' | 'missed' | 'unknown' | undefined
+  before: 'answered' | 'missed' | 'unsupported' | 'unknown' | undefined
 }
 
 /** A peer's progress in the staggered introduction of a version. */

@@ -84,7 +84,8 @@ function causeIn(
 ): string | undefined {
   if (figures === undefined || before === undefined) return undefined
   const standing = standingShare(figures, minCalls)
-  if (standing === undefined || standing.share <= allowedShare(before, policy, minCalls)) return undefined
+  if (standing === undefined || standing.share <= allowedShare(before, policy, minCalls, standing.calls))
+    return undefined
   // The message shows the overall error rate, so that it matches the call counts in the same message. The verdict above used a lower rate,
   // which leaves out one caller.
   const share = figures.errors / figures.calls
@@ -92,18 +93,20 @@ function causeIn(
   return `${percent(share)} of ${calls} failed, ${usual} before the switch (${figures.errors} of ${figures.calls} calls, ${figures.failing.length} of ${figures.callers} callers)`
 }
 
-/** Returns the highest error rate allowed during the trial. From 1 on, no rate is too high. */
-export function allowedShare(before: Before, policy: HealthPolicy, minCalls: number): number {
+/** Returns the highest error rate allowed among this many calls of the trial. From 1 on, no rate is too high. */
+export function allowedShare(before: Before, policy: HealthPolicy, minCalls: number, calls = Infinity): number {
   // The baseline error rate gets less weight if it comes from only a few calls.
   const usual = before.share * Math.min(1, before.calls / minCalls)
   const margin = policy.errorPercent / 100
   // A high rate also varies more by chance, so it may double.
-  const allowed = (usual > margin ? 2 * usual : usual) + margin
+  const growth = usual > margin ? usual + margin : margin
+  // Among few calls, the usual errors can cluster by chance. Allow for four standard deviations, because the check runs after each error.
+  const allowed = usual + Math.max(growth, 4 * Math.sqrt((usual * (1 - usual)) / calls))
   // Strangers must not make an old bug look new, by many successful calls before the upgrade. So the baseline of trusted callers applies
   // too, unless a single caller has set it.
   const { trusted } = before
   if (trusted === undefined || trusted.callers < 2) return allowed
-  return Math.max(allowed, allowedShare(trusted, policy, policy.minCalls))
+  return Math.max(allowed, allowedShare(trusted, policy, policy.minCalls, calls))
 }
 
 /** Returns the callers whose own error rate is above the rate that the trial allows. */
@@ -117,8 +120,11 @@ export function oftenFailing({ figures, before }: Sample, policy: HealthPolicy):
  * of up to 3/n (the "rule of three", for 95 % confidence). Answers of an overloaded program are left out.
  */
 export function newlyFailing({ figures, before }: Sample, policy: HealthPolicy): readonly CallerFigures[] {
-  const allowed = before === undefined ? Infinity : allowedShare(before, policy, 1) + 3 / before.calls
-  return figures?.failing.filter(({ calls, errors, overloads = 0 }) => (errors - overloads) / calls > allowed) ?? []
+  if (figures === undefined || before === undefined) return []
+  return figures.failing.filter(
+    ({ calls, errors, overloads = 0 }) =>
+      (errors - overloads) / calls > allowedShare(before, policy, 1, calls) + 3 / before.calls
+  )
 }
 
 /** Reduces the results of calls before the upgrade to the numbers that the journal keeps. */

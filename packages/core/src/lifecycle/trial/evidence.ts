@@ -5,7 +5,7 @@ import { isVouchedFor } from '../../roster/vouched.js'
 import type { CausedBy, HostExited, Now } from '../input.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import type { Turn } from '../turn.js'
-import { newlyFailing, ofTrusted } from './error-rate.js'
+import { isSuspect, newlyFailing, ofTrusted } from './error-rate.js'
 import type { TrialWatch } from './health.js'
 
 // When a peer announces that a version has failed, that report can stop the upgrade at all peers (§1). But anyone can call a peer, and a
@@ -52,13 +52,14 @@ export function causeOnTrial({ by, mayBeByStrangers }: HostExited): CausedBy | u
  * measured enough calls of trusted callers, both before the upgrade and during the trial.
  */
 export function hasTrialEvidence({ state, now }: Turn, watch: TrialWatch, policy: HealthPolicy): boolean {
-  const { crashes, probes, crashedBefore, missedBefore } = watch
-  // Crashes and missed probes prove nothing if the previous version had them too.
+  const { crashes, probes, crashedBefore } = watch
+  // Crashes and missed probes prove nothing if the previous version may have had them too.
   if (crashes.isOutsideCalls && !crashedBefore) return true
-  if (probes.missed > 0 && !probes.isUncertain && !missedBefore) return true
+  if (probes.missed > 0 && !probes.isUncertain && probes.areMissesNew) return true
   // Compare trusted callers only with their own baseline. Strangers can lower the baseline of all callers, by successful calls.
   const trusted = ofTrusted(watch)
-  const failing = (trusted.figures?.calls ?? 0) < policy.minCalls ? [] : newlyFailing(trusted, policy)
+  const isFailing = (trusted.figures?.calls ?? 0) >= policy.minCalls && isSuspect(trusted, policy)
+  const failing = isFailing ? newlyFailing(trusted, policy) : []
   const callers = new Set([...crashes.witnesses, ...failing.map(({ caller }) => caller)])
   return [...callers].filter(caller => isVouchedCaller(state, caller, now)).length >= witnessesMin
 }

@@ -47,9 +47,15 @@ export interface TrialWatch {
   }
   /**
    * The number of probes missed in a row, the number of all answered probes, and the last error. `isUncertain` is true if other callers may
-   * have caused the last miss.
+   * have caused the last miss. `areMissesNew` is true if the previous version answered the probe, or lacked its method. A restart forgets this.
    */
-  readonly probes: { missed: number; answered: number; cause: string | undefined; isUncertain: boolean }
+  readonly probes: {
+    missed: number
+    answered: number
+    cause: string | undefined
+    isUncertain: boolean
+    areMissesNew: boolean
+  }
   /** Why the trial failed. Used if the peer keeps running the failed version instead of rolling back. */
   failure: string | undefined
   /** Describes a state entry that the previous version cannot read. While this is set, the peer does not roll back automatically (§8). */
@@ -82,7 +88,7 @@ export function createTrialWatch(
     wasSuspect: false,
     answered: 0,
     crashes: { own: 0, isOutsideCalls: false, callers: new Set(), witnesses: new Set(), cause: undefined },
-    probes: { missed: 0, answered: 0, cause: undefined, isUncertain: false },
+    probes: { missed: 0, answered: 0, cause: undefined, isUncertain: false, areMissesNew: false },
     failure: undefined,
     unreadable: undefined,
     approved: false,

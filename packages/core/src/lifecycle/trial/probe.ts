@@ -80,7 +80,7 @@ export function probeAnswered(turn: Turn, progress: VersionProgress, outcome: Pr
     if (progress.version <= turn.state.running) return
     // One caller can make a probe late. That must neither turn off the probes of the trial, nor turn them on.
     if (!outcome.ok && outcome.isUncertain === true) return
-    progress.probe.before = outcome.ok ? 'answered' : notComparable.has(outcome.code) ? 'unknown' : 'missed'
+    progress.probe.before = outcome.ok ? 'answered' : notComparable.has(outcome.code) ? 'unsupported' : 'missed'
     return
   }
   if (outcome.ok) {

@@ -39,6 +39,7 @@ export function beginTrial(turn: Turn, progress: VersionProgress): void {
   const crashed = areMany(lately.filter(({ mayBeByStranger }) => !mayBeByStranger))
   const was = { crashed, strangersCrashed: !crashed && areMany(lately), missed: probe.before === 'missed' }
   progress.trial = createTrialWatch(now, was)
+  progress.trial.probes.areMissesNew = probe.before === 'answered' || probe.before === 'unsupported'
   const upgrade = upgradeAt(state.log, state.lineage, version)
   // Discard any unanswered probe, because it was sent to the old version.
   progress.probe = { effect: undefined, nextMonoMs: now.monoMs + healthPolicyOf(upgrade).waitMs, before: undefined }
