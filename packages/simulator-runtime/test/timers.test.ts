@@ -177,6 +177,24 @@ describe('rolling back', () => {
     expect(object.host.timers()?.count).toBe(0)
   })
 
+  it.each([
+    ['a timer', {}, 1],
+    ['a recurring timer', { everyMs: hour }, 2]
+  ])('to a copy does not send the calls of %s twice', async (_title, options, expected) => {
+    // No call is delivered, so the outbox counts all calls that were ever queued.
+    const outgoing = () => new Promise<never>(() => undefined)
+    await start({ keepBefore: true, overrides: { now: () => nowMs, outgoing } })
+    await set('pay', { afterMs: 1, ...options })
+    andThen = ctx => ctx.after('other', bell).ring('paid')
+    await object.upgrade()
+    await after(1)
+    await object.rollBack(1)
+    await object.restart()
+    expect(await after(1)).toEqual(['pay'])
+    await after(hour)
+    expect(object.host.stats().outbox.waiting).toBe(expected)
+  })
+
   it("from a version with another contract keeps that version's timers for the next attempt, and runs `anyVersion` timers", async () => {
     const to = defineClass(defineContract('Bell', bell.methods), Bell)
     await start({

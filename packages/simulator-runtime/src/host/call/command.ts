@@ -229,7 +229,7 @@ export class Command implements LaneJob {
 
   #commit(outcome: Outcome, attempt?: Attempt, failures: readonly SimulationFailure[] = []): void {
     this.#state = 'committing'
-    const { serving, turn } = this.#init
+    const { serving, turn, timer } = this.#init
     const { simulations, store, outbox } = serving
     // If the command failed, ignore failures of shadow methods, because they had no change to mirror. Still remove failed interceptors,
     // which are marked with `again`.
@@ -238,7 +238,8 @@ export class Command implements LaneJob {
     if (given.length > 0) simulations.adopt(simulations.without(given), layer)
     turn?.keep(outcome, layer, store.nextBatch)
     this.#changeTimers(outcome, attempt?.timers, layer)
-    const sends = attempt?.sends?.take(layer) ?? []
+    const queued = attempt?.sends?.take(layer) ?? []
+    const sends = timer === undefined ? queued : serving.timers.toSend(layer, timer, queued)
     const waiting = sends.length === 0 ? [] : outbox.add(sends, layer)
     store.commit(
       layer,

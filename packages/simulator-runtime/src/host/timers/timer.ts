@@ -21,6 +21,8 @@ export interface Timer {
   readonly nextMs: number
   /** The system time when this record was written. Used to correct the timer if the clock is set back. */
   readonly writtenMs: number
+  /** True if a rollback has undone the run that is due, but that run had queued calls. The repeated run must not queue them again. */
+  readonly hasSent?: boolean
 }
 
 /** A special value for `revision`: the timer calls whichever version the peer is running. */
@@ -42,7 +44,7 @@ export function afterRun(timer: Timer, nowMs: number): Timer | undefined {
   // Do not schedule the same run again if the clock was set back during the run.
   const writtenMs = Math.max(nowMs, timer.writtenMs)
   const dueMs = timer.dueMs + (Math.floor((writtenMs - timer.dueMs) / everyMs) + 1) * everyMs
-  return { ...timer, dueMs, nextMs: dueMs, isDate: false, attempts: 0, writtenMs }
+  return { ...timer, dueMs, nextMs: dueMs, isDate: false, attempts: 0, writtenMs, hasSent: false }
 }
 
 /** Corrects a timer that was written while the clock was ahead. A delay restarts from now, and a recurring timer shifts by whole intervals. */
@@ -57,9 +59,8 @@ const format = 1
 
 export function encodeTimer(timer: Timer): Buffer {
   const { name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, caller } = timer
-  return Buffer.from(
-    encodeValue([format, name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, caller])
-  )
+  const fields = [format, name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, caller]
+  return Buffer.from(encodeValue(timer.hasSent === true ? [...fields, true] : fields))
 }
 
 /** Returns `undefined` for a record that this release cannot read. */
@@ -71,7 +72,7 @@ export function decodeTimer(bytes: Uint8Array): Timer | undefined {
     return undefined
   }
   if (!Array.isArray(record) || record[0] !== format) return undefined
-  const [, name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, setBy] =
+  const [, name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, setBy, hasSent] =
     record as unknown[]
   // Records written by earlier releases have no `caller` field.
   const caller = toTimerCaller(typeof setBy === 'string' ? setBy : '')
@@ -80,7 +81,7 @@ export function decodeTimer(bytes: Uint8Array): Timer | undefined {
     [revision, dueMs, everyMs, attempts, nextMs, writtenMs].every(each => typeof each === 'number') &&
     typeof isDate === 'boolean' &&
     args instanceof Uint8Array
-  return isWhole
-    ? ({ name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, caller } as Timer)
-    : undefined
+  if (!isWhole) return undefined
+  const timer = { name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, caller } as Timer
+  return hasSent === true ? { ...timer, hasSent } : timer
 }

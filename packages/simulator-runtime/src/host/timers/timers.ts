@@ -99,6 +99,16 @@ export class Timers implements TimerControl {
     this.put(layer, timer.name, afterRun(timer, this.#init.now()))
   }
 
+  /**
+   * Returns the calls that a timer's command may send. A rollback to a copy makes a timer run again, but cannot take its calls back. So only
+   * the first of the two runs sends calls. Call this after `finish`.
+   */
+  toSend<Send>(layer: Layer, timer: Timer, queued: readonly Send[]): readonly Send[] {
+    if (timer.hasSent === true) return []
+    if (queued.length > 0) this.#table.markSent(layer, timer)
+    return queued
+  }
+
   async takeDue(revisions: readonly number[]): Promise<DueTimers> {
     return this.#change(async layer => {
       const nowMs = this.#init.now()
