@@ -322,7 +322,8 @@ describe('the status of a waiting peer', () => {
 
 it.each<Strategy>([
   { type: 'canary', stages: [{ labels: { ring: 'a' } }] },
-  { type: 'bigFlip', time: '2026-01-01T00:00:00.000Z' }
+  { type: 'bigFlip', time: '2026-01-01T00:00:00.000Z' },
+  { type: 'all', of: [{ type: 'canary', stages: [{ labels: { ring: 'a' } }] }, rolling, manual] }
 ])('`why` names every peer that blocks the schedule $type, and no other', strategy => {
   const simulation = network(1, strategy)
   const peer = simulation.peers[0]!

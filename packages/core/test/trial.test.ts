@@ -356,6 +356,22 @@ describe('a probe', () => {
     }
   )
 
+  it('that a trial ignores is also ignored in the trial of its repair', () => {
+    const simulation = new Simulation({ peers: 1, seed: 1, probe: () => missed })
+    const peer = simulation.peers[0]!
+    peer.boot()
+    const all = versions(3, version => ({
+      classes: [classUpgrade(version, { ...probed(version), ...(version === 2 && { stableMs: 3_600_000 }) })],
+      supersedes: version === 3 ? [2] : []
+    }))
+    for (const [index, { descriptor }] of all.entries()) {
+      simulation.publish(descriptor)
+      simulation.run(() => peer.state.running === index + 1 && peer.state.host.status === 'up')
+    }
+    simulation.run(() => /committed|rolledBack/.test(phaseOf(peer, 3) ?? ''))
+    expect(phaseOf(peer, 3)).toBe('committed')
+  })
+
   it('that was only late before the switch still applies to the new version', () => {
     const late: Outcome = { of: 'probe', ok: false, code: 'DeadlineExceeded', cause: 'too late', isUncertain: true }
     const [simulation, peer] = world(({ version }) => (version === 2 ? missed : late))

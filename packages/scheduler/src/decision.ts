@@ -21,3 +21,8 @@ export function go(reason = 'its schedule lets it upgrade'): ScheduleDecision {
 export function wait(reason: string, options: WaitOptions = {}): ScheduleDecision {
   return { decision: 'wait', kind: 'condition', reason, ...options }
 }
+
+/** Tells the peer to wait for peers that the schedule never skips. */
+export function blockedBy(reason: string, peers: readonly string[]): ScheduleDecision {
+  return { decision: 'wait', kind: 'peers', reason, waitsFor: peers, blockedBy: peers }
+}

@@ -229,6 +229,8 @@ interface ScheduleAnswer {
   readonly failuresCount: number
   readonly rosterRevision: number
   readonly waitsFor: readonly string[]
+  /** Further peers that `instar why` names; see `ScheduleDecision`. */
+  readonly blockedBy?: readonly string[]
   /** Why the peer waits. Ignored if the schedule allows the upgrade. */
   readonly cause: WaitCause
 }

@@ -27,6 +27,6 @@ globalThis.decide = (schedule, inputs) => {
   if (answer?.decision === undefined)
     throw new TypeError('the function returned ' + String(answer) + ' instead of go() or wait(reason)')
   // Truncate the list of awaited peers, which can have thousands of entries, to keep the result small.
-  return JSON.stringify({ ...answer, waitsFor: answer.waitsFor?.slice(0, 500) })
+  return JSON.stringify({ ...answer, waitsFor: answer.waitsFor?.slice(0, 500), blockedBy: undefined })
 }
 `

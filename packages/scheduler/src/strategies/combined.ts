@@ -57,10 +57,16 @@ function joined(waits: readonly Wait[], word: 'and' | 'or'): ScheduleDecision {
   // A peer listed in `waitsFor` is skipped if it does not act before a timeout. With `and`, list a peer only if every waiting schedule
   // lists it. Otherwise the peer could time out while it is blocked by another schedule, such as a closed time window.
   const waitsFor = word === 'or' ? named : named.filter(peer => listed.every(peers => peers.has(peer)))
-  return wait(waits.map(each => each.reason).join(`, ${word} `), {
+  const blockedBy = waits.flatMap(each => each.blockedBy ?? [])
+  return {
+    decision: 'wait',
     kind: first.kind,
+    reason: waits.map(each => each.reason).join(`, ${word} `),
     waitsFor,
-    ...defined({ untilMs: Number.isFinite(untilMs) ? untilMs : undefined }),
+    ...defined({
+      untilMs: Number.isFinite(untilMs) ? untilMs : undefined,
+      blockedBy: blockedBy.length > 0 ? blockedBy : undefined
+    }),
     lookAgainMs: Math.min(lookAgainMs, ...waits.map(each => each.lookAgainMs ?? Infinity))
-  })
+  }
 }

@@ -5,7 +5,7 @@ import { nextVersion } from '../host/goal.js'
 import type { ProbeOutcome } from '../input.js'
 import { isLeftOut } from '../introduce/leave-out.js'
 import type { VersionProgress } from '../state.js'
-import { nextEffectId, wakeAtMono, type Turn } from '../turn.js'
+import { nextEffectId, progressOf, wakeAtMono, type Turn } from '../turn.js'
 import { trialPolicy } from './trial-policy.js'
 
 /**
@@ -68,6 +68,13 @@ export function lacksProbeBaseline(turn: Turn, progress: VersionProgress): boole
   const { state } = turn
   if (progress.probe.before !== undefined || state.host.status !== 'up' || probed(turn) !== progress) return false
   return trialPolicy(state, progress.version).probe !== undefined
+}
+
+/** A repair of a version on trial gets no baseline probe. If that trial ignores the same probe, the trial of the repair does so too. */
+export function inheritProbeBaseline({ state }: Turn, repair: number): void {
+  const methodOf = (version: number) => trialPolicy(state, version).probe?.method
+  const isIgnored = state.versions.get(state.running)?.trial?.missedBefore === true
+  if (isIgnored && methodOf(repair) === methodOf(state.running)) progressOf(state, repair).probe.before = 'missed'
 }
 
 export function probeAnswered(turn: Turn, progress: VersionProgress, outcome: ProbeOutcome): void {

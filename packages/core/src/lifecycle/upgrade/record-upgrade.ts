@@ -3,6 +3,7 @@ import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
 import { rollbackTargetOf } from '../versions/history.js'
 import { updateRanVersions } from '../versions/skipped-versions.js'
 import { resetCrashCounts } from '../host/supervise.js'
+import { inheritProbeBaseline } from '../trial/probe.js'
 import { beginTrial } from '../trial/trial-journal.js'
 import { progressOf, setPhase, type Turn } from '../turn.js'
 
@@ -14,6 +15,7 @@ export function recordUpgradeTo(turn: Turn, version: number): void {
   const { state } = turn
   // A fix can replace a version that is still on trial or stuck in its rollback (§4). Mark the replaced version as committed, because it is
   // now the target of any rollback from the fix.
+  inheritProbeBaseline(turn, version)
   const left = state.versions.get(state.running)?.phase
   if (left === 'trial' || left === 'rollingBack') setPhase(turn, state.running, 'committed')
   state.running = version

@@ -69,7 +69,8 @@ export function expandSamples(
   inputs: Pick<ScheduleInputs, 'self' | 'isWholeClass'>,
   now: Now
 ): readonly string[] {
-  const peers = new Set(progress.schedule?.waitsFor)
+  const { waitsFor = [], blockedBy = [] } = progress.schedule ?? {}
+  const peers = new Set([...waitsFor, ...blockedBy])
   const { rows } = questionsOf(state, progress, inputs)
   for (const row of countPeers(state, now, rows).values()) {
     // The sample may have skipped one peer, because the first peer of a class gets a row of its own.

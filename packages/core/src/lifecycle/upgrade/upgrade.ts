@@ -168,7 +168,12 @@ export function scheduleEvaluated(turn: Turn, progress: VersionProgress, outcome
   const { wallMs, monoMs } = turn.now
   if (outcome.ok) {
     const { decision, reason } = outcome.decision
-    const { waitsFor = [], kind = 'condition', untilMs } = outcome.decision.decision === 'wait' ? outcome.decision : {}
+    const {
+      waitsFor = [],
+      blockedBy = [],
+      kind = 'condition',
+      untilMs
+    } = outcome.decision.decision === 'wait' ? outcome.decision : {}
     const cause = { kind, ...defined({ untilMs }) }
     const lookAgainAtMs = lookAgainAt(outcome.decision, wallMs)
     const lookAgainMonoMs = monoMs + Math.max(0, lookAgainAtMs - wallMs)
@@ -178,7 +183,7 @@ export function scheduleEvaluated(turn: Turn, progress: VersionProgress, outcome
     // the decision at once.
     const keptUntilMonoMs = monoMs + (hasFunction ? keptMs(turn.state, decision) : 0)
     const times = { lookAgainAtMs, lookAgainMonoMs, keptUntilMonoMs }
-    progress.schedule = { decision, reason, ...times, failuresCount: 0, rosterRevision, waitsFor, cause }
+    progress.schedule = { decision, reason, ...times, failuresCount: 0, rosterRevision, waitsFor, blockedBy, cause }
     // Waiting times are costly to track, and serve only to time out slow `members`. So skip them if the schedule has no `members` input.
     const isCounted =
       waitsFor.length > 0 && canHaveMembers(turn.state, progress.version) && waitsOnlyForStrategy(turn, progress)
