@@ -68,7 +68,11 @@ describe('a new peer', () => {
     exchange(peer, peer.simulation.peers[0]!.id, [])
     const liar = has(peer, 'liar', 2)
     exchange(peer, liar.peer, [liar])
+    const named = { ...has(peer, 'named', 2), peer: peer.simulation.peers[0]!.id }
+    hear(peer, named, certificate)
     expect(peer.state.running).toBe(0)
+    exchange(peer, named.peer, [])
+    expect(peer.state.running).toBe(2)
   })
 
   it('starts no higher than the peer of its ticket, even if most peers of the sample claim more', () => {

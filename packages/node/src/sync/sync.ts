@@ -55,6 +55,8 @@ export class Sync {
     others: { active: 0, queue: [] }
   }
   readonly #askedAtMs = new Map<string, number>()
+  /** The peers of the ticket that had not joined yet at the last sync with them. */
+  readonly #notJoined = new Set<string>()
   readonly #listeners = new Set<(peer: string) => void>()
   readonly #stopped = new AbortController()
   readonly #exchange: ExchangeInit
@@ -88,6 +90,8 @@ export class Sync {
     trust.onChange((_, from) => this.#doubts.clear(from))
     overlay.on('neighbour', peer => this.#pullSoon(peer))
     announcements.onHeard((statement, from, admission) => {
+      // A newcomer waits for a sync with a peer of its ticket that has joined (§14).
+      if (this.#notJoined.delete(statement.peer)) this.#pullSoon(statement.peer)
       // Sync if the announcement names a newer version than this peer knows (R3).
       if (statement.newest > trust.newest().version) this.#pullSoon(from)
       // The announcement's certificate is signed with keys that this peer does not know. The relaying neighbour may have the trust
@@ -230,6 +234,8 @@ export class Sync {
     }
     // Fetch the rest in a new exchange, so that exchanges with other peers can run in between.
     if (outcome === 'more') this.#pullSoon(peer)
+    const { announcements } = this.#init
+    if (announcements.namedPeers.has(peer) && announcements.heardOf(peer) === undefined) this.#notJoined.add(peer)
     this.#synced = true
     for (const listener of this.#listeners) listener(peer)
   }

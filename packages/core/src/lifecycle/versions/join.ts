@@ -27,8 +27,7 @@ export function maybeJoin(turn: Turn): void {
   const className = state.config.className ?? onlyClass(state.log)
   const lineage = className === undefined ? undefined : findLineage(state.log, className)
   if (lineage === undefined) return
-  // Read the trusted peers first. An announcement runs the rules again only if it changes a list that the rules have read.
-  if (!isAlone(state) && (!hasSyncedWithTrustedPeer(state, turn.now) || waitsForTicketPeer(state))) return
+  if (!isAlone(state) && (waitsForTicketPeer(state) || !hasSyncedWithTrustedPeer(state, turn.now))) return
   const { committed, served } = versionsInUse(state, lineage, turn.now)
   const version = newestAllowed(state, lineage.since, committed)
   if (version === undefined) return
@@ -133,10 +132,8 @@ export function hasSyncedWithTrustedPeer(state: Readonly<PeerState>, now: Now): 
  * Whether a new peer has yet to sync with a peer of its ticket. Any other neighbour may have been revoked, and can hide this by sending old
  * documents. A peer that was reset does not wait: it has documents of its own, and its ticket may be years old.
  */
-export function waitsForTicketPeer({ config: { namedPeers }, asked, roster, isReset }: Readonly<PeerState>): boolean {
-  // A peer that has not announced itself is a newcomer too, so a sync with it has brought nothing.
-  const isReached = (peer: string): boolean => asked.has(peer) && roster.get(peer) !== undefined
-  return !isReset && namedPeers.size > 0 && ![...namedPeers].some(isReached)
+export function waitsForTicketPeer({ config: { namedPeers }, asked, isReset }: Readonly<PeerState>): boolean {
+  return !isReset && namedPeers.size > 0 && ![...namedPeers].some(peer => asked.has(peer))
 }
 
 const askedMax = 1000
@@ -146,6 +143,8 @@ export function recordSyncedPeer(state: PeerState, peer: string): void {
   const { asked, lineage, config } = state
   // A newcomer ignores what other neighbours relay before it has reached a peer of its ticket, so such a sync has brought no sample.
   if (lineage === undefined && waitsForTicketPeer(state) && !config.namedPeers.has(peer)) return
+  // Nor has a sync with a peer that is a newcomer itself, and so has not announced itself.
+  if (lineage === undefined && config.namedPeers.has(peer) && state.roster.get(peer) === undefined) return
   const [oldest] = asked
   if (asked.size >= askedMax && oldest !== undefined) asked.delete(oldest)
   asked.add(peer)
