@@ -75,6 +75,13 @@ describe('a new peer', () => {
     expect(peer.state.running).toBe(2)
   })
 
+  it('does not join before it knows the version that the other peers have committed', () => {
+    const peer = newcomer(2)
+    const told = behind.map(name => has(peer, name, 3))
+    exchange(peer, told[0]!.peer, told)
+    expect(peer.state.running).toBe(0)
+  })
+
   it('starts no higher than the peer of its ticket, even if most peers of the sample claim more', () => {
     const peer = newcomer(2, undefined, {}, true)
     const [named] = peer.state.config.namedPeers

@@ -29,6 +29,8 @@ export function maybeJoin(turn: Turn): void {
   if (lineage === undefined) return
   if (!isAlone(state) && (waitsForTicketPeer(state) || !hasSyncedWithTrustedPeer(state, turn.now))) return
   const { committed, served } = versionsInUse(state, lineage, turn.now)
+  // A stranger may have sent old documents. Their newest version can be one that the network has halted and skipped.
+  if (committed > Math.max(state.log.length, state.trusted.length)) return
   const version = newestAllowed(state, lineage.since, committed)
   if (version === undefined) return
   state.lineage = lineage
@@ -79,13 +81,13 @@ function committedByTicketPeer({ config }: Readonly<PeerState>, peers: readonly 
   return named.length === 0 ? Infinity : Math.max(...named.map(({ announcement }) => announcement.floor))
 }
 
-/** Returns the newest known version that more than half of these peers have committed, or 0 without peers. */
+/** Returns the newest version that more than half of these peers have committed, or 0 without peers. */
 function committedByMost(state: Readonly<PeerState>, peers: readonly RosterEntry[]): number {
   const floors = peers
     .filter(({ announcement }) => announcement.floor < differsFrom(state, announcement))
     .map(({ announcement }) => announcement.floor)
     .sort((a, b) => b - a)
-  return Math.min(state.log.length, floors[Math.floor(floors.length / 2)] ?? 0)
+  return floors[Math.floor(floors.length / 2)] ?? 0
 }
 
 /**
