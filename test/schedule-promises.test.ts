@@ -320,23 +320,40 @@ describe('the status of a waiting peer', () => {
   })
 })
 
-it.each<Strategy>([
-  { type: 'canary', stages: [{ labels: { ring: 'a' } }] },
-  { type: 'bigFlip', time: '2026-01-01T00:00:00.000Z' },
-  { type: 'all', of: [{ type: 'canary', stages: [{ labels: { ring: 'a' } }] }, rolling, manual] }
-])('`why` names every peer that blocks the schedule $type, and no other', strategy => {
+/** Creates a peer that knows 200 honest peers of the first stage, and 100 liars that never get ready. */
+function withLiars(strategy: Strategy) {
   const simulation = network(1, strategy)
   const peer = simulation.peers[0]!
-  const announce = (name: string, phase: 'known' | 'committed'): string => {
-    const announcement = { ...claim(peer, name, 2, phase), labels: { ring: 'a' }, served: [1, 2] as [number, number] }
-    hear(peer, announcement, certificate)
+  const announce = (name: string, phase: 'known' | 'committed', seq = 1): string => {
+    const announcement = claim(peer, name, 2, phase, seq)
+    hear(peer, { ...announcement, labels: { ring: 'a' }, served: [1, 2] }, certificate)
     return announcement.peer
   }
   const liars = Array.from({ length: 100 }, (_, i) => announce(`liar ${i}`, 'known'))
   for (let i = 0; i < 200; i++) announce(`honest ${i}`, 'committed')
   wait(simulation, 5 * minute)
-  const now = { wallMs: simulation.wallMs(), monoMs: simulation.nowMs }
-  const { versions } = whyOf(peer.state as unknown as PeerState, now, [], certificate, { peer: undefined, limit: 1000 })
-  const named = versions.find(each => each.version === 2)?.gates.flatMap(gate => gate.waitsFor)
-  expect(named?.toSorted()).toEqual(liars.toSorted())
+  const waitedFor = () => {
+    const now = { wallMs: simulation.wallMs(), monoMs: simulation.nowMs }
+    const why = whyOf(peer.state as unknown as PeerState, now, [], certificate, { peer: undefined, limit: 1000 })
+    return why.versions.flatMap(({ gates }) => gates.flatMap(gate => gate.waitsFor)).sort()
+  }
+  return { peer, liars, announce, waitedFor }
+}
+
+it.each<Strategy>([
+  { type: 'canary', stages: [{ labels: { ring: 'a' } }] },
+  { type: 'bigFlip', time: '2026-01-01T00:00:00.000Z' },
+  { type: 'all', of: [{ type: 'canary', stages: [{ labels: { ring: 'a' } }] }, rolling, manual] }
+])('`why` names every peer that blocks the schedule $type, and no other', strategy => {
+  const { liars, waitedFor } = withLiars(strategy)
+  expect(waitedFor()).toEqual(liars.toSorted())
+})
+
+it('`why` does not name honest peers whose state the liars have claimed since the last decision', () => {
+  const { peer, announce, waitedFor } = withLiars({ type: 'canary', stages: [{ labels: { ring: 'a' } }] })
+  const before = waitedFor()
+  const sample = new Set(peer.state.versions.get(2)?.schedule?.waitsFor)
+  for (let i = 0; i < 100; i++)
+    if (sample.has(claim(peer, `liar ${i}`, 2, 'known').peer)) announce(`liar ${i}`, 'committed', 2)
+  expect(waitedFor()).toEqual(before)
 })

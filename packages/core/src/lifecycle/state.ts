@@ -1,3 +1,4 @@
+import type { PeerCount } from '../gates/schedule-inputs.js'
 import type { AnnouncedWait, AnnouncementContent, VersionRef } from '../announcement/announcement.js'
 import type { WaitCause } from '../gates/gate.js'
 import { Roster } from '../roster/roster.js'
@@ -172,6 +173,8 @@ export interface VersionProgress {
   goNow: boolean
   /** The value of `rosterRevision` when the current evaluation of the schedule began. */
   evaluating: number
+  /** The `counts` input of that evaluation. */
+  evaluatingCounts: readonly PeerCount[]
   schedule: ScheduleAnswer | undefined
   /** How long the schedule has made this peer wait for each other peer. Empty after a restart. */
   waited: Waited
@@ -231,6 +234,8 @@ interface ScheduleAnswer {
   readonly waitsFor: readonly string[]
   /** Further peers that `instar why` names; see `ScheduleDecision`. */
   readonly blockedBy?: readonly string[]
+  /** The input of the schedule, from which it has taken its samples of peers. */
+  readonly counts?: readonly PeerCount[]
   /** Why the peer waits. Ignored if the schedule allows the upgrade. */
   readonly cause: WaitCause
 }

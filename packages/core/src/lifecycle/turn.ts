@@ -65,6 +65,7 @@ export function newProgress(version: number, phase: Phase, wallMs: number): Vers
     held: false,
     goNow: false,
     evaluating: 0,
+    evaluatingCounts: [],
     schedule: undefined,
     waited: newWaited(),
     isRehearsed: false,

@@ -61,7 +61,7 @@ export function schedulePeers(
 
 /**
  * Returns all peers that the schedule waits for. A schedule sees only a sample of the ids in each `PeerCount` row. If it has named that
- * sample, it waits for the whole row.
+ * sample, it waits for all peers with the attributes of that row.
  */
 export function expandSamples(
   state: Readonly<PeerState>,
@@ -69,13 +69,14 @@ export function expandSamples(
   inputs: Pick<ScheduleInputs, 'self' | 'isWholeClass'>,
   now: Now
 ): readonly string[] {
-  const { waitsFor = [], blockedBy = [] } = progress.schedule ?? {}
+  const { waitsFor = [], blockedBy = [], counts = [] } = progress.schedule ?? {}
   const peers = new Set([...waitsFor, ...blockedBy])
-  const { rows } = questionsOf(state, progress, inputs)
-  for (const row of countPeers(state, now, rows).values()) {
-    // The sample may have skipped one peer, because the first peer of a class gets a row of its own.
-    const named = row.first(namedMax + 1).filter(peer => peers.has(peer))
-    if (named.length >= namedMax) for (const peer of row) peers.add(peer)
+  // Use the rows that the schedule has seen. A liar may since have moved to a row of honest peers.
+  const sampled = counts.filter(({ count, named }) => count > named.length && named.every(peer => peers.has(peer)))
+  const lists = countPeers(state, now, questionsOf(state, progress, inputs).rows)
+  for (const { class: name, groups, labels, running, reachable, vouched, place, phase = null } of sampled) {
+    const row: Row = [name, groups, labels, running, reachable, vouched, place, phase]
+    for (const peer of lists.get(JSON.stringify(row)) ?? []) peers.add(peer)
   }
   return [...peers]
 }

@@ -129,6 +129,7 @@ export function maybeEvaluateSchedule(turn: Turn, progress: VersionProgress): vo
   progress.effect = nextEffectId(turn)
   progress.evaluating = state.rosterRevision
   const inputs = scheduleInputs(state, progress, upgrade, now)
+  progress.evaluatingCounts = inputs.counts
   turn.effects.push({ effect: 'evaluateSchedule', id: progress.effect, schedule, inputs })
 }
 
@@ -183,7 +184,8 @@ export function scheduleEvaluated(turn: Turn, progress: VersionProgress, outcome
     // the decision at once.
     const keptUntilMonoMs = monoMs + (hasFunction ? keptMs(turn.state, decision) : 0)
     const times = { lookAgainAtMs, lookAgainMonoMs, keptUntilMonoMs }
-    progress.schedule = { decision, reason, ...times, failuresCount: 0, rosterRevision, waitsFor, blockedBy, cause }
+    const peers = { waitsFor, blockedBy, counts: progress.evaluatingCounts }
+    progress.schedule = { decision, reason, ...times, ...peers, failuresCount: 0, rosterRevision, cause }
     // Waiting times are costly to track, and serve only to time out slow `members`. So skip them if the schedule has no `members` input.
     const isCounted =
       waitsFor.length > 0 && canHaveMembers(turn.state, progress.version) && waitsOnlyForStrategy(turn, progress)
