@@ -357,3 +357,15 @@ it('`why` does not name honest peers whose state the liars have claimed since th
     if (sample.has(claim(peer, `liar ${i}`, 2, 'known').peer)) announce(`liar ${i}`, 'committed', 2)
   expect(waitedFor()).toEqual(before)
 })
+
+it('a canary that has committed an unknown later version does not start the next stage', () => {
+  const simulation = network(1, { type: 'canary', stages: [{ labels: { ring: 'a' } }] })
+  const peer = simulation.peers[0]!
+  const labels = { ring: 'a' }
+  hear(peer, { ...claim(peer, 'canary', 2, 'rolledBack'), labels }, certificate)
+  wait(simulation, 5 * minute)
+  // Version 3 has replaced version 2, but this peer has not received it.
+  hear(peer, { ...claim(peer, 'canary', 3, 'committed', 2), class: 'Counter2', labels }, certificate)
+  wait(simulation, hour)
+  expect(phaseOf(peer, 2)).toBe('waiting')
+})

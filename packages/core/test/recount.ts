@@ -107,6 +107,7 @@ export function line(state: PeerState, version: number, now: Now) {
     const phase = phaseAt(entry.announcement, version) ?? 'known'
     const isVouched = isVouchedFor(state.config, entry)
     if (!isReachable(entry, now.monoMs, state.config.timing.unreachableAfterMs)) return 'gone'
+    if (entry.announcement.floor > state.log.length) return 'gone'
     if (entry.announcement.floor >= version) return isVouched ? 'committed' : 'gone'
     if (comparePhases(phase, 'retired') > 0) return 'gone'
     if (comparePhases(phase, 'introduced') >= 0 && !isVouched) return 'gone'
@@ -124,7 +125,8 @@ export function line(state: PeerState, version: number, now: Now) {
 
 export function isCommittedElsewhere(state: PeerState, version: number, now: Now): boolean {
   const vouched = ownClass(state, version, now).filter(entry => isVouchedFor(state.config, entry))
-  return vouched.filter(({ announcement }) => announcement.floor >= version).length > vouched.length / 2
+  const committed = vouched.filter(({ announcement: { floor } }) => floor >= version && floor <= state.log.length)
+  return committed.length > vouched.length / 2
 }
 
 /** The peers that keep a version from being retired. */
@@ -183,7 +185,7 @@ function factsOf(
   const lineage = findLineage(log, announcement.class, running.version)
   const className = lineage === undefined ? undefined : classNameAt(log, lineage, version)
   if (className === undefined) return undefined
-  const phase = phaseAt(announcement, version)
+  const phase = phaseAt(announcement, version, announcement.floor > state.log.length ? 0 : announcement.floor)
   return {
     peer,
     class: className,

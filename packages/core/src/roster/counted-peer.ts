@@ -21,6 +21,11 @@ export interface CountedPeer {
   readonly entry: RosterEntry
   readonly announcement: Announcement
   readonly isVouched: boolean
+  /**
+   * The peer has committed the versions up to this one. It is 0 if the peer has committed a version that this peer does not know, because
+   * that version may have replaced a bad one that the peer has skipped.
+   */
+  readonly committed: number
   /** The first version at which the peer follows another history (§6), or Infinity. */
   readonly differsFrom: number
   /** The class that the peer announces. Undefined if no trusted version has this class. */
@@ -52,6 +57,7 @@ export function toCountedPeer(viewpoint: Viewpoint, entry: RosterEntry | undefin
     entry,
     announcement,
     isVouched: isVouchedFor(config, entry),
+    committed: announcement.floor <= log.length ? announcement.floor : 0,
     differsFrom: firstDifference(log, forks, announcement),
     lineage,
     isOwnClass: lineage !== undefined && lineage.since === own?.since && lineage.className === own.className,

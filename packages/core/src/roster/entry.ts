@@ -91,12 +91,12 @@ export function byPeer(a: RosterEntry, b: RosterEntry): number {
 
 /**
  * Returns a version's phase at another peer, or undefined if that peer has not announced one. Versions up to the peer's `floor`, the lowest
- * version that it can still run, count as committed.
+ * version that it can still run, count as committed. Pass `CountedPeer.committed` as `floor` if the result can start an upgrade.
  */
-export function phaseAt(announcement: Announcement, version: number): Phase | undefined {
+export function phaseAt(announcement: Announcement, version: number, floor = announcement.floor): Phase | undefined {
   const spoken = announcement.versions.find(each => each.version === version)
   if (spoken !== undefined) return spoken.phase
-  return version <= announcement.floor ? 'committed' : undefined
+  return version <= floor ? 'committed' : undefined
 }
 
 /**

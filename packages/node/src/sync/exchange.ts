@@ -60,7 +60,8 @@ async function pullDocuments(init: ExchangeInit, frames: Frames, hello: Hello, p
     // Always request at least one page of documents, so that each exchange makes progress.
     if (pages >= syncLimits.pagesMax || (pages > 0 && frames.receivedBytes >= pulledBytesMax))
       return { heads: hello.heads, outcome: 'more' }
-    await frames.send({ type: 'pull', heads: trust.heads() })
+    const heads = trust.heads()
+    await frames.send({ type: 'pull', heads })
     const { documents } = expectType(await frames.receive(), 'documents')
     let news = false
     for (const document of documents) {
@@ -70,8 +71,9 @@ async function pullDocuments(init: ExchangeInit, frames: Frames, hello: Hello, p
       news ||= verdict.verdict === 'accept'
     }
     taken ||= news
-    // Stop if a page contained no new, usable document. Other neighbours may supply the rest.
-    if (!news) break
+    // Stop if a page contained no new, usable document. Other neighbours may supply the rest. But continue if one of them has just
+    // delivered the same page, because it could otherwise cut this exchange short.
+    if (!news && JSON.stringify(trust.heads()) === JSON.stringify(heads)) break
   }
   return { heads: hello.heads, outcome: taken || !trust.isBehind(hello.heads) ? 'all' : 'nothing' }
 }

@@ -233,7 +233,7 @@ export class Sync {
       this.#doubts.clear(peer)
     }
     // Fetch the rest in a new exchange, so that exchanges with other peers can run in between.
-    if (outcome === 'more') this.#pullSoon(peer)
+    if (outcome === 'more') return this.#pullSoon(peer)
     const { announcements } = this.#init
     if (announcements.namedPeers.has(peer) && announcements.heardOf(peer) === undefined) this.#notJoined.add(peer)
     this.#synced = true

@@ -198,9 +198,10 @@ export function lineOf(state: Readonly<PeerState>, version: number, now: Now, op
 /** Another peer's announced progress in loading the version. `gone` means that the peer is ignored. */
 export type Standing = 'committed' | 'passed' | 'skipped' | 'trying' | 'inLine' | 'gone'
 
-function standing({ announcement, isOwnClass, isReachable }: CountedPeer, version: number): Standing {
+function standing({ announcement, committed, isOwnClass, isReachable }: CountedPeer, version: number): Standing {
   if (!isOwnClass || !isReachable) return 'gone'
-  if (announcement.floor >= version) return 'committed'
+  if (committed >= version) return 'committed'
+  if (announcement.floor >= version) return 'gone'
   const phase = phaseAt(announcement, version)
   if (phase === undefined) return 'inLine'
   if (isFailurePhase(phase) || isStopped(phase) || isGivenUp(phase)) return 'gone'

@@ -190,7 +190,7 @@ export function isCommittedElsewhere(state: PeerState, version: number, now: Now
     now,
     'committed',
     version,
-    peer => peer.isVouched && peer.isOwnClass && peer.announcement.floor >= version
+    peer => peer.isVouched && peer.isOwnClass && peer.committed >= version
   )
   return committed.length > vouchedOfOwnClass(state, version, now) / 2
 }

@@ -184,7 +184,7 @@ function questionsOf(
 const noLabels = Object.freeze({})
 
 function rowOf(
-  { entry, announcement, isReachable, isVouched }: CountedPeer,
+  { entry, announcement, committed, isReachable, isVouched }: CountedPeer,
   className: string,
   version: number,
   place: number
@@ -198,7 +198,7 @@ function rowOf(
     isReachable,
     isVouched,
     place,
-    phaseAt(announcement, version) ?? null
+    phaseAt(announcement, version, committed) ?? null
   ]
 }
 
