@@ -11,6 +11,11 @@ it('finds the version before a patch, and the patch', () => {
   expect(findSameContract(log, at(1), [2, 3])).toEqual(at(2))
 })
 
+it('finds the last contract with a former name, for new code that still uses this name', () => {
+  expect(findSameContract(log, { className: 'Counter1', version: 3 }, [1, 3])).toEqual(at(2))
+  expect(findSameContract(log, { className: 'Counter1', version: 3 }, [3, 3])).toBeUndefined()
+})
+
 it('finds no version with another contract, and none for an unknown call', () => {
   expect(findSameContract(log, at(3), [1, 2])).toBeUndefined()
   expect(findSameContract(log, at(9), [1, 9])).toBeUndefined()

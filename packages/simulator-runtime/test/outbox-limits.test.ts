@@ -5,6 +5,8 @@ import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { CallError } from '@instar/core'
 import { afterEach, beforeEach, expect, it, vi } from 'vitest'
+import { z } from 'zod'
+import { command, defineClass, defineContract, type ObjectContext } from '../src/index.js'
 import { encodeValue } from '../src/codec/codec.js'
 import { createTestObject, type TestObject } from '../src/testing/index.js'
 import { bank, bankV1, Post, until } from './bank.js'
@@ -50,6 +52,19 @@ it('a call is sent only when a power loss can neither undo its command nor resen
     await settled()
   }
   expect(wasSynced).toEqual([true, true, true])
+})
+
+it('a command fails if it queues a call that is too large to send', async () => {
+  const mail = defineContract('Mail', { send: command(z.tuple([z.string()]), z.void()) })
+  class Mail {
+    constructor(readonly ctx: ObjectContext) {}
+    send(text: string): void {
+      this.ctx.after('other', mail).send(text.repeat(5_000_000))
+    }
+  }
+  await sender.close()
+  sender = await createTestObject({ versions: [defineClass(mail, Mail)], directory: join(directory, 'mail') })
+  await expect(sender.at(1, mail).send('x')).rejects.toThrow('a call can carry at most')
 })
 
 it('a call does not inherit the hop count that the caller of its command has claimed', async () => {

@@ -20,7 +20,10 @@ export function findSameContract(
 ): CalledClass | undefined {
   const lineage = called.version <= log.length ? findLineage(log, called.className, called.version) : undefined
   if (lineage === undefined) return undefined
-  const revisions = revisionsOf(log, lineage, called)
+  // The caller's code may use a former name of the class. It then means the last contract that had this name.
+  let named = called.version
+  while (named > lineage.since && classAt(log, lineage, named).className !== called.className) named--
+  const revisions = revisionsOf(log, lineage, { ...called, version: named })
   for (let version = Math.min(high, log.length); version >= Math.max(low, lineage.since); version--) {
     const { className, revision } = classAt(log, lineage, version)
     if (version !== called.version && revisions.includes(revision) && supersederOf(log, version) === undefined)

@@ -9,10 +9,11 @@ export function readdress(log: VersionLog, called: CalledClass, thrown: unknown)
   if (!(thrown instanceof CallError) || thrown.detail.executed !== 'no') throw thrown
   // The version is forked at the receiver, and the root key holders may still decide to keep it.
   if (thrown.code === 'UnknownVersion') throw new CallError('NotYet', thrown.detail)
-  if (thrown.code !== 'NotYet' && thrown.code !== 'Superseded' && thrown.code !== 'Retired') throw thrown
+  if (!['NotYet', 'Superseded', 'Retired', 'UnknownClass'].includes(thrown.code)) throw thrown
   const { served, newest = 0 } = thrown.detail
   const other = served && findSameContract(log, called, served)
   if (other !== undefined) return other
+  if (thrown.code === 'UnknownClass') throw thrown
   // The receiver may be starting, may serve a version that is still unknown here, or may not have loaded a repair yet.
   const mayServeLater =
     served === undefined || newest > log.length || findSameContract(log, called, [served[1], log.length]) !== undefined

@@ -3,8 +3,8 @@ import type { FacadeCode, FacadeMethod } from './facade.js'
 import { outOfContract } from './failures.js'
 import { validate } from './validate.js'
 
-/** The largest answer that can be sent in one message. */
-const answerBytesMax = 4 * 1024 * 1024
+/** The largest answer, or list of arguments, that can be sent in one message. */
+export const messageBytesMax = 4 * 1024 * 1024
 
 /** Validates the result of a method. Returns a promise only if the validator is asynchronous. @throws CallError OutOfContract */
 export function validAnswer(facade: FacadeCode, method: FacadeMethod, result: unknown): unknown {
@@ -18,10 +18,10 @@ export function validAnswer(facade: FacadeCode, method: FacadeMethod, result: un
  */
 export function encodeAnswer(facade: FacadeCode, method: FacadeMethod, answer: unknown): Uint8Array {
   const bytes = encodeValue(answer)
-  if (bytes.byteLength <= answerBytesMax) return bytes
+  if (bytes.byteLength <= messageBytesMax) return bytes
   throw outOfContract(
     facade,
     method.name,
-    `its answer has ${bytes.byteLength} bytes, but at most ${answerBytesMax} can be sent`
+    `its answer has ${bytes.byteLength} bytes, but at most ${messageBytesMax} can be sent`
   )
 }

@@ -4,6 +4,7 @@ import type { Contract, Method, MethodKind } from '../../contract/contract.js'
 import type { HostRuntimeInit } from '../host-types.js'
 import type { Send } from '../outbox/send.js'
 import { onward, type ChainedRequest } from './call-chain.js'
+import { messageBytesMax } from './encode-answer.js'
 import { nameOf, type Facade } from './facade.js'
 import { outOfContract } from './failures.js'
 import { validate } from './validate.js'
@@ -82,7 +83,7 @@ export async function callPeer(call: PeerCall, init: PeerCallInit, signal: Abort
   )
 }
 
-/** Prepares a call that is sent after the commit. @throws CallError OutOfContract for invalid arguments, if the validator is synchronous */
+/** Prepares a call that is sent after the commit. @throws CallError OutOfContract if the arguments are too large, or if a synchronous validator refuses them */
 export function toSend({ facade, peer, contract, name, method, args }: PeerCall, request: ChainedRequest): Send {
   if (!/^[\x21-\x7e]{1,128}$/.test(peer)) throw outOfContract(facade, name, 'ctx.after was not given the id of a peer')
   const valid = validate(method.input['~standard'], args, flaw =>
@@ -90,11 +91,18 @@ export function toSend({ facade, peer, contract, name, method, args }: PeerCall,
   )
   // Do not wait for an asynchronous validator, because the receiver checks the arguments too.
   if (valid instanceof Promise) valid.catch(() => undefined)
+  const bytes = encodeValue(args)
+  if (bytes.byteLength > messageBytesMax)
+    throw outOfContract(
+      facade,
+      name,
+      `it sent ${bytes.byteLength} bytes, but a call can carry at most ${messageBytesMax}`
+    )
   const { version } = facade
   // Reset the hop count, because the caller controls it. A count just below the limit would let the command succeed, but make the receiver
   // refuse the command's outgoing call.
   const chain = onward({ ...request, hops: 0, trail: '' }, facade.className)
-  return { peer, className: contract.name, version, method: name, args: encodeValue(args), ...chain }
+  return { peer, className: contract.name, version, method: name, args: bytes, ...chain }
 }
 
 /** Returns the error for using `ctx.after` outside a command. */
