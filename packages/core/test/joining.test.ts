@@ -65,7 +65,7 @@ describe('a new peer', () => {
 
   it('keeps waiting if the peer of its ticket has not joined yet', () => {
     const peer = newcomer(2, undefined, {}, true)
-    exchange(peer, peer.simulation.peers[0]!.id, [])
+    peer.input({ fact: 'synced', peer: peer.simulation.peers[0]!.id, isNewcomer: true })
     const liar = has(peer, 'liar', 2)
     exchange(peer, liar.peer, [liar])
     const named = { ...has(peer, 'named', 2), peer: peer.simulation.peers[0]!.id }

@@ -191,13 +191,9 @@ export class Simulation {
   deliver(from: SimulatedPeer, announcement: Announcement): void {
     for (const peer of this.peers) {
       if (peer === from || !peer.isUp) continue
-      this.later(peer, 1 + this.random(50), () => {
-        const isFirstOfTicketPeer =
-          peer.state.config.namedPeers.has(from.id) && peer.state.roster.get(from.id) === undefined
+      this.later(peer, 1 + this.random(50), () =>
         peer.input({ fact: 'announcement', announcement, ageMs: 0, admission: this.admission })
-        // A real peer syncs again when the peer of its ticket has joined.
-        if (isFirstOfTicketPeer) peer.input({ fact: 'synced', peer: from.id })
-      })
+      )
     }
   }
 

@@ -89,8 +89,8 @@ export type Fact =
     }
   /** The admission status of these peers has changed. Only admitted peers affect decisions (R21). */
   | { readonly fact: 'admissions'; readonly admissions: ReadonlyMap<string, Admission> }
-  /** This peer has completed a sync with this neighbour. */
-  | { readonly fact: 'synced'; readonly peer: string }
+  /** This peer has completed a sync with this neighbour. `isNewcomer` is true if that is a peer of the ticket, and had not joined yet. */
+  | { readonly fact: 'synced'; readonly peer: string; readonly isNewcomer?: boolean }
   | { readonly fact: 'operator'; readonly word: OperatorCommand; readonly version?: number }
   /** The operator changes the local policy. `set` contains new settings, and `unset` names the settings to remove. */
   | { readonly fact: 'policy'; readonly set: PolicyOverrides; readonly unset: readonly PolicyField[] }

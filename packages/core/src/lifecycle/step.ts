@@ -157,7 +157,8 @@ function applyFact(turn: Turn, fact: Fact): void {
       return
     case 'synced':
       state.synced = true
-      recordSyncedPeer(state, fact.peer)
+      // A peer that has not joined yet knows no sample of the network.
+      if (fact.isNewcomer !== true) recordSyncedPeer(state, fact.peer)
       return
     case 'operator':
       return applyOperatorOrder(turn, fact.word, fact.version)

@@ -137,10 +137,10 @@ export class Peer {
     await parts.exchange.start()
     await rpc.start()
     await this.#startCore()
-    sync.onSynced(peer => {
+    sync.onSynced((peer, isNewcomer) => {
       // A new peer picks its initial version from its neighbours' announcements. Before that, it must check their certificates against the
       // new trust documents (R21).
-      void admission.settled().then(() => engine.input({ fact: 'synced', peer }))
+      void admission.settled().then(() => engine.input({ fact: 'synced', peer, isNewcomer }))
       renewal?.caughtUp()
     })
     // Clients learn peer addresses only from the hello message, so resend the hello whenever this peer gains a neighbour.

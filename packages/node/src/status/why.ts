@@ -129,6 +129,8 @@ function reasonHere(state: Readonly<PeerState>, progress: VersionProgress, now: 
     (phase === 'introduced' ||
       phase === 'waiting' ||
       phase === 'introducing' ||
+      // A peer that catches up over several versions leaves them in their first phase.
+      version <= (state.walk?.to ?? 0) ||
       phase === 'halted' ||
       phase === 'forked' ||
       isFailurePhase(phase))

@@ -40,20 +40,32 @@ export interface Pulled {
    * documents, but sent none.
    */
   readonly outcome: 'all' | 'more' | 'nothing'
+  /** Whether the ticket names the other peer, but that peer may not have joined yet. Its announcements are then no sample of the network. */
+  readonly isNewcomer: boolean
 }
 
 /** Runs the initiating side of a sync exchange: sends the hello, then requests documents until none are missing. */
 export async function pull(init: ExchangeInit, frames: Frames, peer: string): Promise<Pulled> {
+  const { announcements } = init
+  const wasKnown = announcements.heardOf(peer) !== undefined
   await frames.send(helloOf(init, peer, { known: stampsOf(init), passedOn: announcedByCopy(init, peer) }))
   const hello = expectType(await frames.receive(), 'hello')
   greet(init, hello, peer)
   const pulled = await pullDocuments(init, frames, hello, peer)
   // Process announcements last. The new trust documents are needed to check whether the senders are admitted.
   await hear(init, hello, peer)
-  return pulled
+  // A hello begins with the announcement of its sender. One that has arrived by gossip meanwhile proves nothing about the hello.
+  const [first, own] = [hello.announcements[0], announcements.heardOf(peer)?.envelope]
+  const hasJoined = wasKnown || (first !== undefined && own !== undefined && Buffer.compare(first, own) === 0)
+  return { ...pulled, isNewcomer: announcements.namedPeers.has(peer) && !hasJoined }
 }
 
-async function pullDocuments(init: ExchangeInit, frames: Frames, hello: Hello, peer: string): Promise<Pulled> {
+async function pullDocuments(
+  init: ExchangeInit,
+  frames: Frames,
+  hello: Hello,
+  peer: string
+): Promise<Omit<Pulled, 'isNewcomer'>> {
   const { trust, pulledBytesMax = syncLimits.pulledBytesMax } = init
   let taken = false
   for (let pages = 0; trust.isBehind(hello.heads); pages++) {

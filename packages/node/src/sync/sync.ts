@@ -57,7 +57,7 @@ export class Sync {
   readonly #askedAtMs = new Map<string, number>()
   /** The peers of the ticket that had not joined yet at the last sync with them. */
   readonly #notJoined = new Set<string>()
-  readonly #listeners = new Set<(peer: string) => void>()
+  readonly #listeners = new Set<(peer: string, isNewcomer: boolean) => void>()
   readonly #stopped = new AbortController()
   readonly #exchange: ExchangeInit
   readonly #random: () => number
@@ -143,7 +143,7 @@ export class Sync {
   }
 
   /** Adds a listener that runs after each completed sync. A new peer starts its service only after its first sync. */
-  onSynced(listener: (peer: string) => void): () => void {
+  onSynced(listener: (peer: string, isNewcomer: boolean) => void): () => void {
     this.#listeners.add(listener)
     return () => this.#listeners.delete(listener)
   }
@@ -225,7 +225,7 @@ export class Sync {
     return pulled.heads
   }
 
-  #learnFrom(peer: string, { outcome }: Pulled): void {
+  #learnFrom(peer: string, { outcome, isNewcomer }: Pulled): void {
     if (outcome === 'nothing') {
       this.#doubts.add(peer)
       this.#init.refusals?.count('sync', 'NothingNew', peer, 'it claims to have new documents, but sent none')
@@ -234,10 +234,13 @@ export class Sync {
     }
     // Fetch the rest in a new exchange, so that exchanges with other peers can run in between.
     if (outcome === 'more') return this.#pullSoon(peer)
-    const { announcements } = this.#init
-    if (announcements.namedPeers.has(peer) && announcements.heardOf(peer) === undefined) this.#notJoined.add(peer)
+    if (isNewcomer) {
+      // Sync again as soon as the peer has joined, which may have happened during this exchange.
+      if (this.#init.announcements.heardOf(peer) === undefined) this.#notJoined.add(peer)
+      else this.#pullSoon(peer)
+    }
     this.#synced = true
-    for (const listener of this.#listeners) listener(peer)
+    for (const listener of this.#listeners) listener(peer, isNewcomer)
   }
 
   async #answer(stream: Stream, peer: string, connection: Connection): Promise<void> {

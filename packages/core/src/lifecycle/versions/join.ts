@@ -145,8 +145,6 @@ export function recordSyncedPeer(state: PeerState, peer: string): void {
   const { asked, lineage, config } = state
   // A newcomer ignores what other neighbours relay before it has reached a peer of its ticket, so such a sync has brought no sample.
   if (lineage === undefined && waitsForTicketPeer(state) && !config.namedPeers.has(peer)) return
-  // Nor has a sync with a peer that is a newcomer itself, and so has not announced itself.
-  if (lineage === undefined && config.namedPeers.has(peer) && state.roster.get(peer) === undefined) return
   const [oldest] = asked
   if (asked.size >= askedMax && oldest !== undefined) asked.delete(oldest)
   asked.add(peer)
