@@ -320,6 +320,13 @@ describe('the status of a waiting peer', () => {
   })
 })
 
+/** Returns the peers that `instar why` names, sorted by id. */
+function waitedForBy({ simulation, state }: SimulatedPeer): string[] {
+  const now = { wallMs: simulation.wallMs(), monoMs: simulation.nowMs }
+  const why = whyOf(state as unknown as PeerState, now, [], certificate, { peer: undefined, limit: 1000 })
+  return why.versions.flatMap(({ gates }) => gates.flatMap(gate => gate.waitsFor)).sort()
+}
+
 /** Creates a peer that knows 200 honest peers of the first stage, and 100 liars that never get ready. */
 function withLiars(strategy: Strategy) {
   const simulation = network(1, strategy)
@@ -332,12 +339,7 @@ function withLiars(strategy: Strategy) {
   const liars = Array.from({ length: 100 }, (_, i) => announce(`liar ${i}`, 'known'))
   for (let i = 0; i < 200; i++) announce(`honest ${i}`, 'committed')
   wait(simulation, 5 * minute)
-  const waitedFor = () => {
-    const now = { wallMs: simulation.wallMs(), monoMs: simulation.nowMs }
-    const why = whyOf(peer.state as unknown as PeerState, now, [], certificate, { peer: undefined, limit: 1000 })
-    return why.versions.flatMap(({ gates }) => gates.flatMap(gate => gate.waitsFor)).sort()
-  }
-  return { peer, liars, announce, waitedFor }
+  return { peer, liars, announce }
 }
 
 it.each<Strategy>([
@@ -345,17 +347,17 @@ it.each<Strategy>([
   { type: 'bigFlip', time: '2026-01-01T00:00:00.000Z' },
   { type: 'all', of: [{ type: 'canary', stages: [{ labels: { ring: 'a' } }] }, rolling, manual] }
 ])('`why` names every peer that blocks the schedule $type, and no other', strategy => {
-  const { liars, waitedFor } = withLiars(strategy)
-  expect(waitedFor()).toEqual(liars.toSorted())
+  const { peer, liars } = withLiars(strategy)
+  expect(waitedForBy(peer)).toEqual(liars.toSorted())
 })
 
 it('`why` does not name honest peers whose state the liars have claimed since the last decision', () => {
-  const { peer, announce, waitedFor } = withLiars({ type: 'canary', stages: [{ labels: { ring: 'a' } }] })
-  const before = waitedFor()
+  const { peer, announce } = withLiars({ type: 'canary', stages: [{ labels: { ring: 'a' } }] })
+  const before = waitedForBy(peer)
   const sample = new Set(peer.state.versions.get(2)?.schedule?.waitsFor)
   for (let i = 0; i < 100; i++)
     if (sample.has(claim(peer, `liar ${i}`, 2, 'known').peer)) announce(`liar ${i}`, 'committed', 2)
-  expect(waitedFor()).toEqual(before)
+  expect(waitedForBy(peer)).toEqual(before)
 })
 
 it('a canary that has committed an unknown later version does not start the next stage', () => {
@@ -368,4 +370,39 @@ it('a canary that has committed an unknown later version does not start the next
   hear(peer, { ...claim(peer, 'canary', 3, 'committed', 2), class: 'Counter2', labels }, certificate)
   wait(simulation, hour)
   expect(phaseOf(peer, 2)).toBe('waiting')
+})
+
+it('a peer waits for newer documents if the peers at which a version has failed have moved on', () => {
+  const simulation = network(1, eager)
+  const peer = simulation.peers[0]!
+  for (const name of ['a', 'b']) hear(peer, claim(peer, name, 2, 'rolledBack'), certificate)
+  wait(simulation, 5 * minute)
+  for (const name of ['a', 'b']) hear(peer, { ...claim(peer, name, 3, 'committed', 2), class: 'Counter2' }, certificate)
+  wait(simulation, hour)
+  expect(peer.state.running).toBe(1)
+  expect(peer.state.versions.get(2)?.reason).toContain('2 peers have committed a version that this peer does not know')
+})
+
+it('`why` names the peers that block a peer which catches up over several versions', () => {
+  const simulation = new Simulation({
+    peers: 1,
+    seed: 1,
+    evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, timeIn)
+  })
+  const peer = simulation.peers[0]!
+  const schedule = { strategy: rolling, deadline: '2026-01-01T06:00:00.000Z', deadlineSpreadMs: 0 }
+  const [first, ...later] = versions(3, version => ({ classes: [classUpgrade(version, { schedule })] }))
+  peer.boot()
+  simulation.publish(first!.descriptor)
+  simulation.run(() => peer.isSettledAt(1))
+  peer.input({ fact: 'operator', word: 'hold' })
+  for (const { descriptor } of later) peer.learn(descriptor, 0)
+  simulation.run(() => peer.state.log.length === 3)
+  const liar = claim(peer, 'liar', 3, 'trial')
+  hear(peer, liar, certificate)
+  for (const name of ['a', 'b', 'c']) hear(peer, claim(peer, name, 3, 'committed'), certificate)
+  peer.input({ fact: 'operator', word: 'resume' })
+  wait(simulation, minute)
+  expect(peer.state.walk?.to).toBe(3)
+  expect(waitedForBy(peer)).toContain(liar.peer)
 })

@@ -80,6 +80,11 @@ export function failures(state: PeerState, version: number, now: Now) {
     if (failed.length >= Math.max(2, stoppingCount, (trialPolicy(state, version).abortPercent / 100) * tried))
       return { peers: failed.map(idOf), tried }
   }
+  // Peers that have committed an unknown version also close the gate. Its reason then has no count of tries.
+  for (const { admitted, stoppingCount } of classes(state, version, now)) {
+    const ahead = admitted.filter(({ announcement }) => announcement.floor > state.log.length)
+    if (ahead.length >= Math.max(2, stoppingCount)) return { peers: ahead.map(idOf), tried: NaN }
+  }
   return undefined
 }
 

@@ -56,11 +56,32 @@ export function healthGate(state: PeerState, version: number, now: Now): GateSta
     const reason = `${blamed.reason}: waiting for a version with a fix, or until \`instar revoke\` excludes false reporters`
     return closed('health', '§1', reason, blamed.peers, { kind: 'failures' })
   }
+  const ahead = version > state.running ? peersAhead(state, version, now) : undefined
+  if (ahead !== undefined) {
+    const reason = `${ahead.length} peers have committed a version that this peer does not know (${namePeers(ahead)}): waiting for newer trust documents`
+    return closed('health', '§1', reason, ahead, { kind: 'condition' })
+  }
   const remedy = own === undefined ? undefined : remedyForLocalFailures(state, own)
   const suspected = remedy === undefined ? undefined : tooManyFailures(state, version, now, true)
   if (suspected === undefined) return open
   const reason = `${suspected.reason}, possibly because of unknown callers: ${remedy}`
   return closed('health', '§1', reason, suspected.peers, { kind: 'condition' })
+}
+
+/**
+ * Looks for a class in which enough peers have committed an unknown version. That version may replace one that has failed at these peers,
+ * and they no longer announce that failure. It takes as many peers as for reports of failures, so liars gain nothing by this claim.
+ */
+function peersAhead(state: PeerState, version: number, now: Now) {
+  const newest = Math.max(state.log.length, state.trusted.length)
+  const classes = stoppingClasses(state, now, {
+    name: 'ahead',
+    version,
+    parameter: newest,
+    keyOf: ({ announcement, objectsIn }) => (announcement.floor > newest ? objectsIn : undefined),
+    listing: byId
+  })
+  return classes.find(([, peers]) => peers.length >= abortCountMin)?.[1]
 }
 
 /** Looks for a class with enough failed peers to close the health gate, and returns those peers. */
