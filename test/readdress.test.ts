@@ -23,11 +23,17 @@ test('a queued call goes to a served version with its contract', () => {
   expect(outcome(2, 'Superseded', { served: [1, 3] })).toBe(3)
 })
 
-test('a queued call with a former name of its class goes to a version with that name, and does not wait', () => {
-  const send = (served: [number, number]) =>
-    readdress(log, { className: 'Counter1', version: 3 }, new CallError('UnknownClass', { message: 'refused', served }))
-  expect(send([1, 3])).toEqual({ className: 'Counter1', version: 1 })
-  expect(() => send([3, 3])).toThrow(expect.objectContaining({ code: 'UnknownClass' }))
+test('a queued call with a former name of its class goes to a version with that name', () => {
+  const send = (detail: Partial<CallErrorDetail>) =>
+    readdress(
+      log,
+      { className: 'Counter1', version: 3 },
+      new CallError('UnknownClass', { message: 'refused', ...detail })
+    )
+  expect(send({ served: [1, 3] })).toEqual({ className: 'Counter1', version: 1 })
+  // A receiver that is starting serves no version yet.
+  expect(() => send({})).toThrow(expect.objectContaining({ code: 'NotYet' }))
+  expect(() => send({ served: [3, 3] })).toThrow(expect.objectContaining({ code: 'UnknownClass' }))
 })
 
 test('a queued call waits while the receiver may serve its contract later', () => {

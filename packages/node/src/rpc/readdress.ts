@@ -13,9 +13,10 @@ export function readdress(log: VersionLog, called: CalledClass, thrown: unknown)
   const { served, newest = 0 } = thrown.detail
   const other = served && findSameContract(log, called, served)
   if (other !== undefined) return other
-  if (thrown.code === 'UnknownClass') throw thrown
   // The receiver may be starting, may serve a version that is still unknown here, or may not have loaded a repair yet.
   const mayServeLater =
-    served === undefined || newest > log.length || findSameContract(log, called, [served[1], log.length]) !== undefined
+    served === undefined ||
+    newest > log.length ||
+    (thrown.code !== 'UnknownClass' && findSameContract(log, called, [served[1], log.length]) !== undefined)
   throw mayServeLater ? new CallError('NotYet', thrown.detail) : thrown
 }
