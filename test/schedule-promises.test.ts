@@ -372,15 +372,20 @@ it('a canary that has committed an unknown later version does not start the next
   expect(phaseOf(peer, 2)).toBe('waiting')
 })
 
-it('a peer waits for newer documents if the peers at which a version has failed have moved on', () => {
+it.each([
+  ['runs a repair', (peer: SimulatedPeer) => ({ ...claim(peer, 'a', 3, 'committed', 2), class: 'Counter2' })],
+  ['knows a repair', (peer: SimulatedPeer) => claim(peer, 'a', 2, 'superseded', 2)]
+])('a peer waits for newer documents if one of two failed peers %s', (_, later) => {
   const simulation = network(1, eager)
   const peer = simulation.peers[0]!
   for (const name of ['a', 'b']) hear(peer, claim(peer, name, 2, 'rolledBack'), certificate)
   wait(simulation, 5 * minute)
-  for (const name of ['a', 'b']) hear(peer, { ...claim(peer, name, 3, 'committed', 2), class: 'Counter2' }, certificate)
+  hear(peer, later(peer), certificate)
   wait(simulation, hour)
   expect(peer.state.running).toBe(1)
-  expect(peer.state.versions.get(2)?.reason).toContain('2 peers have committed a version that this peer does not know')
+  expect(peer.state.versions.get(2)?.reason).toContain('2 peers have given up version 2')
+  peer.input({ fact: 'operator', word: 'resume', version: 2 })
+  simulation.run(() => peer.state.running === 2)
 })
 
 it('`why` names the peers that block a peer which catches up over several versions', () => {

@@ -64,14 +64,21 @@ function classes(state: PeerState, version: number, now: Now) {
 }
 
 /** Returns the failed peers that make the health check block the version, and the number of peers that have tried the version. */
-export function failures(state: PeerState, version: number, now: Now) {
+export function failures(
+  state: PeerState,
+  version: number,
+  now: Now,
+  withAhead = false
+): { peers: string[]; tried: number } | undefined {
   const untried = [undefined, 'known', 'fetching', 'rehearsing', 'superseded', 'halted', 'forked', 'diverged']
   const resumedMonoMs = state.resumedHere.get(version)?.monoMs ?? -Infinity
   for (const { admitted, vouched, isChanged, stoppingCount } of classes(state, version, now)) {
     if (!isChanged) continue
     const failed = admitted.filter(
       ({ announcement, troubleMonoMs }) =>
-        isFailurePhase(phaseAt(announcement, version) ?? 'known') && troubleMonoMs.get(version)! > resumedMonoMs
+        (isFailurePhase(phaseAt(announcement, version) ?? 'known') && troubleMonoMs.get(version)! > resumedMonoMs) ||
+        (withAhead &&
+          (phaseAt(announcement, version) === 'superseded' || announcement.running.version > state.log.length))
     )
     const tried = new Set([
       ...vouched.filter(each => !untried.includes(phaseAt(each.announcement, version))),
@@ -80,12 +87,10 @@ export function failures(state: PeerState, version: number, now: Now) {
     if (failed.length >= Math.max(2, stoppingCount, (trialPolicy(state, version).abortPercent / 100) * tried))
       return { peers: failed.map(idOf), tried }
   }
-  // Peers that have committed an unknown version also close the gate. Its reason then has no count of tries.
-  for (const { admitted, stoppingCount } of classes(state, version, now)) {
-    const ahead = admitted.filter(({ announcement }) => announcement.floor > state.log.length)
-    if (ahead.length >= Math.max(2, stoppingCount)) return { peers: ahead.map(idOf), tried: NaN }
-  }
-  return undefined
+  // Peers that are ahead count too, in a second pass. The gate's reason then has no count of tries.
+  if (withAhead || state.resumedHere.has(version)) return undefined
+  const ahead = failures(state, version, now, true)
+  return ahead && { peers: ahead.peers, tried: NaN }
 }
 
 /** The peers that delay the upgrade because they do not serve the version. */

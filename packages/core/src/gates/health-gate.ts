@@ -37,6 +37,8 @@ const untried: ReadonlySet<Phase> = new Set<Phase>([
  * - Before the upgrade, if a rollback would lose writes at this peer. The operator then decides whether to take that risk.
  * - Before the commit, until this peer's own callers have used the version. Otherwise an idle peer would commit a bad version.
  *
+ * Before the upgrade, the gate also counts peers that have left the version for an unknown later one, because it may have failed there.
+ *
  * Failures before a `resume` are ignored. Each version has its own gate, so a failed version does not block the version that fixes it.
  */
 export function healthGate(state: PeerState, version: number, now: Now): GateState {
@@ -51,44 +53,30 @@ export function healthGate(state: PeerState, version: number, now: Now): GateSta
       { kind: 'failures' }
     )
   }
-  const blamed = tooManyFailures(state, version, now, false)
+  const blamed = tooManyFailures(state, version, now, 'nothing')
   if (blamed !== undefined) {
     const reason = `${blamed.reason}: waiting for a version with a fix, or until \`instar revoke\` excludes false reporters`
     return closed('health', '§1', reason, blamed.peers, { kind: 'failures' })
   }
-  const ahead = version > state.running ? peersAhead(state, version, now) : undefined
+  const isOverruled = own?.goNow === true || state.resumedHere.has(version)
+  const ahead = version > state.running && !isOverruled ? tooManyFailures(state, version, now, 'ahead') : undefined
   if (ahead !== undefined) {
-    const reason = `${ahead.length} peers have committed a version that this peer does not know (${namePeers(ahead)}): waiting for newer trust documents`
-    return closed('health', '§1', reason, ahead, { kind: 'condition' })
+    const reason = `${ahead.peers.length} peers have given up version ${version}, or have moved to a version that this peer does not know (${namePeers(ahead.peers)}): waiting for newer trust documents`
+    return closed('health', '§1', reason, ahead.peers, { kind: 'condition' })
   }
   const remedy = own === undefined ? undefined : remedyForLocalFailures(state, own)
-  const suspected = remedy === undefined ? undefined : tooManyFailures(state, version, now, true)
+  const suspected = remedy === undefined ? undefined : tooManyFailures(state, version, now, 'local')
   if (suspected === undefined) return open
   const reason = `${suspected.reason}, possibly because of unknown callers: ${remedy}`
   return closed('health', '§1', reason, suspected.peers, { kind: 'condition' })
 }
 
-/**
- * Looks for a class in which enough peers have committed an unknown version. That version may replace one that has failed at these peers,
- * and they no longer announce that failure. It takes as many peers as for reports of failures, so liars gain nothing by this claim.
- */
-function peersAhead(state: PeerState, version: number, now: Now) {
-  const newest = Math.max(state.log.length, state.trusted.length)
-  const classes = stoppingClasses(state, now, {
-    name: 'ahead',
-    version,
-    parameter: newest,
-    keyOf: ({ announcement, objectsIn }) => (announcement.floor > newest ? objectsIn : undefined),
-    listing: byId
-  })
-  return classes.find(([, peers]) => peers.length >= abortCountMin)?.[1]
-}
-
 /** Looks for a class with enough failed peers to close the health gate, and returns those peers. */
-function tooManyFailures(state: PeerState, version: number, now: Now, withLocal: boolean) {
+function tooManyFailures(state: PeerState, version: number, now: Now, also: Counted['also']) {
   const resumed = state.resumedHere.get(version)
   const order = resumed?.isByOperator === false ? resumed.order : undefined
-  const counted = { version, withLocal, order, resumedMonoMs: resumed?.monoMs ?? -Infinity, log: state.log }
+  const newest = Math.max(state.log.length, state.trusted.length)
+  const counted = { version, also, newest, order, resumedMonoMs: resumed?.monoMs ?? -Infinity, log: state.log }
   const { abortPercent } = trialPolicy(state, version)
   for (const [key, peers] of stoppingClasses(state, now, whoFailed(counted))) {
     if (peers.length < abortCountMin) continue
@@ -127,16 +115,18 @@ interface Counted {
   readonly resumedMonoMs: number
   /** The id of the signed order, if the last resume here was one. */
   readonly order: string | undefined
-  /** Whether to include failed trials that unknown callers may have caused. */
-  readonly withLocal: boolean
+  /** What else counts as a failure: failed trials that unknown callers may have caused, or peers that are ahead of this peer. */
+  readonly also: 'nothing' | 'local' | 'ahead'
+  /** The newest version that this peer knows. */
+  readonly newest: number
 }
 
 function whoFailed(counted: Counted): RosterQuery<string> {
-  const { version, resumedMonoMs, order, withLocal } = counted
+  const { version, resumedMonoMs, order, also, newest } = counted
   return {
-    name: withLocal ? 'failed, also locally' : 'failed',
+    name: `failed, also ${also}`,
     version,
-    parameter: `${resumedMonoMs} ${order}`,
+    parameter: `${resumedMonoMs} ${order} ${newest}`,
     keyOf: peer => (hasFailed(peer, counted) ? peer.objectsIn : undefined),
     listing: byId
   }
@@ -147,11 +137,11 @@ function whoFailed(counted: Counted): RosterQuery<string> {
  * fake successes would lower the failure rate.
  */
 function whoTried(counted: Counted): RosterQuery<string> {
-  const { version, resumedMonoMs, order, withLocal } = counted
+  const { version, resumedMonoMs, order, also, newest } = counted
   return {
-    name: withLocal ? 'tried, also locally' : 'tried',
+    name: `tried, also ${also}`,
     version,
-    parameter: `${resumedMonoMs} ${order}`,
+    parameter: `${resumedMonoMs} ${order} ${newest}`,
     keyOf: peer =>
       (peer.isVouched && hasTried(peer.entry, version)) || hasFailed(peer, counted) ? peer.objectsIn : undefined,
     listing: byId
@@ -165,13 +155,17 @@ function hasTried({ announcement }: RosterEntry, version: number): boolean {
 
 function hasFailed(
   { entry, objectsAs }: CountedPeer,
-  { version, log, resumedMonoMs, order, withLocal }: Counted
+  { version, log, resumedMonoMs, order, also, newest }: Counted
 ): boolean {
   const { phase, isLocal, afterResume } = entry.announcement.versions.find(each => each.version === version) ?? {}
-  if (phase === undefined || !isFailurePhase(phase)) return false
-  if (isLocal === true && !(withLocal && phase === 'rolledBack')) return false
+  // A peer stops announcing a failure once it knows a repair. This peer may not have received that repair yet.
+  const isAhead = also === 'ahead' && (phase === 'superseded' || entry.announcement.running.version > newest)
+  const isFailed =
+    phase !== undefined && isFailurePhase(phase) && (isLocal !== true || (also === 'local' && phase === 'rolledBack'))
+  if (!isAhead && !isFailed) return false
   // A version has no code that could fail at a class that it does not change.
   if (objectsAs === undefined || upgradeAt(log, objectsAs, version) === undefined) return false
+  if (isAhead) return true
   // A peer that was offline learns of a resume late, possibly after the failures that have followed that resume.
   if (order !== undefined && afterResume === order) return true
   return (entry.troubleMonoMs.get(version) ?? Infinity) > resumedMonoMs
