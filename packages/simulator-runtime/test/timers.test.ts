@@ -178,18 +178,21 @@ describe('rolling back', () => {
   })
 
   it.each([
-    ['a timer', {}, 1],
-    ['a recurring timer', { everyMs: hour }, 2]
-  ])('to a copy does not send the calls of %s twice', async (_title, options, expected) => {
+    ['does not send the calls of a timer twice', {}, 'other', 'paid', 1],
+    ['sends the calls of a timer that differ from those of its first run', {}, 'other', 'paid later', 2],
+    ['lets a recurring timer send calls in its next run', { everyMs: hour }, 'other', 'paid', 2],
+    ['repeats the calls of a timer to its own peer, whose effect it has undone', {}, 'self', 'paid', 2]
+  ])('to a copy %s', async (_title, options, receiver, second, expected) => {
     // No call is delivered, so the outbox counts all calls that were ever queued.
     const outgoing = () => new Promise<never>(() => undefined)
-    await start({ keepBefore: true, overrides: { now: () => nowMs, outgoing } })
+    await start({ keepBefore: true, overrides: { now: () => nowMs, outgoing, peer: 'self' } })
     await set('pay', { afterMs: 1, ...options })
-    andThen = ctx => ctx.after('other', bell).ring('paid')
+    andThen = ctx => ctx.after(receiver, bell).ring('paid')
     await object.upgrade()
     await after(1)
     await object.rollBack(1)
     await object.restart()
+    andThen = ctx => ctx.after(receiver, bell).ring(second)
     expect(await after(1)).toEqual(['pay'])
     await after(hour)
     expect(object.host.stats().outbox.waiting).toBe(expected)

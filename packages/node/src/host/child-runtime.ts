@@ -26,13 +26,14 @@ export function progressThrottle(): (what: string) => boolean {
 
 /** The options that `createRuntime` and `ChildRehearsal` share. */
 export function codeAndState(
-  { plan, network, modules, stateDirectory, hasPrograms }: LoadRequest,
+  { plan, network, peer, modules, stateDirectory, hasPrograms }: LoadRequest,
   { onStage, programs }: RuntimeHooks
 ) {
   const isDue = progressThrottle()
   return {
     plan,
     network,
+    peer,
     stateDirectory,
     programs: hasPrograms ? programs : undefined,
     load: async (ref: CodeRef): Promise<unknown> => {

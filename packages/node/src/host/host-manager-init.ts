@@ -18,6 +18,8 @@ export interface HostManagerInit {
   readonly modulePath: (ref: CodeRef) => string | Promise<string>
   /** The id of the network. The host refuses a state that belongs to another network. */
   readonly network: string
+  /** The id of this peer. */
+  readonly peer?: string
   /** Returns the operator's configuration values for a new host. Default: none. */
   readonly config?: () => ConfigValues
   /** Checks the table files of the state for damage; see `StateTables.look`. Default: no check. @throws InstarError StateDamaged */

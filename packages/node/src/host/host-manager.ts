@@ -280,10 +280,11 @@ export class HostManager implements HostPort {
   }
 
   #start(plan: HostPlan): HostProcess {
-    const { network, stateDirectory, modulePath, programs, confined, openMs, watch, record, log, now } = this.#init
+    const { network, peer, stateDirectory, modulePath, programs, confined, openMs, watch, record, log, now } =
+      this.#init
     if (confined !== undefined) this.#confinementArgs ??= confinedTo(confined, stateDirectory)
     const host: HostProcess = new HostProcess({
-      ...{ plan, network, stateDirectory, modulePath, programs, now },
+      ...{ plan, network, peer, stateDirectory, modulePath, programs, now },
       warmsUp: this.#serving !== undefined,
       onCall: (header, body, { signal }) => this.#onCall(header, body, signal),
       onBroken: error => {

@@ -10,6 +10,8 @@ import type { WatchLimits } from './watch-report.js'
 export interface HostProcessInit {
   readonly plan: HostPlan
   readonly network: string
+  /** The id of this peer. A rehearsal has none. */
+  readonly peer?: string | undefined
   /** The operator's configuration values. Default: none. */
   readonly config?: ConfigValues
   readonly stateDirectory: string

@@ -131,12 +131,13 @@ export class HostProcess {
 
   /** @throws InstarError BundleLoadFailed, HostFailed, HostStartTimeout, ProcessNotStarted */
   async load(signal?: AbortSignal): Promise<void> {
-    const { network, stateDirectory, scratch, programs, locked, confined, dieAfterCommand } = this.#init
+    const { network, peer, stateDirectory, scratch, programs, locked, confined, dieAfterCommand } = this.#init
     const modules: Record<string, string> = {}
     for (const ref of this.#plans.flatMap(codeOfPlan)) modules[moduleKey(ref)] ??= await this.#init.modulePath(ref)
     const request = {
       plan: this.#plan,
       network,
+      peer,
       stateDirectory,
       modules,
       config: this.#config,

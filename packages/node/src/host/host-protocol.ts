@@ -108,6 +108,8 @@ export interface ProgramDone {
 export interface LoadRequest {
   readonly plan: HostPlan
   readonly network: string
+  /** The id of this peer. A rehearsal has none. */
+  readonly peer?: string | undefined
   readonly config: ConfigValues
   /** The path of each module. The key is the result of {@link moduleKey}. */
   readonly modules: Readonly<Record<string, string>>

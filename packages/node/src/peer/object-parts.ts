@@ -80,6 +80,7 @@ function createHostParts(foundation: Foundation, { run }: NetworkParts) {
     modulePath,
     programs,
     network,
+    peer: engine.state.config.peer,
     config: () => serviceConfig.values,
     outgoing: call => outgoing.send(call),
     log,

@@ -12,6 +12,8 @@ export interface HostRuntimeInit {
   readonly plan: HostPlan
   /** The id of the network. The host refuses a state that belongs to another network. */
   readonly network: string
+  /** The id of this peer, by which the host recognizes queued calls to its own object. */
+  readonly peer?: string | undefined
   /** The operator's configuration values. Default: none. */
   readonly config?: ConfigValues
   /** Imports a module of a bundle and returns its default export, unchecked. */

@@ -62,15 +62,16 @@ export class TimerTable {
     })
   }
 
-  /** Notes that a run has queued calls, if a rollback would repeat this run. Call it after the timer's `put`. */
-  markSent(layer: Layer, { name, dueMs }: Timer): void {
+  /** Notes the hashes of the calls that a run has queued, if a rollback would repeat this run. Call it after the timer's `put`. */
+  markSent(layer: Layer, { name, dueMs }: Timer, hashes: readonly string[]): void {
     const meta = this.#meta()
     if (meta.before === undefined) return
     const prefix = prefixOf(timerUndoSpaceOf(meta))
     const undoKey = prefix + (this.#read(prefix + indexKey(name), layer)?.toString('latin1') ?? '')
     const bytes = this.#read(undoKey, layer)
     const original = bytes && decodeTimer(bytes)
-    if (original?.dueMs === dueMs) layer.entries.set(undoKey, encodeTimer({ ...original, hasSent: true }))
+    if (original?.dueMs === dueMs)
+      layer.entries.set(undoKey, encodeTimer({ ...original, sent: [...(original.sent ?? []), ...hashes] }))
   }
 
   putSummary(layer: Layer, summary: Summary): void {

@@ -21,8 +21,8 @@ export interface Timer {
   readonly nextMs: number
   /** The system time when this record was written. Used to correct the timer if the clock is set back. */
   readonly writtenMs: number
-  /** True if a rollback has undone the run that is due, but that run had queued calls. The repeated run must not queue them again. */
-  readonly hasSent?: boolean
+  /** If a rollback has undone the run that is due: the hashes of the calls that this run had queued. */
+  readonly sent?: readonly string[]
 }
 
 /** A special value for `revision`: the timer calls whichever version the peer is running. */
@@ -44,7 +44,7 @@ export function afterRun(timer: Timer, nowMs: number): Timer | undefined {
   // Do not schedule the same run again if the clock was set back during the run.
   const writtenMs = Math.max(nowMs, timer.writtenMs)
   const dueMs = timer.dueMs + (Math.floor((writtenMs - timer.dueMs) / everyMs) + 1) * everyMs
-  return { ...timer, dueMs, nextMs: dueMs, isDate: false, attempts: 0, writtenMs, hasSent: false }
+  return { ...timer, dueMs, nextMs: dueMs, isDate: false, attempts: 0, writtenMs, sent: [] }
 }
 
 /** Corrects a timer that was written while the clock was ahead. A delay restarts from now, and a recurring timer shifts by whole intervals. */
@@ -60,7 +60,8 @@ const format = 1
 export function encodeTimer(timer: Timer): Buffer {
   const { name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, caller } = timer
   const fields = [format, name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, caller]
-  return Buffer.from(encodeValue(timer.hasSent === true ? [...fields, true] : fields))
+  const { sent = [] } = timer
+  return Buffer.from(encodeValue(sent.length === 0 ? fields : [...fields, sent]))
 }
 
 /** Returns `undefined` for a record that this release cannot read. */
@@ -72,7 +73,7 @@ export function decodeTimer(bytes: Uint8Array): Timer | undefined {
     return undefined
   }
   if (!Array.isArray(record) || record[0] !== format) return undefined
-  const [, name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, setBy, hasSent] =
+  const [, name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, setBy, sent] =
     record as unknown[]
   // Records written by earlier releases have no `caller` field.
   const caller = toTimerCaller(typeof setBy === 'string' ? setBy : '')
@@ -83,5 +84,5 @@ export function decodeTimer(bytes: Uint8Array): Timer | undefined {
     args instanceof Uint8Array
   if (!isWhole) return undefined
   const timer = { name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, caller } as Timer
-  return hasSent === true ? { ...timer, hasSent } : timer
+  return Array.isArray(sent) ? { ...timer, sent: sent.map(String) } : timer
 }

@@ -1,5 +1,7 @@
+import { createHash } from 'node:crypto'
 import { CallError, type StateMeta } from '@instar/core'
 import type { Lane } from '../call/lane.js'
+import type { Send } from '../outbox/send.js'
 import { Layer } from '../state/layer.js'
 import type { Store } from '../state/store.js'
 import { TimerTable } from './timer-table.js'
@@ -40,6 +42,7 @@ export interface TimerControl {
 }
 
 interface TimersInit {
+  readonly peer?: string | undefined
   readonly store: Store
   readonly lane: Lane
   readonly meta: () => StateMeta
@@ -100,13 +103,20 @@ export class Timers implements TimerControl {
   }
 
   /**
-   * Returns the calls that a timer's command may send. A rollback to a copy makes a timer run again, but cannot take its calls back. So only
-   * the first of the two runs sends calls. Call this after `finish`.
+   * Returns the calls that a timer's command may send. A rollback to a copy makes a timer run again, but cannot take its calls back. So the
+   * second run leaves out each call that the first run has sent to another peer. Call this after `finish`.
    */
-  toSend<Send>(layer: Layer, timer: Timer, queued: readonly Send[]): readonly Send[] {
-    if (timer.hasSent === true) return []
-    if (queued.length > 0) this.#table.markSent(layer, timer)
-    return queued
+  toSend(layer: Layer, timer: Timer, queued: readonly Send[]): readonly Send[] {
+    const before = [...(timer.sent ?? [])]
+    const sends = queued.filter(send => {
+      const index = before.length === 0 ? -1 : before.indexOf(hashOf(send))
+      if (index >= 0) before.splice(index, 1)
+      return index < 0
+    })
+    // The rollback does undo a call to this peer itself.
+    const toOthers = sends.filter(({ peer }) => peer !== this.#init.peer)
+    if (toOthers.length > 0) this.#table.markSent(layer, timer, toOthers.map(hashOf))
+    return sends
   }
 
   async takeDue(revisions: readonly number[]): Promise<DueTimers> {
@@ -191,4 +201,8 @@ export function timerGone(): CallError {
 
 function toInfo({ name, revision, method, caller, nextMs, everyMs, attempts }: Timer): TimerInfo {
   return { name, revision, method, caller, nextMs, everyMs, attempts }
+}
+
+function hashOf({ peer, method, args }: Send): string {
+  return createHash('sha256').update(`${peer} ${method} `).update(args).digest('base64')
 }
