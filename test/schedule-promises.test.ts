@@ -360,17 +360,29 @@ it('`why` does not name honest peers whose state the liars have claimed since th
   expect(waitedForBy(peer)).toEqual(before)
 })
 
-it('a canary that has committed an unknown later version does not start the next stage', () => {
-  const simulation = network(1, { type: 'canary', stages: [{ labels: { ring: 'a' } }] })
-  const peer = simulation.peers[0]!
-  const labels = { ring: 'a' }
-  hear(peer, { ...claim(peer, 'canary', 2, 'rolledBack'), labels }, certificate)
-  wait(simulation, 5 * minute)
-  // Version 3 has replaced version 2, but this peer has not received it.
-  hear(peer, { ...claim(peer, 'canary', 3, 'committed', 2), class: 'Counter2', labels }, certificate)
-  wait(simulation, hour)
-  expect(phaseOf(peer, 2)).toBe('waiting')
-})
+it.each(['trial', 'committed'] as const)(
+  'a canary with an unknown later version in phase %s does not start the next stage',
+  phase => {
+    const simulation = network(1, { type: 'canary', stages: [{ labels: { ring: 'a' } }] })
+    const peer = simulation.peers[0]!
+    const labels = { ring: 'a' }
+    hear(peer, { ...claim(peer, 'canary', 2, 'rolledBack'), labels }, certificate)
+    wait(simulation, 5 * minute)
+    // Version 3 has replaced version 2, but this peer has not received it.
+    hear(
+      peer,
+      {
+        ...claim(peer, 'canary', 3, phase, 2),
+        running: { version: 3, chainId: 'a'.repeat(16) },
+        class: 'Counter2',
+        labels
+      },
+      certificate
+    )
+    wait(simulation, hour)
+    expect(phaseOf(peer, 2)).toBe('waiting')
+  }
+)
 
 it.each([
   ['runs a repair', (peer: SimulatedPeer) => ({ ...claim(peer, 'a', 3, 'committed', 2), class: 'Counter2' })],
@@ -405,9 +417,22 @@ it('`why` names the peers that block a peer which catches up over several versio
   simulation.run(() => peer.state.log.length === 3)
   const liar = claim(peer, 'liar', 3, 'trial')
   hear(peer, liar, certificate)
+  // This honest peer catches up too, so it does not serve the versions yet.
+  const late = { ...claim(peer, 'late', 2, 'known'), served: [1, 1] as [number, number] }
+  hear(peer, late, certificate)
   for (const name of ['a', 'b', 'c']) hear(peer, claim(peer, name, 3, 'committed'), certificate)
   peer.input({ fact: 'operator', word: 'resume' })
   wait(simulation, minute)
   expect(peer.state.walk?.to).toBe(3)
   expect(waitedForBy(peer)).toContain(liar.peer)
+  expect(waitedForBy(peer)).not.toContain(late.peer)
+})
+
+it('`why` names the peers that keep a version from being loaded', () => {
+  const simulation = network(1, eager)
+  const peer = simulation.peers[0]!
+  const liars = ['a', 'b'].map(name => claim(peer, name, 2, 'superseded'))
+  for (const liar of liars) hear(peer, liar, certificate)
+  wait(simulation, minute)
+  expect([phaseOf(peer, 2), waitedForBy(peer)]).toEqual(['rehearsing', liars.map(each => each.peer).sort()])
 })

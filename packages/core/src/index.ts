@@ -123,6 +123,7 @@ export {
   type SelfFacts,
   type WaitKind
 } from './gates/schedule-inputs.js'
+export { walkGate } from './lifecycle/upgrade/catch-up.js'
 export { waitedForBySchedule } from './lifecycle/upgrade/schedule-inputs.js'
 export {
   codeOfPlan,

@@ -78,6 +78,7 @@ export function failures(
       ({ announcement, troubleMonoMs }) =>
         (isFailurePhase(phaseAt(announcement, version) ?? 'known') && troubleMonoMs.get(version)! > resumedMonoMs) ||
         (withAhead &&
+          !announcement.versions.some(({ phase }) => phase === 'diverged') &&
           (phaseAt(announcement, version) === 'superseded' || announcement.running.version > state.log.length))
     )
     const tried = new Set([
@@ -117,7 +118,7 @@ export function line(state: PeerState, version: number, now: Now) {
     const phase = phaseAt(entry.announcement, version) ?? 'known'
     const isVouched = isVouchedFor(state.config, entry)
     if (!isReachable(entry, now.monoMs, state.config.timing.unreachableAfterMs)) return 'gone'
-    if (entry.announcement.floor > state.log.length) return 'gone'
+    if (entry.announcement.floor >= version && isAhead(state, entry)) return 'gone'
     if (entry.announcement.floor >= version) return isVouched ? 'committed' : 'gone'
     if (comparePhases(phase, 'retired') > 0) return 'gone'
     if (comparePhases(phase, 'introduced') >= 0 && !isVouched) return 'gone'
@@ -135,7 +136,7 @@ export function line(state: PeerState, version: number, now: Now) {
 
 export function isCommittedElsewhere(state: PeerState, version: number, now: Now): boolean {
   const vouched = ownClass(state, version, now).filter(entry => isVouchedFor(state.config, entry))
-  const committed = vouched.filter(({ announcement: { floor } }) => floor >= version && floor <= state.log.length)
+  const committed = vouched.filter(entry => entry.announcement.floor >= version && !isAhead(state, entry))
   return committed.length > vouched.length / 2
 }
 
@@ -195,7 +196,7 @@ function factsOf(
   const lineage = findLineage(log, announcement.class, running.version)
   const className = lineage === undefined ? undefined : classNameAt(log, lineage, version)
   if (className === undefined) return undefined
-  const phase = phaseAt(announcement, version, announcement.floor > state.log.length ? 0 : announcement.floor)
+  const phase = phaseAt(announcement, version, isAhead(state, entry) ? 0 : announcement.floor)
   return {
     peer,
     class: className,
@@ -227,4 +228,8 @@ function countAlike(peers: readonly PeerFacts[]): readonly PeerCount[] {
 
 function stepOf(place: number): number {
   return place === 0 ? 0 : (placeSteps.find(step => place < step) ?? 1)
+}
+
+function isAhead({ log }: PeerState, { announcement: { floor, running } }: RosterEntry): boolean {
+  return floor > log.length || running.version > log.length
 }

@@ -1,3 +1,4 @@
+import type { Announcement } from '../announcement/announcement.js'
 import { isFailurePhase, type Phase } from '../lifecycle/phase.js'
 import type { Now } from '../lifecycle/input.js'
 import type { PeerState, VersionProgress } from '../lifecycle/state.js'
@@ -158,8 +159,7 @@ function hasFailed(
   { version, log, resumedMonoMs, order, also, newest }: Counted
 ): boolean {
   const { phase, isLocal, afterResume } = entry.announcement.versions.find(each => each.version === version) ?? {}
-  // A peer stops announcing a failure once it knows a repair. This peer may not have received that repair yet.
-  const isAhead = also === 'ahead' && (phase === 'superseded' || entry.announcement.running.version > newest)
+  const isAhead = also === 'ahead' && hasMovedOn(entry.announcement, phase, newest)
   const isFailed =
     phase !== undefined && isFailurePhase(phase) && (isLocal !== true || (also === 'local' && phase === 'rolledBack'))
   if (!isAhead && !isFailed) return false
@@ -169,4 +169,11 @@ function hasFailed(
   // A peer that was offline learns of a resume late, possibly after the failures that have followed that resume.
   if (order !== undefined && afterResume === order) return true
   return (entry.troubleMonoMs.get(version) ?? Infinity) > resumedMonoMs
+}
+
+/** Whether a peer has left a version for a later one that this peer does not know. It then no longer announces a failure of that version. */
+function hasMovedOn({ running, versions }: Announcement, phase: Phase | undefined, newest: number): boolean {
+  // The root has rejected the version of a diverged peer, so no document will ever bring it.
+  if (versions.some(each => each.phase === 'diverged')) return false
+  return phase === 'superseded' || running.version > newest
 }

@@ -22,8 +22,8 @@ export interface CountedPeer {
   readonly announcement: Announcement
   readonly isVouched: boolean
   /**
-   * The peer has committed the versions up to this one. It is 0 if the peer has committed a version that this peer does not know, because
-   * that version may have replaced a bad one that the peer has skipped.
+   * The peer has committed the versions up to this one. It is 0 if the peer runs a version that this peer does not know, because
+   * that version may have replaced a bad one that the peer has skipped or given up.
    */
   readonly committed: number
   /** The first version at which the peer follows another history (§6), or Infinity. */
@@ -57,7 +57,7 @@ export function toCountedPeer(viewpoint: Viewpoint, entry: RosterEntry | undefin
     entry,
     announcement,
     isVouched: isVouchedFor(config, entry),
-    committed: announcement.floor <= log.length ? announcement.floor : 0,
+    committed: Math.max(announcement.floor, announcement.running.version) <= log.length ? announcement.floor : 0,
     differsFrom: firstDifference(log, forks, announcement),
     lineage,
     isOwnClass: lineage !== undefined && lineage.since === own?.since && lineage.className === own.className,

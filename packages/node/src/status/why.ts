@@ -18,6 +18,7 @@ import {
   upgradeWords,
   type Admission,
   waitedForBySchedule,
+  walkGate,
   type GateState,
   type Now,
   type PeerState,
@@ -124,16 +125,6 @@ function summaryHere(state: Readonly<PeerState>, versions: readonly VersionReaso
 
 function reasonHere(state: Readonly<PeerState>, progress: VersionProgress, now: Now, limit: number): VersionReason {
   const { version, phase } = progress
-  const asksGates =
-    version > state.running &&
-    (phase === 'introduced' ||
-      phase === 'waiting' ||
-      phase === 'introducing' ||
-      // A peer that catches up over several versions leaves them in their first phase.
-      version <= (state.walk?.to ?? 0) ||
-      phase === 'halted' ||
-      phase === 'forked' ||
-      isFailurePhase(phase))
   const back = rollback(state, progress)
   const trial = trialReport(state, version, now.monoMs)
   const deadline = deadlineOf(state, progress, now)
@@ -145,16 +136,28 @@ function reasonHere(state: Readonly<PeerState>, progress: VersionProgress, now: 
     ...defined({ trial: trial && toTrialStatus(trial) }),
     summary: progress.reason ?? progress.cause ?? `It is ${phase}.`,
     ...defined({ deadline: deadline && { at: new Date(deadline.atMs).toISOString(), then: deadline.then } }),
-    gates: asksGates
-      ? gatesOf(state, progress, now).map(gate => ({
-          ...gateReason(gate.name, withAllPeers(state, progress, gate.state, now), progress, limit),
-          ...(gate.state.open || gate.name !== 'schedule'
-            ? {}
-            : waitChain(state, version, firstOf(gate.state.waitsFor, 1)[0], now)),
-          ...endOfWait(state, version, gate.state, now)
-        }))
-      : []
+    gates: gatesInForce(state, progress, now).map(gate => ({
+      ...gateReason(gate.name, withAllPeers(state, progress, gate.state, now), progress, limit),
+      ...(gate.state.open || gate.name !== 'schedule'
+        ? {}
+        : waitChain(state, version, firstOf(gate.state.waitsFor, 1)[0], now)),
+      ...endOfWait(state, version, gate.state, now)
+    }))
   }
+}
+
+const gatedPhases: ReadonlySet<string> = new Set(['introducing', 'introduced', 'waiting', 'halted', 'forked'])
+
+/** Returns the gates that decide about a version in its current phase. `instar revoke --blocking` excludes the peers that these gates name. */
+function gatesInForce(state: Readonly<PeerState>, progress: VersionProgress, now: Now): ReturnType<typeof gatesOf> {
+  const { version, phase } = progress
+  if (version <= state.running) return []
+  const inWalk = walkGate(state, progress, now)
+  if (inWalk !== undefined)
+    return gatesOf(state, progress, now).map(gate => (gate.name === 'schedule' ? { ...gate, state: inWalk } : gate))
+  if (phase === 'rehearsing')
+    return gatesOf(state, progress, now).filter(({ name }) => name === 'trust' || name === 'health')
+  return gatedPhases.has(phase) || isFailurePhase(phase) ? gatesOf(state, progress, now) : []
 }
 
 /** Replaces the sample of peers in a schedule's decision by all of these peers, so that one `instar revoke --blocking` excludes them. */
@@ -189,7 +192,8 @@ function endOfWait(state: Readonly<PeerState>, version: number, gate: GateState,
   if (gate.open) return {}
   const peers = [...gate.waitsFor]
   if (peers.length === 0 || peers.includes(state.config.peer)) return {}
-  if (gate.gate === 'health') return { ends: `${revokeCommand(version, peers)} excludes all of them` }
+  if (gate.gate === 'health')
+    return gate.cause.kind === 'failures' ? { ends: `${revokeCommand(version, peers)} excludes all of them` } : {}
   const waits = peerWaits(state, now).filter(each => each.version === version)
   if (waits.length === 0) return {}
   const untilMs = Math.max(...waits.map(each => each.untilMs))

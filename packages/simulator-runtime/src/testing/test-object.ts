@@ -47,6 +47,7 @@ export interface TestObjectInit {
       | 'random'
       | 'log'
       | 'outgoing'
+      | 'peer'
       | 'limits'
       | 'onBroken'
       | 'onSimulationFailed'

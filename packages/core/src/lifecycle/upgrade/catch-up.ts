@@ -200,6 +200,12 @@ function timeGate(state: PeerState, progress: VersionProgress, { schedule }: Cla
   return mayBypassStrategy(state, progress, schedule, now) ? open : strategyGate(state, progress, now)
 }
 
+/** Returns the schedule gate that a version has to pass as part of a multi-version upgrade. Undefined if the version is not part of one. */
+export function walkGate(state: PeerState, progress: VersionProgress, now: Now): GateState | undefined {
+  const step = stepsTo(state, state.walk?.to ?? 0).find(each => each.progress === progress)
+  return step && timeGate(state, progress, step.upgrade, now)
+}
+
 function beginWalk(turn: Turn, to: number): Walk {
   const { state } = turn
   abandonWalk(turn)
