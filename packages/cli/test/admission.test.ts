@@ -241,6 +241,13 @@ describe('instar revoke', () => {
     expect(await run('revoke', '--blocking', '3', '--yes')).toMatchObject({ code: 2 })
     expect(await run('revoke', '--blocking', '2', '--yes', '--wait', '0s')).toMatchObject({ code: 0 })
     expect([...admissionOf(await trusted()).excluded.keys()].sort()).toEqual([...before, ...ids.slice(0, 30)].sort())
+    // The peers of the schedule may be held up by the health gate too, so the command leaves them alone.
+    peer.waitsFor = ids.slice(30, 40)
+    peer.failedPeers = ids.slice(40, 42)
+    expect(await run('revoke', '--blocking', '2', '--yes', '--wait', '0s')).toMatchObject({ code: 0 })
+    const { excluded } = admissionOf(await trusted())
+    expect(ids.slice(30).filter(id => excluded.has(id))).toEqual(peer.failedPeers)
+    delete peer.failedPeers
   })
 
   it('also revokes the invitation of a peer, unless other peers used it', async () => {

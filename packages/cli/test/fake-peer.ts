@@ -14,6 +14,8 @@ export interface FakePeer extends PeerControl {
   readonly changes: Partial<PeerStatus>
   /** The peers that the schedule of version 2 waits for. */
   waitsFor: readonly string[]
+  /** If set, these peers close the health gate, which comes before the schedule. */
+  failedPeers?: string[]
   readonly certificates: Uint8Array[]
   readonly emit: (event: ControlEvent) => void
   /** Documents that this peer lacks, and receives from connected peers when it catches up. */
@@ -111,6 +113,17 @@ export async function startFakePeer(
           back: 'NONE: a peer that has upgraded stays on the new version',
           gates: [
             { gate: 'trust', open: true, reason: 'Fresh.', waitsForCount: 0, waitsFor: [] },
+            ...(fake.failedPeers === undefined
+              ? []
+              : [
+                  {
+                    gate: 'health' as const,
+                    open: false,
+                    reason: 'It has failed.',
+                    waitsForCount: fake.failedPeers.length,
+                    waitsFor: fake.failedPeers
+                  }
+                ]),
             {
               gate: 'schedule',
               open: false,

@@ -95,7 +95,8 @@ const knownPeersMax = 100_000
  */
 function waitedFor(version: number, { versions }: Why, status: PeerStatus): readonly string[] {
   const gates = versions.find(each => each.version === version)?.gates ?? []
-  const peers = [...new Set(gates.flatMap(({ waitsFor }) => waitsFor))].filter(peer => peer !== status.peer)
+  // Take only the first closed gate. The peers that later gates wait for may be honest, and held up by that first gate too.
+  const peers = (gates.find(({ open }) => !open)?.waitsFor ?? []).filter(peer => peer !== status.peer)
   const size = status.peers.filter(({ admitted }) => admitted).length + 1
   if (peers.length > 0 && peers.length <= size / 2) return peers
   const reason =
