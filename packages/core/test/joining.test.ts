@@ -82,6 +82,16 @@ describe('a new peer', () => {
     expect(peer.state.running).toBe(0)
   })
 
+  it('does not wait for a version that the root has rejected, although most peers run it', () => {
+    const peer = newcomer(1)
+    const told = behind.map((name): Announcement => {
+      const announcement = has(peer, name, 2)
+      return { ...announcement, class: 'Counter1', versions: [{ ...announcement.running, phase: 'diverged' }] }
+    })
+    exchange(peer, told[0]!.peer, told)
+    expect(peer.state.running).toBe(1)
+  })
+
   it('starts no higher than the peer of its ticket, even if most peers of the sample claim more', () => {
     const peer = newcomer(2, undefined, {}, true)
     const [named] = peer.state.config.namedPeers

@@ -78,14 +78,19 @@ function versionsInUse(state: Readonly<PeerState>, lineage: Lineage, now: Now): 
  */
 function committedByTicketPeer({ config }: Readonly<PeerState>, peers: readonly RosterEntry[]): number {
   const named = peers.filter(({ announcement }) => config.namedPeers.has(announcement.peer))
-  return named.length === 0 ? Infinity : Math.max(...named.map(({ announcement }) => announcement.floor))
+  return named.length === 0 ? Infinity : Math.max(...named.map(acceptedFloor))
+}
+
+/** Returns the newest version that a peer has committed, below any version that the root has rejected (§6). */
+function acceptedFloor({ announcement: { floor, versions } }: RosterEntry): number {
+  return Math.min(floor, ...versions.filter(({ phase }) => phase === 'diverged').map(({ version }) => version - 1))
 }
 
 /** Returns the newest version that more than half of these peers have committed, or 0 without peers. */
 function committedByMost(state: Readonly<PeerState>, peers: readonly RosterEntry[]): number {
   const floors = peers
     .filter(({ announcement }) => announcement.floor < differsFrom(state, announcement))
-    .map(({ announcement }) => announcement.floor)
+    .map(acceptedFloor)
     .sort((a, b) => b - a)
   return floors[Math.floor(floors.length / 2)] ?? 0
 }
