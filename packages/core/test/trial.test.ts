@@ -372,6 +372,14 @@ describe('a probe', () => {
     expect(phaseOf(peer, 3)).toBe('committed')
   })
 
+  it('that is missed only once does not blame the version for the errors of strangers', () => {
+    const [simulation, peer] = world(({ version }) => (version === 2 ? missed : undefined))
+    simulation.run(() => peer.state.versions.get(2)?.trial?.probes.missed === 1)
+    reportCalls(peer, bad)
+    simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
+    expect(peer.announced!.versions[0]?.isLocal).toBe(true)
+  })
+
   it('that was only late before the switch still applies to the new version', () => {
     const late: Outcome = { of: 'probe', ok: false, code: 'DeadlineExceeded', cause: 'too late', isUncertain: true }
     const [simulation, peer] = world(({ version }) => (version === 2 ? missed : late))

@@ -47,15 +47,15 @@ export function causeOnTrial({ by, mayBeByStrangers }: HostExited): CausedBy | u
 }
 
 /**
- * Whether a failure during the trial can be blamed on the version. Any one of these is enough: a crash while no call was running, a missed
- * probe that other callers cannot have delayed, or failed calls of several trusted callers. Errors count only if the peer has
+ * Whether a failure during the trial can be blamed on the version. Any one of these is enough: a crash while no call was running, enough missed
+ * probes that other callers cannot have delayed, or failed calls of several trusted callers. Errors count only if the peer has
  * measured enough calls of trusted callers, both before the upgrade and during the trial.
  */
 export function hasTrialEvidence({ state, now }: Turn, watch: TrialWatch, policy: HealthPolicy): boolean {
   const { crashes, probes, crashedBefore } = watch
   // Crashes and missed probes prove nothing if the previous version may have had them too.
   if (crashes.isOutsideCalls && !crashedBefore) return true
-  if (probes.missed > 0 && !probes.isUncertain && probes.areMissesNew) return true
+  if (probes.missed >= (policy.probe?.missesMax ?? Infinity) && !probes.isUncertain && probes.areMissesNew) return true
   // Compare trusted callers only with their own baseline. Strangers can lower the baseline of all callers, by successful calls.
   const trusted = ofTrusted(watch)
   const isFailing = (trusted.figures?.calls ?? 0) >= policy.minCalls && isSuspect(trusted, policy)
