@@ -25,16 +25,7 @@ function historyOf(...superseded: ReadonlyArray<readonly number[]>): VersionLog 
   }, [])
 }
 
-test.each<[string, ReadonlyArray<readonly number[]>, string[]]>([
-  ['leads everybody on', [[], [], [2], [3, 2]], []],
-  [
-    'leaves peers without a way',
-    [[], [], [2], [3]],
-    [
-      'Version 4 does not give every peer a valid upgrade path: version 3 supersedes version 2, so version 4 has to supersede it too: lower versions have no other path. Its authors have to publish another one that supersedes it.'
-    ]
-  ]
-])('a repair that %s', (_, superseded, problems) => {
+function stateWith(log: VersionLog) {
   const state = createPeerState({
     peer: 'one',
     className: 'Counter',
@@ -47,6 +38,29 @@ test.each<[string, ReadonlyArray<readonly number[]>, string[]]>([
     policy: defaultPolicy,
     archive: false
   })
-  state.log = historyOf(...superseded)
+  state.log = log
+  return state
+}
+
+test.each<[string, ReadonlyArray<readonly number[]>, string[]]>([
+  ['leads everybody on', [[], [], [2], [3, 2]], []],
+  [
+    'leaves peers without a way',
+    [[], [], [2], [3]],
+    [
+      'Version 4 does not give every peer a valid upgrade path: version 3 supersedes version 2, so version 4 has to supersede it too: lower versions have no other path. Its authors have to publish another one that supersedes it.'
+    ]
+  ]
+])('a repair that %s', (_, superseded, problems) => {
+  const state = stateWith(historyOf(...superseded))
   expect(stopProblems(state, { forks: [], forkSides: [], halts: [], decisions: [] })).toEqual(problems)
+})
+
+test('a peer that runs a later version does not claim to run a halted one', () => {
+  const state = stateWith(historyOf([], [], [2]))
+  state.running = 3
+  const halt = { version: 2, unload: false, reason: 'a bug', at: '2026-01-01T00:00:00.000Z', signedBy: [] }
+  expect(stopProblems(state, { forks: [], forkSides: [], halts: [halt], decisions: [] })).toEqual([
+    expect.stringMatching(/a bug\. This peer runs a later version\.$/)
+  ])
 })

@@ -65,9 +65,11 @@ function haltProblem(
   const isHere = version <= state.running && phase !== 'rollingBack'
   const here = !isHere
     ? ` The halt lasts until \`instar resume ${version} --reason <text> --keys <dir>\`.`
-    : phase === 'trial'
-      ? ' Its trial here cannot be rolled back, so it stays and is not committed.'
-      : ' It is committed here, so this peer keeps running it until a later version supersedes or follows it.'
+    : version < state.running
+      ? ' This peer runs a later version.'
+      : phase === 'trial'
+        ? ' Its trial here cannot be rolled back, so it stays and is not committed.'
+        : ' It is committed here, so this peer keeps running it until a later version supersedes or follows it.'
   return `Version ${version} is halted${unload ? ' and unloaded' : ''} since ${at} by ${keys(signedBy)}: ${reason}.${here}`
 }
 

@@ -93,7 +93,11 @@ export class Sync {
       // A newcomer waits for a sync with a peer of its ticket that has joined (§14).
       if (this.#notJoined.delete(statement.peer)) this.#pullSoon(statement.peer)
       // Sync if the announcement names a newer version than this peer knows (R3).
-      if (statement.newest > trust.newest().version) this.#pullSoon(from)
+      // An honest neighbour relays false claims too, so limit the syncs for each peer that makes such a claim.
+      if (statement.newest > trust.newest().version) {
+        if (from === statement.peer) this.#pullSoon(from)
+        else this.#askAgain(from, statement.peer)
+      }
       // The announcement's certificate is signed with keys that this peer does not know. The relaying neighbour may have the trust
       // documents that list these keys (§13).
       else if (admission.by === 'nothing' && admission.code === 'NeedsNewerTrust') this.#askAgain(from)
@@ -171,15 +175,12 @@ export class Sync {
       .catch((thrown: unknown) => this.#init.log.debug({ peer, cause: messageOf(thrown) }, 'an exchange failed'))
   }
 
-  /**
-   * Fetches documents from a neighbour that sent a certificate signed by unknown keys. Runs at most once in ten seconds, because anyone can
-   * invent such keys.
-   */
-  #askAgain(from: string): void {
+  /** Fetches documents from a neighbour because of a claim that anyone can invent. Runs at most once in ten seconds for each claimant. */
+  #askAgain(from: string, claimant = from): void {
     const nowMs = this.#nowMs()
-    if (nowMs - (this.#askedAtMs.get(from) ?? -Infinity) < askAgainMs) return
+    if (nowMs - (this.#askedAtMs.get(claimant) ?? -Infinity) < askAgainMs) return
     if (this.#askedAtMs.size >= 1000) this.#askedAtMs.clear()
-    this.#askedAtMs.set(from, nowMs)
+    this.#askedAtMs.set(claimant, nowMs)
     this.#pullSoon(from)
   }
 
