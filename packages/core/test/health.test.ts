@@ -87,8 +87,11 @@ describe('a trial', () => {
     expect(judge(figures([400, 60], [400, 60]), before)).toMatchObject({ is: 'unhealthy' })
   })
 
-  it('is not excused by the errors of a single trusted caller before the switch', () => {
-    const before = { ...figures([100, 100], [100, 0], [100, 0]), trusted: figures([100, 100]) }
+  it('is not excused for the errors of strangers by those of trusted callers before the switch', () => {
+    const before = {
+      ...figures([12, 12], [12, 12], ...Array<[number, number]>(8).fill([300, 0])),
+      trusted: figures([12, 12], [12, 12])
+    }
     expect(judge({ ...figures([40, 40], [40, 40]), trusted: figures() }, before)).toMatchObject({ is: 'unhealthy' })
   })
 

@@ -84,8 +84,14 @@ function causeIn(
 ): string | undefined {
   if (figures === undefined || before === undefined) return undefined
   const standing = standingShare(figures, minCalls)
-  if (standing === undefined || standing.share <= allowedShare(before, policy, minCalls, standing.calls))
-    return undefined
+  if (standing === undefined) return undefined
+  const allowed = allowedShare(before, policy, minCalls, standing.calls)
+  // Strangers must not make an old bug look new, by many successful calls before the upgrade. So the calls of trusted callers may fail as
+  // often as they did before.
+  const allowedTrusted =
+    before.trusted === undefined ? 0 : allowedShare(before.trusted, policy, minCalls, standing.calls)
+  const trustedWeight = (figures.trusted?.calls ?? 0) / figures.calls
+  if (standing.share <= allowed + trustedWeight * Math.max(0, allowedTrusted - allowed)) return undefined
   // The message shows the overall error rate, so that it matches the call counts in the same message. The verdict above used a lower rate,
   // which leaves out one caller.
   const share = figures.errors / figures.calls
@@ -101,12 +107,7 @@ export function allowedShare(before: Before, policy: HealthPolicy, minCalls: num
   // A high rate also varies more by chance, so it may double.
   const growth = usual > margin ? usual + margin : margin
   // Among few calls, the usual errors can cluster by chance. Allow for four standard deviations, because the check runs after each error.
-  const allowed = usual + Math.max(growth, 4 * Math.sqrt((usual * (1 - usual)) / calls))
-  // Strangers must not make an old bug look new, by many successful calls before the upgrade. So the baseline of trusted callers applies
-  // too, unless a single caller has set it.
-  const { trusted } = before
-  if (trusted === undefined || trusted.callers < 2) return allowed
-  return Math.max(allowed, allowedShare(trusted, policy, policy.minCalls, calls))
+  return usual + Math.max(growth, 4 * Math.sqrt((usual * (1 - usual)) / calls))
 }
 
 /** Returns the callers whose own error rate is above the rate that the trial allows. */

@@ -47,7 +47,8 @@ export interface TrialWatch {
   }
   /**
    * The number of probes missed in a row, the number of all answered probes, and the last error. `isUncertain` is true if other callers may
-   * have caused the last miss. `areMissesNew` is true if the previous version answered the probe, or lacked its method. A restart forgets this.
+   * have caused the last miss. `areMissesNew` is true if the previous version answered the probe, or lacked its method. It is false
+   * after a restart.
    */
   readonly probes: {
     missed: number

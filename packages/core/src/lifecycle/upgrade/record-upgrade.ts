@@ -13,9 +13,9 @@ import { progressOf, setPhase, type Turn } from '../turn.js'
 /** Records that the object now runs this version, and begins its trial. */
 export function recordUpgradeTo(turn: Turn, version: number): void {
   const { state } = turn
+  inheritProbeBaseline(turn, version)
   // A fix can replace a version that is still on trial or stuck in its rollback (§4). Mark the replaced version as committed, because it is
   // now the target of any rollback from the fix.
-  inheritProbeBaseline(turn, version)
   const left = state.versions.get(state.running)?.phase
   if (left === 'trial' || left === 'rollingBack') setPhase(turn, state.running, 'committed')
   state.running = version
