@@ -436,3 +436,15 @@ it('`why` names the peers that keep a version from being loaded', () => {
   wait(simulation, minute)
   expect([phaseOf(peer, 2), waitedForBy(peer)]).toEqual(['rehearsing', liars.map(each => each.peer).sort()])
 })
+
+it('a peer does not commit a version that the failed peers have left for an unknown repair', () => {
+  const simulation = network(1, eager)
+  const peer = simulation.peers[0]!
+  simulation.run(() => phaseOf(peer, 2) === 'trial')
+  for (const name of ['a', 'b']) hear(peer, claim(peer, name, 2, 'rolledBack'), certificate)
+  for (const name of ['a', 'b']) hear(peer, claim(peer, name, 2, 'superseded', 2), certificate)
+  wait(simulation, hour)
+  expect(phaseOf(peer, 2)).toBe('trial')
+  peer.input({ fact: 'operator', word: 'approve', version: 2 })
+  simulation.run(() => phaseOf(peer, 2) === 'committed')
+})

@@ -38,7 +38,7 @@ const untried: ReadonlySet<Phase> = new Set<Phase>([
  * - Before the upgrade, if a rollback would lose writes at this peer. The operator then decides whether to take that risk.
  * - Before the commit, until this peer's own callers have used the version. Otherwise an idle peer would commit a bad version.
  *
- * Before the upgrade, the gate also counts peers that have left the version for an unknown later one, because it may have failed there.
+ * Until the commit, the gate also counts peers that have left the version for an unknown later one, because it may have failed there.
  *
  * Failures before a `resume` are ignored. Each version has its own gate, so a failed version does not block the version that fixes it.
  */
@@ -59,8 +59,8 @@ export function healthGate(state: PeerState, version: number, now: Now): GateSta
     const reason = `${blamed.reason}: waiting for a version with a fix, or until \`instar revoke\` excludes false reporters`
     return closed('health', '§1', reason, blamed.peers, { kind: 'failures' })
   }
-  const isOverruled = own?.goNow === true || state.resumedHere.has(version)
-  const ahead = version > state.running && !isOverruled ? tooManyFailures(state, version, now, 'ahead') : undefined
+  const isPending = version > state.running ? own?.goNow !== true : own?.trial?.approved === false
+  const ahead = isPending && !state.resumedHere.has(version) ? tooManyFailures(state, version, now, 'ahead') : undefined
   if (ahead !== undefined) {
     const reason = `${ahead.peers.length} peers have given up version ${version}, or have moved to a version that this peer does not know (${namePeers(ahead.peers)}): waiting for newer trust documents`
     return closed('health', '§1', reason, ahead.peers, { kind: 'condition' })
