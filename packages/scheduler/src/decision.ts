@@ -22,7 +22,7 @@ export function wait(reason: string, options: WaitOptions = {}): ScheduleDecisio
   return { decision: 'wait', kind: 'condition', reason, ...options }
 }
 
-/** Tells the peer to wait for peers that the schedule never skips. */
+/** Returns a decision to wait for these peers. `instar why` names all of them, even if `and` combines this schedule with another one. */
 export function blockedBy(reason: string, peers: readonly string[]): ScheduleDecision {
   return { decision: 'wait', kind: 'peers', reason, waitsFor: peers, blockedBy: peers }
 }

@@ -61,16 +61,17 @@ function haltProblem(
   state: Readonly<PeerState>,
   { version, unload, reason, at, signedBy }: Stops['halts'][number]
 ): string {
-  const phase = state.versions.get(version)?.phase
-  const isHere = version <= state.running && phase !== 'rollingBack'
-  const here = !isHere
-    ? ` The halt lasts until \`instar resume ${version} --reason <text> --keys <dir>\`.`
-    : version < state.running
-      ? ' This peer runs a later version.'
-      : phase === 'trial'
-        ? ' Its trial here cannot be rolled back, so it stays and is not committed.'
-        : ' It is committed here, so this peer keeps running it until a later version supersedes or follows it.'
-  return `Version ${version} is halted${unload ? ' and unloaded' : ''} since ${at} by ${keys(signedBy)}: ${reason}.${here}`
+  return `Version ${version} is halted${unload ? ' and unloaded' : ''} since ${at} by ${keys(signedBy)}: ${reason}. ${haltEffect(state, version)}`
+}
+
+/** Says what the halt of a version means for this peer. */
+function haltEffect({ versions, running }: Readonly<PeerState>, version: number): string {
+  const phase = versions.get(version)?.phase
+  if (version > running || phase === 'rollingBack')
+    return `The halt lasts until \`instar resume ${version} --reason <text> --keys <dir>\`.`
+  if (version < running) return 'This peer runs a later version.'
+  if (phase === 'trial') return 'Its trial here cannot be rolled back, so it stays and is not committed.'
+  return 'It is committed here, so this peer keeps running it until a later version supersedes or follows it.'
 }
 
 function keys(ids: readonly string[]): string {

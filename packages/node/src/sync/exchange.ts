@@ -40,7 +40,7 @@ export interface Pulled {
    * documents, but sent none.
    */
   readonly outcome: 'all' | 'more' | 'nothing'
-  /** Whether the ticket names the other peer, but that peer may not have joined yet. Its announcements are then no sample of the network. */
+  /** True if the other peer is named in this peer's ticket, and may not have joined yet. It then knows few other peers, or none. */
   readonly isNewcomer: boolean
 }
 
@@ -54,7 +54,8 @@ export async function pull(init: ExchangeInit, frames: Frames, peer: string): Pr
   const pulled = await pullDocuments(init, frames, hello, peer)
   // Process announcements last. The new trust documents are needed to check whether the senders are admitted.
   await hear(init, hello, peer)
-  // A hello begins with the announcement of its sender. One that has arrived by gossip meanwhile proves nothing about the hello.
+  // A peer that has joined puts its own announcement first in its hello. The stored announcement alone proves nothing, because gossip may
+  // have brought it after the hello.
   const [first, own] = [hello.announcements[0], announcements.heardOf(peer)?.envelope]
   const hasJoined = wasKnown || (first !== undefined && own !== undefined && Buffer.compare(first, own) === 0)
   return { ...pulled, isNewcomer: announcements.namedPeers.has(peer) && !hasJoined }

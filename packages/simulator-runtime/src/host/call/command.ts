@@ -239,7 +239,7 @@ export class Command implements LaneJob {
     turn?.keep(outcome, layer, store.nextBatch)
     this.#changeTimers(outcome, attempt?.timers, layer)
     const queued = attempt?.sends?.take(layer) ?? []
-    const sends = timer === undefined ? queued : serving.timers.toSend(layer, timer, queued)
+    const sends = timer === undefined ? queued : serving.timers.withoutRepeatedCalls(layer, timer, queued)
     const waiting = sends.length === 0 ? [] : outbox.add(sends, layer)
     store.commit(
       layer,

@@ -21,7 +21,7 @@ export interface Timer {
   readonly nextMs: number
   /** The system time when this record was written. Used to correct the timer if the clock is set back. */
   readonly writtenMs: number
-  /** If a rollback has undone the run that is due: the hashes of the calls that this run had queued. */
+  /** The hashes of the calls that the due run had already queued before a rollback undid that run. */
   readonly sent?: readonly string[]
 }
 

@@ -42,6 +42,7 @@ export interface TimerControl {
 }
 
 interface TimersInit {
+  /** The id of this peer. */
   readonly peer?: string | undefined
   readonly store: Store
   readonly lane: Lane
@@ -106,7 +107,7 @@ export class Timers implements TimerControl {
    * Returns the calls that a timer's command may send. A rollback to a copy makes a timer run again, but cannot take its calls back. So the
    * second run leaves out each call that the first run has sent to another peer. Call this after `finish`.
    */
-  toSend(layer: Layer, timer: Timer, queued: readonly Send[]): readonly Send[] {
+  withoutRepeatedCalls(layer: Layer, timer: Timer, queued: readonly Send[]): readonly Send[] {
     const before = [...(timer.sent ?? [])]
     const sends = queued.filter(send => {
       const index = before.length === 0 ? -1 : before.indexOf(hashOf(send))
