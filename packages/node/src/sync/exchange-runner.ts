@@ -1,0 +1,233 @@
+import { InstarError, messageOf } from '@instar/core'
+import type { Heads } from '@instar/signer'
+import type { Connection, Stream } from '@libp2p/interface'
+import type { Logger } from 'pino'
+import { syncLimits } from '../overlay/limits.js'
+import type { Refusals } from '../overlay/refusals.js'
+import { FalseClaimBackoff } from './false-claim-backoff.js'
+import { pull, serve, type ExchangeInit, type Pulled } from './exchange.js'
+import { Frames, PeerLied, PeerStalled } from './frames.js'
+import { syncProtocol } from './messages.js'
+import { Serving } from './serving.js'
+
+export interface ExchangeRunnerInit extends Omit<ExchangeInit, 'pulledBytesMax' | 'onAhead'> {
+  /** How long a peer is allowed to take for one message. A slower peer is banned for a short time. Default 10 s. */
+  readonly messageTimeoutMs?: number
+  readonly limits?: Partial<typeof syncLimits>
+  readonly refusals?: Refusals
+  readonly random?: () => number
+  readonly log: Logger
+  /** Runs when a peer has no more documents for this peer. See `Pulled.isNewcomer`. */
+  onComplete(peer: string, isNewcomer: boolean): void
+}
+
+/** The number of running exchanges, and the exchanges that wait for a slot. */
+interface Slots {
+  active: number
+  readonly queue: Array<() => void>
+}
+
+interface Pulling {
+  readonly done: Promise<Heads>
+  again: Promise<Heads> | undefined
+}
+
+/** Runs sync exchanges in both directions, limits their number, and bans peers that misbehave in them. `Sync` decides when to start one. */
+export class ExchangeRunner {
+  readonly #init: ExchangeRunnerInit
+  readonly #pulling = new Map<string, Pulling>()
+  /**
+   * Trusted neighbours have their own slots. Otherwise strangers could delay their announcements by stalling. A returning peer would then
+   * take all other peers for silent, and upgrade before its turn.
+   */
+  readonly #slots: Record<'trusted' | 'others', Slots> = {
+    trusted: { active: 0, queue: [] },
+    others: { active: 0, queue: [] }
+  }
+  readonly #stopped = new AbortController()
+  readonly #exchange: ExchangeInit
+  readonly #messageTimeoutMs: number
+  readonly #limits: typeof syncLimits
+  readonly #doubts: FalseClaimBackoff
+  readonly #serving: Serving
+
+  constructor(init: ExchangeRunnerInit) {
+    this.#init = init
+    this.#limits = { ...syncLimits, ...init.limits }
+    this.#messageTimeoutMs = init.messageTimeoutMs ?? this.#limits.messageMs
+    this.#exchange = { ...init, pulledBytesMax: this.#limits.pulledBytesMax, onAhead: peer => this.pullSoon(peer) }
+    const now = init.now ?? Date.now
+    this.#doubts = new FalseClaimBackoff(now)
+    this.#serving = new Serving({ limits: this.#limits, refusals: init.refusals, now })
+  }
+
+  /** Begins to answer other peers. Call it before the overlay starts. */
+  async start(): Promise<void> {
+    const { overlay, trust } = this.#init
+    await overlay.handle(syncProtocol, (stream, peer, connection) => this.#answer(stream, peer, connection), {
+      maxInboundStreams: this.#limits.servedPerPeerMax
+    })
+    // A peer that has sent a new document is no longer suspected of false claims.
+    trust.onChange((_, from) => this.#doubts.clear(from))
+  }
+
+  async stop(): Promise<void> {
+    this.#stopped.abort()
+    for (const { queue } of Object.values(this.#slots)) for (const proceed of queue.splice(0)) proceed()
+    await Promise.allSettled([...this.#pulling.values()].map(each => each.again ?? each.done))
+  }
+
+  /**
+   * Fetches missing documents from a peer, and resolves with the versions and hashes of that peer's newest documents. If an exchange with
+   * the peer is already running, queues a second exchange.
+   *
+   * If the exchange fails, the promise rejects, and this peer tries another neighbour. A peer that sent invalid data or was too slow is
+   * banned.
+   */
+  pullFrom(peer: string): Promise<Heads> {
+    const now = this.#pulling.get(peer)
+    if (now === undefined) return this.#begin(peer, new Set([peer]))
+    // Queue a second exchange, because the other peer may have received new documents since the running exchange started.
+    const again = () => this.pullFrom(peer)
+    now.again ??= now.done.then(again, again)
+    return now.again
+  }
+
+  /** Like `pullFrom`, for a peer that claims to have new documents. Rejects immediately if the peer has recently made false claims. */
+  pullOnClaim(peer: string): Promise<Heads> {
+    if (!this.#doubts.has(peer)) return this.pullFrom(peer)
+    this.#init.refusals?.count('sync', 'EmptyClaim', peer)
+    const message = `Peer ${peer} recently claimed to have new documents but sent none, so it is asked again later.`
+    return Promise.reject(new InstarError('Unreachable', message))
+  }
+
+  /** Like `pullOnClaim`, but does not wait, and only logs a failure. */
+  pullSoon(peer: string): void {
+    this.pullOnClaim(peer).catch((thrown: unknown) => {
+      this.#init.log.debug({ peer, cause: messageOf(thrown) }, 'an exchange failed')
+    })
+  }
+
+  /** Syncs over each open connection to a neighbour, so that two running copies of that neighbour discover each other (§13). */
+  pullFromCopies(peer: string): void {
+    const limit = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(this.#limits.exchangeMs)])
+    const exchange = async (stream: Stream): Promise<void> => {
+      const frames = new Frames(stream, this.#messageTimeoutMs, limit)
+      await pull(this.#exchange, frames, peer).catch((thrown: unknown) => {
+        stream.abort(thrown as Error)
+        throw thrown
+      })
+      frames.close()
+    }
+    this.#init.overlay
+      .openStreams(peer, syncProtocol, { signal: limit })
+      .then(streams => Promise.all(streams.map(exchange)))
+      .catch((thrown: unknown) => this.#init.log.debug({ peer, cause: messageOf(thrown) }, 'an exchange failed'))
+  }
+
+  /** Returns a random neighbour that meets the condition, and has not made false claims recently. */
+  pickNeighbour(condition: (peer: string) => boolean = () => true): string | undefined {
+    const { overlay, random = Math.random } = this.#init
+    const peers = [...overlay.neighbours()].filter(each => !this.#doubts.has(each) && condition(each))
+    return peers[Math.floor(random() * peers.length)]
+  }
+
+  #begin(peer: string, tried: Set<string>): Promise<Heads> {
+    const done = this.#run(peer).finally(() => this.#pulling.delete(peer))
+    this.#pulling.set(peer, { done, again: undefined })
+    done.catch(() => this.#askAnother(tried))
+    return done
+  }
+
+  #askAnother(tried: Set<string>): void {
+    if (this.#stopped.signal.aborted || tried.size > 3) return
+    const next = this.pickNeighbour(each => !tried.has(each) && !this.#pulling.has(each))
+    if (next === undefined) return
+    this.#begin(next, tried.add(next)).catch((thrown: unknown) => {
+      this.#init.log.debug({ peer: next, cause: messageOf(thrown) }, 'an exchange failed')
+    })
+  }
+
+  async #run(peer: string): Promise<Heads> {
+    const slots = await this.#takeSlot(peer)
+    const limit = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(this.#limits.exchangeMs)])
+    let stream: Stream | undefined
+    let pulled: Pulled
+    try {
+      limit.throwIfAborted()
+      stream = await this.#init.overlay.openStream(peer, syncProtocol, { signal: limit })
+      const frames = new Frames(stream, this.#messageTimeoutMs, limit)
+      pulled = await pull(this.#exchange, frames, peer)
+      frames.close()
+    } catch (thrown) {
+      stream?.abort(thrown as Error)
+      this.#judge(peer, thrown)
+      throw thrown
+    } finally {
+      slots.active--
+      slots.queue.shift()?.()
+    }
+    this.#learnFrom(peer, pulled)
+    return pulled.heads
+  }
+
+  #learnFrom(peer: string, pulled: Pulled): void {
+    if (pulled.outcome === 'nothing') {
+      this.#doubts.add(peer)
+      this.#init.refusals?.count('sync', 'NothingNew', peer, 'it claims to have new documents, but sent none')
+    } else {
+      this.#doubts.clear(peer)
+    }
+    // Fetch the rest in a new exchange, so that exchanges with other peers can run in between.
+    if (pulled.outcome === 'more') this.pullSoon(peer)
+    else this.#init.onComplete(peer, pulled.isNewcomer)
+  }
+
+  async #answer(stream: Stream, peer: string, connection: Connection): Promise<void> {
+    const isDialled = connection.direction === 'outbound'
+    const served = this.#serving.begin(peer, isDialled, cause => stream.abort(cause), this.isTrusted(peer))
+    if (served === undefined) {
+      stream.abort(new Error('busy'))
+      return
+    }
+    const limit = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(this.#limits.exchangeMs)])
+    try {
+      const frames = new Frames(stream, this.#messageTimeoutMs, limit, bytes => served.sent(bytes))
+      await serve(this.#exchange, frames, peer)
+      frames.close()
+    } catch (thrown) {
+      stream.abort(thrown as Error)
+      // Ban only for invalid data. A slow peer does little harm here, because it can open only a few streams.
+      if (thrown instanceof PeerLied) this.#judge(peer, thrown)
+    } finally {
+      served.end()
+    }
+  }
+
+  #judge(peer: string, thrown: unknown): void {
+    if (thrown instanceof InstarError && thrown.code !== 'Unreachable')
+      this.#init.log.warn({ peer, cause: thrown.message }, 'could not store the documents of an exchange')
+    const { overlay, refusals } = this.#init
+    if (thrown instanceof PeerLied) {
+      refusals?.count('sync', 'Lied', peer, thrown.message)
+      overlay.ban(peer, thrown.message)
+    }
+    if (thrown instanceof PeerStalled) {
+      refusals?.count('sync', 'Stalled', peer, thrown.message)
+      overlay.ban(peer, thrown.message, this.#limits.stalledMs)
+    }
+  }
+
+  async #takeSlot(peer: string): Promise<Slots> {
+    const slots = this.#slots[this.isTrusted(peer) ? 'trusted' : 'others']
+    if (slots.active >= this.#limits.pullsMax) await new Promise<void>(resolve => slots.queue.push(resolve))
+    slots.active++
+    return slots
+  }
+
+  /** Whether the ticket names the peer, or the peer is vouched for. */
+  isTrusted(peer: string): boolean {
+    const { announcements } = this.#init
+    return announcements.namedPeers.has(peer) || announcements.isVouched(peer)
+  }
+}
