@@ -7,6 +7,7 @@ import { CallError } from '@instar/core'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import type { PeerStatus } from '@instar/node/control'
 import { afterEach, describe, expect, it } from 'vitest'
+import { forwarder } from './fixtures/faulty/forwarder-class.js'
 import { fixtureModule } from './fixtures/modules.js'
 import { runsEverything } from './fixtures/selection.js'
 
@@ -62,6 +63,39 @@ describe('a method that blocks its host, in the old and in the new version,', ()
     for (const peer of peers) await peer.control.approve(2)
     for (const peer of peers)
       await peer.until('has committed version 2', status => phaseOf(status) === 'committed', patienceMs)
+  })
+})
+
+describe('an input that one caller sends through two trusted peers', () => {
+  it('can make the trials of two peers fail, but does not stop the other peers', async () => {
+    network = await createLocalNetwork({ classes: [fixtureModule('faulty/forwarder-class')] })
+    const peers = await network.startPeers(names.slice(0, 4))
+    const [senders, victims] = [peers.slice(0, 2), peers.slice(2)]
+    const modules = [fixtureModule('faulty/forwarder-patch')]
+    await network.upgrade(peers[0]!, { command: 'patch', modules, schedule: 'manual', stable: '1h' })
+    for (const peer of peers) await peer.until('waits with version 2', status => phaseOf(status) === 'waiting')
+    const stranger = await network.client()
+    const passOn = (victim: LocalPeer, input: number) =>
+      Promise.allSettled(
+        senders.flatMap(({ id }) =>
+          Array.from({ length: 40 }, () => stranger.object(forwarder, id, { version: 1 }).rootAt(victim.id, input))
+        )
+      )
+
+    for (const victim of victims) {
+      await passOn(victim, 1)
+      await victim.control.approve(2)
+      await victim.until('is on trial', status => phaseOf(status) === 'trial')
+      await passOn(victim, -1)
+      await victim.until('has rolled back', status => phaseOf(status) === 'rolledBack')
+    }
+
+    const [other] = senders as [LocalPeer]
+    const hasRolledBack = ({ versions }: PeerStatus['peers'][number]) =>
+      versions.some(each => each.phase === 'rolledBack')
+    await other.until('has heard of both rollbacks', status => status.peers.filter(hasRolledBack).length === 2)
+    await other.control.approve(2)
+    await other.until('tries version 2', status => phaseOf(status) === 'trial')
   })
 })
 

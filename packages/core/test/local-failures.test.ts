@@ -42,10 +42,10 @@ function afterAttack(attack: Attack, upgrade: (version: number) => ClassUpgrade,
   return other
 }
 
-function reportCalls(peer: SimulatedPeer, failingCallers: readonly string[], overloads = 0): void {
+function reportCalls(peer: SimulatedPeer, failingCallers: readonly string[], uncertain = 0): void {
   if (phaseOf(peer, 2) !== 'trial') return
   const before = { calls: 90, errors: 0, callers: 3, shares: 0, failing: [] }
-  const failing = failingCallers.map(caller => ({ caller, calls: 30, errors: 30, overloads }))
+  const failing = failingCallers.map(caller => ({ caller, calls: 30, errors: 30, uncertain }))
   const figures = { ...before, errors: 30 * failing.length, shares: failing.length, failing }
   reportTrusted(peer, figures, before)
 }

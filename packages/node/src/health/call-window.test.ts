@@ -19,7 +19,7 @@ describe('a sliding window of calls', () => {
       errors: 5,
       callers: 2,
       shares: 0.5,
-      failing: [{ caller: 'a', calls: 10, errors: 5, overloads: 0 }]
+      failing: [{ caller: 'a', calls: 10, errors: 5, uncertain: 0 }]
     })
     expect(window.answered()).toBe(35)
   })
@@ -37,7 +37,7 @@ describe('a sliding window of calls', () => {
     now += 10 * minutesMs
     window.rotate()
     call(window, 'a', 1000)
-    expect(window.figures().failing).toEqual([{ caller: 'a', calls: 3000, errors: 1000, overloads: 0 }])
+    expect(window.figures().failing).toEqual([{ caller: 'a', calls: 3000, errors: 1000, uncertain: 0 }])
     now += 10 * minutesMs
     window.rotate()
     expect(window.figures()).toMatchObject({ calls: 1000, errors: 0 })

@@ -4,7 +4,8 @@ import type { CallFigures, CallerFigures } from '@instar/core'
 export interface CallerAccount {
   calls: number
   errors: number
-  overloads: number
+  /** The errors that another caller may have caused. */
+  uncertain: number
 }
 
 /** The maximum number of callers with their own counters. Beyond this limit, the oldest callers are merged into one total. */
@@ -38,7 +39,7 @@ export class CallWindow {
     const known = accounts.get(caller)
     if (known !== undefined) return known
     if (accounts.size >= callersMax) mergeOldest(accounts, rest)
-    const account = { calls: 0, errors: 0, overloads: 0 }
+    const account = { calls: 0, errors: 0, uncertain: 0 }
     accounts.set(caller, account)
     return account
   }
@@ -99,8 +100,8 @@ function figuresOf(halves: readonly Half[]): CallFigures {
   for (const { accounts, rest } of halves) {
     for (const [caller, account] of accounts) {
       if (account.calls === 0) continue
-      const known = callers.get(caller) ?? { calls: 0, errors: 0, overloads: 0 }
-      for (const count of ['calls', 'errors', 'overloads'] as const) known[count] += account[count]
+      const known = callers.get(caller) ?? { calls: 0, errors: 0, uncertain: 0 }
+      for (const count of ['calls', 'errors', 'uncertain'] as const) known[count] += account[count]
       callers.set(caller, known)
     }
     sum.calls += rest.calls
@@ -109,12 +110,12 @@ function figuresOf(halves: readonly Half[]): CallFigures {
     sum.shares += rest.shares
   }
   const failing: CallerFigures[] = []
-  for (const [caller, { calls, errors, overloads }] of callers) {
+  for (const [caller, { calls, errors, uncertain }] of callers) {
     sum.calls += calls
     sum.errors += errors
     sum.callers++
     sum.shares += errors / calls
-    if (errors > 0) failing.push({ caller, calls, errors, overloads })
+    if (errors > 0) failing.push({ caller, calls, errors, uncertain })
   }
   return { ...sum, failing }
 }

@@ -169,11 +169,11 @@ describe('watching the health of a trial', () => {
     [502, 1],
     [503, 1],
     [504, 1]
-  ])("counts a program's status %i as an error, and %i times as an overload", (status, overloads) => {
+  ])("counts a program's status %i as an error, and %i times as an overload", (status, uncertain) => {
     runs(2, { round: 0 })
     watch.answered(watch.accountsOf(headerOf({})), 'Failed', status)
     vi.advanceTimersByTime(1000)
-    expect(reports.at(-1)?.figures.failing).toEqual([{ caller: 'a', calls: 1, errors: 1, overloads }])
+    expect(reports.at(-1)?.figures.failing).toEqual([{ caller: 'a', calls: 1, errors: 1, uncertain }])
   })
 
   it('does not count probes and calls to simulation objects of newer versions', () => {

@@ -87,14 +87,17 @@ export class HealthWatch {
   /**
    * Counts the answer to a call. `code` is the error code of a failed call. A program's HTTP `status` of 500 or above counts as an error,
    * although the caller gets `Failed`.
+   *
+   * @param isForwarded - whether an object or a timer made the call. Its input may then come from a stranger, so its error cannot blame
+   *   the version (decision 113).
    */
-  answered(accounts: readonly CallerAccount[], code?: CallErrorCode, status = 0): void {
+  answered(accounts: readonly CallerAccount[], code?: CallErrorCode, status = 0, isForwarded = false): void {
     const isError = code !== undefined && (code !== 'Failed' || status >= 500)
     if (accounts.length === 0 || (isError && !faults.has(code) && status < 500)) return
     for (const account of accounts) {
       account.calls++
       if (isError) account.errors++
-      if (isError && overloadStatuses.has(status)) account.overloads++
+      if (isError && (isForwarded || overloadStatuses.has(status))) account.uncertain++
     }
     if (isError && this.#measured?.isTrial === true) this.#reportSoon(errorDelayMs)
     this.#hasChanged = true

@@ -1,4 +1,4 @@
-import { CallError, defined, originalCaller, toCallError } from '@instar/core'
+import { CallError, defined, isTimerCaller, originalCaller, toCallError } from '@instar/core'
 import type { Cancellation, Channel } from '@instar/rpc'
 import type { HealthWatch } from '../health/health-watch.js'
 import { CallQueue, type HoldLimits, type PendingCall } from './call-queue.js'
@@ -248,8 +248,10 @@ export class CallGate {
       (thrown: unknown) => {
         this.#running--
         const error = toCallError(thrown)
+        const { isStored, http } = error.detail
+        const isForwarded = (header.hops ?? 0) > 0 || isTimerCaller(header.caller)
         // A stored error answers the repeat of a call, and that call was already counted.
-        if (error.detail.isStored !== true) health?.answered(accounts, error.code, error.detail.http?.status)
+        if (isStored !== true) health?.answered(accounts, error.code, http?.status, isForwarded)
         this.#failed(call, to, error, now() - sentAt)
       }
     )

@@ -38,8 +38,11 @@ export interface CallerFigures {
   readonly caller: string
   readonly calls: number
   readonly errors: number
-  /** How many of the errors came from an overloaded program. Any other caller can have caused them. Default: 0. */
-  readonly overloads?: number
+  /**
+   * How many of the errors another caller may have caused: the errors of an overloaded program, of forwarded calls and of timers.
+   * Default: 0.
+   */
+  readonly uncertain?: number
 }
 
 /** The results of calls before the upgrade. The journal keeps them during the trial. */
@@ -118,13 +121,13 @@ export function oftenFailing({ figures, before }: Sample, policy: HealthPolicy):
 
 /**
  * Returns the callers whose errors are too many for an old bug that the baseline has missed. A baseline of n calls can miss an error rate
- * of up to 3/n (the "rule of three", for 95 % confidence). Answers of an overloaded program are left out.
+ * of up to 3/n (the "rule of three", for 95 % confidence). Errors that another caller may have caused are left out.
  */
 export function newlyFailing({ figures, before }: Sample, policy: HealthPolicy): readonly CallerFigures[] {
   if (figures === undefined || before === undefined) return []
   return figures.failing.filter(
-    ({ calls, errors, overloads = 0 }) =>
-      (errors - overloads) / calls > allowedShare(before, policy, 1, calls) + 3 / before.calls
+    ({ calls, errors, uncertain = 0 }) =>
+      (errors - uncertain) / calls > allowedShare(before, policy, 1, calls) + 3 / before.calls
   )
 }
 

@@ -48,8 +48,8 @@ export function causeOnTrial({ by, mayBeByStrangers }: HostExited): CausedBy | u
 
 /**
  * Whether a failure during the trial can be blamed on the version. Any one of these is enough: a crash while no call was running, enough
- * missed probes that other callers cannot have delayed, or failed calls of several trusted callers. Errors count only if the peer has
- * measured enough calls of trusted callers, both before the upgrade and during the trial.
+ * missed probes that other callers cannot have delayed, or failed direct calls of several trusted callers. Errors count only if the
+ * peer has measured enough calls of trusted callers, both before the upgrade and during the trial.
  */
 export function hasTrialEvidence({ state, now }: Turn, watch: TrialWatch, policy: HealthPolicy): boolean {
   const { crashes, probes, crashedBefore } = watch
