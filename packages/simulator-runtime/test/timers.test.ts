@@ -1,6 +1,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { CallError } from '@instar/core'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { z } from 'zod'
 import { encodeValue } from '../src/codec/index.js'
@@ -181,9 +182,9 @@ describe('rolling back', () => {
     ['does not send the calls of a timer twice', {}, 'other', 'paid', 1],
     ['sends the calls of a timer that differ from those of its first run', {}, 'other', 'paid later', 2],
     ['lets a recurring timer send calls in its next run', { everyMs: hour }, 'other', 'paid', 2],
-    ['repeats the calls of a timer to its own peer, whose effect it has undone', {}, 'self', 'paid', 2]
+    ['replaces a waiting call of a timer to its own peer by that of the second run', {}, 'self', 'paid', 1]
   ])('to a copy %s', async (_title, options, receiver, second, expected) => {
-    // No call is delivered, so the outbox counts all calls that were ever queued.
+    // No call is delivered, so the outbox counts all calls that will be sent.
     const outgoing = () => new Promise<never>(() => undefined)
     await start({ keepBefore: true, overrides: { now: () => nowMs, outgoing, peer: 'self' } })
     await set('pay', { afterMs: 1, ...options })
@@ -196,6 +197,35 @@ describe('rolling back', () => {
     expect(await after(1)).toEqual(['pay'])
     await after(hour)
     expect(object.host.stats().outbox.waiting).toBe(expected)
+  })
+
+  it.each([
+    ['to a copy deletes the calls that the trial has queued for its own peer', true, 3],
+    ['with the current state keeps all queued calls', false, 4]
+  ])('%s', async (_title, keepBefore, expected) => {
+    const outgoing = () => new Promise<never>(() => undefined)
+    await start({ keepBefore, overrides: { now: () => nowMs, outgoing, peer: 'self' } })
+    andThen = ctx => ['self', 'other'].forEach(peer => ctx.after(peer, bell).ring('paid'))
+    await set('before', { afterMs: hour })
+    await object.upgrade()
+    await set('in the trial', { afterMs: hour })
+    await object.rollBack(1)
+    expect(object.host.stats().outbox.waiting).toBe(expected)
+  })
+
+  it('to a copy keeps a call to another peer that has taken the place of a call to its own peer', async () => {
+    const outgoing = ({ peer }: { readonly peer: string }) =>
+      peer === 'self' ? Promise.reject(new CallError('UnknownMethod', { message: 'no' })) : new Promise<never>(() => {})
+    await start({ keepBefore: true, overrides: { now: () => nowMs, outgoing, peer: 'self' } })
+    await object.upgrade()
+    andThen = ctx => ctx.after('self', bell).ring('paid')
+    await set('first', { afterMs: hour })
+    await expect.poll(() => object.host.stats().outbox.refused).toBe(1)
+    await object.restart()
+    andThen = ctx => ctx.after('other', bell).ring('paid')
+    await set('second', { afterMs: hour })
+    await object.rollBack(1)
+    expect(object.host.stats().outbox.waiting).toBe(1)
   })
 
   it("from a version with another contract keeps that version's timers for the next attempt, and runs `anyVersion` timers", async () => {

@@ -65,7 +65,7 @@ export async function createOpenState(
     meta: () => simulations.meta,
     isBuilding: space => builds.isBuilding(space) || isPreparing(space)
   })
-  const outbox = await Outbox.read({ ...init, store, limits, deadlines })
+  const outbox = await Outbox.read({ ...init, store, limits, deadlines, meta: () => simulations.meta })
   const sessions = await Sessions.read(db, limits, meta.current)
   const timers = new Timers({ ...init, store, lane, meta: () => simulations.meta })
   return { db, store, sessions, simulations, builds, outbox, timers, leftOvers }

@@ -5,7 +5,6 @@ import { findAdopted } from '../directory/adopted.js'
 import { deleteOtherDirectories, makeDirectory, openDirectory, syncDirectory } from '../directory/directories.js'
 import { startProgram } from '../program/program-steps.js'
 import { Layer } from '../state/layer.js'
-import { undoneTimers } from '../timers/timer-table.js'
 import { rolledBack } from '../twin/relabel.js'
 import { failedAt } from './failed-step.js'
 import { initialState } from './initial-state.js'
@@ -13,6 +12,7 @@ import { keep, keepObject, retainTwinStates } from './kept-states.js'
 import { markDirectory, readMeta, type StoredMeta } from './meta.js'
 import { deleteOtherSpaces, prefixOf, spaceNamer, spacesOf } from './spaces.js'
 import { runReverseStep } from './reverse-step.js'
+import { undoneWork } from './undone-work.js'
 import { runUpgradeStep, write } from './upgrade-step.js'
 import type { ApplyPlanInit } from './apply-plan-init.js'
 import { underWay, savedStepProgress, withoutWalked } from './step-progress.js'
@@ -109,7 +109,7 @@ async function rollBack(init: ApplyPlanInit, stored: StoredMeta): Promise<Stored
   const back: StateMeta = { ...meta, ...before, generation: meta.generation + 1 }
   await startProgram(init, back)
   const undone = await undoneAnswers(init.db, before.current)
-  undone.absorb(await undoneTimers(init.db, meta))
+  undone.absorb(await undoneWork(init.db, meta))
   return write(init, { className: plan.className, meta: back }, undone)
 }
 

@@ -32,8 +32,11 @@ export function spaceNamer(
   return (role, revision) => `${generation}.${attempt}.${role}.${revision}`
 }
 
-/** Returns the name of the key range that backs up timers changed during a trial. It is deleted once a rollback is no longer possible. */
-export function timerUndoSpaceOf({ spaces }: StateMeta): string {
+/**
+ * Returns the name of the key range that tells a rollback how to restore timers and queued calls. An empty value means that the rollback
+ * deletes the key. The range is deleted once a rollback is no longer possible.
+ */
+export function undoSpaceOf({ spaces }: StateMeta): string {
   return `${spaces.object}.timers`
 }
 
@@ -41,7 +44,7 @@ export function spacesOf(meta: StateMeta): ReadonlySet<string> {
   const { before, prepared, walked, kept = [] } = meta
   return new Set([
     ...listSpaces(meta.spaces),
-    ...(before === undefined ? [] : [...listSpaces(before.spaces), timerUndoSpaceOf(meta)]),
+    ...(before === undefined ? [] : [...listSpaces(before.spaces), undoSpaceOf(meta)]),
     ...kept.flatMap(each => listSpaces(each.spaces)),
     ...(prepared === undefined ? [] : [prepared.object, prepared.past]),
     ...(walked === undefined ? [] : spacesOf(walked.meta))

@@ -1,7 +1,8 @@
-import { CallError } from '@instar/core'
+import { CallError, type StateMeta } from '@instar/core'
 import type { Deadlines } from '../call/deadlines.js'
 import { busy } from '../call/failures.js'
 import type { HostLog, HostRuntimeLimits, OutboxStats, OutgoingCall } from '../host-types.js'
+import { prefixOf, undoSpaceOf } from '../open/spaces.js'
 import { Layer, type ByteKey } from '../state/layer.js'
 import { storedEntries } from '../state/merged-entries.js'
 import type { Store } from '../state/store.js'
@@ -10,7 +11,10 @@ import { decodeSend, encodeSend, orderOf, outboxSpace, sendKey, unnumbered, type
 import { createWaiting, type Waiting } from './waiting.js'
 
 export interface OutboxInit {
+  /** The id of this peer. */
+  readonly peer?: string | undefined
   readonly store: Store
+  readonly meta: () => StateMeta
   readonly outgoing: (call: OutgoingCall) => Promise<Uint8Array>
   readonly limits: HostRuntimeLimits
   readonly deadlines: Deadlines
@@ -108,6 +112,7 @@ export class Outbox {
       const value = encodeSend(stored)
       const waiting = createWaiting(sendKey(this.#nextOrder++), stored, value.byteLength, false)
       layer.entries.set(waiting.key, value)
+      this.#setUndo(layer, waiting, Buffer.alloc(0))
       this.#enqueue(waiting)
       return waiting
     })
@@ -116,6 +121,13 @@ export class Outbox {
   committed(added: readonly Waiting[]): void {
     for (const each of added) each.committed = true
     for (const each of added) this.#receivers.get(each.send.peer)?.pump()
+  }
+
+  /** Tells a rollback to a copy to delete a call to this peer itself. The rollback undoes the call's command, which may then run again. */
+  #setUndo(layer: Layer, { key, send }: Waiting, value: Buffer | null): void {
+    if (send.peer !== this.#init.peer) return
+    const meta = this.#init.meta()
+    if (meta.before !== undefined) layer.entries.set(prefixOf(undoSpaceOf(meta)) + key, value)
   }
 
   /** Returns the used share of the tightest limit, for a receiver with this many waiting calls. */
@@ -160,12 +172,14 @@ export class Outbox {
     await this.#init.store.commitDurably(layer).catch(() => this.stop())
   }
 
-  async #remove({ key, bytes }: Waiting, ending: Ending): Promise<void> {
+  async #remove(waiting: Waiting, ending: Ending): Promise<void> {
     this.#waiting--
-    this.#bytes -= bytes
+    this.#bytes -= waiting.bytes
     this.#counts[ending]++
     const layer = new Layer()
-    layer.entries.set(key, null)
+    layer.entries.set(waiting.key, null)
+    // After a restart, a call to another peer can get the same key. A rollback must not delete that call.
+    this.#setUndo(layer, waiting, null)
     if (!(await this.#init.store.tryCommit(layer))) this.stop()
   }
 

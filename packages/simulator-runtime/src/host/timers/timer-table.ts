@@ -1,7 +1,7 @@
 import type { StateMeta } from '@instar/core'
-import { prefixOf, timerUndoSpaceOf } from '../open/spaces.js'
-import { Layer, type ByteKey } from '../state/layer.js'
-import { partsOf, storedEntries, type Database } from '../state/merged-entries.js'
+import { prefixOf, undoSpaceOf } from '../open/spaces.js'
+import type { ByteKey, Layer } from '../state/layer.js'
+import { partsOf } from '../state/merged-entries.js'
 import { CommandAccess } from '../state/request-access.js'
 import type { Store } from '../state/store.js'
 import { prefixRange } from '../state/view.js'
@@ -66,7 +66,7 @@ export class TimerTable {
   markSent(layer: Layer, { name, dueMs }: Timer, hashes: readonly string[]): void {
     const meta = this.#meta()
     if (meta.before === undefined) return
-    const prefix = prefixOf(timerUndoSpaceOf(meta))
+    const prefix = prefixOf(undoSpaceOf(meta))
     const undoKey = prefix + (this.#read(prefix + indexKey(name), layer)?.toString('latin1') ?? '')
     const bytes = this.#read(undoKey, layer)
     const original = bytes && decodeTimer(bytes)
@@ -89,23 +89,14 @@ export class TimerTable {
     return own === undefined ? this.#store.read(key) : (own ?? undefined)
   }
 
-  /** Writes a key. If a rollback would restore a copy of the state, also saves the key's original value for {@link undoneTimers}. */
+  /** Writes a key. If a rollback would restore a copy of the state, also saves the key's original value in the undo range. */
   #write(layer: Layer, key: ByteKey, value: Buffer | null): void {
     const meta = this.#meta()
-    const undoKey = prefixOf(timerUndoSpaceOf(meta)) + key
+    const undoKey = prefixOf(undoSpaceOf(meta)) + key
     if (meta.before !== undefined && this.#read(undoKey, layer) === undefined)
       layer.entries.set(undoKey, this.#read(key, layer) ?? Buffer.alloc(0))
     layer.entries.set(key, value)
   }
-}
-
-/** Returns the writes that restore the timers from before the upgrade, so that they match the rolled-back state. */
-export async function undoneTimers(db: Database, meta: StateMeta): Promise<Layer> {
-  const prefix = prefixOf(timerUndoSpaceOf(meta))
-  const layer = new Layer()
-  for await (const part of partsOf(storedEntries(db, prefixRange(prefix))))
-    for (const [key, value] of part) layer.entries.set(key.slice(prefix.length), value.length === 0 ? null : value)
-  return layer
 }
 
 function indexKey(name: string): ByteKey {

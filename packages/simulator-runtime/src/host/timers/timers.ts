@@ -114,7 +114,7 @@ export class Timers implements TimerControl {
       if (index >= 0) before.splice(index, 1)
       return index < 0
     })
-    // The rollback does undo a call to this peer itself.
+    // The rollback does undo a call to this peer itself, whether or not it has been delivered.
     const toOthers = sends.filter(({ peer }) => peer !== this.#init.peer)
     if (toOthers.length > 0) this.#table.markSent(layer, timer, toOthers.map(hashOf))
     return sends

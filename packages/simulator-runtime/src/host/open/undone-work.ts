@@ -1,0 +1,17 @@
+import type { StateMeta } from '@instar/core'
+import { Layer } from '../state/layer.js'
+import { partsOf, storedEntries, type Database } from '../state/merged-entries.js'
+import { prefixRange } from '../state/view.js'
+import { prefixOf, undoSpaceOf } from './spaces.js'
+
+/**
+ * Returns the writes that make an object's pending work match a restored copy of its state. They restore the timers from before the upgrade,
+ * and delete the calls that the object has since queued for itself.
+ */
+export async function undoneWork(db: Database, meta: StateMeta): Promise<Layer> {
+  const prefix = prefixOf(undoSpaceOf(meta))
+  const layer = new Layer()
+  for await (const part of partsOf(storedEntries(db, prefixRange(prefix))))
+    for (const [key, value] of part) layer.entries.set(key.slice(prefix.length), value.length === 0 ? null : value)
+  return layer
+}
