@@ -123,7 +123,7 @@ export {
   type SelfFacts,
   type WaitKind
 } from './gates/schedule-inputs.js'
-export { walkGate } from './lifecycle/upgrade/catch-up.js'
+export { gatesInForce } from './lifecycle/gates-in-force.js'
 export { waitedForBySchedule } from './lifecycle/upgrade/schedule-inputs.js'
 export {
   codeOfPlan,
@@ -171,7 +171,13 @@ export { isJournalEntry, type JournalEntry, type OperatorCommand } from './journ
 export { floorOf } from './lifecycle/announce.js'
 export { isVouchedCaller } from './lifecycle/trial/evidence.js'
 export { leftOutWords } from './lifecycle/introduce/leave-out.js'
-export { guides, hasSyncedWithTrustedPeer, waitsForTicketPeer, isAlone } from './lifecycle/versions/join.js'
+export {
+  guides,
+  hasSyncedWithTrustedPeer,
+  waitsForTicketPeer,
+  waitsForUnknownVersion,
+  isAlone
+} from './lifecycle/versions/join.js'
 export { compactEntries } from './lifecycle/start/compact.js'
 export { divergedAt } from './lifecycle/versions/history.js'
 export { haltOrForkOf, divergedWords } from './lifecycle/versions/stop.js'

@@ -6,15 +6,24 @@ import { limitGate } from './limit-gate.js'
 import { scheduleGate } from './schedule-gate.js'
 import { trustGate } from './trust-gate.js'
 
-/** Returns the state of the four checks (gates) that must pass before this peer upgrades to a version (§1). `instar why` shows them. */
-export function gatesOf(
-  state: PeerState,
-  progress: VersionProgress,
-  now: Now
-): ReadonlyArray<{ readonly name: GateName; readonly state: GateState }> {
+/** A gate and its state. */
+export interface NamedGate {
+  readonly name: GateName
+  readonly state: GateState
+}
+
+/** Returns the gates that must be open before this peer loads the code of a version into its host (P1). */
+export function loadingGates(state: PeerState, version: number, now: Now): readonly NamedGate[] {
   return [
-    { name: 'trust', state: trustGate(state, progress.version, now) },
-    { name: 'health', state: healthGate(state, progress.version, now) },
+    { name: 'trust', state: trustGate(state, version, now) },
+    { name: 'health', state: healthGate(state, version, now) }
+  ]
+}
+
+/** Returns the state of the four checks (gates) that must pass before this peer upgrades to a version (§1). `instar why` shows them. */
+export function gatesOf(state: PeerState, progress: VersionProgress, now: Now): readonly NamedGate[] {
+  return [
+    ...loadingGates(state, progress.version, now),
     { name: 'limit', state: limitGate(state, progress.version) },
     { name: 'schedule', state: scheduleGate(state, progress, now) }
   ]

@@ -1,7 +1,7 @@
 import type { Announcement } from '../announcement/announcement.js'
 import { isFailurePhase, type Phase } from '../lifecycle/phase.js'
 import type { Now } from '../lifecycle/input.js'
-import type { PeerState, VersionProgress } from '../lifecycle/state.js'
+import { newestKnown, type PeerState, type VersionProgress } from '../lifecycle/state.js'
 import { effectiveBack } from '../lifecycle/upgrade/round-trip.js'
 import type { CountedPeer } from '../roster/counted-peer.js'
 import { phaseAt, type RosterEntry } from '../roster/entry.js'
@@ -76,7 +76,7 @@ export function healthGate(state: PeerState, version: number, now: Now): GateSta
 function tooManyFailures(state: PeerState, version: number, now: Now, also: Counted['also']) {
   const resumed = state.resumedHere.get(version)
   const order = resumed?.isByOperator === false ? resumed.order : undefined
-  const newest = Math.max(state.log.length, state.trusted.length)
+  const newest = newestKnown(state)
   const counted = { version, also, newest, order, resumedMonoMs: resumed?.monoMs ?? -Infinity, log: state.log }
   const { abortPercent } = trialPolicy(state, version)
   for (const [key, peers] of stoppingClasses(state, now, whoFailed(counted))) {

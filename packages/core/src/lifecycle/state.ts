@@ -346,3 +346,8 @@ export function createPeerState(config: PeerConfig): PeerState {
     announced: undefined
   }
 }
+
+/** Returns the newest version that this peer knows. A diverged peer knows two histories, and the longer one counts. */
+export function newestKnown({ log, trusted }: Readonly<PeerState>): number {
+  return Math.max(log.length, trusted.length)
+}

@@ -12,6 +12,7 @@ import {
   guides,
   hasSyncedWithTrustedPeer,
   waitsForTicketPeer,
+  waitsForUnknownVersion,
   isAlone,
   isSwitching,
   leftOutWords,
@@ -275,7 +276,7 @@ function whyNotJoined(state: Readonly<PeerState>, { policy }: AdmissionStatus): 
       : 'It has not joined yet: no admitted peer has announced which version it runs. Check that the peers of the network have valid certificates (`instar status` at one of them).'
   if (!isAlone(state) && !hasSyncedWithTrustedPeer(state, now))
     return 'It has not joined yet: it waits for the first complete exchange with an admitted peer.'
-  if (guides(state, now).some(({ announcement }) => announcement.floor > state.log.length))
+  if (waitsForUnknownVersion(state, now))
     return 'It has not joined yet: other peers run a version that it does not know, so it waits for newer trust documents.'
   const block = state.log.map(({ version }) => haltOrForkOf(state, version)).find(each => each !== undefined)
   if (block !== undefined) return `It has not joined yet: there is no version to begin with, as ${block.reason}.`

@@ -7,7 +7,7 @@ import {
   effectivePolicy,
   entryOf,
   firstOf,
-  gatesOf,
+  gatesInForce,
   InstarError,
   isFailurePhase,
   peerWaits,
@@ -18,7 +18,6 @@ import {
   upgradeWords,
   type Admission,
   waitedForBySchedule,
-  walkGate,
   type GateState,
   type Now,
   type PeerState,
@@ -144,20 +143,6 @@ function reasonHere(state: Readonly<PeerState>, progress: VersionProgress, now: 
       ...endOfWait(state, version, gate.state, now)
     }))
   }
-}
-
-const gatedPhases: ReadonlySet<string> = new Set(['introducing', 'introduced', 'waiting', 'halted', 'forked'])
-
-/** Returns the gates that decide about a version in its current phase. `instar revoke --blocking` excludes the peers that these gates name. */
-function gatesInForce(state: Readonly<PeerState>, progress: VersionProgress, now: Now): ReturnType<typeof gatesOf> {
-  const { version, phase } = progress
-  if (version <= state.running) return []
-  const inWalk = walkGate(state, progress, now)
-  if (inWalk !== undefined)
-    return gatesOf(state, progress, now).map(gate => (gate.name === 'schedule' ? { ...gate, state: inWalk } : gate))
-  if (phase === 'rehearsing')
-    return gatesOf(state, progress, now).filter(({ name }) => name === 'trust' || name === 'health')
-  return gatedPhases.has(phase) || isFailurePhase(phase) ? gatesOf(state, progress, now) : []
 }
 
 /** Replaces the sample of peers in a schedule's decision by all of these peers, so that one `instar revoke --blocking` excludes them. */

@@ -4,7 +4,7 @@ import { isLeftOut } from '../introduce/leave-out.js'
 import { isSkipped } from '../versions/skipped-versions.js'
 import { isKeptOut, keptOutReason } from '../versions/stop.js'
 import { comparePhases, isFailurePhase, occupiesLimit } from '../phase.js'
-import type { PeerState } from '../state.js'
+import { newestKnown, type PeerState } from '../state.js'
 import { defined } from '../../defined.js'
 
 /** How the peer answers calls at one version (R2, R3). */
@@ -65,7 +65,7 @@ export function servedRange(state: PeerState): readonly [number, number] | undef
 export function routesOf(state: PeerState): Routes {
   const { lineage, log } = state
   const served = servedRange(state)
-  const newest = Math.max(log.length, state.trusted.length)
+  const newest = newestKnown(state)
   const diverged = divergedAt(state)
   if (lineage === undefined) return { entries: [], served: undefined, newest }
   const isChanging = [...state.versions.values()].some(({ phase }) => occupiesLimit(phase))

@@ -1,8 +1,7 @@
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import { durationWords } from '../../descriptor/duration-words.js'
 import type { HostPlan } from '../../host-plan/host-plan.js'
-import { healthGate } from '../../gates/health-gate.js'
-import { trustGate } from '../../gates/trust-gate.js'
+import { loadingGates } from '../../gates/all-gates.js'
 import { supersederOf, upgradeAt } from '../../version-log/version-log.js'
 import { maybeMarkBuildAsSlow } from './building.js'
 import { ensureClass, ensureFunctions } from './bundles.js'
@@ -153,7 +152,7 @@ function maybeBegin(turn: Turn, progress: VersionProgress, upgrade: ClassUpgrade
 }
 
 function closedGate({ state, now }: Turn, version: number): string | undefined {
-  const gates = [trustGate(state, version, now), healthGate(state, version, now)]
+  const gates = loadingGates(state, version, now).map(each => each.state)
   return gates.find(each => !each.open)?.reason
 }
 

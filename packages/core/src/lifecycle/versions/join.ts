@@ -13,7 +13,7 @@ import {
 import { learnVersions } from './history.js'
 import type { Now } from '../input.js'
 import { effectivePolicy } from '../policy/policy.js'
-import type { PeerState } from '../state.js'
+import { newestKnown, type PeerState } from '../state.js'
 import { haltOrForkOf } from './stop.js'
 import type { Turn } from '../turn.js'
 
@@ -24,13 +24,12 @@ import type { Turn } from '../turn.js'
 export function maybeJoin(turn: Turn): void {
   const { state } = turn
   if (!state.started || state.lineage !== undefined || state.damage !== undefined || state.log.length === 0) return
-  const className = state.config.className ?? onlyClass(state.log)
-  const lineage = className === undefined ? undefined : findLineage(state.log, className)
+  const lineage = lineageToJoin(state)
   if (lineage === undefined) return
   if (!isAlone(state) && (waitsForTicketPeer(state) || !hasSyncedWithTrustedPeer(state, turn.now))) return
   const { committed, served } = versionsInUse(state, lineage, turn.now)
   // A stranger may have sent old documents. Their newest version can be one that the network has halted and skipped.
-  if (committed > Math.max(state.log.length, state.trusted.length)) return
+  if (committed > newestKnown(state)) return
   const version = newestAllowed(state, lineage.since, committed)
   if (version === undefined) return
   state.lineage = lineage
@@ -43,6 +42,20 @@ export function maybeJoin(turn: Turn): void {
     { type: 'served', low: state.lowest }
   )
   learnVersions(turn)
+}
+
+/** Whether a newcomer cannot join, because the network runs a version that is missing from the newcomer's trust documents. */
+export function waitsForUnknownVersion(state: Readonly<PeerState>, now: Now): boolean {
+  const lineage = lineageToJoin(state)
+  // The unknown version may be the one that adds this peer's class.
+  const committed =
+    lineage === undefined ? committedByMost(state, guides(state, now)) : versionsInUse(state, lineage, now).committed
+  return committed > newestKnown(state)
+}
+
+function lineageToJoin({ config, log }: Readonly<PeerState>): Lineage | undefined {
+  const className = config.className ?? onlyClass(log)
+  return className === undefined ? undefined : findLineage(log, className)
 }
 
 /**

@@ -1,0 +1,18 @@
+import { gatesOf, loadingGates, type NamedGate } from '../gates/all-gates.js'
+import type { Now } from './input.js'
+import { isFailurePhase, type Phase } from './phase.js'
+import type { PeerState, VersionProgress } from './state.js'
+import { walkGate } from './upgrade/catch-up.js'
+
+const gatedPhases: ReadonlySet<Phase> = new Set<Phase>(['introducing', 'introduced', 'waiting', 'halted', 'forked'])
+
+/** Returns the gates that decide about a version in its current phase. `instar revoke --blocking` excludes the peers that these gates name. */
+export function gatesInForce(state: Readonly<PeerState>, progress: VersionProgress, now: Now): readonly NamedGate[] {
+  const { version, phase } = progress
+  if (version <= state.running) return []
+  const inWalk = walkGate(state, progress, now)
+  if (inWalk !== undefined)
+    return gatesOf(state, progress, now).map(gate => (gate.name === 'schedule' ? { ...gate, state: inWalk } : gate))
+  if (phase === 'rehearsing') return loadingGates(state, version, now)
+  return gatedPhases.has(phase) || isFailurePhase(phase) ? gatesOf(state, progress, now) : []
+}
