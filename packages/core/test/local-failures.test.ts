@@ -168,6 +168,20 @@ describe('after callers have made two peers roll back, a third peer', () => {
     expect(phaseOf(afterAttack(vouched, twinUpgrade), 2)).toBe('waiting')
   })
 
+  it.each([
+    ['does not try the version if callers with certificates have also met crashes', false, 'waiting'],
+    ['tries the version if the old version had the same crashes', true, 'trial']
+  ])('%s', (_, crashedBefore, phase) => {
+    const withCrashes: Attack = victim => {
+      const progress = victim.state.versions.get(2)
+      if (progress?.trial === undefined) return
+      progress.trial = { ...progress.trial, crashedBefore }
+      for (const caller of vouchedCallers(victim)) progress.trial.crashes.witnesses.add(caller)
+      strangers(victim)
+    }
+    expect(phaseOf(afterAttack(withCrashes, twinUpgrade), 2)).toBe(phase)
+  })
+
   it('tries the version if callers with certificates have only met an overloaded program', () => {
     const overload: Attack = victim => reportCalls(victim, vouchedCallers(victim), 30)
     expect(phaseOf(afterAttack(overload, programUpgrade), 2)).toBe('trial')

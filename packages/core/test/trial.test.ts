@@ -380,6 +380,16 @@ describe('a probe', () => {
     expect(peer.announced!.versions[0]?.isLocal).toBe(true)
   })
 
+  it('that is late twice and then fails does not blame the version', () => {
+    const late: Outcome = { of: 'probe', ok: false, code: 'DeadlineExceeded', cause: 'too late', isUncertain: true }
+    let outcome: Outcome = late
+    const [simulation, peer] = world(({ version }) => (version === 2 ? outcome : undefined))
+    simulation.run(() => peer.state.versions.get(2)?.trial?.probes.missed === 2)
+    outcome = missed
+    simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
+    expect(peer.announced!.versions[0]?.isLocal).toBe(true)
+  })
+
   it('that was only late before the switch still applies to the new version', () => {
     const late: Outcome = { of: 'probe', ok: false, code: 'DeadlineExceeded', cause: 'too late', isUncertain: true }
     const [simulation, peer] = world(({ version }) => (version === 2 ? missed : late))

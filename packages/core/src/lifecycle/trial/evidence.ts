@@ -60,7 +60,7 @@ export function hasTrialEvidence({ state, now }: Turn, watch: TrialWatch, policy
   const trusted = ofTrusted(watch)
   const isFailing = (trusted.figures?.calls ?? 0) >= policy.minCalls && isSuspect(trusted, policy)
   const failing = isFailing ? newlyFailing(trusted, policy) : []
-  const callers = new Set([...crashes.witnesses, ...failing.map(({ caller }) => caller)])
+  const callers = new Set([...(crashedBefore ? [] : crashes.witnesses), ...failing.map(({ caller }) => caller)])
   return [...callers].filter(caller => isVouchedCaller(state, caller, now)).length >= witnessesMin
 }
 

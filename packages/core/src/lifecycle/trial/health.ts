@@ -47,7 +47,7 @@ export interface TrialWatch {
   }
   /**
    * The number of probes missed in a row, the number of all answered probes, and the last error. `isUncertain` is true if other callers may
-   * have caused the last miss. `areMissesNew` is true if the previous version answered the probe, or lacked its method. It is false
+   * have caused one of these misses. `areMissesNew` is true if the previous version answered the probe, or lacked its method. It is false
    * after a restart.
    */
   readonly probes: {

@@ -95,7 +95,8 @@ export function probeAnswered(turn: Turn, progress: VersionProgress, outcome: Pr
     trial.probes.answered++
     return
   }
+  // One late probe makes the whole series uncertain. Otherwise a caller could add misses to a single real one.
+  trial.probes.isUncertain = outcome.isUncertain === true || (trial.probes.missed > 0 && trial.probes.isUncertain)
   trial.probes.missed++
   trial.probes.cause = outcome.cause
-  trial.probes.isUncertain = outcome.isUncertain === true
 }
