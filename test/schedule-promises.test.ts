@@ -1,6 +1,6 @@
 // These tests run the real core and the real scheduler in simulated time. They check that delays, deadlines and untrusted peers never make
 // a peer upgrade earlier than its schedule allows (docs/protocol/claims.md).
-import { openAdmission, timeIn, type ClassUpgrade, type PeerState, type Strategy } from '@instar/core'
+import { defined, openAdmission, timeIn, type ClassUpgrade, type PeerState, type Strategy } from '@instar/core'
 import { evaluate } from '@instar/scheduler'
 import { describe, expect, it } from 'vitest'
 import { placeOf } from '../packages/core/src/gates/roll-out-position.js'
@@ -437,14 +437,56 @@ it('`why` names the peers that keep a version from being loaded', () => {
   expect([phaseOf(peer, 2), waitedForBy(peer)]).toEqual(['rehearsing', liars.map(each => each.peer).sort()])
 })
 
-it('a peer does not commit a version that the failed peers have left for an unknown repair', () => {
+/** The announcement of a peer at which version 2 had failed, and which now knows a repair. */
+const afterRepair = (peer: SimulatedPeer, name: string, afterResume?: string) => ({
+  ...claim(peer, name, 2, 'superseded', 2),
+  pastFailures: [{ version: 2, phase: 'rolledBack' as const, ...defined({ afterResume }) }]
+})
+
+describe('failures at peers that already know a repair', () => {
+  it('keep a peer from committing the version', () => {
+    const simulation = network(1, eager)
+    const peer = simulation.peers[0]!
+    simulation.run(() => phaseOf(peer, 2) === 'trial')
+    for (const name of ['a', 'b']) hear(peer, afterRepair(peer, name), certificate)
+    wait(simulation, hour)
+    expect(phaseOf(peer, 2)).toBe('trial')
+    peer.trust({ fact: 'resume', version: 2, order: '2026-01-01T01:00:00.000Z' })
+    simulation.run(() => phaseOf(peer, 2) === 'committed')
+  })
+
+  it('count although the version was resumed before them', () => {
+    const simulation = network(1, eager)
+    const peer = simulation.peers[0]!
+    const order = '2026-01-01T00:00:00.000Z'
+    for (const name of ['a', 'b']) hear(peer, afterRepair(peer, name, order), certificate)
+    peer.trust({ fact: 'resume', version: 2, order })
+    wait(simulation, hour)
+    expect(peer.state.versions.get(2)?.reason).toContain('version 2 failed at 2 of 2 peers')
+  })
+
+  it('pause a staged roll-out', () => {
+    const simulation = network(1, { type: 'canary', stages: [{ labels: { ring: 'a' } }] })
+    const peer = simulation.peers[0]!
+    const labels = { ring: 'a' }
+    hear(peer, { ...afterRepair(peer, 'a'), labels }, certificate)
+    wait(simulation, 5 * minute)
+    expect(peer.state.versions.get(2)?.wait?.kind).toBe('failures')
+  })
+})
+
+it('peers that only claim to know a repair do not delay a commit', () => {
   const simulation = network(1, eager)
   const peer = simulation.peers[0]!
   simulation.run(() => phaseOf(peer, 2) === 'trial')
-  for (const name of ['a', 'b']) hear(peer, claim(peer, name, 2, 'rolledBack'), certificate)
-  for (const name of ['a', 'b']) hear(peer, claim(peer, name, 2, 'superseded', 2), certificate)
-  wait(simulation, hour)
-  expect(phaseOf(peer, 2)).toBe('trial')
-  peer.input({ fact: 'operator', word: 'approve', version: 2 })
+  for (const name of ['a', 'b']) hear(peer, claim(peer, name, 2, 'superseded'), certificate)
   simulation.run(() => phaseOf(peer, 2) === 'committed')
+})
+
+it('a canary that has rolled back from an unknown repair does not start the next stage', () => {
+  const simulation = network(1, { type: 'canary', stages: [{ labels: { ring: 'a' } }] })
+  const peer = simulation.peers[0]!
+  hear(peer, { ...claim(peer, 'canary', 3, 'rolledBack'), labels: { ring: 'a' } }, certificate)
+  wait(simulation, hour)
+  expect(phaseOf(peer, 2)).toBe('waiting')
 })

@@ -82,6 +82,20 @@ describe('a new peer', () => {
     expect(peer.state.running).toBe(0)
   })
 
+  it('does not begin at a version that a rejected repair had superseded', () => {
+    const peer = newcomer(2)
+    const told = behind.map((name): Announcement => {
+      const [skipped, announcement] = [has(peer, name, 2).running, has(peer, name, 3)]
+      const versions = [
+        { ...skipped, phase: 'superseded' as const },
+        { ...announcement.running, phase: 'diverged' as const }
+      ]
+      return { ...announcement, class: 'Counter1', versions }
+    })
+    exchange(peer, told[0]!.peer, told)
+    expect(peer.state.running).toBe(1)
+  })
+
   it('does not wait for a version that the root has rejected, although most peers run it', () => {
     const peer = newcomer(1)
     const told = behind.map((name): Announcement => {

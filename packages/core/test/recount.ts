@@ -230,6 +230,7 @@ function stepOf(place: number): number {
   return place === 0 ? 0 : (placeSteps.find(step => place < step) ?? 1)
 }
 
-function isAhead({ log }: PeerState, { announcement: { floor, running } }: RosterEntry): boolean {
-  return floor > log.length || running.version > log.length
+function isAhead({ log }: PeerState, { announcement: { floor, running, versions } }: RosterEntry): boolean {
+  const hasLeftOne = versions.some(({ version, phase }) => version > log.length && phase === 'rolledBack')
+  return floor > log.length || running.version > log.length || hasLeftOne
 }

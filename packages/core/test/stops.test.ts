@@ -267,4 +267,39 @@ describe('a superseding version', () => {
     expect(peer.disk.meta?.current).toBe(3)
     expect(runs(peer)).toEqual(phase === 'trial' ? [2, 3] : phase === 'activating' ? [2, 3] : [3])
   })
+
+  function peerAfterRollback(): [Simulation, SimulatedPeer] {
+    const [simulation, peer] = peerIn('trial')
+    peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
+    simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
+    peer.learn(repair(peer.state.log, 1), 0)
+    return [simulation, peer]
+  }
+
+  it('does not end the announcement of a failure, even after a commit, a compaction and a restart', () => {
+    const [simulation, peer] = peerAfterRollback()
+    simulation.run(() => peer.isSettledAt(3))
+    expect(peer.announced?.pastFailures).toEqual([{ version: 2, phase: 'rolledBack' }])
+    peer.disk.journal.splice(0, Infinity, ...compactEntries(peer.state, peer.now))
+    peer.kill()
+    peer.boot()
+    simulation.run(() => peer.isSettledAt(3))
+    expect(peer.state.announced?.pastFailures).toEqual([{ version: 2, phase: 'rolledBack' }])
+  })
+
+  it('that the root rejects does not make a peer retry the failed version', () => {
+    const [simulation, peer] = peerAfterRollback()
+    simulation.run(() => phaseOf(peer, 2) === 'superseded')
+    peer.trust({ fact: 'decided', version: 3, keep: 'none' })
+    simulation.run(() => phaseOf(peer, 2) !== 'superseded')
+    expect(phaseOf(peer, 2)).toBe('rolledBack')
+  })
+
+  it('that the root rejects makes a diverged peer announce the version that it has skipped', () => {
+    const [simulation, peer] = peerAfterRollback()
+    simulation.run(() => peer.isSettledAt(3))
+    peer.trust({ fact: 'decided', version: 3, keep: 'none' })
+    simulation.run(() => phaseOf(peer, 3) === 'diverged')
+    expect(peer.state.announced?.versions.map(({ phase }) => phase)).toEqual(['superseded', 'diverged'])
+  })
 })

@@ -2,7 +2,7 @@ import * as z from 'zod'
 import { parseBoundedJson, toCanonicalJson, type Json } from '../codec/json.js'
 import { chainIdPrefix, className, groupName, hexDigest, peerIdText, versionNumber } from '../descriptor/fields.js'
 import { waitKinds } from '../gates/schedule-inputs.js'
-import { phases } from '../lifecycle/phase.js'
+import { isFailurePhase, phases } from '../lifecycle/phase.js'
 import { accept, reject, type Verdict } from '../verdict.js'
 import { labelsSchema } from './labels.js'
 import { runSchema } from './duplicate-run.js'
@@ -37,6 +37,22 @@ const waitSchema = z.strictObject({
   for: z.array(peerIdText).min(1).max(waitsForMax).optional()
 })
 
+const progressSchema = z.strictObject({
+  version: versionNumber,
+  phase: z.enum(phases),
+  /**
+   * Set if the failure may come from the peer's own data or from untrusted callers. Such a failure does not stop other peers from trying
+   * the version. In the phase `introducing`, it means that the twin's build is too slow for other peers to wait for. In the phase `trial`,
+   * it means that the commit is late, and that untrusted callers may be the cause.
+   */
+  isLocal: z.literal(true).optional(),
+  /** For a failure: the id of the newest signed resume order that the peer had applied before the version failed (§1). */
+  afterResume: z.string().max(80).optional()
+})
+
+/** An announcement lists at most this many failures of superseded versions. */
+export const pastFailuresMax = 4
+
 const announcementSchema = z.strictObject({
   format: z.literal(1),
   network: hexDigest,
@@ -62,24 +78,19 @@ const announcementSchema = z.strictObject({
   /** All versions that this peer has neither committed nor retired, in ascending order. `reason` explains a delay or a failure (R18). */
   versions: z
     .array(
-      z.strictObject({
-        version: versionNumber,
+      progressSchema.extend({
         chainId: chainIdPrefix,
-        phase: z.enum(phases),
         reason: z.string().max(300).optional(),
-        /**
-         * Set if the failure may come from the peer's own data or from untrusted callers. Such a failure does not stop other peers from
-         * trying the version. In the phase `introducing`, it means that the twin's build is too slow for other peers to wait for.
-         * In the phase `trial`, it means that the commit is late, and that untrusted callers may be the cause.
-         */
-        isLocal: z.literal(true).optional(),
-        /** For a failure: the id of the newest signed resume order that the peer had applied before the version failed (§1). */
-        afterResume: z.string().max(80).optional(),
         /** The machine-readable reason why the upgrade is delayed. */
         wait: waitSchema.optional()
       })
     )
     .max(16),
+  /** The newest superseded versions that had failed at this peer. A peer that does not know the repair yet still needs these reports. */
+  pastFailures: z
+    .array(progressSchema.refine(({ phase }) => isFailurePhase(phase), 'not a failure'))
+    .max(pastFailuresMax)
+    .optional(),
   /** The newest version whose descriptor the peer trusts. Neighbours use it to notice and fetch descriptors that they lack (R3). */
   newest: versionNumber,
   instar: z.string().max(40),
@@ -100,6 +111,8 @@ export type AnnouncementContent = Omit<
 >
 /** The machine-readable reason why a peer has not upgraded to a version yet. */
 export type AnnouncedWait = Readonly<z.infer<typeof waitSchema>>
+/** The phase of one version at another peer. */
+export type AnnouncedProgress = Readonly<z.infer<typeof progressSchema>>
 /** A version number with a prefix of its chain id, the hash that identifies the version's history (R1). */
 export type VersionRef = Readonly<z.infer<typeof versionRef>>
 

@@ -4,7 +4,7 @@ import type { Now } from '../lifecycle/input.js'
 import { newestKnown, type PeerState, type VersionProgress } from '../lifecycle/state.js'
 import { effectiveBack } from '../lifecycle/upgrade/round-trip.js'
 import type { CountedPeer } from '../roster/counted-peer.js'
-import { phaseAt, type RosterEntry } from '../roster/entry.js'
+import { announcedProgress, phaseAt, type RosterEntry } from '../roster/entry.js'
 import { countPeers, stoppingClasses } from '../roster/count.js'
 import { byId, type RosterQuery } from '../roster/tally.js'
 import { trialPolicy } from '../lifecycle/trial/trial-policy.js'
@@ -38,7 +38,7 @@ const untried: ReadonlySet<Phase> = new Set<Phase>([
  * - Before the upgrade, if a rollback would lose writes at this peer. The operator then decides whether to take that risk.
  * - Before the commit, until this peer's own callers have used the version. Otherwise an idle peer would commit a bad version.
  *
- * Until the commit, the gate also counts peers that have left the version for an unknown later one, because it may have failed there.
+ * Before the upgrade, the gate also counts peers that have left the version for an unknown later one, because it may have been halted.
  *
  * Failures before a `resume` are ignored. Each version has its own gate, so a failed version does not block the version that fixes it.
  */
@@ -59,7 +59,7 @@ export function healthGate(state: PeerState, version: number, now: Now): GateSta
     const reason = `${blamed.reason}: waiting for a version with a fix, or until \`instar revoke\` excludes false reporters`
     return closed('health', '§1', reason, blamed.peers, { kind: 'failures' })
   }
-  const isPending = version > state.running ? own?.goNow !== true : own?.trial?.approved === false
+  const isPending = version > state.running && own?.goNow !== true
   const ahead = isPending && !state.resumedHere.has(version) ? tooManyFailures(state, version, now, 'ahead') : undefined
   if (ahead !== undefined) {
     const reason = `${ahead.peers.length} peers have given up version ${version}, or have moved to a version that this peer does not know (${namePeers(ahead.peers)}): waiting for newer trust documents`
@@ -158,7 +158,7 @@ function hasFailed(
   { entry, objectsAs }: CountedPeer,
   { version, log, resumedMonoMs, order, also, newest }: Counted
 ): boolean {
-  const { phase, isLocal, afterResume } = entry.announcement.versions.find(each => each.version === version) ?? {}
+  const { phase, isLocal, afterResume } = announcedProgress(entry.announcement, version) ?? {}
   const isAhead = also === 'ahead' && hasMovedOn(entry.announcement, phase, newest)
   const isFailed =
     phase !== undefined && isFailurePhase(phase) && (isLocal !== true || (also === 'local' && phase === 'rolledBack'))
@@ -171,7 +171,7 @@ function hasFailed(
   return (entry.troubleMonoMs.get(version) ?? Infinity) > resumedMonoMs
 }
 
-/** Whether a peer has left a version for a later one that this peer does not know. It then no longer announces a failure of that version. */
+/** Whether a peer has left a version for a later one that this peer does not know. */
 function hasMovedOn({ running, versions }: Announcement, phase: Phase | undefined, newest: number): boolean {
   // The root has rejected the version of a diverged peer, so no document will ever bring it.
   if (versions.some(each => each.phase === 'diverged')) return false

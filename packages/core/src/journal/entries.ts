@@ -1,5 +1,5 @@
 import type { Before } from '../lifecycle/trial/error-rate.js'
-import type { Phase } from '../lifecycle/phase.js'
+import type { PastFailure, Phase } from '../lifecycle/phase.js'
 import type { RehearsedState } from '../lifecycle/upgrade/rehearsed-state.js'
 import type { PolicyOverrides } from '../lifecycle/policy/local-policy.js'
 import type { Lineage } from '../version-log/version-log.js'
@@ -21,6 +21,7 @@ export type JournalEntry =
    * - `attempt` counts the failed attempts of the current transition.
    * - `readyMs` is when the peer became ready to upgrade.
    * - `isLocal` marks a failure that does not stop other peers.
+   * - `pastFailure` says how a superseded version had failed.
    * - `missedProbation` marks a version that counts as introduced, although its code was not in the host for a whole probation.
    */
   | {
@@ -32,6 +33,7 @@ export type JournalEntry =
       readonly attempt?: number
       readonly readyMs?: number
       readonly isLocal?: true
+      readonly pastFailure?: PastFailure
       readonly missedProbation?: true
     }
   /**

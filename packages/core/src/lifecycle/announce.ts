@@ -1,7 +1,7 @@
-import { loadMax, type Announcement, type AnnouncementContent } from '../announcement/announcement.js'
+import { loadMax, pastFailuresMax, type Announcement, type AnnouncementContent } from '../announcement/announcement.js'
 import { isSameJson } from '../codec/json.js'
-import { chainIdPrefix, classAt, type Lineage } from '../version-log/version-log.js'
-import { rollbackTargetOf } from './versions/history.js'
+import { chainIdPrefix, classAt, supersederOf, type Lineage } from '../version-log/version-log.js'
+import { divergedAt, rollbackTargetOf } from './versions/history.js'
 import { defined } from '../defined.js'
 import { isFailurePhase, type Phase } from './phase.js'
 import { servedRange } from './host/routes.js'
@@ -42,7 +42,8 @@ function contentOf(state: PeerState, lineage: Lineage, monoMs: number): Announce
     running: { version: state.running, chainId: chainIdPrefix(log, state.running) ?? '' },
     floor: floorOf(state),
     ...defined({ served: served && ([...served] as [number, number]) }),
-    versions: [...inTrouble(state, monoMs), ...unsettled(state)].slice(0, versionsMax),
+    versions: [...inTrouble(state, monoMs), ...skippedByRejected(state), ...unsettled(state)].slice(0, versionsMax),
+    ...pastFailuresOf(state),
     newest: Math.max(state.trusted.length, 1),
     instar: state.config.instar
   }
@@ -85,6 +86,22 @@ function inTrouble(state: PeerState, monoMs: number): Announcement['versions'] {
   const version = state.running
   const reason = crashLoopWords(loop).slice(0, reasonCharactersMax)
   return [{ version, chainId: chainIdPrefix(state.log, version) ?? '', phase: 'committed', reason }]
+}
+
+/** Lists the first version that a diverged peer's rejected versions had superseded. A newcomer must begin below it (§14). */
+function skippedByRejected(state: PeerState): Announcement['versions'] {
+  const at = divergedAt(state)
+  if (at === undefined) return []
+  const { version = at } = state.log.find(each => (supersederOf(state.log, each.version) ?? 0) >= at) ?? {}
+  return version < at ? [{ version, chainId: chainIdPrefix(state.log, version) ?? '', phase: 'superseded' }] : []
+}
+
+function pastFailuresOf({ versions }: PeerState): Pick<AnnouncementContent, 'pastFailures'> {
+  const failures = [...versions.values()].flatMap(({ version, pastFailure }) =>
+    pastFailure === undefined ? [] : [{ version, ...pastFailure }]
+  )
+  if (failures.length === 0) return {}
+  return { pastFailures: failures.sort((a, b) => a.version - b.version).slice(-pastFailuresMax) }
 }
 
 function unsettled(state: PeerState): Announcement['versions'] {

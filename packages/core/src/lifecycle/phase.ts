@@ -31,6 +31,14 @@ export const phases = [
  */
 export type Phase = (typeof phases)[number]
 
+/** How a version had failed at a peer before a repair superseded it. */
+export interface PastFailure {
+  readonly phase: Phase
+  readonly isLocal?: true
+  /** The id of the newest signed resume order that the peer had applied before the failure. */
+  readonly afterResume?: string
+}
+
 const rank: Readonly<Record<string, number>> = Object.fromEntries(phases.map((phase, i) => [phase, i]))
 
 /** Whether the peer is switching versions and therefore cannot answer calls. Other peers must not treat it as failed (R18). */

@@ -33,9 +33,9 @@ export function receiveAnnouncement({ state, now }: Turn, fact: Extract<Fact, { 
 function readBySchedules(entry: RosterEntry | undefined): readonly unknown[] {
   // Schedules do not read announcements of peers that are not admitted.
   if (entry === undefined || entry.admission.by === 'nothing') return []
-  const { class: className, groups, labels, running, floor, served, versions } = entry.announcement
+  const { class: className, groups, labels, running, floor, served, versions, pastFailures } = entry.announcement
   const phases = versions.map(({ version, chainId, phase, isLocal }) => [version, chainId, phase, isLocal])
-  return [phases, className, groups, labels, running, floor, served, entry.admission]
+  return [phases, pastFailures, className, groups, labels, running, floor, served, entry.admission]
 }
 
 /** Re-evaluates the schedules when a certificate becomes valid or expires, because no message signals those events. */

@@ -6,7 +6,7 @@ import type { Lineage, VersionLog } from '../version-log/version-log.js'
 import type { PeerConfig } from './config.js'
 import type { TrialWatch } from './trial/health.js'
 import { createHostState, type HostState } from './host/host-state.js'
-import type { Phase } from './phase.js'
+import type { PastFailure, Phase } from './phase.js'
 import type { RehearsedState } from './upgrade/rehearsed-state.js'
 import type { OldState } from './retire/old-state.js'
 import type { PolicyOverrides } from './policy/local-policy.js'
@@ -157,6 +157,8 @@ export interface VersionProgress {
    * trying the version (decision 103). Also set while the build of a twin is too slow for other peers to wait for.
    */
   isLocal: true | undefined
+  /** For a superseded version: how it had failed here. The peer keeps announcing this, for peers that do not know the repair yet. */
+  pastFailure: PastFailure | undefined
   /** Why the version is still in its current phase, worded so that it can be embedded in a sentence (R18). */
   reason: string | undefined
   /** The machine-readable form of `reason`. Set only while a gate is closed. */

@@ -4,7 +4,7 @@ import type { JournalEntry } from '../journal/entries.js'
 import { chainIdPrefix } from '../version-log/version-log.js'
 import type { Effect } from './effect.js'
 import type { Now } from './input.js'
-import { isIntroduced, occupiesLimit, type Phase } from './phase.js'
+import { isIntroduced, occupiesLimit, type PastFailure, type Phase } from './phase.js'
 import type { PeerState, StateRehearsal, VersionProgress, Waited } from './state.js'
 import { defined } from '../defined.js'
 
@@ -55,6 +55,7 @@ export function newProgress(version: number, phase: Phase, wallMs: number): Vers
     readyMs: undefined,
     standstill: undefined,
     isLocal: undefined,
+    pastFailure: undefined,
     reason: undefined,
     wait: undefined,
     cause: undefined,
@@ -107,7 +108,7 @@ export function setPhase(
   turn: Turn,
   version: number,
   phase: Phase,
-  why: { reason?: string; cause?: string; wait?: AnnouncedWait; isLocal?: boolean } = {}
+  why: { reason?: string; cause?: string; wait?: AnnouncedWait; isLocal?: boolean; pastFailure?: PastFailure } = {}
 ): void {
   const progress = progressOf(turn.state, version)
   progress.reason = why.reason
@@ -119,6 +120,7 @@ export function setPhase(
   if (!isIntroduced(phase)) progress.missedProbation = undefined
   progress.isSuspected = false
   progress.isLocal = why.isLocal === true || undefined
+  progress.pastFailure = why.pastFailure
   progress.neededConfig = undefined
   endWalk(turn.state, version, phase)
   progress.sinceWallMs = turn.now.wallMs
@@ -135,6 +137,7 @@ export function setPhase(
       attempt: progress.attempt === 0 ? undefined : progress.attempt,
       readyMs: progress.readyMs,
       isLocal: progress.isLocal,
+      pastFailure: progress.pastFailure,
       missedProbation: progress.missedProbation
     })
   })

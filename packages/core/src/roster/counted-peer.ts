@@ -22,7 +22,7 @@ export interface CountedPeer {
   readonly announcement: Announcement
   readonly isVouched: boolean
   /**
-   * The peer has committed the versions up to this one. It is 0 if the peer runs a version that this peer does not know, because
+   * The peer has committed the versions up to this one. It is 0 if the peer has tried a version that this peer does not know, because
    * that version may have replaced a bad one that the peer has skipped or given up.
    */
   readonly committed: number
@@ -57,7 +57,7 @@ export function toCountedPeer(viewpoint: Viewpoint, entry: RosterEntry | undefin
     entry,
     announcement,
     isVouched: isVouchedFor(config, entry),
-    committed: Math.max(announcement.floor, announcement.running.version) <= log.length ? announcement.floor : 0,
+    committed: newestTried(announcement) <= log.length ? announcement.floor : 0,
     differsFrom: firstDifference(log, forks, announcement),
     lineage,
     isOwnClass: lineage !== undefined && lineage.since === own?.since && lineage.className === own.className,
@@ -66,6 +66,10 @@ export function toCountedPeer(viewpoint: Viewpoint, entry: RosterEntry | undefin
     isReachable: isReachable(entry, now.monoMs, config.timing.unreachableAfterMs),
     isInGrace: isReachable(entry, now.monoMs, config.timing.introduceGraceMs)
   }
+}
+
+function newestTried({ floor, running, versions }: Announcement): number {
+  return Math.max(floor, running.version, versions.findLast(({ phase }) => phase === 'rolledBack')?.version ?? 0)
 }
 
 /** Returns the timeouts at which a silent peer's attributes (see `toCountedPeer`) can change. */

@@ -1,4 +1,4 @@
-import { repeatMsMin, type Announcement } from '../announcement/announcement.js'
+import { repeatMsMin, type AnnouncedProgress, type Announcement } from '../announcement/announcement.js'
 import type { Placed } from '../gates/roll-out-position.js'
 import type { Now } from '../lifecycle/input.js'
 import type { Phase } from '../lifecycle/phase.js'
@@ -89,12 +89,20 @@ export function byPeer(a: RosterEntry, b: RosterEntry): number {
   return a.announcement.peer < b.announcement.peer ? -1 : a.announcement.peer > b.announcement.peer ? 1 : 0
 }
 
+/** Returns what a peer announces about a version. A failure still counts after a repair has superseded the version. */
+export function announcedProgress(
+  { pastFailures, versions }: Announcement,
+  version: number
+): AnnouncedProgress | undefined {
+  return pastFailures?.find(each => each.version === version) ?? versions.find(each => each.version === version)
+}
+
 /**
  * Returns a version's phase at another peer, or undefined if that peer has not announced one. Versions up to the peer's `floor`, the lowest
  * version that it can still run, count as committed. Pass `CountedPeer.committed` as `floor` if the result can start an upgrade.
  */
 export function phaseAt(announcement: Announcement, version: number, floor = announcement.floor): Phase | undefined {
-  const spoken = announcement.versions.find(each => each.version === version)
+  const spoken = announcedProgress(announcement, version)
   if (spoken !== undefined) return spoken.phase
   return version <= floor ? 'committed' : undefined
 }

@@ -75,7 +75,9 @@ export class Roster {
     const known = this.get(announcement.peer)
     const isFull = admission.by !== 'nothing' && this.size - this.#strangers.length >= admittedMax
     if (known === undefined ? isFull && !isNamed : !isNewer(announcement, known.announcement)) return undefined
-    const trouble = announcement.versions.filter(({ phase }) => isFailurePhase(phase))
+    const trouble = [...(announcement.pastFailures ?? []), ...announcement.versions].filter(({ phase }) =>
+      isFailurePhase(phase)
+    )
     const since = trouble.map(({ version }) => [version, known?.troubleMonoMs.get(version) ?? learnedMonoMs] as const)
     const entry = {
       announcement: this.#shared.copyOf(announcement, known?.announcement),

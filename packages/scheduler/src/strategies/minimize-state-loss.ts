@@ -17,11 +17,6 @@ export function minimizeStateLoss(): ScheduleFunction {
     if (failed.length > 0) return waitFor('the version failed at', 'failures', failed)
     const missing = replicas.filter(each => !each.reachable || standingOf(each) === 'upgrading')
     if (missing.length > 0) return waitFor('their copy of the state may be missing:', 'peers', missing)
-    // A member that knows a repair no longer announces a failure. This peer will soon learn of that repair.
-    const ahead = replicas.filter(
-      ({ phase, running }) => phase === 'superseded' || (phase === undefined && running > facts.version)
-    )
-    if (ahead.length > 0) return waitFor('they have moved to a version that this peer does not know:', 'peers', ahead)
     const before = replicas.filter(each => standingOf(each) === 'ready' && !each.overstays && comesBefore(each, facts))
     return before.length === 0
       ? go('minimizeStateLoss: all other members have the state')

@@ -78,14 +78,11 @@ describe('minimizeStateLoss', () => {
   const schedule = minimizeStateLoss()
   const groups = ['g']
   const me = self('m', { groups })
-  const { phase: _phase, ...ahead } = other('z', 'known', { groups, running: 9 })
 
   it.each([
     ['is upgrading', other('z', 'trial', { groups }), 'peers'],
     ['is silent', other('z', 'committed', { groups, reachable: false }), 'peers'],
     ['has failed', other('z', 'failed', { groups }), 'failures'],
-    ['knows a repair', other('z', 'superseded', { groups }), 'peers'],
-    ['runs an unknown version', ahead, 'peers'],
     ['comes first', other('a', 'introduced', { groups }), 'peers']
   ])('waits for a member of its group that %s', (_, replica, kind) => {
     expect(ask(schedule, me, [replica])).toMatchObject({ decision: 'wait', kind, waitsFor: [replica.peer] })

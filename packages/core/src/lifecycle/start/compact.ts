@@ -38,7 +38,8 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
       version,
       chainId: chainId(version),
       phase,
-      ...defined({ cause, attempt: attempt === 0 ? undefined : attempt, readyMs, isLocal, missedProbation })
+      ...defined({ cause, attempt: attempt === 0 ? undefined : attempt, readyMs, isLocal, missedProbation }),
+      ...defined({ pastFailure: progress.pastFailure })
     })
     const of = { version, chainId: chainId(version) }
     if (rehearsal.passed !== undefined) entries.push({ type: 'rehearsed', ...of, ...rehearsal.passed })

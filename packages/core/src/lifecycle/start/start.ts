@@ -110,6 +110,7 @@ function fold(state: PeerState, entry: JournalEntry, { wallMs, monoMs }: Now): v
       progress.attempt = entry.attempt ?? 0
       progress.readyMs = entry.readyMs
       progress.isLocal = entry.isLocal
+      progress.pastFailure = entry.pastFailure
       progress.missedProbation = entry.missedProbation
       endWalk(state, entry.version, entry.phase)
       // The upgrade has started over, possibly from a different running version, so any earlier rehearsal is invalid.

@@ -94,9 +94,10 @@ function committedByTicketPeer({ config }: Readonly<PeerState>, peers: readonly 
   return named.length === 0 ? Infinity : Math.max(...named.map(acceptedFloor))
 }
 
-/** Returns the newest version that a peer has committed, below any version that the root has rejected (§6). */
+/** Returns the newest version that a peer has committed, below any version that the root has rejected or that the peer has skipped (§6). */
 function acceptedFloor({ announcement: { floor, versions } }: RosterEntry): number {
-  return Math.min(floor, ...versions.filter(({ phase }) => phase === 'diverged').map(({ version }) => version - 1))
+  const unproven = versions.filter(({ phase }) => phase === 'diverged' || phase === 'superseded')
+  return Math.min(floor, ...unproven.map(({ version }) => version - 1))
 }
 
 /** Returns the newest version that more than half of these peers have committed, or 0 without peers. */

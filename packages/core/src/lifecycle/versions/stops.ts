@@ -1,7 +1,7 @@
 import { chainIdPrefix } from '../../version-log/version-log.js'
 import { endLeaveOut } from '../introduce/leave-out.js'
 import { conflictAt, divergedAt } from './history.js'
-import { isStopped, isSwitching, type Phase } from '../phase.js'
+import { isFailurePhase, isStopped, isSwitching, type Phase } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { decisionWords, divergedWords, isKeptOut, stopOf, type Stop } from './stop.js'
 import { rollBack } from '../trial/trial.js'
@@ -25,8 +25,11 @@ export function applyStops(turn: Turn): void {
 }
 
 function stopOrRelease(turn: Turn, progress: VersionProgress): void {
-  const { version, phase } = progress
+  const { version, phase, cause, pastFailure } = progress
   const stop = stopOf(turn.state, version)
+  // The root key holders have rejected the repair. The version has still failed here.
+  if (pastFailure !== undefined && stop?.phase !== 'superseded')
+    return setPhase(turn, version, pastFailure.phase, defined({ cause, reason: cause, isLocal: pastFailure.isLocal }))
   if (stop === undefined) {
     if (isStopped(phase)) startAgain(turn, progress)
     return
@@ -38,8 +41,14 @@ function stopOrRelease(turn: Turn, progress: VersionProgress): void {
     progress.effect = undefined
     progress.schedule = undefined
     progress.waited = newWaited()
-    setPhase(turn, version, stop.phase, { reason: stop.reason })
+    setPhase(turn, version, stop.phase, { reason: stop.reason, ...failureToKeep(turn.state, progress) })
   }
+}
+
+function failureToKeep({ resumedHere }: PeerState, { version, phase, cause, isLocal }: VersionProgress) {
+  if (!isFailurePhase(phase)) return {}
+  const afterResume = resumedHere.get(version)?.order
+  return defined({ cause, pastFailure: { phase, ...defined({ isLocal, afterResume }) } })
 }
 
 function appliesTo(state: PeerState, { version, phase }: VersionProgress, stop: Stop): boolean {
