@@ -1,4 +1,4 @@
-import type { PeerFacts, ScheduleDecision, Stage } from '@instar/core'
+import type { PeerFacts, ScheduleDecision, Stage, WaitKind } from '@instar/core'
 import { blockedBy, wait } from './decision.js'
 import type { ScheduleFacts } from './facts.js'
 import { hasLabels, type PeerRow, type Peers } from './peers.js'
@@ -30,13 +30,35 @@ const beginMs = 10 * 60_000
 export function waitForStage(
   name: string,
   stages: readonly Stage[],
-  { self, peers, now, inputs }: ScheduleFacts
+  facts: ScheduleFacts
 ): ScheduleDecision | undefined {
-  if (!inputs.isWholeClass && stages.some(stage => 'peers' in stage))
+  if (!facts.inputs.isWholeClass && stages.some(stage => 'peers' in stage))
     throw new Error(`${name} cannot name single peers inside a function: give these peers a label`)
-  const own = stageOf(stages, self)
-  const earlier = peers.only(peer => stageOf(stages, peer) < own)
-  const tried = peers.only(peer => stageOf(stages, peer) <= own)
+  const own = stageOf(stages, facts.self)
+  const words = { name, stage: `${name}: stage ${own + 1} of ${stages.length + 1}` }
+  let decision = waitOfStage(own, stages, facts, words)
+  // The peers of a stage that has not begun are not to blame, so name what they wait for. `instar revoke --blocking` excludes these peers.
+  for (let index = own - 1; index > 0 && kindOf(decision) === 'peers'; index--) {
+    const before = waitOfStage(index, stages, facts, words)
+    if (before === undefined || kindOf(before) === 'time') break
+    decision = before
+  }
+  return decision
+}
+
+function kindOf(decision: ScheduleDecision | undefined): WaitKind | undefined {
+  return decision?.decision === 'wait' ? decision.kind : undefined
+}
+
+/** Returns why the stage with this index cannot begin or continue, or undefined if it can. */
+function waitOfStage(
+  index: number,
+  stages: readonly Stage[],
+  { self, peers, now, inputs }: ScheduleFacts,
+  { name, stage }: { readonly name: string; readonly stage: string }
+): ScheduleDecision | undefined {
+  const earlier = peers.only(peer => stageOf(stages, peer) < index)
+  const tried = peers.only(peer => stageOf(stages, peer) <= index)
   const canOutvote = earlier.count('committed') >= outvotingCount
   const isLoneFailure = tried.count('failed') === 1 && (canOutvote || earlier.count('failed') === 0)
   // Even if the overall failure rate is low, pause if so many peers have failed that the earlier stages can never finish.
@@ -48,16 +70,15 @@ export function waitForStage(
       waitsFor: failed
     })
   }
-  if (own === 0) return undefined
-  const stage = `${name}: stage ${own + 1} of ${stages.length + 1}`
+  if (index === 0) return undefined
   const isOneLeft = canOutvote && earlier.vouched() - earlier.count('committed') === 1
-  if (isOneLeft && now >= self.readyMs + own * (beginMs + 2 * inputs.stableMs)) return undefined
+  if (isOneLeft && now >= self.readyMs + index * (beginMs + 2 * inputs.stableMs)) return undefined
   if (earlier.vouched() > 0) return waitUntilCommitted(`${stage} waits for`, earlier, doneShare)
   // Switching off the only canary must not start the next stage.
   const silent = earlier.silent()
   if (silent.vouched() > 0) return waitUntilCommitted(`${stage} waits for`, silent, doneShare)
   // No trusted peer can confirm that the earlier stages succeeded. Wait two trial periods per stage, so that failures can be announced.
-  const fromMs = self.readyMs + own * 2 * inputs.stableMs
+  const fromMs = self.readyMs + index * 2 * inputs.stableMs
   if (now >= fromMs) return undefined
   return wait(`${stage} begins at ${new Date(fromMs).toISOString()}`, { kind: 'time', untilMs: fromMs })
 }

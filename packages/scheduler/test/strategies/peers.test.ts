@@ -15,6 +15,15 @@ describe('canary', () => {
     expect(ask(schedule, second, [canaryPeer('committed')]).decision).toBe('upgrade')
   })
 
+  it.each([
+    ['waiting', { kind: 'peers', waitsFor: ['c'] }],
+    ['rolledBack', { kind: 'failures', waitsFor: ['c'] }],
+    ['committed', { kind: 'peers', waitsFor: expect.not.arrayContaining(['c']) as string[] }]
+  ] as const)('names the second stage only once it has begun: the first one is in the phase %s', (phase, expected) => {
+    const early = Array.from({ length: 50 }, (_, i) => other(`e${i}`, 'waiting', { labels: { ring: 'early' } }))
+    expect(ask(schedule, last, [canaryPeer(phase), ...early])).toMatchObject(expected)
+  })
+
   it('pauses when the version fails in an earlier stage, and names the peer', () => {
     expect(ask(schedule, last, [canaryPeer('rolledBack')])).toMatchObject({ kind: 'failures', waitsFor: ['c'] })
   })
