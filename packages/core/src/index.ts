@@ -234,6 +234,7 @@ export {
   classesAt,
   entryOf,
   findLineage,
+  supersederOf,
   upgradeAt,
   upgradePathTo,
   type Lineage,

@@ -110,3 +110,14 @@ test('the pages together contain each peer once, sorted by id', () => {
     expect(seen).toEqual(known)
   }
 })
+
+test('shows a past failure of a version that is still pending here, so that `instar revoke --failed` finds its reporter', () => {
+  const state = stateOf()
+  const pastFailures = [{ version: 2, phase: 'rolledBack' as const }]
+  hear(state, 'ahead', 1, { announces: { ...inPhase('superseded').announces, pastFailures } })
+  const versionsShown = () => pageOfPeers(state, noContacts, now, { limit: 1 }).peers[0]?.versions
+  expect(versionsShown()).toEqual(pastFailures)
+  expect(surveyPeers(state, now, noContacts, noneAwaited).peerCounts.failing).toBe(1)
+  state.running = 3
+  expect(versionsShown()).toEqual([{ version: 2, phase: 'superseded' }])
+})

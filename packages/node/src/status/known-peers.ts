@@ -6,6 +6,7 @@ import {
   isVouchedFor,
   occupiesLimit,
   serves,
+  supersederOf,
   exclusionReason,
   type Announcement,
   type Now,
@@ -57,7 +58,7 @@ export function surveyPeers(
 
   const byKind = Map.groupBy(roster.values(), (entry): Kind => {
     const { announcement } = entry
-    const phases = announcement.versions.map(({ phase }) => phase)
+    const phases = versionsShown(state, announcement).map(({ phase }) => phase)
     if (exclusionReason(state, entry, now) !== undefined) return 'stranger'
     if (phases.some(isFailurePhase) || announcesCrashLoop(announcement)) return 'failing'
     if (isWaitedFor(entry)) return 'waitedFor'
@@ -76,7 +77,7 @@ export function surveyPeers(
       if (connected.has(entry.announcement.peer)) counts.connected++
       if (kind === 'stranger') continue
       if (isSilent(entry)) counts.silent++
-      else addTo(spread, entry.announcement)
+      else addTo(spread, state, entry.announcement)
     }
   }
 
@@ -102,7 +103,19 @@ function waitedFor(
   return entry => awaited.has(entry.announcement.peer) || (isLate(entry.announcement) && !isSilent(entry))
 }
 
-function addTo(spread: ReadonlyMap<number, Spread>, { running, versions }: Announcement): void {
+/** Returns the versions that a peer announces. Its past failures are included as long as they can block an upgrade at this peer. */
+function versionsShown(
+  { log, running }: Readonly<PeerState>,
+  { versions, pastFailures }: Announcement
+): readonly Pick<Announcement['versions'][number], 'version' | 'phase' | 'reason'>[] {
+  if (pastFailures === undefined) return versions
+  const failures = pastFailures.filter(({ version }) => version >= running && supersederOf(log, version) === undefined)
+  const others = versions.filter(({ version }) => !failures.some(each => each.version === version))
+  return [...failures, ...others].sort((a, b) => a.version - b.version)
+}
+
+function addTo(spread: ReadonlyMap<number, Spread>, state: Readonly<PeerState>, announcement: Announcement): void {
+  const [{ running }, versions] = [announcement, versionsShown(state, announcement)]
   for (const [version, counts] of spread) {
     const phase = versions.find(each => each.version === version)?.phase
     if (running.version >= version) counts.running++
@@ -171,7 +184,7 @@ function neighbourStatus(
     running: announcement.running.version,
     floor: announcement.floor,
     ...defined({ served: announcement.served }),
-    versions: announcement.versions.map(({ version, phase, reason }) => ({
+    versions: versionsShown(state, announcement).map(({ version, phase, reason }) => ({
       version,
       phase,
       ...defined({ reason })
