@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { healthPolicyOf, type CallerFigures, type CallFigures, type Health } from '../src/index.js'
-import { toBefore } from '../src/lifecycle/trial/error-rate.js'
+import { errorCause, toBefore } from '../src/lifecycle/trial/error-rate.js'
 import { countCrash, createTrialWatch, judgeTrial, type Judgement } from '../src/lifecycle/trial/health.js'
 
 function figures(...callers: ReadonlyArray<readonly [calls: number, errors: number]>): CallFigures {
@@ -85,6 +85,13 @@ describe('a trial', () => {
     const before = figures([1000, 40], [1000, 40])
     expect(judge(figures([20, 3], [20, 3]), before)).toEqual({ is: 'healthy' })
     expect(judge(figures([400, 60], [400, 60]), before)).toMatchObject({ is: 'unhealthy' })
+  })
+
+  it('does not lose the baseline of trusted callers to one stranger with many failing calls', () => {
+    const trusted = figures([80, 10], [80, 10])
+    const before = { ...figures([80, 10], [80, 10], ...Array<[number, number]>(8).fill([300, 0])), trusted }
+    const sample = { figures: { ...figures([80, 10], [80, 10], [1500, 1500]), trusted }, before: toBefore(before) }
+    expect(errorCause(sample, healthPolicyOf(undefined))).toBeUndefined()
   })
 
   it('is not excused for the errors of strangers by those of trusted callers before the switch', () => {

@@ -3,8 +3,8 @@ import type { HealthPolicy } from '../../descriptor/health.js'
 
 // Compares the error rate of a version on trial with the rate before the upgrade (§15).
 //
-// A single caller must never be able to make a peer roll back. So the check leaves out each failing caller in turn, computes the error rate
-// of the others, and uses the lowest result.
+// A single caller must never be able to make a peer roll back. So the check leaves out each failing caller in turn, and computes the error
+// rate of the others. Every result must be too high.
 //
 // Each error rate is the lower of two averages: one weights all calls equally, and the other weights all callers equally. This keeps a few
 // busy callers from failing a trial.
@@ -86,15 +86,18 @@ function causeIn(
   calls: string
 ): string | undefined {
   if (figures === undefined || before === undefined) return undefined
-  const standing = standingShare(figures, minCalls)
-  if (standing === undefined) return undefined
-  const allowed = allowedShare(before, policy, minCalls, standing.calls)
-  // Strangers must not make an old bug look new, by many successful calls before the upgrade. So the calls of trusted callers may fail as
-  // often as they did before.
-  const allowedTrusted =
-    before.trusted === undefined ? 0 : allowedShare(before.trusted, policy, minCalls, standing.calls)
-  const trustedWeight = (figures.trusted?.calls ?? 0) / figures.calls
-  if (standing.share <= allowed + trustedWeight * Math.max(0, allowedTrusted - allowed)) return undefined
+  const isTooHighWithout = (caller: CallerFigures): boolean => {
+    const rest = withoutCaller(figures, caller)
+    if (rest.callers < 1 || rest.calls < minCalls) return false
+    const allowed = allowedShare(before, policy, minCalls, rest.calls)
+    // Strangers must not make an old bug look new, by many successful calls before the upgrade. So the calls of trusted callers may fail as
+    // often as they did before.
+    const allowedTrusted = before.trusted === undefined ? 0 : allowedShare(before.trusted, policy, minCalls, rest.calls)
+    const trustedWeight = trustedCallsWithout(figures, caller) / rest.calls
+    const share = Math.min(rest.errors / rest.calls, rest.shares / rest.callers)
+    return share > allowed + trustedWeight * Math.max(0, allowedTrusted - allowed)
+  }
+  if (figures.failing.length === 0 || !figures.failing.every(isTooHighWithout)) return undefined
   // The message shows the overall error rate, so that it matches the call counts in the same message. The verdict above used a lower rate,
   // which leaves out one caller.
   const share = figures.errors / figures.calls
@@ -137,23 +140,8 @@ export function toBefore(figures: CallFigures): Before {
   return { calls, callers, share: baselineErrorRate(figures), ...defined({ trusted: trusted && toBefore(trusted) }) }
 }
 
-/**
- * Returns the lowest error rate that results from excluding any one caller.
- *
- * @returns undefined if too few calls remain to judge
- */
-function standingShare(
-  figures: CallFigures,
-  minCalls: number
-): { readonly share: number; readonly calls: number } | undefined {
-  let least: { share: number; calls: number } | undefined
-  for (const caller of figures.failing) {
-    const rest = withoutCaller(figures, caller)
-    if (rest.callers < 1 || rest.calls < minCalls) return undefined
-    const share = Math.min(rest.errors / rest.calls, rest.shares / rest.callers)
-    if (least === undefined || share < least.share) least = { share, calls: rest.calls }
-  }
-  return least
+function trustedCallsWithout({ trusted }: CallFigures, { caller }: CallerFigures): number {
+  return (trusted?.calls ?? 0) - (trusted?.failing.find(each => each.caller === caller)?.calls ?? 0)
 }
 
 /**
