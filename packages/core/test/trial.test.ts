@@ -382,7 +382,7 @@ describe('a probe', () => {
 
   it('that is late twice and then fails does not blame the version', () => {
     const late: Outcome = { of: 'probe', ok: false, code: 'DeadlineExceeded', cause: 'too late', isUncertain: true }
-    let outcome: Outcome = late
+    let outcome: ReturnType<Answer> = late
     const [simulation, peer] = world(({ version }) => (version === 2 ? outcome : undefined))
     simulation.run(() => peer.state.versions.get(2)?.trial?.probes.missed === 2)
     outcome = missed
