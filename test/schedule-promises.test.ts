@@ -351,20 +351,6 @@ it.each<Strategy>([
   expect(waitedForBy(peer)).toEqual(liars.toSorted())
 })
 
-it.each([
-  ['leaves out the peers that wait for other peers themselves', 60, 40],
-  ['names all blocking peers if all of them claim to wait', 100, 100]
-])('`why` %s', (_, waiting, named) => {
-  const { peer, liars } = withLiars({ type: 'canary', stages: [{ labels: { ring: 'a' } }] })
-  for (let i = 0; i < waiting; i++) {
-    const announcement = claim(peer, `liar ${i}`, 2, 'waiting', 2)
-    const progress = announcement.versions.map(each => ({ ...each, wait: { kind: 'peers' as const } }))
-    hear(peer, { ...announcement, labels: { ring: 'a' }, versions: progress }, certificate)
-  }
-  wait(peer.simulation, 5 * minute)
-  expect(waitedForBy(peer)).toEqual(liars.slice(-named).toSorted())
-})
-
 it('`why` does not name honest peers whose state the liars have claimed since the last decision', () => {
   const { peer, announce } = withLiars({ type: 'canary', stages: [{ labels: { ring: 'a' } }] })
   const before = waitedForBy(peer)

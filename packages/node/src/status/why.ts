@@ -148,15 +148,7 @@ function reasonHere(state: Readonly<PeerState>, progress: VersionProgress, now: 
 /** Replaces the sample of peers in a schedule's decision by all of these peers, so that one `instar revoke --blocking` excludes them. */
 function withAllPeers(state: Readonly<PeerState>, progress: VersionProgress, gate: GateState, now: Now): GateState {
   if (gate.open || gate.waitsFor !== progress.schedule?.waitsFor) return gate
-  const all = [...waitedForBySchedule(state, progress, now)]
-  // A peer that waits for other peers itself is probably an honest victim. But liars can claim that too, so never leave out all peers.
-  const first = all.filter(peer => !isWaitingForOthers(state, peer, progress.version))
-  return { ...gate, waitsFor: first.length > 0 ? first : all }
-}
-
-function isWaitingForOthers({ roster }: Readonly<PeerState>, peer: string, version: number): boolean {
-  const kind = roster.get(peer)?.announcement.versions.find(each => each.version === version)?.wait?.kind
-  return kind === 'peers' || kind === 'failures'
+  return { ...gate, waitsFor: waitedForBySchedule(state, progress, now) }
 }
 
 function gateReason(gate: GateReason['gate'], state: GateState, progress: VersionProgress, limit: number): GateReason {
