@@ -4,7 +4,8 @@ import { join } from 'node:path'
 import { CallError } from '@instar/core'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { z } from 'zod'
-import { encodeValue } from '../src/codec/index.js'
+import { decodeValue, encodeValue } from '../src/codec/index.js'
+import type { OutgoingCall } from '../src/host/host-types.js'
 import {
   command,
   defineClass,
@@ -226,6 +227,33 @@ describe('rolling back', () => {
     await set('second', { afterMs: hour })
     await object.rollBack(1)
     expect(object.host.stats().outbox.waiting).toBe(1)
+  })
+
+  it('to a copy restores a call to its own peer that has run during the trial, and keeps later calls to others', async () => {
+    let isDelivering = false
+    const outgoing = async ({ peer, version, method, args, request }: OutgoingCall) => {
+      if (peer !== 'self' || !isDelivering) return new Promise<never>(() => undefined)
+      return encodeValue(
+        await object.call(version, method, decodeValue(args) as unknown[], { ...request, caller: peer })
+      )
+    }
+    await start({ keepBefore: true, overrides: { now: () => nowMs, outgoing, peer: 'self' } })
+    const queueFor = async (peer: string) => {
+      andThen = ctx => ctx.after(peer, bell).ring('step')
+      await set(peer, { afterMs: hour })
+      andThen = undefined
+    }
+    await queueFor('self')
+    await object.upgrade()
+    isDelivering = true
+    await object.restart()
+    await expect.poll(() => object.host.stats().outbox.delivered).toBe(1)
+    await object.restart()
+    await queueFor('other')
+
+    await object.rollBack(1)
+    await expect.poll(() => object.host.stats().outbox.delivered).toBe(1)
+    expect([await after(0), object.host.stats().outbox.waiting]).toEqual([['step'], 1])
   })
 
   it("from a version with another contract keeps that version's timers for the next attempt, and runs `anyVersion` timers", async () => {

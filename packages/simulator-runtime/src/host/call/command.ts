@@ -240,6 +240,7 @@ export class Command implements LaneJob {
     this.#changeTimers(outcome, attempt?.timers, layer)
     const queued = attempt?.sends?.take(layer) ?? []
     const sends = timer === undefined ? queued : serving.timers.withoutRepeatedCalls(layer, timer, queued)
+    if (turn !== undefined) outbox.noteRun(turn, layer)
     const waiting = sends.length === 0 ? [] : outbox.add(sends, layer)
     store.commit(
       layer,

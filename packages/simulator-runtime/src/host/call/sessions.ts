@@ -35,6 +35,8 @@ export type Begun = { readonly answer: Outcome } | { readonly join: Promise<Uint
 
 /** The permission to run one request of a session. To release it, call either `keep` followed by `committed`, or `drop`. */
 export interface Turn {
+  readonly session: string
+  readonly seq: number
   /** Records that the request has begun, so that no retry reruns it. A flow must call this before its first effect (§9). */
   begin(layer: Layer): void
   /** Registers the request's pending answer, so that a retry that arrives while the request runs can wait for it. */
@@ -206,6 +208,8 @@ export class Sessions {
   #turn(session: Session, seq: number, method: string): Turn {
     let hasBegun = false
     return {
+      session: session.name,
+      seq,
       answeredBy: answer => session.running.set(seq, answer),
       begin: layer => {
         hasBegun = true

@@ -5,8 +5,8 @@ import { prefixRange } from '../state/view.js'
 import { prefixOf, undoSpaceOf } from './spaces.js'
 
 /**
- * Returns the writes that make an object's pending work match a restored copy of its state. They restore the timers from before the upgrade,
- * and delete the calls that the object has since queued for itself.
+ * Returns the writes that make an object's pending work match a restored copy of its state. They put its timers, and the calls that it has
+ * queued for itself, back as they were before the upgrade.
  */
 export async function undoneWork(db: Database, meta: StateMeta): Promise<Layer> {
   const prefix = prefixOf(undoSpaceOf(meta))

@@ -68,6 +68,11 @@ export class Delivery {
     return this.#queue.length + this.#parked.length
   }
 
+  /** The call that is being sent, or is sent next. */
+  get first(): Waiting | undefined {
+    return this.#queue[0]
+  }
+
   get isIdle(): boolean {
     return this.size === 0 && !this.#isSending
   }

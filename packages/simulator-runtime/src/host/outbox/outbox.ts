@@ -1,20 +1,16 @@
-import { CallError, type StateMeta } from '@instar/core'
+import { CallError } from '@instar/core'
 import type { Deadlines } from '../call/deadlines.js'
 import { busy } from '../call/failures.js'
+import type { Turn } from '../call/sessions.js'
 import type { HostLog, HostRuntimeLimits, OutboxStats, OutgoingCall } from '../host-types.js'
-import { prefixOf, undoSpaceOf } from '../open/spaces.js'
 import { Layer, type ByteKey } from '../state/layer.js'
 import { storedEntries } from '../state/merged-entries.js'
-import type { Store } from '../state/store.js'
 import { Delivery, type DeliveryInit, type Ending } from './delivery.js'
+import { OwnCalls, type OwnCallsInit } from './own-calls.js'
 import { decodeSend, encodeSend, orderOf, outboxSpace, sendKey, unnumbered, type Send } from './send.js'
 import { createWaiting, type Waiting } from './waiting.js'
 
-export interface OutboxInit {
-  /** The id of this peer. */
-  readonly peer?: string | undefined
-  readonly store: Store
-  readonly meta: () => StateMeta
+export interface OutboxInit extends OwnCallsInit {
   readonly outgoing: (call: OutgoingCall) => Promise<Uint8Array>
   readonly limits: HostRuntimeLimits
   readonly deadlines: Deadlines
@@ -41,6 +37,7 @@ export class Outbox {
   readonly #receivers = new Map<string, Delivery>()
   readonly #stopping = new AbortController()
   readonly #deliveryInit: DeliveryInit
+  readonly #ownCalls: OwnCalls
   #nextOrder = 1
   #waiting = 0
   #busyReceivers = 0
@@ -49,6 +46,7 @@ export class Outbox {
 
   private constructor(init: OutboxInit) {
     this.#init = init
+    this.#ownCalls = new OwnCalls(init)
     this.#deliveryInit = {
       ...init,
       startedAt: init.now(),
@@ -71,6 +69,7 @@ export class Outbox {
     } finally {
       await stored.close()
     }
+    outbox.#nextOrder = Math.max(outbox.#nextOrder, (await outbox.#ownCalls.lastOrder()) + 1)
     return outbox
   }
 
@@ -112,7 +111,7 @@ export class Outbox {
       const value = encodeSend(stored)
       const waiting = createWaiting(sendKey(this.#nextOrder++), stored, value.byteLength, false)
       layer.entries.set(waiting.key, value)
-      this.#setUndo(layer, waiting, Buffer.alloc(0))
+      this.#ownCalls.queued(waiting, layer)
       this.#enqueue(waiting)
       return waiting
     })
@@ -123,11 +122,10 @@ export class Outbox {
     for (const each of added) this.#receivers.get(each.send.peer)?.pump()
   }
 
-  /** Tells a rollback to a copy to delete a call to this peer itself. The rollback undoes the call's command, which may then run again. */
-  #setUndo(layer: Layer, { key, send }: Waiting, value: Buffer | null): void {
-    if (send.peer !== this.#init.peer) return
-    const meta = this.#init.meta()
-    if (meta.before !== undefined) layer.entries.set(prefixOf(undoSpaceOf(meta)) + key, value)
+  /** Call this in the batch of each command. If the command runs a call that this object has queued for itself, a rollback restores it. */
+  noteRun({ session, seq }: Pick<Turn, 'session' | 'seq'>, layer: Layer): void {
+    const sent = this.#receivers.get(this.#init.peer ?? '')?.first
+    if (sent?.send.session === session && sent.send.seq === seq) this.#ownCalls.ran(sent, layer)
   }
 
   /** Returns the used share of the tightest limit, for a receiver with this many waiting calls. */
@@ -178,8 +176,7 @@ export class Outbox {
     this.#counts[ending]++
     const layer = new Layer()
     layer.entries.set(waiting.key, null)
-    // After a restart, a call to another peer can get the same key. A rollback must not delete that call.
-    this.#setUndo(layer, waiting, null)
+    this.#ownCalls.removed(waiting, layer)
     if (!(await this.#init.store.tryCommit(layer))) this.stop()
   }
 

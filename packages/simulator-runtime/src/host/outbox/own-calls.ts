@@ -1,0 +1,71 @@
+import type { StateMeta } from '@instar/core'
+import { prefixOf, undoSpaceOf } from '../open/spaces.js'
+import type { ByteKey, Layer } from '../state/layer.js'
+import { storedEntries } from '../state/merged-entries.js'
+import type { Store } from '../state/store.js'
+import { prefixRange } from '../state/view.js'
+import { encodeSend, orderOf, outboxSpace, unnumbered } from './send.js'
+import type { Waiting } from './waiting.js'
+
+export interface OwnCallsInit {
+  /** The id of this peer. */
+  readonly peer?: string | undefined
+  readonly store: Store
+  readonly meta: () => StateMeta
+}
+
+const deleted = Buffer.alloc(0)
+
+/**
+ * Makes the calls that an object has queued for itself roll back with a copy of its state. The rollback deletes the calls that were queued
+ * during the trial, and restores the earlier calls that have run during the trial. Each method adds to the batch of the change that it
+ * records.
+ */
+export class OwnCalls {
+  readonly #init: OwnCallsInit
+
+  constructor(init: OwnCallsInit) {
+    this.#init = init
+  }
+
+  queued(waiting: Waiting, layer: Layer): void {
+    const undoKey = this.#undoKeyOf(waiting)
+    if (undoKey !== undefined) layer.entries.set(undoKey, deleted)
+  }
+
+  ran(waiting: Waiting, layer: Layer): void {
+    const undoKey = this.#undoKeyOf(waiting)
+    if (undoKey === undefined || this.#init.store.read(undoKey) !== undefined) return
+    // The restored call needs a new number, because its session still knows the undone run.
+    layer.entries.set(undoKey, encodeSend({ ...waiting.send, ...unnumbered }))
+  }
+
+  removed(waiting: Waiting, layer: Layer): void {
+    const undoKey = this.#undoKeyOf(waiting)
+    if (undoKey !== undefined && this.#init.store.read(undoKey)?.length === 0) layer.entries.set(undoKey, null)
+  }
+
+  /** Returns the highest position in the outbox that a rollback would overwrite, or 0. New calls must get higher positions. */
+  async lastOrder(): Promise<number> {
+    const prefix = this.#undoPrefix()
+    if (prefix === undefined) return 0
+    const range = prefixRange(prefix + outboxSpace.lower)
+    const stored = storedEntries(this.#init.store.db, range, { reverse: true, limit: 1 })
+    try {
+      const [last] = await stored.next(1)
+      return last === undefined ? 0 : orderOf(last[0].slice(prefix.length))
+    } finally {
+      await stored.close()
+    }
+  }
+
+  #undoKeyOf({ key, send }: Waiting): ByteKey | undefined {
+    const prefix = send.peer === this.#init.peer ? this.#undoPrefix() : undefined
+    return prefix === undefined ? undefined : prefix + key
+  }
+
+  #undoPrefix(): ByteKey | undefined {
+    const meta = this.#init.meta()
+    return meta.before === undefined ? undefined : prefixOf(undoSpaceOf(meta))
+  }
+}
