@@ -182,6 +182,17 @@ describe('after callers have made two peers roll back, a third peer', () => {
     expect(phaseOf(afterAttack(withCrashes, twinUpgrade), 2)).toBe(phase)
   })
 
+  it('tries the version if forwarded errors add to a few errors in direct calls', () => {
+    const mixed: Attack = victim => {
+      if (phaseOf(victim, 2) !== 'trial') return
+      const direct = vouchedCallers(victim).map(caller => ({ caller, calls: 2, errors: 1 }))
+      const forwarded = ['x', 'y'].map(caller => ({ caller, calls: 30, errors: 30, uncertain: 30 }))
+      const figures = { calls: 64, errors: 62, callers: 4, shares: 3, failing: [...direct, ...forwarded] }
+      reportTrusted(victim, figures, { calls: 400, errors: 0, callers: 4, shares: 0, failing: [] })
+    }
+    expect(phaseOf(afterAttack(mixed, twinUpgrade), 2)).toBe('trial')
+  })
+
   it('tries the version if callers with certificates have only met an overloaded program', () => {
     const overload: Attack = victim => reportCalls(victim, vouchedCallers(victim), 30)
     expect(phaseOf(afterAttack(overload, programUpgrade), 2)).toBe('trial')

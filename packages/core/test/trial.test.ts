@@ -390,6 +390,14 @@ describe('a probe', () => {
     expect(peer.announced!.versions[0]?.isLocal).toBe(true)
   })
 
+  it('that finds the host busy between its misses does not blame the version', () => {
+    const busy: Outcome = { of: 'probe', ok: false, code: 'Busy', cause: 'busy' }
+    let count = 0
+    const [simulation, peer] = world(({ version }) => (version !== 2 ? undefined : count++ % 2 === 0 ? missed : busy))
+    simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
+    expect(peer.announced!.versions[0]?.isLocal).toBe(true)
+  })
+
   it('that was only late before the switch still applies to the new version', () => {
     const late: Outcome = { of: 'probe', ok: false, code: 'DeadlineExceeded', cause: 'too late', isUncertain: true }
     const [simulation, peer] = world(({ version }) => (version === 2 ? missed : late))

@@ -58,8 +58,9 @@ export function hasTrialEvidence({ state, now }: Turn, watch: TrialWatch, policy
   if (probes.missed >= (policy.probe?.missesMax ?? Infinity) && !probes.isUncertain && probes.areMissesNew) return true
   // Compare trusted callers only with their own baseline. Strangers can lower the baseline of all callers, by successful calls.
   const trusted = ofTrusted(watch)
-  const isFailing = (trusted.figures?.calls ?? 0) >= policy.minCalls && isSuspect(trusted, policy)
-  const failing = isFailing ? newlyFailing(trusted, policy) : []
+  const suspects = isSuspect(trusted, policy) ? newlyFailing(trusted, policy) : []
+  // Only the calls of the failing callers make up the sample. A stranger could add the others, by making trusted peers forward them.
+  const failing = suspects.reduce((sum, { calls }) => sum + calls, 0) >= policy.minCalls ? suspects : []
   const callers = new Set([...(crashedBefore ? [] : crashes.witnesses), ...failing.map(({ caller }) => caller)])
   return [...callers].filter(caller => isVouchedCaller(state, caller, now)).length >= witnessesMin
 }

@@ -22,7 +22,7 @@ export function driveProbes(turn: Turn): void {
   if (lineage === undefined || progress === undefined) return
   const { probe } = healthPolicyOf(upgradeAt(state.log, lineage, progress.version))
   if (probe === undefined || progress.probe.effect !== undefined) return
-  if (host.status !== 'up' || host.switching !== undefined) return
+  if (host.status !== 'up' || host.switching !== undefined) return noteSkippedProbe(progress)
   if (now.monoMs < progress.probe.nextMonoMs) {
     wakeAtMono(turn, progress.probe.nextMonoMs)
     return
@@ -77,11 +77,16 @@ export function inheritProbeBaseline({ state }: Turn, repair: number): void {
   if (isIgnored && methodOf(repair) === methodOf(state.running)) progressOf(state, repair).probe.before = 'missed'
 }
 
+/** A skipped probe might have succeeded, and a caller can cause the skip. So the misses around it do not prove a lasting fault. */
+function noteSkippedProbe({ trial }: VersionProgress): void {
+  if (trial !== undefined && trial.probes.missed > 0) trial.probes.isUncertain = true
+}
+
 export function probeAnswered(turn: Turn, progress: VersionProgress, outcome: ProbeOutcome): void {
   progress.probe.effect = undefined
   if (progress.phase === 'probation') return
   if (progress.version > turn.state.running) progress.probe.before ??= 'unknown'
-  if (!outcome.ok && saysNothing.has(outcome.code)) return
+  if (!outcome.ok && saysNothing.has(outcome.code)) return noteSkippedProbe(progress)
   const { trial } = progress
   if (progress.phase !== 'trial' || trial === undefined || progress.version !== turn.state.running) {
     if (progress.version <= turn.state.running) return
