@@ -455,6 +455,16 @@ describe('failures at peers that already know a repair', () => {
     simulation.run(() => phaseOf(peer, 2) === 'committed')
   })
 
+  it('are not outweighed by peers that have skipped the version', () => {
+    const simulation = network(1, eager)
+    const peer = simulation.peers[0]!
+    simulation.run(() => phaseOf(peer, 2) === 'trial')
+    for (const name of ['a', 'b']) hear(peer, afterRepair(peer, name), certificate)
+    for (let i = 0; i < 20; i++) hear(peer, { ...claim(peer, `p${i}`, 3, 'committed'), class: 'Counter2' }, certificate)
+    wait(simulation, hour)
+    expect(peer.state.versions.get(2)?.reason).toContain('failed at 2 of 2 peers')
+  })
+
   it('count although the version was resumed before them', () => {
     const simulation = network(1, eager)
     const peer = simulation.peers[0]!
@@ -486,7 +496,9 @@ it('peers that only claim to know a repair do not delay a commit', () => {
 it('a canary that has rolled back from an unknown repair does not start the next stage', () => {
   const simulation = network(1, { type: 'canary', stages: [{ labels: { ring: 'a' } }] })
   const peer = simulation.peers[0]!
-  hear(peer, { ...claim(peer, 'canary', 3, 'rolledBack'), labels: { ring: 'a' } }, certificate)
+  const announcement = claim(peer, 'canary', 3, 'rolledBack')
+  const progress = [{ ...announcement.running, phase: 'superseded' as const }, ...announcement.versions]
+  hear(peer, { ...announcement, versions: progress, labels: { ring: 'a' } }, certificate)
   wait(simulation, hour)
   expect(phaseOf(peer, 2)).toBe('waiting')
 })

@@ -82,7 +82,7 @@ export function failures(
           (phaseAt(announcement, version) === 'superseded' || announcement.running.version > state.log.length))
     )
     const tried = new Set([
-      ...vouched.filter(each => !untried.includes(phaseAt(each.announcement, version))),
+      ...vouched.filter(each => !untried.includes(phaseAt(each.announcement, version, committedOf(state, each)))),
       ...failed
     ]).size
     if (failed.length >= Math.max(2, stoppingCount, (trialPolicy(state, version).abortPercent / 100) * tried))
@@ -118,7 +118,7 @@ export function line(state: PeerState, version: number, now: Now) {
     const phase = phaseAt(entry.announcement, version) ?? 'known'
     const isVouched = isVouchedFor(state.config, entry)
     if (!isReachable(entry, now.monoMs, state.config.timing.unreachableAfterMs)) return 'gone'
-    if (entry.announcement.floor >= version && isAhead(state, entry)) return 'gone'
+    if (entry.announcement.floor >= version && committedOf(state, entry) < version) return 'gone'
     if (entry.announcement.floor >= version) return isVouched ? 'committed' : 'gone'
     if (comparePhases(phase, 'retired') > 0) return 'gone'
     if (comparePhases(phase, 'introduced') >= 0 && !isVouched) return 'gone'
@@ -136,7 +136,7 @@ export function line(state: PeerState, version: number, now: Now) {
 
 export function isCommittedElsewhere(state: PeerState, version: number, now: Now): boolean {
   const vouched = ownClass(state, version, now).filter(entry => isVouchedFor(state.config, entry))
-  const committed = vouched.filter(entry => entry.announcement.floor >= version && !isAhead(state, entry))
+  const committed = vouched.filter(entry => committedOf(state, entry) >= version)
   return committed.length > vouched.length / 2
 }
 
@@ -196,7 +196,7 @@ function factsOf(
   const lineage = findLineage(log, announcement.class, running.version)
   const className = lineage === undefined ? undefined : classNameAt(log, lineage, version)
   if (className === undefined) return undefined
-  const phase = phaseAt(announcement, version, isAhead(state, entry) ? 0 : announcement.floor)
+  const phase = phaseAt(announcement, version, committedOf(state, entry))
   return {
     peer,
     class: className,
@@ -230,7 +230,7 @@ function stepOf(place: number): number {
   return place === 0 ? 0 : (placeSteps.find(step => place < step) ?? 1)
 }
 
-function isAhead({ log }: PeerState, { announcement: { floor, running, versions } }: RosterEntry): boolean {
-  const hasLeftOne = versions.some(({ version, phase }) => version > log.length && phase === 'rolledBack')
-  return floor > log.length || running.version > log.length || hasLeftOne
+function committedOf({ log }: PeerState, { announcement: { floor, running, versions } }: RosterEntry): number {
+  if (floor > log.length || running.version > log.length) return 0
+  return versions.some(each => each.version === floor && each.phase === 'superseded') ? floor - 1 : floor
 }

@@ -268,6 +268,13 @@ describe('a superseding version', () => {
     expect(runs(peer)).toEqual(phase === 'trial' ? [2, 3] : phase === 'activating' ? [2, 3] : [3])
   })
 
+  it('that ends a trial does not make the replaced version look committed', () => {
+    const [simulation, peer] = peerIn('trial')
+    peer.learn(repair(peer.state.log, 1), 0)
+    simulation.run(() => phaseOf(peer, 3) === 'trial')
+    expect(peer.state.announced).toMatchObject({ floor: 2, versions: [{ phase: 'superseded' }, { phase: 'trial' }] })
+  })
+
   function peerAfterRollback(): [Simulation, SimulatedPeer] {
     const [simulation, peer] = peerIn('trial')
     peer.input({ fact: 'operator', word: 'rollBack', version: 2 })

@@ -4,7 +4,7 @@ import type { Now } from '../lifecycle/input.js'
 import { newestKnown, type PeerState, type VersionProgress } from '../lifecycle/state.js'
 import { effectiveBack } from '../lifecycle/upgrade/round-trip.js'
 import type { CountedPeer } from '../roster/counted-peer.js'
-import { announcedProgress, phaseAt, type RosterEntry } from '../roster/entry.js'
+import { announcedProgress, phaseAt } from '../roster/entry.js'
 import { countPeers, stoppingClasses } from '../roster/count.js'
 import { byId, type RosterQuery } from '../roster/tally.js'
 import { trialPolicy } from '../lifecycle/trial/trial-policy.js'
@@ -144,13 +144,13 @@ function whoTried(counted: Counted): RosterQuery<string> {
     version,
     parameter: `${resumedMonoMs} ${order} ${newest}`,
     keyOf: peer =>
-      (peer.isVouched && hasTried(peer.entry, version)) || hasFailed(peer, counted) ? peer.objectsIn : undefined,
+      (peer.isVouched && hasTried(peer, version)) || hasFailed(peer, counted) ? peer.objectsIn : undefined,
     listing: byId
   }
 }
 
-function hasTried({ announcement }: RosterEntry, version: number): boolean {
-  const phase = phaseAt(announcement, version)
+function hasTried({ announcement, committed }: CountedPeer, version: number): boolean {
+  const phase = phaseAt(announcement, version, committed)
   return phase !== undefined && !untried.has(phase)
 }
 

@@ -42,7 +42,7 @@ function contentOf(state: PeerState, lineage: Lineage, monoMs: number): Announce
     running: { version: state.running, chainId: chainIdPrefix(log, state.running) ?? '' },
     floor: floorOf(state),
     ...defined({ served: served && ([...served] as [number, number]) }),
-    versions: [...inTrouble(state, monoMs), ...skippedByRejected(state), ...unsettled(state)].slice(0, versionsMax),
+    versions: [...notCommitted(state), ...inTrouble(state, monoMs), ...unsettled(state)].slice(0, versionsMax),
     ...pastFailuresOf(state),
     newest: Math.max(state.trusted.length, 1),
     instar: state.config.instar
@@ -88,12 +88,17 @@ function inTrouble(state: PeerState, monoMs: number): Announcement['versions'] {
   return [{ version, chainId: chainIdPrefix(state.log, version) ?? '', phase: 'committed', reason }]
 }
 
-/** Lists the first version that a diverged peer's rejected versions had superseded. A newcomer must begin below it (§14). */
-function skippedByRejected(state: PeerState): Announcement['versions'] {
-  const at = divergedAt(state)
-  if (at === undefined) return []
-  const { version = at } = state.log.find(each => (supersederOf(state.log, each.version) ?? 0) >= at) ?? {}
-  return version < at ? [{ version, chainId: chainIdPrefix(state.log, version) ?? '', phase: 'superseded' }] : []
+/**
+ * Lists superseded versions that other peers would otherwise take for committed here: this peer's floor, and the first version that a
+ * diverged peer's rejected versions had superseded (§14).
+ */
+function notCommitted(state: PeerState): Announcement['versions'] {
+  const { log } = state
+  const [floor, at] = [floorOf(state), divergedAt(state)]
+  const skipped =
+    at === undefined ? undefined : log.find(({ version }) => version < at && (supersederOf(log, version) ?? 0) >= at)
+  const version = skipped?.version ?? (supersederOf(log, floor) === undefined ? undefined : floor)
+  return version === undefined ? [] : [{ version, chainId: chainIdPrefix(log, version) ?? '', phase: 'superseded' }]
 }
 
 function pastFailuresOf({ versions }: PeerState): Pick<AnnouncementContent, 'pastFailures'> {

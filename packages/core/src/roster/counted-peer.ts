@@ -22,7 +22,7 @@ export interface CountedPeer {
   readonly announcement: Announcement
   readonly isVouched: boolean
   /**
-   * The peer has committed the versions up to this one. It is 0 if the peer has tried a version that this peer does not know, because
+   * The peer has committed the versions up to this one. It is 0 if the peer runs a version that this peer does not know, because
    * that version may have replaced a bad one that the peer has skipped or given up.
    */
   readonly committed: number
@@ -57,7 +57,7 @@ export function toCountedPeer(viewpoint: Viewpoint, entry: RosterEntry | undefin
     entry,
     announcement,
     isVouched: isVouchedFor(config, entry),
-    committed: newestTried(announcement) <= log.length ? announcement.floor : 0,
+    committed: committedOf(log, announcement),
     differsFrom: firstDifference(log, forks, announcement),
     lineage,
     isOwnClass: lineage !== undefined && lineage.since === own?.since && lineage.className === own.className,
@@ -68,8 +68,11 @@ export function toCountedPeer(viewpoint: Viewpoint, entry: RosterEntry | undefin
   }
 }
 
-function newestTried({ floor, running, versions }: Announcement): number {
-  return Math.max(floor, running.version, versions.findLast(({ phase }) => phase === 'rolledBack')?.version ?? 0)
+function committedOf(log: VersionLog, { floor, running, versions }: Announcement): number {
+  if (Math.max(floor, running.version) > log.length) return 0
+  // A repair can end the trial of the version that it supersedes. That version is then the peer's floor, although it has never passed.
+  const isSuperseded = versions.some(({ version, phase }) => version === floor && phase === 'superseded')
+  return isSuperseded ? floor - 1 : floor
 }
 
 /** Returns the timeouts at which a silent peer's attributes (see `toCountedPeer`) can change. */
