@@ -58,5 +58,5 @@ export function addPeerRestore(peer: Command): void {
 
 function lossOf({ running, version, sinceMs }: RestoreOffer): string {
   const back = running > version ? ` The peer goes from version ${running} back to ${version}.` : ''
-  return `All calls that this peer has answered since ${toIsoTime(sinceMs)} will be LOST.${back} Peers that have retired version ${version} will refuse its calls.`
+  return `All calls that this peer has answered since ${toIsoTime(sinceMs)} will be LOST.${back} Calls that it has sent to other peers are not undone, and may be sent again. Peers that have retired version ${version} will refuse its calls.`
 }
