@@ -208,6 +208,14 @@ describe('when there are too many sessions', () => {
     await expect(move(1, 1, { ...b, isRepeat: true })).rejects.toMatchObject(unknownSession)
   })
 
+  it("a trusted peer's other sessions cannot evict the session of its outbox", async () => {
+    const session = (await object.call(1, '$open', [true, true], { caller: 'peer' })) as string
+    expect(await move(1, 1, { caller: 'peer', session })).toBe(49)
+    await object.restart()
+    for (let i = 0; i < 10; i++) await object.openSession('peer', true)
+    expect(await move(1, 1, { caller: 'peer', session, isRepeat: true })).toBe(49)
+  })
+
   it("strangers cannot evict a trusted caller's session, even after a restart", async () => {
     const trusted = { caller: 'peer', session: await object.openSession('peer', true) }
     expect(await move(1, 1, trusted)).toBe(49)

@@ -12,7 +12,7 @@ import {
 import type { CallHeader, Cancellation } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type { BuildProgress, CopiedState, FacadeDescription, OutboxStats } from '@instar/simulator-runtime/host'
-import { contractMethod, encodeValue, openSessionMethod } from '@instar/simulator-runtime/codec'
+import { contractMethod, encodeValue, openSessionMethod, outboxArguments } from '@instar/simulator-runtime/codec'
 import { isHttpCaller, toEnvelope } from '../http/envelope.js'
 import { CallGate } from './call-gate.js'
 import { defaultHoldLimits } from './call-queue.js'
@@ -103,7 +103,8 @@ export class HostManager implements HostPort {
     if (refusal !== undefined) return Promise.reject(refusal)
     if (header.method !== openSessionMethod) return this.#gate.call(header, body, signal)
     // Replace the arguments of `$open`, so that a caller cannot claim to be trusted.
-    const args = encodeValue([this.#init.isVouched?.(header.caller)])
+    const isOutbox = Buffer.compare(body, encodeValue(outboxArguments)) === 0
+    const args = encodeValue([this.#init.isVouched?.(header.caller), isOutbox])
     return this.#gate.call(header, isHttpCaller(header.caller) ? toEnvelope('POST', [], args) : args, signal)
   }
 

@@ -9,6 +9,6 @@ export {
   type ServedContract,
   type ServedMethod
 } from './served-contract.js'
-export { openSessionMethod, parseSessionName } from './session-name.js'
+export { openSessionMethod, outboxArguments, parseSessionName } from './session-name.js'
 export { callWithValues, openSession } from './value-call.js'
 export { fromHttpRequest, parameterNames, pathPattern } from '../contract/route-url.js'

@@ -8,6 +8,9 @@ import { CallError } from '@instar/core'
  */
 export const openSessionMethod = '$open'
 
+/** The arguments with which an outbox opens its session. Other callers pass none. */
+export const outboxArguments: readonly unknown[] = ['outbox']
+
 /** A session name is 16 bytes in hexadecimal. */
 const sessionName = /^[0-9a-f]{32}$/
 

@@ -33,6 +33,9 @@ function encodeArguments(method: string, args: readonly unknown[]): Uint8Array {
 }
 
 /** Opens a session (§12) and returns its name. @throws CallError like {@link callWithValues} */
-export async function openSession(send: (method: string, args: Uint8Array) => Promise<Uint8Array>): Promise<string> {
-  return parseSessionName(await callWithValues(openSessionMethod, [], args => send(openSessionMethod, args)))
+export async function openSession(
+  send: (method: string, args: Uint8Array) => Promise<Uint8Array>,
+  values: readonly unknown[] = []
+): Promise<string> {
+  return parseSessionName(await callWithValues(openSessionMethod, values, args => send(openSessionMethod, args)))
 }

@@ -10,9 +10,10 @@ import type { Sessions, Turn } from './sessions.js'
 
 /** Creates a session for the caller. Returns the session's name when its record is stored (§12). @throws CallError */
 export async function createSession({ store, sessions }: Serving, { caller, args }: CallRequest): Promise<Uint8Array> {
-  const [isTrusted] = decodeValue(args) as readonly unknown[]
+  const [isTrusted, isOutbox] = decodeValue(args) as readonly unknown[]
   const layer = new Layer()
-  const name = sessions.open(caller, isTrusted === true, layer)
+  const trustedQuota = isOutbox === true ? 'trustedOutbox' : 'trusted'
+  const name = sessions.open(caller, isTrusted === true ? trustedQuota : 'untrusted', layer)
   if (await store.tryCommit(layer)) return encodeValue(name)
   throw upgrading('the state cannot be written, so no session can be opened')
 }

@@ -30,6 +30,12 @@ export interface SessionRequest {
   readonly method: string
 }
 
+/**
+ * Which of its caller's quotas a session uses. The outbox of a trusted peer has its own, because strangers can make that peer open many
+ * sessions for flows.
+ */
+export type Quota = 'untrusted' | 'trusted' | 'trustedOutbox'
+
 /** How a request in a session proceeds: it gets a stored answer, joins a run that is already in progress, or runs now. */
 export type Begun = { readonly answer: Outcome } | { readonly join: Promise<Uint8Array> } | { readonly turn: Turn }
 
@@ -129,8 +135,8 @@ export class Sessions {
   }
 
   /** Opens a session for the caller and returns the session's name. The name becomes valid once the batch is written. */
-  open(caller: string, isTrusted: boolean, layer: Layer): string {
-    const session = this.#add(`${tagOf(caller)}${isTrusted ? trustedMark : '00'}${randomBytes(7).toString('hex')}`)
+  open(caller: string, quota: Quota, layer: Layer): string {
+    const session = this.#add(`${tagOf(caller)}${marks[quota]}${randomBytes(7).toString('hex')}`)
     session.caller = caller
     session.lastUse = ++this.#uses
     this.#write(session, openingSeq, '', ['opened'], layer)
@@ -186,7 +192,7 @@ export class Sessions {
 
   #add(name: string): Session {
     const tag = name.slice(0, ownerDigits)
-    const pool = tag.endsWith(trustedMark) ? this.#trusted : this.#others
+    const pool = tag.endsWith(marks.untrusted) ? this.#others : this.#trusted
     const owner = this.#owners.get(tag) ?? { pool, names: 0, sessions: 0, outcomes: 0 }
     owner.names++
     this.#owners.set(tag, owner)
@@ -284,9 +290,9 @@ export class Sessions {
  */
 const openingSeq = 0
 const tagDigits = 16
-/** In a session's name, these digits follow the tag if the caller was trusted when it opened the session. */
-const trustedMark = '01'
-const ownerDigits = tagDigits + trustedMark.length
+/** In a session's name, these digits follow the tag. */
+const marks: Readonly<Record<Quota, string>> = { untrusted: '00', trusted: '01', trustedOutbox: '02' }
+const ownerDigits = tagDigits + marks.trusted.length
 
 /** Returns a hash of the caller, used as the first half of a session's name. The hash identifies the session's owner after a restart. */
 function tagOf(caller: string): string {

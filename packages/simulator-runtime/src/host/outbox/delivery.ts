@@ -1,5 +1,5 @@
 import { CallError, isRetryable, messageOf } from '@instar/core'
-import { callWithValues, committedMethod, openSession } from '../../codec/index.js'
+import { callWithValues, committedMethod, openSession, outboxArguments } from '../../codec/index.js'
 import type { HostLog, HostRuntimeLimits, OutgoingCall } from '../host-types.js'
 import { unnumbered, type Send } from './send.js'
 import { isHeldByReceiver, verdictOf } from './verdict-of.js'
@@ -131,7 +131,10 @@ export class Delivery {
     waiting.attempts++
     try {
       if (session === '') {
-        const name = await openSession((method, args) => this.#outgoing(waiting.send, { method, args, kind: 'query' }))
+        const name = await openSession(
+          (method, args) => this.#outgoing(waiting.send, { method, args, kind: 'query' }),
+          outboxArguments
+        )
         this.#session = { name, nextSeq: 1 }
         // The receiver is reachable again, so forget the failed attempts, except those after which the call needed a new number.
         waiting.attempts = waiting.renumbered
