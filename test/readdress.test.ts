@@ -38,7 +38,6 @@ test('a queued call with a former name of its class goes to a version with that 
 
 test('a queued call waits while the receiver may serve its contract later', () => {
   expect(outcome(2, 'Superseded', {})).toBe('NotYet')
-  expect(outcome(2, 'Diverged', { served: [1, 2] })).toBe('NotYet')
   expect(outcome(2, 'UnknownVersion', { served: [1, 1] })).toBe('NotYet')
   expect(outcome(2, 'Superseded', { served: [1, 1] })).toBe('NotYet')
   expect(outcome(1, 'Retired', { served: [4, 4], newest: 4 })).toBe('NotYet')

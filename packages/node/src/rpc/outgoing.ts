@@ -58,7 +58,7 @@ export class Outgoing {
     try {
       return await (isQueued ? this.#sendQueued(peer, onward, request) : this.#caller.call(() => [peer], onward))
     } catch (thrown) {
-      this.#noteFork(peer, thrown)
+      if (thrown instanceof CallError && thrown.code === 'Diverged') this.#init.onOtherHistory?.(peer)
       throw thrown
     }
   }
@@ -71,12 +71,7 @@ export class Outgoing {
     try {
       return await this.#caller.send(peer, call, request)
     } catch (thrown) {
-      this.#noteFork(peer, thrown)
       return this.#caller.send(peer, { ...call, ...readdress(this.#init.versionLog(), call, thrown) }, request)
     }
-  }
-
-  #noteFork(peer: string, thrown: unknown): void {
-    if (thrown instanceof CallError && thrown.code === 'Diverged') this.#init.onOtherHistory?.(peer)
   }
 }

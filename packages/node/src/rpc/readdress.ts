@@ -7,8 +7,8 @@ import { CallError, findSameContract, type CalledClass, type VersionLog } from '
  */
 export function readdress(log: VersionLog, called: CalledClass, thrown: unknown): CalledClass {
   if (!(thrown instanceof CallError) || thrown.detail.executed !== 'no') throw thrown
-  // The version is forked, and the root key holders may still decide to keep the sender's descriptor.
-  if (thrown.code === 'UnknownVersion' || thrown.code === 'Diverged') throw new CallError('NotYet', thrown.detail)
+  // The version is forked at the receiver, and the root key holders may still decide to keep it.
+  if (thrown.code === 'UnknownVersion') throw new CallError('NotYet', thrown.detail)
   if (!['NotYet', 'Superseded', 'Retired', 'UnknownClass'].includes(thrown.code)) throw thrown
   const { served, newest = 0 } = thrown.detail
   const other = served && findSameContract(log, called, served)
