@@ -118,6 +118,10 @@ test('shows a past failure of a version that is still pending here, so that `ins
   const versionsShown = () => pageOfPeers(state, noContacts, now, { limit: 1 }).peers[0]?.versions
   expect(versionsShown()).toEqual(pastFailures)
   expect(surveyPeers(state, now, noContacts, noneAwaited).peerCounts.failing).toBe(1)
+  // Version 2 is on trial here, so the failure still blocks its commit, although the repair is known.
+  state.running = 2
+  state.log = [[], [], [2]].map(supersedes => ({ descriptor: { supersedes } })) as never
+  expect(versionsShown()).toEqual(pastFailures)
   state.running = 3
   expect(versionsShown()).toEqual([{ version: 2, phase: 'superseded' }])
 })

@@ -103,13 +103,15 @@ function waitedFor(
   return entry => awaited.has(entry.announcement.peer) || (isLate(entry.announcement) && !isSilent(entry))
 }
 
-/** Returns the versions that a peer announces. Its past failures are included as long as they can block an upgrade at this peer. */
+/** Returns the versions that a peer announces. Its past failures are included as long as they can block an upgrade or a commit here. */
 function versionsShown(
   { log, running }: Readonly<PeerState>,
   { versions, pastFailures }: Announcement
 ): readonly Pick<Announcement['versions'][number], 'version' | 'phase' | 'reason'>[] {
   if (pastFailures === undefined) return versions
-  const failures = pastFailures.filter(({ version }) => version >= running && supersederOf(log, version) === undefined)
+  const failures = pastFailures.filter(
+    ({ version }) => version === running || (version > running && supersederOf(log, version) === undefined)
+  )
   const others = versions.filter(({ version }) => !failures.some(each => each.version === version))
   return [...failures, ...others].sort((a, b) => a.version - b.version)
 }
