@@ -75,7 +75,10 @@ const announcementSchema = z.strictObject({
   floor: versionNumber,
   /** The lowest and highest version that the peer serves now. Absent if it serves no version. */
   served: z.tuple([versionNumber, versionNumber]).optional(),
-  /** All versions that this peer has neither committed nor retired, in ascending order. `reason` explains a delay or a failure (R18). */
+  /**
+   * All versions that this peer has neither committed nor retired, in ascending order. The list also has the floor, if a repair has
+   * superseded it. `reason` explains a delay or a failure (R18).
+   */
   versions: z
     .array(
       progressSchema.extend({

@@ -42,7 +42,7 @@ function contentOf(state: PeerState, lineage: Lineage, monoMs: number): Announce
     running: { version: state.running, chainId: chainIdPrefix(log, state.running) ?? '' },
     floor: floorOf(state),
     ...defined({ served: served && ([...served] as [number, number]) }),
-    versions: [...notCommitted(state), ...inTrouble(state, monoMs), ...unsettled(state)].slice(0, versionsMax),
+    versions: [...supersededUpToFloor(state), ...inTrouble(state, monoMs), ...unsettled(state)].slice(0, versionsMax),
     ...pastFailuresOf(state),
     newest: Math.max(state.trusted.length, 1),
     instar: state.config.instar
@@ -89,16 +89,22 @@ function inTrouble(state: PeerState, monoMs: number): Announcement['versions'] {
 }
 
 /**
- * Lists superseded versions that other peers would otherwise take for committed here: this peer's floor, and the first version that a
- * diverged peer's rejected versions had superseded (§14).
+ * Returns an entry for a superseded version at or below the floor. Other peers count unlisted versions up to the floor as committed, but
+ * this version may never have passed a trial (§14).
  */
-function notCommitted(state: PeerState): Announcement['versions'] {
+function supersededUpToFloor(state: PeerState): Announcement['versions'] {
   const { log } = state
-  const [floor, at] = [floorOf(state), divergedAt(state)]
-  const skipped =
-    at === undefined ? undefined : log.find(({ version }) => version < at && (supersederOf(log, version) ?? 0) >= at)
-  const version = skipped?.version ?? (supersederOf(log, floor) === undefined ? undefined : floor)
+  const floor = floorOf(state)
+  const version = skippedByRejectedRepair(state) ?? (supersederOf(log, floor) === undefined ? undefined : floor)
   return version === undefined ? [] : [{ version, chainId: chainIdPrefix(log, version) ?? '', phase: 'superseded' }]
+}
+
+/** If this peer is diverged, returns the first version that one of its rejected versions has superseded. */
+function skippedByRejectedRepair(state: PeerState): number | undefined {
+  const { log } = state
+  const rejected = divergedAt(state)
+  if (rejected === undefined) return undefined
+  return log.find(({ version }) => version < rejected && (supersederOf(log, version) ?? 0) >= rejected)?.version
 }
 
 function pastFailuresOf({ versions }: PeerState): Pick<AnnouncementContent, 'pastFailures'> {

@@ -102,8 +102,8 @@ export class HostManager implements HostPort {
     const refusal = this.#exits.bans.refuse(header) ?? this.#refuseCommand(header)
     if (refusal !== undefined) return Promise.reject(refusal)
     if (header.method !== openSessionMethod) return this.#gate.call(header, body, signal)
-    // Replace the arguments of `$open`, so that a caller cannot claim to be trusted.
     const isOutbox = Buffer.compare(body, encodeValue(outboxArguments)) === 0
+    // Replace the arguments of `$open`, so that a caller cannot claim to be trusted.
     const args = encodeValue([this.#init.isVouched?.(header.caller), isOutbox])
     return this.#gate.call(header, isHttpCaller(header.caller) ? toEnvelope('POST', [], args) : args, signal)
   }

@@ -59,7 +59,7 @@ export function hasTrialEvidence({ state, now }: Turn, watch: TrialWatch, policy
   // Compare trusted callers only with their own baseline. Strangers can lower the baseline of all callers, by successful calls.
   const trusted = ofTrusted(watch)
   const suspects = isSuspect(trusted, policy) ? newlyFailing(trusted, policy) : []
-  // Only the calls of the failing callers make up the sample. A stranger could add the others, by making trusted peers forward them.
+  // The failing callers alone must have made `minCalls` calls. A stranger can supply other calls, by making trusted peers forward them.
   const failing = suspects.reduce((sum, { calls }) => sum + calls, 0) >= policy.minCalls ? suspects : []
   const callers = new Set([...(crashedBefore ? [] : crashes.witnesses), ...failing.map(({ caller }) => caller)])
   return [...callers].filter(caller => isVouchedCaller(state, caller, now)).length >= witnessesMin

@@ -290,7 +290,7 @@ export class Sessions {
  */
 const openingSeq = 0
 const tagDigits = 16
-/** In a session's name, these digits follow the tag. */
+/** The two digits that record the quota in a session's name. They follow the caller's tag. */
 const marks: Readonly<Record<Quota, string>> = { untrusted: '00', trusted: '01', trustedOutbox: '02' }
 const ownerDigits = tagDigits + marks.trusted.length
 

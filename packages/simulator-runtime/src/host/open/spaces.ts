@@ -33,8 +33,8 @@ export function spaceNamer(
 }
 
 /**
- * Returns the name of the key range that tells a rollback how to restore timers and queued calls. An empty value means that the rollback
- * deletes the key. The range is deleted once a rollback is no longer possible.
+ * Returns the name of the undo range. This key range stores the values that timers and an object's calls to itself had before the trial. An
+ * empty value marks a key that did not exist then. The host deletes the range once a rollback is no longer possible.
  */
 export function undoSpaceOf({ spaces }: StateMeta): string {
   return `${spaces.object}.timers`

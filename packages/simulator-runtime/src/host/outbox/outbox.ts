@@ -122,7 +122,7 @@ export class Outbox {
     for (const each of added) this.#receivers.get(each.send.peer)?.pump()
   }
 
-  /** Call this in the batch of each command. If the command runs a call that this object has queued for itself, a rollback restores it. */
+  /** Records in a command's batch that its request has run. A rollback then restores the call, if this object has queued it for itself. */
   noteRun({ session, seq }: Pick<Turn, 'session' | 'seq'>, layer: Layer): void {
     const sent = this.#receivers.get(this.#init.peer ?? '')?.first
     if (sent?.send.session === session && sent.send.seq === seq) this.#ownCalls.ran(sent, layer)

@@ -14,12 +14,13 @@ export interface OwnCallsInit {
   readonly meta: () => StateMeta
 }
 
-const deleted = Buffer.alloc(0)
+/** The undo value that makes a rollback delete the key. */
+const deleteMark = Buffer.alloc(0)
 
 /**
  * Makes the calls that an object has queued for itself roll back with a copy of its state. The rollback deletes the calls that were queued
- * during the trial, and restores the earlier calls that have run during the trial. Each method adds to the batch of the change that it
- * records.
+ * during the trial, and restores the earlier calls that have run during the trial. The methods write to the undo range (see
+ * `undoSpaceOf`), in the batch that they are given.
  */
 export class OwnCalls {
   readonly #init: OwnCallsInit
@@ -30,7 +31,7 @@ export class OwnCalls {
 
   queued(waiting: Waiting, layer: Layer): void {
     const undoKey = this.#undoKeyOf(waiting)
-    if (undoKey !== undefined) layer.entries.set(undoKey, deleted)
+    if (undoKey !== undefined) layer.entries.set(undoKey, deleteMark)
   }
 
   ran(waiting: Waiting, layer: Layer): void {
