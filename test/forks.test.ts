@@ -6,6 +6,8 @@ import { colorSet, intSet } from '@instar/examples'
 import type { LocalPeer } from '@instar/local-network'
 import type { PeerStatus } from '@instar/node/control'
 import { afterEach, describe, expect, test } from 'vitest'
+import { branch } from './fixtures/branch.js'
+import { fixtureModule } from './fixtures/modules.js'
 import { runsEverything } from './fixtures/selection.js'
 import { decide, instar, makeTwoFutures, startTogether, type TwoFutures } from './fixtures/two-futures.js'
 
@@ -120,5 +122,19 @@ describe.runIf(runsEverything)('two conflicting descriptors for version 2', () =
     // Data that was written at version 1 must still be there at version 2.
     const client2 = client.object(colorSet, second.id, { version: 2, deadlineMs: 30_000 })
     expect(await client2.contains(7)).toBe(true)
+  }, 240_000)
+
+  test('do not lose a queued call between the two sides, even if the root rejects the version that has queued it', async () => {
+    const upgrade = { command: 'patch', modules: [fixtureModule('branch-v2')] } as const
+    futures = await makeTwoFutures({ first: '1h', second: '1h' }, { first: fixtureModule('branch'), upgrade })
+    const { network, first, second, descriptors } = futures
+    await startTogether([first, second])
+    for (const peer of [first, second]) await peer.until('sees both', isForked)
+    const client = await network.client()
+    const at = (peer: LocalPeer) => client.object(branch, peer.id, { version: 1, deadlineMs: 30_000 })
+    await at(first).pay(second.id, 5)
+    await decide(futures, second, descriptors.second)
+    await first.until('has an empty outbox', ({ host }) => host.outbox?.waiting === 0)
+    expect([await at(first).balance(), await at(second).balance()]).toEqual([-5, 5])
   }, 240_000)
 })

@@ -1,7 +1,15 @@
-import { CallError, appendVersion, type CallErrorCode, type CallErrorDetail } from '@instar/core'
-import { expect, test } from 'vitest'
+import {
+  CallError,
+  appendVersion,
+  contractIdOf,
+  sha256Hex,
+  type CallErrorCode,
+  type CallErrorDetail,
+  type VersionLog
+} from '@instar/core'
+import { describe, expect, test } from 'vitest'
 import { classUpgrade, repair, versions } from '../packages/core/test/descriptors.js'
-import { readdress } from '../packages/node/src/rpc/readdress.js'
+import { addressOf, readdress } from '../packages/node/src/rpc/readdress.js'
 
 /** Version 2 changes the contract, and version 3 repairs version 2 with the same contract. */
 const bad = versions(2, version => ({ classes: [classUpgrade(version)] }))
@@ -46,4 +54,36 @@ test('a queued call waits while the receiver may serve its contract later', () =
 test('a queued call keeps its error if its contract is gone, or if it may have run', () => {
   expect(outcome(1, 'Retired', { served: [3, 3] })).toBe('Retired')
   expect(outcome(2, 'NotYet', { served: [1, 3], executed: 'unknown' })).toBe('NotYet')
+})
+
+describe('in a fork', () => {
+  const other = sha256Hex('the other bundle')
+  const withSecond = (over: Parameters<typeof classUpgrade>[1]) =>
+    versions(2, version => ({
+      classes: [classUpgrade(version, version === 2 ? { newClass: 'Counter1', ...over } : {})]
+    }))
+  const [changed, changedOtherwise] = [withSecond({}), withSecond({ bundle: other })]
+  const patch = { ...classUpgrade(1), oldClass: 'Counter1', bundle: other, compatible: true }
+  const patched = versions(2, version => ({ classes: [version === 2 ? patch : classUpgrade(1)] }))
+  const queuedIn = (log: VersionLog) => {
+    const called = { className: 'Counter1', version: 2 }
+    return { ...called, contractId: contractIdOf(log, called)! }
+  }
+
+  test('a queued call waits for the decision of the root, unless an older release has stored it without a contract id', () => {
+    const refusal = new CallError('Diverged', { message: 'refused', served: [1, 2] })
+    expect(() => readdress(changed, queuedIn(changed), refusal)).toThrow(expect.objectContaining({ code: 'NotYet' }))
+    expect(outcome(2, 'Diverged', { served: [1, 2] })).toBe('Diverged')
+  })
+
+  test('a call of a rejected version goes to a remaining version with its contract', () => {
+    expect(addressOf(changed, queuedIn(changed)).version).toBe(2)
+    expect(addressOf(changed, queuedIn(patched)).version).toBe(1)
+    expect(addressOf(changed.slice(0, 1), queuedIn(patched)).version).toBe(1)
+  })
+
+  test('a call of a rejected version never reaches another contract with the same version number', () => {
+    for (const kept of [changedOtherwise, patched, changed.slice(0, 1)])
+      expect(() => addressOf(kept, queuedIn(changed))).toThrow(expect.objectContaining({ code: 'Diverged' }))
+  })
 })

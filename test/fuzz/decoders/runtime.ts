@@ -39,6 +39,7 @@ export function runtimeDecoders(): readonly Decoder[] {
     peer: 'p',
     className: 'Set',
     version: 2,
+    contractId: '0123456789abcdef',
     method: 'insert',
     args: encodeValue([1]),
     hops: 1,

@@ -50,7 +50,13 @@ export type Rollback =
   | { readonly by: 'exact'; readonly object: ObjectPlan }
   | { readonly by: 'transform' }
 
-export interface ObjectPlan extends CodeRef {
+/** Code that can call other peers. */
+interface CallingCode extends CodeRef {
+  /** The id of each contract that this code can call, by class name. The outbox stores the id with each queued call (§9). */
+  readonly contractIds?: Readonly<Record<string, string>>
+}
+
+export interface ObjectPlan extends CallingCode {
   /** Present if the object is an external program. */
   readonly program?: ProgramPlan
   /** The newest version that changed the code of this object. `meta.current` has the same value. */
@@ -61,7 +67,7 @@ export interface ObjectPlan extends CodeRef {
   readonly revision: number
 }
 
-export interface SimulationPlan extends CodeRef {
+export interface SimulationPlan extends CallingCode {
   /** The version in which the contract that this simulation object serves first appeared. */
   readonly revision: number
   readonly model: SimulationModel

@@ -18,11 +18,9 @@ export function findSameContract(
   called: CalledClass,
   [low, high]: readonly [number, number]
 ): CalledClass | undefined {
-  const lineage = called.version <= log.length ? findLineage(log, called.className, called.version) : undefined
-  if (lineage === undefined) return undefined
-  // The caller's code may use a former name of the class. It then means the last contract that had this name.
-  let named = called.version
-  while (named > lineage.since && classAt(log, lineage, named).className !== called.className) named--
+  const found = findNamed(log, called)
+  if (found === undefined) return undefined
+  const { lineage, named } = found
   const revisions = revisionsOf(log, lineage, { ...called, version: named })
   for (let version = Math.min(high, log.length); version >= Math.max(low, lineage.since); version--) {
     const { className, revision } = classAt(log, lineage, version)
@@ -30,6 +28,42 @@ export function findSameContract(
       return { className, version }
   }
   return undefined
+}
+
+/**
+ * Returns the id of the called contract: the first 16 hexadecimal digits of the hash of the bundle in which the contract first appeared.
+ * Unlike a version number, the id cannot mean another contract after a fork (§6). Undefined if the version or the class is unknown.
+ */
+export function contractIdOf(log: VersionLog, called: CalledClass): string | undefined {
+  const found = findNamed(log, called)
+  if (found === undefined) return undefined
+  const { revision } = classAt(log, found.lineage, found.named)
+  return classAt(log, found.lineage, revision).upgrade.bundle.slice(0, 16)
+}
+
+/** Returns the {@link contractIdOf id} of each contract that the code of a version can call, by class name. Former names are included. */
+export function contractIdsAt(log: VersionLog, version: number): Readonly<Record<string, string>> {
+  const names = new Set(
+    log.slice(0, version).flatMap(({ descriptor }) => descriptor.classes.map(each => each.newClass))
+  )
+  const ids: Record<string, string> = {}
+  for (const className of names) {
+    const id = contractIdOf(log, { className, version })
+    if (id !== undefined) ids[className] = id
+  }
+  return ids
+}
+
+/** Finds the called class, and the last version at which it had the called name. The caller's code may use a former name. */
+function findNamed(
+  log: VersionLog,
+  { className, version }: CalledClass
+): { lineage: Lineage; named: number } | undefined {
+  const lineage = version <= log.length ? findLineage(log, className, version) : undefined
+  if (lineage === undefined) return undefined
+  let named = version
+  while (named > lineage.since && classAt(log, lineage, named).className !== className) named--
+  return { lineage, named }
 }
 
 /** Returns the revisions that have the called contract. A repair can keep that contract and still have another revision number. */

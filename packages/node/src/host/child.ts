@@ -183,10 +183,11 @@ function serve(): void {
   })
 }
 
-function outgoing({ args, signal, request, ...call }: OutgoingCall): Promise<Uint8Array> {
+function outgoing({ args, signal, request, contractId, ...call }: OutgoingCall): Promise<Uint8Array> {
   if (channel === undefined || loaded?.scratch === true)
     return Promise.reject(new InstarError('HostFailed', 'A rehearsal cannot call other peers.'))
-  return channel.request({ ...call, seq: 0, doneBelow: 0, ...request }, args, { signal })
+  // The peer adds the real chain id later. So on this channel, that header field is free for the contract id.
+  return channel.request({ ...call, chainId: contractId, seq: 0, doneBelow: 0, ...request }, args, { signal })
 }
 
 /**

@@ -273,10 +273,10 @@ export class HostManager implements HostPort {
 
   #onCall(header: CallHeader, body: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
     const { peer = '', kind = 'command', className, version, method, remainingMs, hops = 1, trail = '' } = header
-    const { session, seq, doneBelow, isRepeat = false } = header
+    const { session, seq, doneBelow, isRepeat = false, chainId: contractId } = header
     return this.#init.outgoing({
       ...{ peer, kind, className, version, method, remainingMs, hops, trail, signal, args: body },
-      ...defined({ request: session === undefined ? undefined : { session, seq, doneBelow, isRepeat } })
+      ...defined({ contractId, request: session === undefined ? undefined : { session, seq, doneBelow, isRepeat } })
     })
   }
 

@@ -1,7 +1,7 @@
 import { CallError, type Routes, type VersionLog } from '@instar/core'
 import { Caller, type Call, type Channel, type ChannelPool, type RequestId, type RetryCounters } from '@instar/rpc'
 import { committedMethod, openSession, openSessionMethod } from '@instar/simulator-runtime/codec'
-import { readdress } from './readdress.js'
+import { addressOf, readdress } from './readdress.js'
 import type { Router } from './router.js'
 
 export interface CallOut extends Call {
@@ -10,6 +10,8 @@ export interface CallOut extends Call {
   readonly trail: string
   readonly signal: AbortSignal
   readonly request?: RequestId
+  /** Present for a queued call. It identifies the called contract even after a fork. */
+  readonly contractId?: string
 }
 
 export interface OutgoingInit {
@@ -58,7 +60,7 @@ export class Outgoing {
     try {
       return await (isQueued ? this.#sendQueued(peer, onward, request) : this.#caller.call(() => [peer], onward))
     } catch (thrown) {
-      if (thrown instanceof CallError && thrown.code === 'Diverged') this.#init.onOtherHistory?.(peer)
+      this.#noteFork(peer, thrown)
       throw thrown
     }
   }
@@ -67,11 +69,17 @@ export class Outgoing {
    * Sends a call of the outbox. Such a call can outlive its version, for example after a rollback or a repair. If the receiver does not
    * serve that version, the call goes to a served version with the same contract (§9).
    */
-  async #sendQueued(peer: string, call: Omit<CallOut, 'peer'>, request: RequestId | undefined): Promise<Uint8Array> {
+  async #sendQueued(peer: string, queued: Omit<CallOut, 'peer'>, request: RequestId | undefined): Promise<Uint8Array> {
+    const call = { ...queued, ...addressOf(this.#init.versionLog(), queued) }
     try {
       return await this.#caller.send(peer, call, request)
     } catch (thrown) {
+      this.#noteFork(peer, thrown)
       return this.#caller.send(peer, { ...call, ...readdress(this.#init.versionLog(), call, thrown) }, request)
     }
+  }
+
+  #noteFork(peer: string, thrown: unknown): void {
+    if (thrown instanceof CallError && thrown.code === 'Diverged') this.#init.onOtherHistory?.(peer)
   }
 }

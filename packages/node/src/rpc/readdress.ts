@@ -1,14 +1,33 @@
-import { CallError, findSameContract, type CalledClass, type VersionLog } from '@instar/core'
+import { CallError, contractIdOf, findSameContract, type CalledClass, type VersionLog } from '@instar/core'
+
+/** The address of a queued call. Calls that an older release has stored lack the `contractId`. */
+type Queued = CalledClass & { readonly contractId?: string }
+
+/**
+ * Returns the version at which a queued call is sent first (§9). This is its own version, unless the root has rejected that version. The
+ * number may then mean another contract, so the call goes to a remaining version with its contract.
+ *
+ * @throws CallError Diverged if no version has the contract
+ */
+export function addressOf(log: VersionLog, { className, version, contractId }: Queued): CalledClass {
+  const hasContract = (at: CalledClass) => contractIdOf(log, at) === contractId
+  if (contractId === undefined || hasContract({ className, version })) return { className, version }
+  const other = log.map(each => ({ className, version: each.version })).find(hasContract)
+  if (other !== undefined) return other
+  const message = `the root has rejected the version ${version} that queued this call, and no other version has its contract of ${className}`
+  throw new CallError('Diverged', { message })
+}
 
 /**
  * Returns the version to which a queued call goes after the receiver has refused the call's own version (§9).
  *
  * @throws `thrown` if no such version exists, or CallError NotYet if the receiver may serve one later
  */
-export function readdress(log: VersionLog, called: CalledClass, thrown: unknown): CalledClass {
+export function readdress(log: VersionLog, called: Queued, thrown: unknown): CalledClass {
   if (!(thrown instanceof CallError) || thrown.detail.executed !== 'no') throw thrown
-  // The version is forked at the receiver, and the root key holders may still decide to keep it.
-  if (thrown.code === 'UnknownVersion') throw new CallError('NotYet', thrown.detail)
+  // The version is forked, and the root has yet to decide. Without a contract id, a waiting call could reach the other side's contract.
+  const isForked = thrown.code === 'UnknownVersion' || (thrown.code === 'Diverged' && called.contractId !== undefined)
+  if (isForked) throw new CallError('NotYet', thrown.detail)
   if (!['NotYet', 'Superseded', 'Retired', 'UnknownClass'].includes(thrown.code)) throw thrown
   const { served, newest = 0 } = thrown.detail
   const other = served && findSameContract(log, called, served)

@@ -152,6 +152,8 @@ export interface OutgoingCall {
   readonly className: string
   /** The version of the code that makes the call (R2). This can be an older or newer version than the one that the peer runs. */
   readonly version: number
+  /** The id of the called contract (`contractIdOf`). Only queued calls have it, because only they can outlive their version. */
+  readonly contractId?: string
   readonly method: string
   readonly args: Uint8Array
   /**

@@ -13,6 +13,7 @@ import {
   type UpgradeStep,
   type Rollback
 } from '../../host-plan/host-plan.js'
+import { contractIdsAt } from '../../version-log/same-contract.js'
 import {
   chainIdPrefix,
   classAt,
@@ -171,7 +172,8 @@ export function upgradePlanOf(state: PeerState, version: number): HostPlan {
 
 function objectPlan(state: PeerState, { codeVersion, revision, upgrade }: ClassAt): ObjectPlan {
   const chainId = chainIdPrefix(state.log, codeVersion) ?? ''
-  return { version: codeVersion, chainId, revision, ...codeOf(state.config, upgrade) }
+  const contractIds = contractIdsAt(state.log, codeVersion)
+  return { version: codeVersion, chainId, revision, contractIds, ...codeOf(state.config, upgrade) }
 }
 
 function rollbackFrom(state: PeerState, lineage: Lineage, to: ClassAt): Pick<HostPlan, 'rollBack' | 'reverse'> {
@@ -219,21 +221,25 @@ function rollbackTo(state: PeerState, lineage: Lineage, { codeVersion, upgrade }
 }
 
 function pastPlans(state: PeerState, lineage: Lineage, goal: Goal): SimulationPlan[] {
-  return pastUpgrades(state, lineage, goal.object, goal.low).map(({ version, upgrade }) => ({
-    revision: classAt(state.log, lineage, versionBefore(state.log, lineage, version)).revision,
-    model: upgrade.past,
-    bundle: upgrade.bundle,
-    entry: upgrade.entry
-  }))
+  return pastUpgrades(state, lineage, goal.object, goal.low).map(({ version, upgrade }) => {
+    const { revision } = classAt(state.log, lineage, versionBefore(state.log, lineage, version))
+    return simulationPlan(state, revision, upgrade.past, upgrade)
+  })
 }
 
 function futurePlans(state: PeerState, lineage: Lineage, goal: Goal): SimulationPlan[] {
-  return futureUpgrades(state, lineage, goal.object, goal.high).found.map(({ version, upgrade }) => ({
-    revision: version,
-    model: upgrade.future,
-    bundle: upgrade.bundle,
-    entry: upgrade.entry
-  }))
+  return futureUpgrades(state, lineage, goal.object, goal.high).found.map(({ version, upgrade }) =>
+    simulationPlan(state, version, upgrade.future, upgrade)
+  )
+}
+
+function simulationPlan(
+  { log }: PeerState,
+  revision: number,
+  model: SimulationModel,
+  { bundle, entry }: ClassUpgrade
+): SimulationPlan {
+  return { revision, model, bundle, entry, contractIds: contractIdsAt(log, revision) }
 }
 
 interface Simulated<Side extends 'past' | 'future'> {

@@ -10,6 +10,8 @@ export interface FacadeCode {
   readonly revision: number
   /** The version at which this code calls other peers (R2). */
   readonly version: number
+  /** The ids of the contracts at that version, by class name. */
+  readonly contractIds: Readonly<Record<string, string>> | undefined
   readonly role: 'object' | 'past' | 'future'
   /** The kind of simulation object, which determines the calls that it sees (R11). Always `direct` for the object itself. */
   readonly model: SimulationModel

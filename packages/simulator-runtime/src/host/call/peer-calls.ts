@@ -98,11 +98,11 @@ export function toSend({ facade, peer, contract, name, method, args }: PeerCall,
       name,
       `it sent ${bytes.byteLength} bytes, but a call can carry at most ${messageBytesMax}`
     )
-  const { version } = facade
   // Reset the hop count, because the caller controls it. A count just below the limit would let the command succeed, but make the receiver
   // refuse the command's outgoing call.
   const chain = onward({ ...request, hops: 0, trail: '' }, facade.className)
-  return { peer, className: contract.name, version, method: name, args: bytes, ...chain }
+  const called = { className: contract.name, version: facade.version, contractId: facade.contractIds?.[contract.name] }
+  return { peer, ...called, method: name, args: bytes, ...chain }
 }
 
 /** Returns the error for using `ctx.after` outside a command. */

@@ -168,15 +168,22 @@ function objectCode(definition: Definition, plan: HostPlan): FacadeCode {
       `the class is called ${plan.className} in the descriptor, but ${code.contract.name} in the code`
     )
   }
-  const { revision, version } = plan.object
-  const place = { revision, version, role: 'object', model: 'direct', interceptorRevision: undefined } as const
+  const { revision, version, contractIds } = plan.object
+  const place = {
+    revision,
+    version,
+    contractIds,
+    role: 'object',
+    model: 'direct',
+    interceptorRevision: undefined
+  } as const
   const facade = facadeCode(code.contract, { model: 'direct', disallow: {}, ...code }, place)
   return { ...facade, directory: code.directory }
 }
 
 function simulationCode(
   definition: Definition,
-  { revision, model }: SimulationPlan,
+  { revision, model, contractIds }: SimulationPlan,
   role: 'past' | 'future',
   delegate: FacadeCode
 ): FacadeCode {
@@ -187,7 +194,7 @@ function simulationCode(
   if (code.model !== model)
     throw new TypeError(`its model is ${model} in the descriptor, but ${code.model} in the code`)
   assertServes(delegate, delegateContract)
-  const place = { revision, version: revision, role, model, interceptorRevision: undefined }
+  const place = { revision, version: revision, contractIds, role, model, interceptorRevision: undefined }
   const config = code.config ?? upgrade.to.config
   const facade = { ...facadeCode(serves, code, place), config }
   if (model === 'direct') return facade
@@ -201,7 +208,13 @@ function simulationCode(
   const instead = facadeCode(
     delegateContract,
     { model, implementation: code.instead, disallow: {} },
-    { ...place, revision: delegate.revision, version: delegate.version, interceptorRevision: revision }
+    {
+      ...place,
+      revision: delegate.revision,
+      version: delegate.version,
+      contractIds: delegate.contractIds,
+      interceptorRevision: revision
+    }
   )
   return { ...facade, instead: { ...instead, config } }
 }
@@ -320,7 +333,7 @@ function assertServes(delegate: FacadeCode, contract: Contract): void {
 function facadeCode(
   contract: Contract,
   code: SimulationDefinition,
-  place: Pick<FacadeCode, 'revision' | 'version' | 'role' | 'model' | 'interceptorRevision'>
+  place: Pick<FacadeCode, 'revision' | 'version' | 'contractIds' | 'role' | 'model' | 'interceptorRevision'>
 ): FacadeCode {
   if (typeof code.implementation !== 'function') throw new TypeError('its implementation is not a class')
   const prototype = code.implementation.prototype as Record<string, unknown>

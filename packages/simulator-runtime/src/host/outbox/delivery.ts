@@ -1,4 +1,4 @@
-import { CallError, isRetryable, messageOf } from '@instar/core'
+import { CallError, defined, isRetryable, messageOf } from '@instar/core'
 import { callWithValues, committedMethod, openSession, outboxArguments } from '../../codec/index.js'
 import type { HostLog, HostRuntimeLimits, OutgoingCall } from '../host-types.js'
 import { unnumbered, type Send } from './send.js'
@@ -239,11 +239,12 @@ export class Delivery {
   }
 
   #outgoing(
-    { peer, className, version, hops, trail }: Send,
+    { peer, className, version, contractId, hops, trail }: Send,
     call: Pick<OutgoingCall, 'method' | 'args' | 'kind' | 'request'>
   ): Promise<Uint8Array> {
     const { outgoing, limits, signal } = this.#init
-    return outgoing({ peer, className, version, hops, trail, ...call, remainingMs: limits.outboxAttemptMs, signal })
+    const to = { peer, className, version, ...defined({ contractId }) }
+    return outgoing({ ...to, hops, trail, ...call, remainingMs: limits.outboxAttemptMs, signal })
   }
 
   /** Removes the number of a call that has certainly not run. */

@@ -7,6 +7,8 @@ export interface Send {
   readonly className: string
   /** The version of the code that made the call (R2). It stays the same, even if this peer upgrades before it sends the call. */
   readonly version: number
+  /** Identifies the called contract even after a fork. Undefined if the class is unknown, or if an older release has stored the call. */
+  readonly contractId: string | undefined
   readonly method: string
   readonly args: Uint8Array
   /** The hop count. It tells the receiver that the call comes from another object. `trail` names the command that made the call. */
@@ -42,8 +44,9 @@ export function orderOf(key: ByteKey): number {
 }
 
 export function encodeSend(send: StoredSend): Buffer {
-  const { session, seq, at, peer, className, version, method, args, hops, trail } = send
-  return Buffer.from(encodeValue([format, session, seq, at, peer, className, version, method, args, hops, trail]))
+  const { session, seq, at, peer, className, version, method, args, hops, trail, contractId } = send
+  const record = [format, session, seq, at, peer, className, version, method, args, hops, trail]
+  return Buffer.from(encodeValue(contractId === undefined ? record : [...record, contractId]))
 }
 
 /** Returns `undefined` for a record that this release cannot read. */
@@ -55,10 +58,12 @@ export function decodeSend(bytes: Uint8Array): StoredSend | undefined {
     return undefined
   }
   if (!Array.isArray(record) || record[0] !== format) return undefined
-  const [, session, seq, at, peer, className, version, method, args, hops, trail] = record as unknown[]
+  const [, session, seq, at, peer, className, version, method, args, hops, trail, contractId] = record as unknown[]
   const isWhole =
-    [session, peer, className, method, trail].every(each => typeof each === 'string') &&
+    [session, peer, className, method, trail, contractId ?? ''].every(each => typeof each === 'string') &&
     [seq, at, version, hops].every(each => typeof each === 'number') &&
     args instanceof Uint8Array
-  return isWhole ? ({ session, seq, at, peer, className, version, method, args, hops, trail } as StoredSend) : undefined
+  return isWhole
+    ? ({ session, seq, at, peer, className, version, method, args, hops, trail, contractId } as StoredSend)
+    : undefined
 }
