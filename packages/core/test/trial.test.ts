@@ -177,6 +177,22 @@ describe('the number and duration of trials', () => {
     expect(phaseOf(peer, 2)).toBe('rolledBack')
   })
 
+  it('a compacted journal keeps the count of the trials that have failed since a resume', () => {
+    const [simulation, peer] = onTrial({ health: { retry: 1, retryAfterMs: 20_000 } })
+    peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
+    simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
+    peer.input({ fact: 'operator', word: 'resume', version: 2 })
+    for (let trial = 1; trial <= 2; trial++) {
+      simulation.run(() => phaseOf(peer, 2) === 'trial')
+      reportCalls(peer, bad)
+      simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
+      peer.disk.journal = [...compactEntries(peer.state, peer.now)]
+      restart(peer)
+    }
+    later(simulation, 200_000)
+    expect(phaseOf(peer, 2)).toBe('rolledBack')
+  })
+
   it('a trial that an operator ended is not tried again', () => {
     const [simulation, peer] = onTrial({ health: { retry: 9, retryAfterMs: 1000 } })
     peer.input({ fact: 'operator', word: 'rollBack', version: 2 })

@@ -30,6 +30,13 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
     const { from, to } = state.walk
     entries.push({ type: 'walk', from, version: to, chainId: chainId(to) })
   }
+  // A resume resets the count of failed trials, so it must come before the entries that restore this count.
+  for (const [version, { order, isByOperator, monoMs }] of state.resumedHere) {
+    const atMs = now.wallMs - Math.max(0, now.monoMs - monoMs)
+    const resumed = { type: 'resumed', version, chainId: chainId(version), atMs } as const
+    if (order !== undefined) entries.push({ ...resumed, order })
+    if (isByOperator) entries.push(resumed)
+  }
   for (const progress of state.versions.values()) {
     const { version, phase, cause, attempt, readyMs, isLocal, missedProbation, approved, held, goNow, rehearsal } =
       progress
@@ -48,12 +55,6 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
     if (approved) entries.push({ type: 'operator', word: 'approve', ...of })
     if (goNow) entries.push({ type: 'operator', word: 'goNow', ...of })
     if (held) entries.push({ type: 'operator', word: 'hold', ...of })
-  }
-  for (const [version, { order, isByOperator, monoMs }] of state.resumedHere) {
-    const atMs = now.wallMs - Math.max(0, now.monoMs - monoMs)
-    const resumed = { type: 'resumed', version, chainId: chainId(version), atMs } as const
-    if (order !== undefined) entries.push({ ...resumed, order })
-    if (isByOperator) entries.push(resumed)
   }
   const { keptDown } = state.host
   if (keptDown !== undefined) {
