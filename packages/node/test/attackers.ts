@@ -15,7 +15,6 @@ export async function startAttacker(network: string, victim: TestPeer, identity?
     listen: [],
     topics: [headTopicName(network), announcementTopicName(network)],
     sameHost: true,
-    connectionMonitor: false,
     connectionGater: {}
   })
   onTestFinished(async () => attacker.stop())

@@ -17,7 +17,6 @@ export interface NodeInit {
   readonly announce?: readonly string[]
   readonly topics: readonly string[]
   readonly sameHost: boolean
-  readonly connectionMonitor: boolean
   readonly connectionGater: ConnectionGater
   readonly connections?: Pick<typeof connectionLimits, 'openMax' | 'pendingMax' | 'handshakeMs' | 'sameHost'>
   readonly now?: () => number
@@ -78,7 +77,8 @@ export async function createNode(init: NodeInit): Promise<Node> {
     },
     ...connectionParts(),
     connectionGater: init.connectionGater,
-    connectionMonitor: { enabled: init.connectionMonitor },
+    // `ConnectionMonitor` replaces libp2p's monitor.
+    connectionMonitor: { enabled: false },
     connectionManager: {
       maxConnections: openMax + spareConnections,
       maxIncomingPendingConnections: init.sameHost ? sameHost.pendingMax : pendingMax,

@@ -39,6 +39,15 @@ export const connectionLimits = limits({
   protectedMax: 32
 })
 
+export const pingLimits = limits({
+  /** The time between two rounds of pings, which detect dead connections. */
+  everyMs: 10_000,
+  /** The maximum number of pings per round to admitted neighbours, and again to all other connections. A ping costs about a millisecond. */
+  perRoundMax: 20,
+  /** The time to wait for an answer. It grows to a minute if earlier pings were slow. */
+  timeoutMsMin: 5000
+})
+
 export const banLimits = limits({
   /** The duration of the first ban for a protocol violation. Each repeat doubles it, up to 16 times this value and at most `longestMs`. */
   liarMs: 10 * 60_000,

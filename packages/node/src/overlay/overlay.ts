@@ -7,6 +7,7 @@ import type { KnownPeer } from '../store/store.js'
 import { AddressBook, peerOf } from './address-book.js'
 import type { Contacts } from './contacts.js'
 import { ConnectionLimiter } from './connection-limiter.js'
+import { ConnectionMonitor } from './connection-monitor.js'
 import { Gossip, type Topic, type TopicInit } from './gossip.js'
 import { createNode, type Node } from './libp2p-node.js'
 import { banLimits, type connectionLimits } from './limits.js'
@@ -31,7 +32,7 @@ export interface OverlayInit {
   readonly isAdmitted?: (peer: string) => boolean
   /** Lifts the connection limits for peers that share one IP address. Default: true if the peer listens only on loopback. */
   readonly sameHost?: boolean
-  /** Whether to ping each connection regularly, which detects dead ones. Default true. */
+  /** Whether to ping the connections regularly, which detects dead ones. Default true. */
   readonly connectionMonitor?: boolean
   /** Stores the addresses of known peers, so that they survive a restart. */
   readonly store?: {
@@ -74,6 +75,7 @@ export class Overlay {
   readonly #book: AddressBook
   readonly #gossip: Gossip
   readonly #dialler: Neighbours
+  readonly #monitor: ConnectionMonitor
   readonly #listeners = new Map<keyof OverlayEvents, Set<(peer: string) => void>>()
   #saveTimer: NodeJS.Timeout | undefined
   /** The time since which this peer has had no neighbours: either startup, or the last neighbour's disconnection. */
@@ -104,6 +106,10 @@ export class Overlay {
       onLiar: (peer, reason) => this.ban(peer, reason),
       now,
       log: init.log
+    })
+    this.#monitor = new ConnectionMonitor({
+      connections: () => node.getConnections(),
+      isPreferred: peer => neighbourIds.has(peer) && init.isAdmitted?.(peer) !== false
     })
     this.#dialler = new Neighbours({
       book: this.#book,
@@ -139,7 +145,6 @@ export class Overlay {
       ...defined({ announce: init.announce }),
       topics: [headTopicName(init.network), announcementTopicName(init.network)],
       sameHost,
-      connectionMonitor: init.connectionMonitor ?? true,
       connectionGater: limiter.gater,
       connections: limiter.limits,
       now
@@ -189,6 +194,7 @@ export class Overlay {
     }
     this.#gossip.subscribe()
     this.#dialler.start()
+    if (this.#init.connectionMonitor !== false) this.#monitor.start()
     this.#saveTimer = setInterval(() => void this.#save(), saveEveryMs)
     this.#init.log.info({ peer: this.peerId, addresses: this.addresses() }, 'listening')
   }
@@ -196,6 +202,7 @@ export class Overlay {
   /** Disconnects from all peers. This takes at most a few seconds. */
   async stop(): Promise<void> {
     this.#dialler.stop()
+    this.#monitor.stop()
     clearInterval(this.#saveTimer)
     await this.#save()
     let timer: NodeJS.Timeout | undefined

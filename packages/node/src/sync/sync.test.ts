@@ -225,7 +225,6 @@ async function startProgram(topic: string, peer: TestPeer): Promise<Node> {
     listen: [],
     topics: [topic],
     sameHost: true,
-    connectionMonitor: false,
     connectionGater: {}
   })
   programs.push(program)
