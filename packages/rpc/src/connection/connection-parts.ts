@@ -44,6 +44,8 @@ function createMuxerFactory(): () => StreamMuxerFactory {
   const { inboundStreamsMax, windowBytesMax, unreadBytesMax } = connectionLimits
   const create = yamux({
     maxInboundStreams: inboundStreamsMax,
+    // These pings only keep the socket from its idle timeout of two minutes. Dead connections are found by other pings.
+    keepAliveInterval: 90_000,
     streamOptions: { maxStreamWindowSize: windowBytesMax, maxReadBufferLength: unreadBytesMax }
   })
   return () => {
