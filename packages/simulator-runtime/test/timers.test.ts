@@ -229,7 +229,14 @@ describe('rolling back', () => {
     expect(object.host.stats().outbox.waiting).toBe(1)
   })
 
-  it('to a copy restores a call to its own peer that has run during the trial, and keeps later calls to others', async () => {
+  async function queueFor(peer: string): Promise<void> {
+    andThen = ctx => ctx.after(peer, bell).ring('step')
+    await set(peer, { afterMs: hour })
+    andThen = undefined
+  }
+
+  /** Queues a call to the object's own peer before an upgrade, and delivers it during the trial. Calls to other peers keep waiting. */
+  async function runOwnCallOnTrial(inThatCall?: typeof andThen): Promise<void> {
     let isDelivering = false
     const outgoing = async ({ peer, version, method, args, request }: OutgoingCall) => {
       if (peer !== 'self' || !isDelivering) return new Promise<never>(() => undefined)
@@ -238,16 +245,23 @@ describe('rolling back', () => {
       )
     }
     await start({ keepBefore: true, overrides: { now: () => nowMs, outgoing, peer: 'self' } })
-    const queueFor = async (peer: string) => {
-      andThen = ctx => ctx.after(peer, bell).ring('step')
-      await set(peer, { afterMs: hour })
-      andThen = undefined
-    }
     await queueFor('self')
     await object.upgrade()
+    andThen = inThatCall
     isDelivering = true
     await object.restart()
     await expect.poll(() => object.host.stats().outbox.delivered).toBe(1)
+  }
+
+  it('to a copy does not let a restored call to its own peer repeat its calls to others', async () => {
+    await runOwnCallOnTrial(ctx => ctx.after('other', bell).ring('shipped'))
+    await object.rollBack(1)
+    await expect.poll(() => object.host.stats().outbox.delivered).toBe(1)
+    expect([await after(0), object.host.stats().outbox.waiting]).toEqual([['step'], 1])
+  })
+
+  it('to a copy restores a call to its own peer that has run during the trial, and keeps later calls to others', async () => {
+    await runOwnCallOnTrial()
     await object.restart()
     await queueFor('other')
 

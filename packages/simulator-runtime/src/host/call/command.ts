@@ -239,8 +239,8 @@ export class Command implements LaneJob {
     turn?.keep(outcome, layer, store.nextBatch)
     this.#changeTimers(outcome, attempt?.timers, layer)
     const queued = attempt?.sends?.take(layer) ?? []
-    const sends = timer === undefined ? queued : serving.timers.withoutRepeatedCalls(layer, timer, queued)
-    if (turn !== undefined) outbox.noteRun(turn, layer)
+    let sends = timer === undefined ? queued : serving.timers.withoutRepeatedCalls(layer, timer, queued)
+    if (turn !== undefined) sends = outbox.noteRun(turn, sends, layer)
     const waiting = sends.length === 0 ? [] : outbox.add(sends, layer)
     store.commit(
       layer,

@@ -122,10 +122,14 @@ export class Outbox {
     for (const each of added) this.#receivers.get(each.send.peer)?.pump()
   }
 
-  /** Records in a command's batch that its request has run. A rollback then restores the call, if this object has queued it for itself. */
-  noteRun({ session, seq }: Pick<Turn, 'session' | 'seq'>, layer: Layer): void {
-    const sent = this.#receivers.get(this.#init.peer ?? '')?.first
-    if (sent?.send.session === session && sent.send.seq === seq) this.#ownCalls.ran(sent, layer)
+  /**
+   * Records in a command's batch that its request has run. A rollback then restores the call, if this object has queued it for itself.
+   *
+   * @returns the calls that the command may send. A restored call does not repeat those of its undone run.
+   */
+  noteRun({ session, seq }: Pick<Turn, 'session' | 'seq'>, queued: readonly Send[], layer: Layer): readonly Send[] {
+    const own = this.#receivers.get(this.#init.peer ?? '')?.first
+    return own?.send.session === session && own.send.seq === seq ? this.#ownCalls.ran(own, queued, layer) : queued
   }
 
   /** Returns the used share of the tightest limit, for a receiver with this many waiting calls. */

@@ -4,7 +4,7 @@ import type { ByteKey, Layer } from '../state/layer.js'
 import { storedEntries } from '../state/merged-entries.js'
 import type { Store } from '../state/store.js'
 import { prefixRange } from '../state/view.js'
-import { encodeSend, orderOf, outboxSpace, unnumbered } from './send.js'
+import { encodeSend, hashOfSend, orderOf, outboxSpace, unnumbered, withoutSent, type Send } from './send.js'
 import type { Waiting } from './waiting.js'
 
 export interface OwnCallsInit {
@@ -34,11 +34,16 @@ export class OwnCalls {
     if (undoKey !== undefined) layer.entries.set(undoKey, deleteMark)
   }
 
-  ran(waiting: Waiting, layer: Layer): void {
+  /** Returns those of the run's calls that no undone run has sent. */
+  ran(waiting: Waiting, queued: readonly Send[], layer: Layer): readonly Send[] {
+    const { sent: before = [] } = waiting.send
+    const sends = withoutSent(queued, before)
     const undoKey = this.#undoKeyOf(waiting)
-    if (undoKey === undefined || this.#init.store.read(undoKey) !== undefined) return
+    if (undoKey === undefined || this.#init.store.read(undoKey)?.length === 0) return sends
+    const sent = [...before, ...sends.filter(({ peer }) => peer !== this.#init.peer).map(hashOfSend)]
     // The restored call needs a new number, because its session still knows the undone run.
-    layer.entries.set(undoKey, encodeSend({ ...waiting.send, ...unnumbered }))
+    layer.entries.set(undoKey, encodeSend({ ...waiting.send, ...unnumbered, sent }))
+    return sends
   }
 
   removed(waiting: Waiting, layer: Layer): void {

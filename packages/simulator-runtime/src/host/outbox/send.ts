@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto'
 import { decodeValue, encodeValue } from '../../codec/codec.js'
 import type { ByteKey } from '../state/layer.js'
 
@@ -24,6 +25,8 @@ export interface StoredSend extends Send {
   readonly seq: number
   /** When the call was committed, in milliseconds since 1970. */
   readonly at: number
+  /** Only for a call to this peer itself that a rollback has restored: the {@link hashOfSend hashes} of the calls that its undone runs have sent. */
+  readonly sent?: readonly string[] | undefined
 }
 
 /** The session and sequence number of a call that has certainly not run. */
@@ -43,10 +46,30 @@ export function orderOf(key: ByteKey): number {
   return Number.parseInt(key.slice(2), 16)
 }
 
+/** Returns a hash that is equal for two calls with the same receiver, method and arguments. */
+export function hashOfSend({ peer, method, args }: Send): string {
+  return createHash('sha256').update(`${peer} ${method} `).update(args).digest('base64')
+}
+
+/**
+ * Leaves out the calls that an undone run of the same command has sent already. A rollback to a copy makes the command run again, but cannot
+ * take its calls to other peers back.
+ *
+ * @param sent the hashes of those calls
+ */
+export function withoutSent(queued: readonly Send[], sent: readonly string[] = []): readonly Send[] {
+  const left = [...sent]
+  return queued.filter(send => {
+    const index = left.length === 0 ? -1 : left.indexOf(hashOfSend(send))
+    if (index >= 0) left.splice(index, 1)
+    return index < 0
+  })
+}
+
 export function encodeSend(send: StoredSend): Buffer {
-  const { session, seq, at, peer, className, version, method, args, hops, trail, contractId } = send
-  const record = [format, session, seq, at, peer, className, version, method, args, hops, trail]
-  return Buffer.from(encodeValue(contractId === undefined ? record : [...record, contractId]))
+  const { session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent } = send
+  const record = [format, session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent]
+  return Buffer.from(encodeValue(record))
 }
 
 /** Returns `undefined` for a record that this release cannot read. */
@@ -58,12 +81,14 @@ export function decodeSend(bytes: Uint8Array): StoredSend | undefined {
     return undefined
   }
   if (!Array.isArray(record) || record[0] !== format) return undefined
-  const [, session, seq, at, peer, className, version, method, args, hops, trail, contractId] = record as unknown[]
+  const [, session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent] =
+    record as unknown[]
   const isWhole =
     [session, peer, className, method, trail, contractId ?? ''].every(each => typeof each === 'string') &&
     [seq, at, version, hops].every(each => typeof each === 'number') &&
-    args instanceof Uint8Array
+    args instanceof Uint8Array &&
+    (sent === undefined || (Array.isArray(sent) && sent.every(each => typeof each === 'string')))
   return isWhole
-    ? ({ session, seq, at, peer, className, version, method, args, hops, trail, contractId } as StoredSend)
+    ? ({ session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent } as StoredSend)
     : undefined
 }

@@ -1,7 +1,6 @@
-import { createHash } from 'node:crypto'
 import { CallError, type StateMeta } from '@instar/core'
 import type { Lane } from '../call/lane.js'
-import type { Send } from '../outbox/send.js'
+import { hashOfSend, withoutSent, type Send } from '../outbox/send.js'
 import { Layer } from '../state/layer.js'
 import type { Store } from '../state/store.js'
 import { TimerTable } from './timer-table.js'
@@ -108,15 +107,10 @@ export class Timers implements TimerControl {
    * second run leaves out each call that the first run has sent to another peer. Call this after `finish`.
    */
   withoutRepeatedCalls(layer: Layer, timer: Timer, queued: readonly Send[]): readonly Send[] {
-    const before = [...(timer.sent ?? [])]
-    const sends = queued.filter(send => {
-      const index = before.length === 0 ? -1 : before.indexOf(hashOf(send))
-      if (index >= 0) before.splice(index, 1)
-      return index < 0
-    })
+    const sends = withoutSent(queued, timer.sent)
     // The rollback does undo a call to this peer itself, whether or not it has been delivered.
     const toOthers = sends.filter(({ peer }) => peer !== this.#init.peer)
-    if (toOthers.length > 0) this.#table.markSent(layer, timer, toOthers.map(hashOf))
+    if (toOthers.length > 0) this.#table.markSent(layer, timer, toOthers.map(hashOfSend))
     return sends
   }
 
@@ -202,8 +196,4 @@ export function timerGone(): CallError {
 
 function toInfo({ name, revision, method, caller, nextMs, everyMs, attempts }: Timer): TimerInfo {
   return { name, revision, method, caller, nextMs, everyMs, attempts }
-}
-
-function hashOf({ peer, method, args }: Send): string {
-  return createHash('sha256').update(`${peer} ${method} `).update(args).digest('base64')
 }
