@@ -5,6 +5,7 @@ import { placeOf } from '../src/gates/roll-out-position.js'
 import { namedMax, placeSteps } from '../src/gates/schedule-inputs.js'
 import {
   admittedPeers,
+  supersederOf,
   comparePhases,
   defined,
   differsFrom,
@@ -82,7 +83,9 @@ export function failures(
           (phaseAt(announcement, version) === 'superseded' || announcement.running.version > state.log.length))
     )
     const tried = new Set([
-      ...vouched.filter(each => !untried.includes(phaseAt(each.announcement, version, committedOf(state, each)))),
+      ...vouched
+        .filter(each => committedOf(state, each) < (supersederOf(state.log, version) ?? Infinity))
+        .filter(each => !untried.includes(phaseAt(each.announcement, version, committedOf(state, each)))),
       ...failed
     ]).size
     if (failed.length >= Math.max(2, stoppingCount, (trialPolicy(state, version).abortPercent / 100) * tried))

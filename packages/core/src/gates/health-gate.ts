@@ -8,7 +8,7 @@ import { announcedProgress, phaseAt } from '../roster/entry.js'
 import { countPeers, stoppingClasses } from '../roster/count.js'
 import { byId, type RosterQuery } from '../roster/tally.js'
 import { trialPolicy } from '../lifecycle/trial/trial-policy.js'
-import { upgradeAt, type VersionLog } from '../version-log/version-log.js'
+import { supersederOf, upgradeAt, type VersionLog } from '../version-log/version-log.js'
 import { closed, namePeers, open, type GateState } from './gate.js'
 
 /** How many other peers must fail before the health gate closes. A single failure must never stop the whole network. */
@@ -144,12 +144,14 @@ function whoTried(counted: Counted): RosterQuery<string> {
     version,
     parameter: `${resumedMonoMs} ${order} ${newest}`,
     keyOf: peer =>
-      (peer.isVouched && hasTried(peer, version)) || hasFailed(peer, counted) ? peer.objectsIn : undefined,
+      (peer.isVouched && hasTried(peer, counted)) || hasFailed(peer, counted) ? peer.objectsIn : undefined,
     listing: byId
   }
 }
 
-function hasTried({ announcement, committed }: CountedPeer, version: number): boolean {
+function hasTried({ announcement, committed }: CountedPeer, { version, log }: Counted): boolean {
+  // A peer that has committed the repair of a version may have skipped that version.
+  if (committed >= (supersederOf(log, version) ?? Infinity)) return false
   const phase = phaseAt(announcement, version, committed)
   return phase !== undefined && !untried.has(phase)
 }
