@@ -5,7 +5,7 @@ import { evaluate } from '@instar/scheduler'
 import { describe, expect, it } from 'vitest'
 import { placeOf } from '../packages/core/src/gates/roll-out-position.js'
 import { certificate, claim, hear } from '../packages/core/test/claims.js'
-import { classUpgrade, versions } from '../packages/core/test/descriptors.js'
+import { classUpgrade, repair, versions } from '../packages/core/test/descriptors.js'
 import { phaseOf } from '../packages/core/test/one-peer.js'
 import { Simulation, type SimulatedPeer } from '../packages/core/test/simulation.js'
 import { heldBackProblems } from '../packages/node/src/status/held-back.js'
@@ -82,8 +82,16 @@ it.each([
     failing: callers.slice(0, length).map(caller => ({ caller, calls: errors, errors }))
   })
   const before = { ...figuresOf([]), calls: 100, callers: 2 }
-  const figures = { ...figuresOf(callers), trusted: figuresOf(strangers === undefined ? callers : []) }
-  first.input({ fact: 'health', version: 2, round: 0, answered: 0, before: { ...before, trusted: before }, figures })
+  const trusted = figuresOf(strangers === undefined ? callers : [])
+  const figures = { ...figuresOf(callers), trusted, direct: trusted }
+  first.input({
+    fact: 'health',
+    version: 2,
+    round: 0,
+    answered: 0,
+    before: { ...before, trusted: before, direct: before },
+    figures
+  })
   wait(simulation, 2 * hour)
   expect(phaseOf(first, 2)).toBe('trial')
   expect(peers.filter(peer => peer.state.running === 2)).toHaveLength(upgraded)
@@ -455,10 +463,15 @@ describe('failures at peers that already know a repair', () => {
     simulation.run(() => phaseOf(peer, 2) === 'committed')
   })
 
-  it('are not outweighed by peers that have skipped the version', () => {
+  it.each([false, true])('are not outweighed by peers that have skipped the version (repair known: %s)', isKnown => {
     const simulation = network(1, eager)
     const peer = simulation.peers[0]!
     simulation.run(() => phaseOf(peer, 2) === 'trial')
+    if (isKnown) {
+      peer.input({ fact: 'operator', word: 'hold' })
+      peer.learn(repair(peer.state.log, 1), 0)
+      simulation.run(() => peer.state.log.length === 3)
+    }
     for (const name of ['a', 'b']) hear(peer, afterRepair(peer, name), certificate)
     for (let i = 0; i < 20; i++) hear(peer, { ...claim(peer, `p${i}`, 3, 'committed'), class: 'Counter2' }, certificate)
     wait(simulation, hour)

@@ -1,5 +1,13 @@
 import { describe, expect, it } from 'vitest'
-import { defined, isFailurePhase, sha256Hex, type CallFigures, type CausedBy, type ClassUpgrade } from '../src/index.js'
+import {
+  defined,
+  isFailurePhase,
+  sha256Hex,
+  toTimerCaller,
+  type CallFigures,
+  type CausedBy,
+  type ClassUpgrade
+} from '../src/index.js'
 import { classUpgrade, twinUpgrade, versions } from './descriptors.js'
 import { onePeer, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -50,9 +58,18 @@ function reportCalls(peer: SimulatedPeer, failingCallers: readonly string[], unc
   reportTrusted(peer, figures, before)
 }
 
-/** Reports these results for all callers, and also for the trusted callers. The core checks whether a failing caller is trusted. */
-function reportTrusted(peer: SimulatedPeer, figures: CallFigures, before: CallFigures, allBefore = before): void {
-  const results = { figures: { ...figures, trusted: figures }, before: { ...allBefore, trusted: before } }
+/** Reports these results for all callers, and also for the trusted callers and their direct calls. The core checks whether a failing caller is trusted. */
+function reportTrusted(
+  peer: SimulatedPeer,
+  figures: CallFigures,
+  before: CallFigures,
+  allBefore = before,
+  direct = figures
+): void {
+  const results = {
+    figures: { ...figures, trusted: figures, direct },
+    before: { ...allBefore, trusted: before, direct: before }
+  }
   peer.input({ fact: 'health', version: 2, round: 0, answered: figures.calls - figures.errors, ...results })
 }
 
@@ -185,10 +202,12 @@ describe('after callers have made two peers roll back, a third peer', () => {
   it('tries the version if forwarded errors add to a few errors in direct calls', () => {
     const mixed: Attack = victim => {
       if (phaseOf(victim, 2) !== 'trial') return
-      const direct = vouchedCallers(victim).map(caller => ({ caller, calls: 2, errors: 1 }))
-      const forwarded = ['x', 'y'].map(caller => ({ caller, calls: 30, errors: 30, uncertain: 30 }))
-      const figures = { calls: 64, errors: 62, callers: 4, shares: 3, failing: [...direct, ...forwarded] }
-      reportTrusted(victim, figures, { calls: 400, errors: 0, callers: 4, shares: 0, failing: [] })
+      const ofEach = (calls: number, errors: number) => ({
+        ...{ calls: 2 * calls, errors: 2 * errors, callers: 2, shares: (2 * errors) / calls },
+        failing: vouchedCallers(victim).map(caller => ({ caller, calls, errors }))
+      })
+      const before = { calls: 400, errors: 0, callers: 4, shares: 0, failing: [] }
+      reportTrusted(victim, ofEach(32, 31), before, before, ofEach(2, 1))
     }
     expect(phaseOf(afterAttack(mixed, twinUpgrade), 2)).toBe('trial')
   })
@@ -324,11 +343,15 @@ describe('crashes that two peers cannot trace to a caller do not stop a third pe
   it('if the code that serves the old version crashes on trial', () =>
     expectCommit(crashOnTrial(1, 'unknown'), twinUpgrade))
 
-  it('if callers with certificates run out of time on a busy host', () => {
+  it.each([
+    ['run out of time on a busy host', (caller: string) => ({ caller, isUncertain: true })],
+    ['pass on the calls of a stranger', (caller: string) => ({ caller, isPassedOn: true })],
+    ['have set timers', (caller: string) => ({ caller: toTimerCaller(caller) })]
+  ])('if callers with certificates %s', (_, causeBy) => {
     expectCommit(
       victim => {
         const callers = ['stranger', ...[...victim.state.roster.values()].map(each => each.announcement.peer)]
-        crashOnTrial(2, { caller: callers[victim.state.host.crashes % 3]!, revision: 2, isUncertain: true })(victim)
+        crashOnTrial(2, { ...causeBy(callers[victim.state.host.crashes % 3]!), revision: 2 })(victim)
       },
       version => twinUpgrade(version, { stableMs: 20_000 })
     )

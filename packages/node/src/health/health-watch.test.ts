@@ -1,4 +1,5 @@
 import {
+  toTimerCaller,
   appendVersion,
   createPeerState,
   defaultTiming,
@@ -121,6 +122,16 @@ describe('watching the health of a trial', () => {
       before: { trusted: { calls: 1, errors: 0 } },
       figures: { calls: 1001, trusted: { calls: 1, failing: [{ caller: 'trusted', errors: 1 }] } }
     })
+  })
+
+  it('counts forwarded calls and timers of a trusted caller, but not as direct calls', () => {
+    const calls = [{ caller: 'trusted' }, { caller: 'trusted', hops: 1 }, { caller: toTimerCaller('trusted') }, {}]
+    for (const each of calls) call(each)
+    runs(2, { round: 0 })
+    for (const each of calls) call(each, 'OutOfContract')
+    vi.advanceTimersByTime(100)
+    const counts = { calls: 4, trusted: { calls: 3 }, direct: { calls: 1 } }
+    expect(reports.at(-1)).toMatchObject({ before: counts, figures: counts })
   })
 
   it('does not count built-in methods, because they run no code of the version', () => {

@@ -1,6 +1,7 @@
 import {
   defined,
   classAt,
+  isTimerCaller,
   originalCaller,
   trialPolicy,
   type CallErrorCode,
@@ -46,6 +47,8 @@ export class HealthWatch {
   readonly #window: CallWindow
   /** Counts only the calls of trusted callers. In the main window, many strangers could push these callers out. */
   readonly #trustedWindow: CallWindow
+  /** Counts only the direct calls of trusted callers. The input of a forwarded call or a timer may come from a stranger (decision 113). */
+  readonly #directWindow: CallWindow
   /** The version that is being measured. Undefined before the first call of `changed`. */
   #measured: Measured | undefined
   #before: CallFigures | undefined
@@ -59,9 +62,9 @@ export class HealthWatch {
     this.#init = init
     this.#window = new CallWindow(init.now)
     this.#trustedWindow = new CallWindow(init.now)
+    this.#directWindow = new CallWindow(init.now)
     this.#timer = setInterval(() => {
-      this.#window.rotate()
-      this.#trustedWindow.rotate()
+      for (const window of this.#windows) window.rotate()
       if (this.#hasChanged) this.#report()
     }, reportEveryMs).unref()
   }
@@ -70,7 +73,9 @@ export class HealthWatch {
    * Returns the caller's counters, or none if the call is not counted. Get the counters when the host receives the call, so that the
    * answer is attributed to the version that handled it.
    */
-  accountsOf(header: Pick<HostCallHeader, 'revision' | 'method' | 'caller' | 'isProbe'>): readonly CallerAccount[] {
+  accountsOf(
+    header: Pick<HostCallHeader, 'revision' | 'method' | 'caller' | 'isProbe' | 'hops'>
+  ): readonly CallerAccount[] {
     // Calls to newer versions are answered by simulation objects, so they say nothing about the health of the running version.
     if (
       header.revision > this.#revision ||
@@ -81,23 +86,23 @@ export class HealthWatch {
       return []
     const caller = originalCaller(header.caller)
     const account = this.#window.accountOf(caller)
-    return this.#init.isVouched(caller) ? [account, this.#trustedWindow.accountOf(caller)] : [account]
+    if (!this.#init.isVouched(caller)) return [account]
+    const trusted = this.#trustedWindow.accountOf(caller)
+    const isForwarded = (header.hops ?? 0) > 0 || isTimerCaller(header.caller)
+    return isForwarded ? [account, trusted] : [account, trusted, this.#directWindow.accountOf(caller)]
   }
 
   /**
    * Counts the answer to a call. `code` is the error code of a failed call. A program's HTTP `status` of 500 or above counts as an error,
    * although the caller gets `Failed`.
-   *
-   * @param isForwarded - whether an object or a timer made the call. Its input may then come from a stranger, so its error cannot blame
-   *   the version (decision 113).
    */
-  answered(accounts: readonly CallerAccount[], code?: CallErrorCode, status = 0, isForwarded = false): void {
+  answered(accounts: readonly CallerAccount[], code?: CallErrorCode, status = 0): void {
     const isError = code !== undefined && (code !== 'Failed' || status >= 500)
     if (accounts.length === 0 || (isError && !faults.has(code) && status < 500)) return
     for (const account of accounts) {
       account.calls++
       if (isError) account.errors++
-      if (isError && (isForwarded || overloadStatuses.has(status))) account.uncertain++
+      if (isError && overloadStatuses.has(status)) account.uncertain++
     }
     if (isError && this.#measured?.isTrial === true) this.#reportSoon(errorDelayMs)
     this.#hasChanged = true
@@ -120,6 +125,10 @@ export class HealthWatch {
     clearTimeout(this.#soon)
   }
 
+  get #windows(): readonly CallWindow[] {
+    return [this.#window, this.#trustedWindow, this.#directWindow]
+  }
+
   #report(): void {
     clearTimeout(this.#soon)
     this.#soon = undefined
@@ -132,7 +141,7 @@ export class HealthWatch {
   }
 
   #figures(): CallFigures {
-    return { ...this.#window.figures(), trusted: this.#trustedWindow.figures() }
+    return { ...this.#window.figures(), trusted: this.#trustedWindow.figures(), direct: this.#directWindow.figures() }
   }
 
   #reportSoon(ms: number): void {
@@ -145,8 +154,7 @@ export class HealthWatch {
     if (next.isTrial && isSuccessor) this.#before = this.#figures()
     else if (this.#measured?.version !== next.version) this.#before = undefined
     this.#measured = next
-    this.#window.clear()
-    this.#trustedWindow.clear()
+    for (const window of this.#windows) window.clear()
     const { waitMs } = trialPolicy(this.#init.state(), next.version)
     this.#countFromMs = next.isTrial && waitMs > 0 ? this.#init.now() + waitMs : 0
     if (next.isTrial) this.#reportSoon(0)

@@ -1,4 +1,4 @@
-import { CallError, toTimerCaller } from '@instar/core'
+import { CallError } from '@instar/core'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { CallGate, type HostChannel } from './call-gate.js'
 import { defaultHoldLimits, type HoldLimits } from './call-queue.js'
@@ -229,18 +229,7 @@ describe('the call gate', () => {
     const refused = call('a')
     host.requests[0]!.reject(new CallError('Failed', { message: 'busy', http: { status: 503, headers: [] } }))
     await refused.settled
-    expect(answered).toHaveBeenCalledWith(expect.anything(), 'Failed', 503, false)
-  })
-
-  it.each([{ hops: 1 }, { caller: toTimerCaller('a') }])('tells the health check that %o is forwarded', async more => {
-    const [host, answered] = [fakeHost(), vi.fn()]
-    const health = { accountsOf: () => [], answered }
-    gate = new CallGate({ limits: defaultHoldLimits, now: () => Date.now(), retryAfterMs: 100, health })
-    gate.open(host)
-    const failed = call('a', more)
-    host.requests[0]!.reject(new CallError('OutOfContract', { message: 'a bug' }))
-    await failed.settled
-    expect(answered).toHaveBeenCalledWith([], 'OutOfContract', undefined, true)
+    expect(answered).toHaveBeenCalledWith(expect.anything(), 'Failed', 503)
   })
 
   it('does not count the stored error of a repeated call in the health check', async () => {

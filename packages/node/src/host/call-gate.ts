@@ -1,4 +1,4 @@
-import { CallError, defined, isTimerCaller, originalCaller, toCallError } from '@instar/core'
+import { CallError, defined, originalCaller, toCallError } from '@instar/core'
 import type { Cancellation, Channel } from '@instar/rpc'
 import type { HealthWatch } from '../health/health-watch.js'
 import { CallQueue, type HoldLimits, type PendingCall } from './call-queue.js'
@@ -249,9 +249,8 @@ export class CallGate {
         this.#running--
         const error = toCallError(thrown)
         const { isStored, http } = error.detail
-        const isForwarded = (header.hops ?? 0) > 0 || isTimerCaller(header.caller)
         // A stored error answers the repeat of a call, and that call was already counted.
-        if (isStored !== true) health?.answered(accounts, error.code, http?.status, isForwarded)
+        if (isStored !== true) health?.answered(accounts, error.code, http?.status)
         this.#failed(call, to, error, now() - sentAt)
       }
     )

@@ -28,6 +28,8 @@ export interface CallFigures {
   readonly failing: readonly CallerFigures[]
   /** The same results for the trusted callers only. */
   readonly trusted?: CallFigures
+  /** The same results for the calls that trusted callers have made directly. Forwarded calls and timers are left out. */
+  readonly direct?: CallFigures
 }
 
 /** The results if there were no calls. */
@@ -38,10 +40,7 @@ export interface CallerFigures {
   readonly caller: string
   readonly calls: number
   readonly errors: number
-  /**
-   * How many of the errors another caller may have caused: the errors of an overloaded program, of forwarded calls and of timers.
-   * Default: 0.
-   */
+  /** How many of the errors come from an overloaded program, so that another caller may have caused them. Default: 0. */
   readonly uncertain?: number
 }
 
@@ -53,6 +52,8 @@ export interface Before {
   readonly share: number
   /** The same results for the trusted callers only. */
   readonly trusted?: Before
+  /** The same results for the direct calls of trusted callers. */
+  readonly direct?: Before
 }
 
 /** The results of one group of callers, during a trial and before it. */
@@ -64,6 +65,11 @@ export interface Sample {
 /** Returns the part of a sample that comes from trusted callers. */
 export function ofTrusted({ figures, before }: Sample): Sample {
   return { figures: figures?.trusted, before: before?.trusted }
+}
+
+/** Returns the part of a sample that comes from direct calls of trusted callers. Only these calls can blame a version (decision 113). */
+export function ofDirect({ figures, before }: Sample): Sample {
+  return { figures: figures?.direct, before: before?.direct }
 }
 
 /** Explains why the error rate of all callers, or that of the trusted callers, is too high. Returns undefined if neither is. */
@@ -136,8 +142,9 @@ export function newlyFailing({ figures, before }: Sample, policy: HealthPolicy):
 
 /** Reduces the results of calls before the upgrade to the numbers that the journal keeps. */
 export function toBefore(figures: CallFigures): Before {
-  const { calls, callers, trusted } = figures
-  return { calls, callers, share: baselineErrorRate(figures), ...defined({ trusted: trusted && toBefore(trusted) }) }
+  const { calls, callers, trusted, direct } = figures
+  const groups = defined({ trusted: trusted && toBefore(trusted), direct: direct && toBefore(direct) })
+  return { calls, callers, share: baselineErrorRate(figures), ...groups }
 }
 
 function trustedCallsWithout({ trusted }: CallFigures, { caller }: CallerFigures): number {

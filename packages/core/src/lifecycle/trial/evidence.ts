@@ -1,11 +1,11 @@
-import { originalCaller } from '../../call/timer-caller.js'
+import { isTimerCaller } from '../../call/timer-caller.js'
 import type { HealthPolicy } from '../../descriptor/health.js'
 import { isAdmitted } from '../../roster/entry.js'
 import { isVouchedFor } from '../../roster/vouched.js'
 import type { CausedBy, HostExited, Now } from '../input.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import type { Turn } from '../turn.js'
-import { isSuspect, newlyFailing, ofTrusted } from './error-rate.js'
+import { isSuspect, newlyFailing, ofDirect } from './error-rate.js'
 import type { TrialWatch } from './health.js'
 
 // When a peer announces that a version has failed, that report can stop the upgrade at all peers (§1). But anyone can call a peer, and a
@@ -24,17 +24,24 @@ export function isVouchedCaller(state: Readonly<PeerState>, caller: string, now:
   return entry !== undefined && isAdmitted(state, entry, now) && isVouchedFor(state.config, entry)
 }
 
+/**
+ * Whether the named caller has chosen the input that caused a failure. This is not so for forwarded calls and timers, whose input can come
+ * from a stranger (decision 113). Nor is it so if another caller may have caused the failure.
+ */
+export function isByDirectCall(by: CausedBy): by is Exclude<CausedBy, 'unknown'> {
+  return by !== 'unknown' && by.isPassedOn !== true && by.isUncertain !== true && !isTimerCaller(by.caller)
+}
+
 /** Whether a caller that is not trusted may have caused a crash. `by` is the result of {@link causeOnTrial}. */
 export function mayBeByStranger({ state, now }: Turn, by: CausedBy | undefined): boolean {
   if (by === undefined) return false
-  return by === 'unknown' || by.isUncertain === true || !isVouchedCaller(state, originalCaller(by.caller), now)
+  return !isByDirectCall(by) || !isVouchedCaller(state, by.caller, now)
 }
 
 /** Whether a failure is evidence against the version, so that this peer announces it. Also records the caller if it is trusted. */
 export function isEvidence({ state, now }: Turn, { witnesses }: VersionProgress, by: CausedBy | undefined): boolean {
   if (by === undefined) return true
-  // A forwarded call does not count, because its original caller is unknown. Nor does a failure that another caller may have caused.
-  if (by === 'unknown' || by.isPassedOn === true || by.isUncertain === true) return false
+  if (!isByDirectCall(by)) return false
   if (by.caller === state.config.peer) return true
   if (isVouchedCaller(state, by.caller, now)) witnesses.add(by.caller)
   return witnesses.size >= witnessesMin
@@ -49,17 +56,17 @@ export function causeOnTrial({ by, mayBeByStrangers }: HostExited): CausedBy | u
 /**
  * Whether a failure during the trial can be blamed on the version. Any one of these is enough: a crash while no call was running, enough
  * missed probes that other callers cannot have delayed, or failed direct calls of several trusted callers. Errors count only if the
- * peer has measured enough calls of trusted callers, both before the upgrade and during the trial.
+ * peer has measured enough direct calls of trusted callers, both before the upgrade and during the trial.
  */
 export function hasTrialEvidence({ state, now }: Turn, watch: TrialWatch, policy: HealthPolicy): boolean {
   const { crashes, probes, crashedBefore } = watch
   // Crashes and missed probes prove nothing if the previous version may have had them too.
   if (crashes.isOutsideCalls && !crashedBefore) return true
   if (probes.missed >= (policy.probe?.missesMax ?? Infinity) && !probes.isUncertain && probes.areMissesNew) return true
-  // Compare trusted callers only with their own baseline. Strangers can lower the baseline of all callers, by successful calls.
-  const trusted = ofTrusted(watch)
-  const suspects = isSuspect(trusted, policy) ? newlyFailing(trusted, policy) : []
-  // The failing callers alone must have made `minCalls` calls. A stranger can supply other calls, by making trusted peers forward them.
+  // Use only the direct calls of trusted callers, also for the baseline. A stranger can add to all other calls.
+  const direct = ofDirect(watch)
+  const suspects = isSuspect(direct, policy) ? newlyFailing(direct, policy) : []
+  // The failing callers alone must have made `minCalls` calls.
   const failing = suspects.reduce((sum, { calls }) => sum + calls, 0) >= policy.minCalls ? suspects : []
   const callers = new Set([...(crashedBefore ? [] : crashes.witnesses), ...failing.map(({ caller }) => caller)])
   return [...callers].filter(caller => isVouchedCaller(state, caller, now)).length >= witnessesMin

@@ -100,7 +100,11 @@ export function createTrialWatch(
 /** The maximum number of crash-causing callers that a trial records. More would not change its verdict. */
 const crashCallersMax = 8
 
-/** Counts a crash. Several crashes by the same caller count as one. */
+/**
+ * Counts a crash. Several crashes by the same caller count as one.
+ *
+ * @param isUncertain whether the input may come from another caller. The caller is then no witness against the version.
+ */
 export function countCrash(
   { crashes }: TrialWatch,
   cause: string,

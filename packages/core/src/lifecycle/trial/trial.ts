@@ -4,7 +4,7 @@ import { healthPolicyOf } from '../../descriptor/health.js'
 import { healthGate } from '../../gates/health-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { upgradeAt } from '../../version-log/version-log.js'
-import { hasTrialEvidence, mayBeByStranger } from './evidence.js'
+import { hasTrialEvidence, isByDirectCall, mayBeByStranger } from './evidence.js'
 import { isSuspect, noCalls, toBefore } from './error-rate.js'
 import { countCrash, judgeTrial, type TrialWatch } from './health.js'
 import type { CausedBy, Fact } from '../input.js'
@@ -204,7 +204,7 @@ export function failedOnTrial(turn: Turn, progress: VersionProgress, cause: stri
   const caller = by === 'unknown' ? undefined : by?.caller
   if (caller === undefined) progress.watchedMonoMs = turn.now.monoMs
   if (progress.trial === undefined || (progress.trial.strangersCrashedBefore && mayBeByStranger(turn, by))) return
-  countCrash(progress.trial, cause, caller, by !== 'unknown' && by?.isUncertain === true)
+  countCrash(progress.trial, cause, caller, by !== undefined && !isByDirectCall(by))
   if (by === undefined) progress.trial.crashes.isOutsideCalls = true
 }
 
