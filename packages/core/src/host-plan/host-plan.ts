@@ -56,6 +56,7 @@ interface CallingCode extends CodeRef {
   readonly contractIds?: Readonly<Record<string, string>>
 }
 
+/** The code of the object itself. */
 export interface ObjectPlan extends CallingCode {
   /** Present if the object is an external program. */
   readonly program?: ProgramPlan
@@ -67,6 +68,7 @@ export interface ObjectPlan extends CallingCode {
   readonly revision: number
 }
 
+/** The code of one simulation object. */
 export interface SimulationPlan extends CallingCode {
   /** The version in which the contract that this simulation object serves first appeared. */
   readonly revision: number
