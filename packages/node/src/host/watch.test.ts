@@ -2,7 +2,7 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { CodeRef, HostPlan } from '@instar/core'
-import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
+import { decodeValue, encodeValue, outboxArguments } from '@instar/simulator-runtime/codec'
 import { pino } from 'pino'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { runsEverything } from '../../../../test/fixtures/selection.js'
@@ -227,6 +227,19 @@ describe('a host whose code blocks the main thread', () => {
     expect(await passedOn).toMatchObject({ code: 'OutOfContract' })
     expect(await manager.switchHost(planOf())).toMatchObject({ ok: true })
     expect(await queued).toBe('answered')
+  })
+
+  it("gives a trusted peer's outbox a session quota of its own, and ignores that claim of a stranger", async () => {
+    await start()
+    const header = { version: 1, revision: 1, className: 'Counter', seq: 0, doneBelow: 0, remainingMs: 30_000 }
+    // The first 18 digits of a session's name identify its quota.
+    const quotaOf = async (caller: string, args: readonly unknown[]) =>
+      String(decodeValue(await manager.call({ ...header, method: '$open', caller }, encodeValue(args), never))).slice(
+        0,
+        18
+      )
+    expect(await quotaOf('member', outboxArguments)).not.toBe(await quotaOf('member', []))
+    expect(await quotaOf('stranger', outboxArguments)).toBe(await quotaOf('stranger', []))
   })
 
   it('is not killed while a call only waits', async () => {
