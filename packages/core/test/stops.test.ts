@@ -275,6 +275,18 @@ describe('a superseding version', () => {
     expect(peer.state.announced).toMatchObject({ floor: 2, versions: [{ phase: 'superseded' }, { phase: 'trial' }] })
   })
 
+  it('that ends a trial and is rolled back leaves the replaced version provisional, so that parked calls keep waiting', () => {
+    const [simulation, peer] = peerIn('trial')
+    peer.learn(
+      repair(peer.state.log, 1, () => ({ back: 'copy' })),
+      0
+    )
+    simulation.run(() => phaseOf(peer, 3) === 'trial')
+    peer.input({ fact: 'operator', word: 'rollBack', version: 3 })
+    simulation.run(() => phaseOf(peer, 3) === 'rolledBack')
+    expect(routesOf(peer.state).entries[1]).toMatchObject({ version: 2, state: 'served', isProvisional: true })
+  })
+
   function peerAfterRollback(): [Simulation, SimulatedPeer] {
     const [simulation, peer] = peerIn('trial')
     peer.input({ fact: 'operator', word: 'rollBack', version: 2 })

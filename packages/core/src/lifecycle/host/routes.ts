@@ -15,7 +15,7 @@ export interface Route {
   readonly state: 'served' | 'notYet' | 'retired' | 'superseded' | 'forked' | 'halted' | 'down'
   /** The contract revision with which this peer answers the calls. Set only if the version is `served`. */
   readonly revision?: number
-  /** Set if other code may answer this version soon: the peer is switching or on trial, or has not upgraded to this contract yet. */
+  /** Set if other code may answer this version soon: the peer is switching, is on trial, runs a superseded version, or has not upgraded to this contract yet. */
   readonly isProvisional?: true
   /** The version that superseded this one. Only with `superseded`. */
   readonly by?: number
@@ -68,7 +68,10 @@ export function routesOf(state: PeerState): Routes {
   const newest = newestKnown(state)
   const diverged = divergedAt(state)
   if (lineage === undefined) return { entries: [], served: undefined, newest }
-  const isChanging = [...state.versions.values()].some(({ phase }) => occupiesLimit(phase))
+  // A superseded version may never have passed its trial, because its repair has ended that trial and was then rolled back.
+  const isChanging =
+    [...state.versions.values()].some(({ phase }) => occupiesLimit(phase)) ||
+    supersederOf(log, state.running) !== undefined
   const entries = log
     .filter(({ version }) => version >= lineage.since)
     .map(({ version }): Route => {
