@@ -142,6 +142,21 @@ describe('a host that crashes in a committed version', () => {
   })
 })
 
+it.each([
+  ['is retried if the host keeps crashing without it', {}, false],
+  ['stays failed if strangers may have caused the later crashes', { mayBeByStrangers: true }, true],
+  ['stays failed if the later crashes cannot be traced', { by: 'unknown' }, true]
+] as const)('a version that was blamed for crashes %s', (_, doubt, isFailed) => {
+  const [simulation, peer] = onePeer()
+  for (let times = 0; times < 2; times++) crash(simulation, peer)
+  expect(phaseOf(peer, 2)).toBe('introduceFailed')
+  while (loopOf(peer) === undefined) {
+    simulation.run(() => peer.state.host.status === 'up' && peer.state.host.switching === undefined)
+    peer.input({ fact: 'hostExited', plan: peer.state.host.plan!.plan, cause, crash: true, ...doubt })
+  }
+  expect(phaseOf(peer, 2) === 'introduceFailed').toBe(isFailed)
+})
+
 describe('the repair of a version whose host keeps crashing', () => {
   /** Creates two peers that have committed version 2. From then on, their hosts crash at every start. */
   function brokenAt2(restartLimit: number | undefined, isRepairBad: (plan: HostPlan) => boolean = () => false) {

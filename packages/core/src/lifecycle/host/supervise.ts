@@ -67,8 +67,9 @@ function lastCrashIsOver(host: PeerState['host'], runsWellAfterMs: number, monoM
  * restarted. A crash is ignored if uncommitted code may have caused it, because the peer can remove such code or roll back.
  *
  * @param suspect the contract revision whose code caused the crash, if known
+ * @param mayBeByCaller whether a caller may have caused the crash, although it could not be traced to a call
  */
-export function countCrash(turn: Turn, cause: string, suspect?: number): void {
+export function countCrash(turn: Turn, cause: string, suspect?: number, mayBeByCaller = false): void {
   const { state, now } = turn
   const { host } = state
   if (!isObjectCommitted(state)) {
@@ -78,17 +79,21 @@ export function countCrash(turn: Turn, cause: string, suspect?: number): void {
   if (suspect === undefined ? hasFuture(host) : suspect !== host.plan?.object.revision) return
   host.committedCrashes++
   host.loopCause = cause
-  if (host.committedCrashes >= loopFrom) releaseSuspects(turn)
+  if (host.committedCrashes >= loopFrom) releaseSuspects(turn, mayBeByCaller)
   const { restartLimit } = effectivePolicy(state)
   if (restartLimit === undefined || host.committedCrashes < restartLimit) return
   host.keptDown = { crashes: host.committedCrashes, cause, sinceWallMs: now.wallMs }
   turn.entries.push({ type: 'hostKeptDown', crashes: host.committedCrashes, cause, atMs: now.wallMs })
 }
 
-/** Retries the versions that were unloaded because they seemed to crash the host. The host still crashes, so they were not the cause. */
-function releaseSuspects(turn: Turn): void {
-  for (const { version, phase, isSuspected } of turn.state.versions.values())
-    if (phase === 'introduceFailed' && isSuspected) setPhase(turn, version, 'known')
+/**
+ * Retries the versions that were unloaded because they seemed to crash the host. The host still crashes, so they were not the cause. A
+ * crash that a caller may have caused takes back only local failures. Otherwise that caller could open the health gates of other peers.
+ */
+function releaseSuspects(turn: Turn, mayBeByCaller: boolean): void {
+  for (const { version, phase, isSuspected, isLocal } of turn.state.versions.values())
+    if (phase === 'introduceFailed' && isSuspected && (isLocal === true || !mayBeByCaller))
+      setPhase(turn, version, 'known')
 }
 
 function isObjectCommitted({ versions, running }: PeerState): boolean {
