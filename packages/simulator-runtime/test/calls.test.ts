@@ -2,8 +2,10 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { z } from 'zod'
 import { encodeValue } from '../src/codec/codec.js'
 import type { OutgoingCall } from '../src/host/host-types.js'
+import { defineClass, defineContract, query } from '../src/index.js'
 import { createTestObject, type TestObject } from '../src/testing/index.js'
 import { late, ledger, ledger2, ledgerV1, ledgerV2 } from './ledger.js'
 
@@ -188,6 +190,24 @@ describe('a call', () => {
     for (const args of [new Uint8Array([0xc1]), encodeValue('text'), new Uint8Array()]) {
       await expect(object.host.call({ ...request, args, signal })).rejects.toEqual(code('InvalidInput'))
     }
+  })
+
+  it.each([
+    [new RangeError('Maximum call stack size exceeded'), 'InvalidInput'],
+    [new RangeError('Invalid time value'), 'OutOfContract']
+  ])('whose validator throws "%s" gets %s', async (error, expected) => {
+    const broken = z.custom(() => {
+      throw error
+    })
+    const contract = defineContract('Checked', { get: query(z.tuple([broken]), z.void()) })
+    class Checked {
+      get(): void {}
+    }
+    const other = await createTestObject({
+      versions: [defineClass(contract, Checked)],
+      directory: join(directory, 'other')
+    })
+    await expect(other.call(1, 'get', [1]).finally(() => other.close())).rejects.toEqual(code(expected))
   })
 
   it('does not run if its deadline has already passed', async () => {

@@ -103,15 +103,25 @@ export function argumentsOf(facade: Facade, method: FacadeMethod, request: CallR
     throw error
   }
   if (!Array.isArray(args)) throw invalid('the arguments must be an array')
+  // Some validators overflow the stack when they collect the flaws of a huge input. Any caller can cause that, so it is no fault of the class.
+  const explained = (error: unknown): unknown =>
+    error instanceof RangeError && error.message.includes('call stack')
+      ? invalid('the arguments are too large or too deep to check')
+      : error
   let valid: readonly unknown[] | Promise<readonly unknown[]>
   try {
     valid = validate<readonly unknown[]>(method.input, args, invalid)
   } catch (error) {
     // Either the arguments are invalid or the validator itself failed. A failing validator is the fault of the class.
-    throw toCallError(error, facade, method.name)
+    throw toCallError(explained(error), facade, method.name)
   }
-  // The arguments are awaited only later. The handler here prevents an unhandled rejection in the meantime.
-  if (valid instanceof Promise) valid.catch(() => undefined)
+  if (valid instanceof Promise) {
+    valid = valid.catch((error: unknown) => {
+      throw explained(error)
+    })
+    // The arguments are awaited only later. The handler here prevents an unhandled rejection in the meantime.
+    valid.catch(() => undefined)
+  }
   return () => valid
 }
 
