@@ -5,7 +5,7 @@ import { evaluate } from '@instar/scheduler'
 import { describe, expect, it } from 'vitest'
 import { placeOf } from '../packages/core/src/gates/roll-out-position.js'
 import { certificate, claim, hear } from '../packages/core/test/claims.js'
-import { classUpgrade, repair, versions } from '../packages/core/test/descriptors.js'
+import { classUpgrade, descriptor, repair, versions } from '../packages/core/test/descriptors.js'
 import { phaseOf } from '../packages/core/test/one-peer.js'
 import { Simulation, type SimulatedPeer } from '../packages/core/test/simulation.js'
 import { heldBackProblems } from '../packages/node/src/status/held-back.js'
@@ -504,6 +504,19 @@ it('peers that only claim to know a repair do not delay a commit', () => {
   simulation.run(() => phaseOf(peer, 2) === 'trial')
   for (const name of ['a', 'b']) hear(peer, claim(peer, name, 2, 'superseded'), certificate)
   simulation.run(() => phaseOf(peer, 2) === 'committed')
+})
+
+it('a canary that has committed the other side of a forked later version does not start the next stage', () => {
+  const simulation = network(1, { type: 'canary', stages: [{ labels: { ring: 'a' } }] })
+  const peer = simulation.peers[0]!
+  hear(peer, { ...claim(peer, 'canary', 2, 'trial'), labels: { ring: 'a' } }, certificate)
+  peer.learn(descriptor(peer.state.log), 0)
+  simulation.run(() => peer.state.log.length === 3)
+  peer.trust({ fact: 'forked', version: 3 })
+  const running = { version: 3, chainId: 'b'.repeat(16) }
+  hear(peer, { ...claim(peer, 'canary', 3, 'committed', 2), running, versions: [], labels: { ring: 'a' } }, certificate)
+  wait(simulation, hour)
+  expect(phaseOf(peer, 2)).toBe('waiting')
 })
 
 it('a canary that has rolled back from an unknown repair does not start the next stage', () => {

@@ -5,7 +5,6 @@ import { placeOf } from '../src/gates/roll-out-position.js'
 import { namedMax, placeSteps } from '../src/gates/schedule-inputs.js'
 import {
   admittedPeers,
-  supersederOf,
   comparePhases,
   defined,
   differsFrom,
@@ -20,6 +19,7 @@ import {
   phaseAt,
   serves,
   sha256Hex,
+  supersederOf,
   trialPolicy,
   type Now,
   type PeerCount,
@@ -233,7 +233,8 @@ function stepOf(place: number): number {
   return place === 0 ? 0 : (placeSteps.find(step => place < step) ?? 1)
 }
 
-function committedOf({ log }: PeerState, { announcement: { floor, running, versions } }: RosterEntry): number {
-  if (floor > log.length || running.version > log.length) return 0
+function committedOf(state: PeerState, entry: RosterEntry): number {
+  const { floor, running, versions } = entry.announcement
+  if (Math.max(floor, running.version) > state.log.length || floor >= differsFrom(state, entry.announcement)) return 0
   return versions.some(each => each.version === floor && each.phase === 'superseded') ? floor - 1 : floor
 }

@@ -23,7 +23,7 @@ export interface CountedPeer {
   readonly isVouched: boolean
   /**
    * The peer has committed the versions up to this one. It is 0 if the peer runs a version that this peer does not know, because
-   * that version may have replaced a bad one that the peer has skipped or given up.
+   * that version may have replaced a bad one that the peer has skipped or given up. The same holds for a version on the other side of a fork.
    */
   readonly committed: number
   /** The first version at which the peer follows another history (§6), or Infinity. */
@@ -53,12 +53,13 @@ export function toCountedPeer(viewpoint: Viewpoint, entry: RosterEntry | undefin
   const { announcement, admission } = entry
   const lineage = findLineage(log, announcement.class, announcement.running.version)
   const objectsAs = (admission.by === 'certificate' ? findLineage(log, admission.class) : undefined) ?? lineage
+  const differsFrom = firstDifference(log, forks, announcement)
   return {
     entry,
     announcement,
     isVouched: isVouchedFor(config, entry),
-    committed: committedOf(log, announcement),
-    differsFrom: firstDifference(log, forks, announcement),
+    committed: announcement.floor >= differsFrom ? 0 : committedOf(log, announcement),
+    differsFrom,
     lineage,
     isOwnClass: lineage !== undefined && lineage.since === own?.since && lineage.className === own.className,
     objectsAs,
