@@ -7,7 +7,7 @@ import {
   type Effect,
   type Outcome
 } from '../src/index.js'
-import { classUpgrade, versions } from './descriptors.js'
+import { classUpgrade, repair, versions } from './descriptors.js'
 import { onePeer, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
@@ -118,11 +118,17 @@ describe('a version that fails on trial', () => {
     simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
   })
 
-  it('is committed if its author provided no rollback, and the failure is recorded', () => {
+  it.each(['an approval', 'a repair'])('is held if its author provided no rollback, until %s ends the trial', end => {
     const [simulation, peer] = onTrial({ back: 'none' })
     reportCalls(peer, bad)
-    expect(peer.state.versions.get(2)?.trial?.failure).toMatch(/^30 %/)
-    simulation.run(() => phaseOf(peer, 2) === 'committed')
+    later(simulation, 50_000)
+    restart(peer)
+    later(simulation, 7_200_000)
+    expect(peer.announced).toMatchObject({ floor: 1, versions: [{ phase: 'trial' }] })
+    expect(peer.state.versions.get(2)?.reason).toMatch(/held.*30 %.*cannot be rolled back/)
+    if (end === 'a repair') peer.learn(repair(peer.state.log, 1), 0)
+    else peer.input({ fact: 'operator', word: 'approve', version: 2 })
+    simulation.run(() => peer.isCommittedAt(end === 'a repair' ? 3 : 2))
   })
 
   it('is compared with the call statistics from before the switch, even after a restart', () => {

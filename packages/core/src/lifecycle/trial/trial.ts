@@ -59,8 +59,9 @@ function missingForCommit(turn: Turn, progress: VersionProgress, watch: TrialWat
     trialFailed(turn, progress, watch, judgement.cause)
     if (progress.phase !== 'trial') return ''
   }
-  if (watch.failure !== undefined && (policy.onFailure === 'hold' || watch.unreadable !== undefined))
-    return heldWords(progress, watch.failure)
+  // A failed trial must not end in a commit, even if no rollback exists. Other peers would take that commit for a success.
+  if (watch.failure !== undefined && !rollsBackByItself(state, version, watch))
+    return heldWords(state, version, watch.failure)
   const missing = missingHere(turn, progress, (upgrade?.stableMs ?? 0) + policy.waitMs) ?? missingWords(judgement)
   if (missing === undefined) return missingWithoutTimeout(turn, version)
   const isByOne = watch.crashes.callers.size === 1 || (judgement.is === 'undecided' && judgement.byOne === true)
@@ -102,7 +103,7 @@ function trialFailed(turn: Turn, progress: VersionProgress, watch: TrialWatch, c
   const { state } = turn
   const { version } = progress
   const policy = trialPolicy(state, version)
-  if (policy.onFailure === 'back' && watch.unreadable === undefined && canRollBack(state, version)) {
+  if (rollsBackByItself(state, version, watch)) {
     progress.returns++
     const mayRetry = progress.returns <= policy.retry
     progress.retryTrialMonoMs = mayRetry ? turn.now.monoMs + policy.retryAfterMs : undefined
@@ -119,8 +120,15 @@ function trialFailed(turn: Turn, progress: VersionProgress, watch: TrialWatch, c
   note(turn, version, { failure: cause })
 }
 
-function heldWords({ version }: VersionProgress, cause: string): string {
-  return `it is held on trial because it failed: ${cause}; \`instar upgrade back ${version}\` rolls it back, \`approve ${version}\` keeps it, \`resume ${version}\` checks again`
+function rollsBackByItself(state: PeerState, version: number, { unreadable }: TrialWatch): boolean {
+  return trialPolicy(state, version).onFailure === 'back' && unreadable === undefined && canRollBack(state, version)
+}
+
+function heldWords(state: PeerState, version: number, cause: string): string {
+  const remedies = canRollBack(state, version)
+    ? `\`instar upgrade back ${version}\` rolls it back, \`approve ${version}\` keeps it`
+    : `it cannot be rolled back, so publish a repair; \`instar upgrade approve ${version}\` keeps it`
+  return `it is held on trial because it failed: ${cause}; ${remedies}, \`resume ${version}\` checks again`
 }
 
 /** Starts to roll back from a trial if the upgrade allows it (§8). Otherwise the peer keeps the version and reports the failure. */
