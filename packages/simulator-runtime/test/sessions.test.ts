@@ -208,11 +208,11 @@ describe('when there are too many sessions', () => {
     await expect(move(1, 1, { ...b, isRepeat: true })).rejects.toMatchObject(unknownSession)
   })
 
-  it("a trusted peer's other sessions cannot evict the session of its outbox", async () => {
+  it('other sessions of trusted peers cannot evict the session of an outbox', async () => {
     const session = (await object.call(1, '$open', [true, true], { caller: 'peer' })) as string
     expect(await move(1, 1, { caller: 'peer', session })).toBe(49)
     await object.restart()
-    for (let i = 0; i < 10; i++) await object.openSession('peer', true)
+    for (let i = 0; i < 20; i++) await object.openSession(i < 10 ? 'peer' : `peer ${i}`, true)
     expect(await move(1, 1, { caller: 'peer', session, isRepeat: true })).toBe(49)
   })
 

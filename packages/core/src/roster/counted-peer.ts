@@ -23,7 +23,8 @@ export interface CountedPeer {
   readonly isVouched: boolean
   /**
    * The peer has committed the versions up to this one. It is 0 if the peer runs a version that this peer does not know, because
-   * that version may have replaced a bad one that the peer has skipped or given up. The same holds for a version on the other side of a fork.
+   * that version may have replaced a bad one that the peer has skipped or given up.
+   * It is also 0 if the peer has committed a version on the other side of a fork.
    */
   readonly committed: number
   /** The first version at which the peer follows another history (§6), or Infinity. */

@@ -15,7 +15,10 @@ export interface Route {
   readonly state: 'served' | 'notYet' | 'retired' | 'superseded' | 'forked' | 'halted' | 'down'
   /** The contract revision with which this peer answers the calls. Set only if the version is `served`. */
   readonly revision?: number
-  /** Set if other code may answer this version soon: the peer is switching, is on trial, runs a superseded version, or has not upgraded to this contract yet. */
+  /**
+   * Set if other code may answer this version soon. The peer is then switching, is on trial, runs a superseded version, or has not upgraded
+   * to this contract yet.
+   */
   readonly isProvisional?: true
   /** The version that superseded this one. Only with `superseded`. */
   readonly by?: number

@@ -103,7 +103,7 @@ export function argumentsOf(facade: Facade, method: FacadeMethod, request: CallR
     throw error
   }
   if (!Array.isArray(args)) throw invalid('the arguments must be an array')
-  // Some validators overflow the stack when they collect the flaws of a huge input. Any caller can cause that, so it is no fault of the class.
+  // Some validators overflow the stack when they collect the flaws of a huge input. That is the caller's fault.
   const explained = (error: unknown): unknown =>
     error instanceof RangeError && error.message.includes('call stack')
       ? invalid('the arguments are too large or too deep to check')

@@ -92,7 +92,7 @@ interface Owner extends AtRest {
  * deleted in one batch.
  *
  * If there are too many sessions, the caller with the most sessions loses its least recently used session. Sessions with running requests
- * are never deleted. Trusted callers have a pool of their own, so that strangers with many identities cannot evict their sessions.
+ * are never deleted. Each {@link Quota} has a pool of its own, so that strangers cannot evict the sessions of trusted callers or outboxes.
  */
 export class Sessions {
   readonly #db: Database
@@ -100,8 +100,8 @@ export class Sessions {
   readonly #version: number
   readonly #sessions = new Map<string, Session>()
   readonly #owners = new Map<string, Owner>()
-  readonly #trusted: AtRest = { sessions: 0, outcomes: 0 }
-  readonly #others: AtRest = { sessions: 0, outcomes: 0 }
+  /** The pools, by the mark of their quota. */
+  readonly #pools = new Map<string, AtRest>()
   #uses = 0
   /** Keys of the records of deleted sessions. The next batch deletes these records. */
   #forgotten: ByteKey[] = []
@@ -126,7 +126,7 @@ export class Sessions {
       markStale(session)
       sessions.#count(session, 1)
     }
-    for (const pool of [sessions.#trusted, sessions.#others]) sessions.#makeRoom(pool)
+    for (const pool of sessions.#pools.values()) sessions.#makeRoom(pool)
     return sessions
   }
 
@@ -192,7 +192,9 @@ export class Sessions {
 
   #add(name: string): Session {
     const tag = name.slice(0, ownerDigits)
-    const pool = tag.endsWith(marks.untrusted) ? this.#others : this.#trusted
+    const mark = tag.slice(tagDigits)
+    const pool = this.#pools.get(mark) ?? { sessions: 0, outcomes: 0 }
+    this.#pools.set(mark, pool)
     const owner = this.#owners.get(tag) ?? { pool, names: 0, sessions: 0, outcomes: 0 }
     owner.names++
     this.#owners.set(tag, owner)

@@ -25,7 +25,10 @@ export interface StoredSend extends Send {
   readonly seq: number
   /** When the call was committed, in milliseconds since 1970. */
   readonly at: number
-  /** Only for a call to this peer itself that a rollback has restored: the {@link hashOfSend hashes} of the calls that its undone runs have sent. */
+  /**
+   * The {@link hashOfSend hashes} of the calls that undone runs of this call have sent. Present only if this is a call to the own object,
+   * and a rollback has restored it.
+   */
   readonly sent?: readonly string[] | undefined
 }
 
