@@ -157,6 +157,19 @@ it.each([
   expect(phaseOf(peer, 2) === 'introduceFailed').toBe(isFailed)
 })
 
+it('a failed trial without a rollback is a crash loop if it keeps crashing, so that its repair is not blamed', () => {
+  const simulation = new Simulation({ peers: 1, seed: 1 })
+  const peer = simulation.peers[0]!
+  peer.boot()
+  const log = versions(2, version => ({ classes: [classUpgrade(version, { back: 'none', stableMs: 600_000 })] }))
+  for (const { descriptor } of log) simulation.publish(descriptor)
+  simulation.run(() => phaseOf(peer, 2) === 'trial')
+  for (let times = 0; times < 7; times++) crash(simulation, peer, 2)
+  expect([phaseOf(peer, 2), loopOf(peer)?.cause]).toEqual(['trial', cause])
+  simulation.publish(repair(log, 1))
+  simulation.run(() => peer.isCommittedAt(3))
+})
+
 describe('the repair of a version whose host keeps crashing', () => {
   /** Creates two peers that have committed version 2. From then on, their hosts crash at every start. */
   function brokenAt2(restartLimit: number | undefined, isRepairBad: (plan: HostPlan) => boolean = () => false) {

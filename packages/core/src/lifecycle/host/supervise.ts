@@ -1,3 +1,4 @@
+import { upgradeAt } from '../../version-log/version-log.js'
 import { desiredGoal } from './goal.js'
 import type { Goal } from './host-state.js'
 import { isSwitching } from '../phase.js'
@@ -72,7 +73,7 @@ function lastCrashIsOver(host: PeerState['host'], runsWellAfterMs: number, monoM
 export function countCrash(turn: Turn, cause: string, suspect?: number, mayBeByCaller = false): void {
   const { state, now } = turn
   const { host } = state
-  if (!isObjectCommitted(state)) {
+  if (!isObjectCommitted(state) && !isHeldWithoutRollback(state)) {
     host.committedCrashes = 0
     return
   }
@@ -99,6 +100,13 @@ function releaseSuspects(turn: Turn, mayBeByCaller: boolean): void {
 function isObjectCommitted({ versions, running }: PeerState): boolean {
   const phase = versions.get(running)?.phase
   return phase === undefined || (phase !== 'trial' && !isSwitching(phase))
+}
+
+/** Whether the object has failed its trial and cannot roll back. As with committed code, only an upgrade can then end its crashes. */
+function isHeldWithoutRollback({ versions, running, lineage, log }: PeerState): boolean {
+  const progress = versions.get(running)
+  if (progress?.phase !== 'trial' || progress.trial?.failure === undefined || lineage === undefined) return false
+  return upgradeAt(log, lineage, running)?.back === 'none'
 }
 
 /**
