@@ -9,6 +9,7 @@ import {
 } from '@instar/core'
 import { describe, expect, test } from 'vitest'
 import { classUpgrade, repair, versions } from '../packages/core/test/descriptors.js'
+import { Outgoing, type OutgoingInit } from '../packages/node/src/rpc/outgoing.js'
 import { addressOf, readdress } from '../packages/node/src/rpc/readdress.js'
 
 /** Version 2 changes the contract, and version 3 repairs version 2 with the same contract. */
@@ -76,10 +77,31 @@ describe('in a fork', () => {
     expect(outcome(2, 'Diverged', { served: [1, 2] })).toBe('Diverged')
   })
 
+  test('a queued call also waits if it was readdressed to a forked version', async () => {
+    const request = ({ version }: { version: number }) =>
+      Promise.reject(new CallError(version === 1 ? 'Retired' : 'Diverged', { message: 'refused', served: [2, 2] }))
+    const outgoing = new Outgoing({
+      self: 'sender',
+      pool: { get: () => Promise.resolve({ channel: { request } }) } as unknown as OutgoingInit['pool'],
+      router: () => Promise.reject(new Error('the sender does not call itself')),
+      routes: () => ({ entries: [], served: undefined, newest: 2 }),
+      versionLog: () => patched
+    })
+    const call = { ...queuedIn(patched), version: 1, method: '$open', args: new Uint8Array(), remainingMs: 1000 }
+    const sent = outgoing.call({ ...call, peer: 'receiver', hops: 1, trail: '', signal: new AbortController().signal })
+    await expect(sent).rejects.toMatchObject({ code: 'NotYet' })
+  })
+
   test('a call of a rejected version goes to a remaining version with its contract', () => {
     expect(addressOf(changed, queuedIn(changed)).version).toBe(2)
     expect(addressOf(changed, queuedIn(patched)).version).toBe(1)
     expect(addressOf(changed.slice(0, 1), queuedIn(patched)).version).toBe(1)
+  })
+
+  test('a repair that keeps the contract of the version that it supersedes has the same contract id', () => {
+    const idAt = (version: number) => contractIdOf(log, { className: `Counter${version}`, version })
+    expect(idAt(3)).toBe(idAt(2))
+    expect(idAt(2)).not.toBe(idAt(1))
   })
 
   test('a call of a rejected version never reaches another contract with the same version number', () => {

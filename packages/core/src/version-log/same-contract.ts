@@ -38,7 +38,11 @@ export function contractIdOf(log: VersionLog, called: CalledClass): string | und
   const found = findNamed(log, called)
   if (found === undefined) return undefined
   const { revision } = classAt(log, found.lineage, found.named)
-  return classAt(log, found.lineage, revision).upgrade.bundle.slice(0, 16)
+  const { className, upgrade } = classAt(log, found.lineage, revision)
+  // A repair can keep the contract of a version that it supersedes. The contract has then first appeared in that version.
+  const kept = entryOf(log, revision).descriptor.classes.find(each => each.newClass === className && each.compatible)
+  if (kept?.oldClass === undefined) return upgrade.bundle.slice(0, 16)
+  return contractIdOf(log, { className: kept.oldClass, version: startOf(kept, revision) })
 }
 
 /** Returns the {@link contractIdOf id} of each contract that the code of a version can call, by class name. Former names are included. */

@@ -1,7 +1,7 @@
-import { CallError, type Routes, type VersionLog } from '@instar/core'
+import { CallError, type CalledClass, type Routes, type VersionLog } from '@instar/core'
 import { Caller, type Call, type Channel, type ChannelPool, type RequestId, type RetryCounters } from '@instar/rpc'
 import { committedMethod, openSession, openSessionMethod } from '@instar/simulator-runtime/codec'
-import { addressOf, readdress } from './readdress.js'
+import { addressOf, readdress, waitIfForked } from './readdress.js'
 import type { Router } from './router.js'
 
 export interface CallOut extends Call {
@@ -70,12 +70,20 @@ export class Outgoing {
    * serve that version, the call goes to a served version with the same contract (§9).
    */
   async #sendQueued(peer: string, queued: Omit<CallOut, 'peer'>, request: RequestId | undefined): Promise<Uint8Array> {
-    const call = { ...queued, ...addressOf(this.#init.versionLog(), queued) }
+    const { versionLog } = this.#init
+    const send = (at: CalledClass) =>
+      this.#caller.send(peer, { ...queued, ...at }, request).catch((thrown: unknown) => {
+        this.#noteFork(peer, thrown)
+        throw thrown
+      })
+    const first = addressOf(versionLog(), queued)
     try {
-      return await this.#caller.send(peer, call, request)
+      return await send(first)
     } catch (thrown) {
-      this.#noteFork(peer, thrown)
-      return this.#caller.send(peer, { ...call, ...readdress(this.#init.versionLog(), call, thrown) }, request)
+      return send(readdress(versionLog(), { ...queued, ...first }, thrown)).catch((again: unknown) => {
+        waitIfForked(queued, again)
+        throw again
+      })
     }
   }
 

@@ -18,6 +18,14 @@ export function addressOf(log: VersionLog, { className, version, contractId }: Q
   throw new CallError('Diverged', { message })
 }
 
+/** Makes a queued call wait if the receiver has refused it because of a fork, which the root has yet to decide. @throws CallError NotYet */
+export function waitIfForked({ contractId }: Queued, thrown: unknown): void {
+  if (!(thrown instanceof CallError) || thrown.detail.executed !== 'no') return
+  // Without a contract id, a waiting call could reach the contract of the other side.
+  if (thrown.code === 'UnknownVersion' || (thrown.code === 'Diverged' && contractId !== undefined))
+    throw new CallError('NotYet', thrown.detail)
+}
+
 /**
  * Returns the version to which a queued call goes after the receiver has refused the call's own version (§9).
  *
@@ -25,9 +33,7 @@ export function addressOf(log: VersionLog, { className, version, contractId }: Q
  */
 export function readdress(log: VersionLog, called: Queued, thrown: unknown): CalledClass {
   if (!(thrown instanceof CallError) || thrown.detail.executed !== 'no') throw thrown
-  // The version is forked, and the root has yet to decide. Without a contract id, a waiting call could reach the other side's contract.
-  const isForked = thrown.code === 'UnknownVersion' || (thrown.code === 'Diverged' && called.contractId !== undefined)
-  if (isForked) throw new CallError('NotYet', thrown.detail)
+  waitIfForked(called, thrown)
   if (!['NotYet', 'Superseded', 'Retired', 'UnknownClass'].includes(thrown.code)) throw thrown
   const { served, newest = 0 } = thrown.detail
   const other = served && findSameContract(log, called, served)
