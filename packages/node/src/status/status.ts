@@ -242,7 +242,7 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
       problems.push(`Version ${version} cannot be rolled back here: ${reason ?? 'no cause is known'}.`)
     } else if (trial?.failure !== undefined) {
       problems.push(
-        `Version ${version} is on trial here and failed: ${trial.failure}. \`instar upgrade back ${version}\` rolls it back if that is possible; \`instar upgrade approve ${version}\` keeps it.`
+        `Version ${version} is on trial here and failed: ${trial.failure}. \`instar upgrade back ${version}\` rolls it back if that is possible; \`instar upgrade approve ${version}\` keeps it; a repair replaces it.`
       )
     } else if (lack !== undefined) {
       problems.push(`Version ${version} is blocked at this peer: ${lack.words}.`)

@@ -16,7 +16,7 @@ export interface Route {
   /** The contract revision with which this peer answers the calls. Set only if the version is `served`. */
   readonly revision?: number
   /**
-   * Set if other code may answer this version soon. The peer is then switching, is on trial, runs a superseded version, or has not upgraded
+   * Set if other code may answer this version soon. The peer is then switching, is on trial, runs superseded code, or has not upgraded
    * to this contract yet.
    */
   readonly isProvisional?: true
@@ -71,10 +71,11 @@ export function routesOf(state: PeerState): Routes {
   const newest = newestKnown(state)
   const diverged = divergedAt(state)
   if (lineage === undefined) return { entries: [], served: undefined, newest }
-  // A superseded version may never have passed its trial, because its repair has ended that trial and was then rolled back.
-  const isChanging =
-    [...state.versions.values()].some(({ phase }) => occupiesLimit(phase)) ||
-    supersederOf(log, state.running) !== undefined
+  // Superseded code may never have passed its trial, because its repair has ended that trial and was then rolled back.
+  const awaitsRepair =
+    state.running < log.length &&
+    (supersederOf(log, classAt(log, lineage, state.running).codeVersion) ?? 0) > state.running
+  const isChanging = awaitsRepair || [...state.versions.values()].some(({ phase }) => occupiesLimit(phase))
   const entries = log
     .filter(({ version }) => version >= lineage.since)
     .map(({ version }): Route => {
