@@ -1,7 +1,7 @@
 import { CallError, type CalledClass, type Routes, type VersionLog } from '@instar/core'
 import { Caller, type Call, type Channel, type ChannelPool, type RequestId, type RetryCounters } from '@instar/rpc'
 import { committedMethod, openSession, openSessionMethod } from '@instar/simulator-runtime/codec'
-import { addressOf, readdress, waitIfForked } from './readdress.js'
+import { addressOf, readdress, throwNotYetIfForked } from './readdress.js'
 import type { Router } from './router.js'
 
 export interface CallOut extends Call {
@@ -81,7 +81,7 @@ export class Outgoing {
       return await send(first)
     } catch (thrown) {
       return send(readdress(versionLog(), { ...queued, ...first }, thrown)).catch((again: unknown) => {
-        waitIfForked(queued, again)
+        throwNotYetIfForked(queued, again)
         throw again
       })
     }

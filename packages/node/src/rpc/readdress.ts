@@ -18,8 +18,8 @@ export function addressOf(log: VersionLog, { className, version, contractId }: Q
   throw new CallError('Diverged', { message })
 }
 
-/** Makes a queued call wait if the receiver has refused it because of a fork, which the root has yet to decide. @throws CallError NotYet */
-export function waitIfForked({ contractId }: Queued, thrown: unknown): void {
+/** Turns a refusal because of a fork into `NotYet`, so that the call waits for the root's decision. @throws CallError NotYet */
+export function throwNotYetIfForked({ contractId }: Queued, thrown: unknown): void {
   if (!(thrown instanceof CallError) || thrown.detail.executed !== 'no') return
   // Without a contract id, a waiting call could reach the contract of the other side.
   if (thrown.code === 'UnknownVersion' || (thrown.code === 'Diverged' && contractId !== undefined))
@@ -33,7 +33,7 @@ export function waitIfForked({ contractId }: Queued, thrown: unknown): void {
  */
 export function readdress(log: VersionLog, called: Queued, thrown: unknown): CalledClass {
   if (!(thrown instanceof CallError) || thrown.detail.executed !== 'no') throw thrown
-  waitIfForked(called, thrown)
+  throwNotYetIfForked(called, thrown)
   if (!['NotYet', 'Superseded', 'Retired', 'UnknownClass'].includes(thrown.code)) throw thrown
   const { served, newest = 0 } = thrown.detail
   const other = served && findSameContract(log, called, served)

@@ -71,7 +71,7 @@ export function routesOf(state: PeerState): Routes {
   const newest = newestKnown(state)
   const diverged = divergedAt(state)
   if (lineage === undefined) return { entries: [], served: undefined, newest }
-  // Superseded code may never have passed its trial, because its repair has ended that trial and was then rolled back.
+  // Superseded code counts as provisional. It may never have passed a trial: a repair can end that trial, and then be rolled back.
   const awaitsRepair =
     state.running < log.length &&
     (supersederOf(log, classAt(log, lineage, state.running).codeVersion) ?? 0) > state.running

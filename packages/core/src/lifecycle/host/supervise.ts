@@ -88,8 +88,8 @@ export function countCrash(turn: Turn, cause: string, suspect?: number, mayBeByC
 }
 
 /**
- * Retries the versions that were unloaded because they seemed to crash the host. The host still crashes, so they were not the cause. A
- * crash that a caller may have caused takes back only local failures. Otherwise that caller could open the health gates of other peers.
+ * Retries the versions that were unloaded because they seemed to crash the host. The host still crashes, so they were not the cause.
+ * If a caller may have caused the crash, only local failures are retried. Otherwise that caller could open the health gates of other peers.
  */
 function releaseSuspects(turn: Turn, mayBeByCaller: boolean): void {
   for (const { version, phase, isSuspected, isLocal } of turn.state.versions.values())

@@ -25,8 +25,8 @@ export function isVouchedCaller(state: Readonly<PeerState>, caller: string, now:
 }
 
 /**
- * Whether the named caller has chosen the input that caused a failure. This is not so for forwarded calls and timers, whose input can come
- * from a stranger (decision 113). Nor is it so if another caller may have caused the failure.
+ * Whether a direct call of the named caller has certainly caused a failure. Forwarded calls and timers are not direct, because their input
+ * can come from a stranger (decision 113).
  */
 export function isByDirectCall(by: CausedBy): by is Exclude<CausedBy, 'unknown'> {
   return by !== 'unknown' && by.isPassedOn !== true && by.isUncertain !== true && !isTimerCaller(by.caller)

@@ -103,7 +103,7 @@ const crashCallersMax = 8
 /**
  * Counts a crash. Several crashes by the same caller count as one.
  *
- * @param isUncertain whether the input may come from another caller. The caller is then no witness against the version.
+ * @param isUncertain whether the input may come from another caller. The crash then cannot blame the version.
  */
 export function countCrash(
   { crashes }: TrialWatch,

@@ -104,7 +104,7 @@ export function argumentsOf(facade: Facade, method: FacadeMethod, request: CallR
   }
   if (!Array.isArray(args)) throw invalid('the arguments must be an array')
   // Some validators overflow the stack when they collect the flaws of a huge input. That is the caller's fault.
-  const explained = (error: unknown): unknown =>
+  const overflowToInvalid = (error: unknown): unknown =>
     error instanceof RangeError && error.message.includes('call stack')
       ? invalid('the arguments are too large or too deep to check')
       : error
@@ -113,11 +113,11 @@ export function argumentsOf(facade: Facade, method: FacadeMethod, request: CallR
     valid = validate<readonly unknown[]>(method.input, args, invalid)
   } catch (error) {
     // Either the arguments are invalid or the validator itself failed. A failing validator is the fault of the class.
-    throw toCallError(explained(error), facade, method.name)
+    throw toCallError(overflowToInvalid(error), facade, method.name)
   }
   if (valid instanceof Promise) {
     valid = valid.catch((error: unknown) => {
-      throw explained(error)
+      throw overflowToInvalid(error)
     })
     // The arguments are awaited only later. The handler here prevents an unhandled rejection in the meantime.
     valid.catch(() => undefined)
