@@ -107,6 +107,17 @@ it('rolling continues past a peer whose rollback is stuck after a local failure'
   expect(simulation.nowMs).toBeGreaterThan(30 * minute)
 })
 
+it('rolling waits for a peer that holds a failed trial, even if the failure is local', () => {
+  const simulation = network(3, rolling)
+  for (const peer of simulation.peers) {
+    const held = claim(peer, 'held', 2, 'trial')
+    const versions = held.versions.map(each => ({ ...each, isLocal: true, hasFailed: true }) as const)
+    hear(peer, { ...held, versions }, certificate)
+  }
+  wait(simulation, 2 * hour)
+  expect(simulation.peers.filter(peer => peer.state.running === 2)).toEqual([])
+})
+
 describe('rolling upgrades one peer at a time', () => {
   it('after an unvouched peer has delayed all peers', () => {
     const simulation = network(4, rolling)

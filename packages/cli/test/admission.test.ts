@@ -216,7 +216,15 @@ describe('instar revoke', () => {
   it('revokes in one command all 333 peers that report a version as failed, and no other peer', async () => {
     const liars = Array.from({ length: 333 }, (_, i) => `12D3KooW${`${i}`.replaceAll('0', 'z').padEnd(44, 'x')}`)
     showPeers([
-      ...liars.map(peer => ({ peer, versions: [{ version: 2, phase: 'introduceFailed' as const }] })),
+      ...liars.map((peer, i) => ({
+        peer,
+        versions: [
+          {
+            version: 2,
+            ...(i % 2 === 0 ? ({ phase: 'introduceFailed' } as const) : ({ phase: 'trial', hasFailed: true } as const))
+          }
+        ]
+      })),
       {
         peer: someone,
         versions: [

@@ -11,6 +11,7 @@ export {
   parseAnnouncement,
   repeatMsMax,
   repeatMsMin,
+  reportsFailure,
   type Announcement,
   type AnnouncementContent,
   type VersionRef

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest'
 import {
   defined,
   isFailurePhase,
+  reportsFailure,
   sha256Hex,
   toTimerCaller,
   type CallFigures,
@@ -37,7 +38,7 @@ function afterAttack(attack: Attack, upgrade: (version: number) => ClassUpgrade,
   }
   simulation.run(() => {
     for (const victim of victims) attack(victim)
-    return victims.every(victim => /failed|rolledBack/i.test(phaseOf(victim, 2) ?? ''))
+    return victims.every(victim => victim.announced?.versions.some(reportsFailure))
   })
   wait(simulation)
   for (const victim of victims) {
@@ -49,6 +50,8 @@ function afterAttack(attack: Attack, upgrade: (version: number) => ClassUpgrade,
   wait(simulation)
   return other
 }
+
+const vouchedCallers = ({ state }: SimulatedPeer) => [...state.roster.values()].map(each => each.announcement.peer)
 
 function reportCalls(peer: SimulatedPeer, failingCallers: readonly string[], uncertain = 0): void {
   if (phaseOf(peer, 2) !== 'trial') return
@@ -162,6 +165,44 @@ describe('while callers keep one peer from building the state of a twin, another
   })
 })
 
+describe.each<[string, Partial<ClassUpgrade>]>([
+  ['the upgrade has no rollback', { back: 'none' }],
+  ['the health policy says so', { back: 'exact', health: { onFailure: 'hold' } }]
+])('after two peers have held a failed trial because %s, a third peer', (_, over) => {
+  const upgrade = (version: number) => ({ ...twinUpgrade(version), ...over })
+  const byStrangers: Attack = victim => reportCalls(victim, ['a', 'b'])
+  const byTrusted: Attack = victim => reportCalls(victim, vouchedCallers(victim))
+
+  it.each([false, true])('does not try a version that is to blame (compacted journal: %s)', compact => {
+    const other = afterAttack(byTrusted, upgrade, compact)
+    expect(other.state.versions.get(2)).toMatchObject({
+      phase: 'waiting',
+      reason: expect.stringMatching(/failed at 2 of/) as string
+    })
+  })
+
+  it('tries the version if strangers may be the cause, and commits it only when its own callers have used it', () => {
+    const other = afterAttack(byStrangers, upgrade)
+    expect(phaseOf(other, 2)).toBe('trial')
+    reportCalls(other, [])
+    expect(phaseOf(other, 2)).toBe('committed')
+  })
+
+  it('does not try the version if the evidence arrives after the failure', () => {
+    const attack: Attack = victim => {
+      byStrangers(victim)
+      byTrusted(victim)
+    }
+    expect(phaseOf(afterAttack(attack, upgrade), 2)).toBe('waiting')
+  })
+
+  it('upgrades after a signed resume, which also makes the two peers check their trials again', () => {
+    const { simulation } = afterAttack(byTrusted, upgrade)
+    for (const peer of simulation.peers) peer.trust({ fact: 'resume', version: 2, order: '2026-02-01T00:00:00.000Z' })
+    simulation.run(() => simulation.peers.every(peer => peer.isCommittedAt(2)))
+  })
+})
+
 describe('after callers have made two peers roll back, a third peer', () => {
   const strangers: Attack = victim => reportCalls(victim, ['a', 'b'])
 
@@ -177,8 +218,6 @@ describe('after callers have made two peers roll back, a third peer', () => {
     reportCalls(other, ['c', 'd'])
     expect(phaseOf(other, 2)).toBe('rollingBack')
   })
-
-  const vouchedCallers = ({ state }: SimulatedPeer) => [...state.roster.values()].map(each => each.announcement.peer)
 
   it('does not try the version if the callers have certificates', () => {
     const vouched: Attack = victim => reportCalls(victim, vouchedCallers(victim))

@@ -77,7 +77,9 @@ export function failures(
     if (!isChanged) continue
     const failed = admitted.filter(
       ({ announcement, troubleMonoMs }) =>
-        (isFailurePhase(phaseAt(announcement, version) ?? 'known') && troubleMonoMs.get(version)! > resumedMonoMs) ||
+        ((isFailurePhase(phaseAt(announcement, version) ?? 'known') ||
+          announcement.versions.some(each => each.version === version && each.phase === 'trial' && each.hasFailed)) &&
+          troubleMonoMs.get(version)! > resumedMonoMs) ||
         (withAhead &&
           !announcement.versions.some(({ phase }) => phase === 'diverged') &&
           (phaseAt(announcement, version) === 'superseded' || announcement.running.version > state.log.length))

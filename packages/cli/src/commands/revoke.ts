@@ -1,5 +1,5 @@
 import { join, resolve } from 'node:path'
-import { InstarError, isFailurePhase } from '@instar/core'
+import { InstarError, reportsFailure } from '@instar/core'
 import type { PeerStatus, Why } from '@instar/node/control'
 import type { AdmissionChange, AdmissionMetadata, TrustState } from '@instar/signer'
 import { admissionLedgerFile } from '../authoring/admission-keys.js'
@@ -75,8 +75,7 @@ export function addRevoke(program: Command): void {
 /** Returns the other admitted peers that report a failure of a version. @throws InstarError BadInput if there are no such peers */
 function failedAt(version: number, { peers }: PeerStatus): readonly string[] {
   const failed = peers.filter(
-    ({ admitted, versions }) =>
-      admitted && versions.some(each => each.version === version && isFailurePhase(each.phase))
+    ({ admitted, versions }) => admitted && versions.some(each => each.version === version && reportsFailure(each))
   )
   if (failed.length > 0) return failed.map(({ peer }) => peer)
   throw new InstarError(

@@ -179,7 +179,12 @@ export function peerTable(peers: readonly NeighbourStatus[], output: Output): Li
     each.class,
     `v${each.running}`,
     served(each.served),
-    each.versions.map(({ version, phase }) => `v${version} ${colourPhase(phase, output)}`).join(', '),
+    each.versions
+      .map(
+        ({ version, phase, hasFailed }) =>
+          `v${version} ${hasFailed ? output.style('red', 'failed on trial') : colourPhase(phase, output)}`
+      )
+      .join(', '),
     reachability(each, output),
     reasonOf(each, output)
   ])

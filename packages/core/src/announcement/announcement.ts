@@ -42,10 +42,12 @@ const progressSchema = z.strictObject({
   phase: z.enum(phases),
   /**
    * Set if the failure may come from the peer's own data or from untrusted callers. Such a failure does not stop other peers from trying
-   * the version. In the phase `introducing`, it means that the twin's build is too slow for other peers to wait for. In the phase `trial`,
-   * it means that the commit is late, and that untrusted callers may be the cause.
+   * the version. In the phase `introducing`, it means that the twin's build is too slow for other peers to wait for. In the phase `trial`
+   * without `hasFailed`, it means that the commit is late, and that untrusted callers may be the cause.
    */
   isLocal: z.literal(true).optional(),
+  /** Set if the trial has failed, but the peer keeps running the version (§15). */
+  hasFailed: z.literal(true).optional(),
   /** For a failure: the id of the newest signed resume order that the peer had applied before the version failed (§1). */
   afterResume: z.string().max(80).optional()
 })
@@ -118,6 +120,11 @@ export type AnnouncedWait = Readonly<z.infer<typeof waitSchema>>
 export type AnnouncedProgress = Readonly<z.infer<typeof progressSchema>>
 /** A version number with a prefix of its chain id, the hash that identifies the version's history (R1). */
 export type VersionRef = Readonly<z.infer<typeof versionRef>>
+
+/** Whether a peer reports that a version has failed there. A held trial has failed too, although the version still runs. */
+export function reportsFailure({ phase, hasFailed }: Pick<AnnouncedProgress, 'phase' | 'hasFailed'>): boolean {
+  return isFailurePhase(phase) || (phase === 'trial' && hasFailed === true)
+}
 
 /** Reads an announcement. The caller must have verified its signature. Never throws. */
 export function parseAnnouncement(payload: Uint8Array): Verdict<Announcement> {

@@ -1,4 +1,4 @@
-import type { Announcement } from '../announcement/announcement.js'
+import { reportsFailure, type Announcement } from '../announcement/announcement.js'
 import { isFailurePhase, type Phase } from '../lifecycle/phase.js'
 import type { Now } from '../lifecycle/input.js'
 import { newestKnown, type PeerState, type VersionProgress } from '../lifecycle/state.js'
@@ -39,6 +39,8 @@ const untried: ReadonlySet<Phase> = new Set<Phase>([
  * - Before the commit, until this peer's own callers have used the version. Otherwise an idle peer would commit a bad version.
  *
  * Before the upgrade, the gate also counts peers that have left the version for an unknown later one, because it may have been halted.
+ *
+ * A failed trial counts the same, whether the peer has rolled back or holds the version on trial.
  *
  * Failures before a `resume` are ignored. Each version has its own gate, so a failed version does not block the version that fixes it.
  */
@@ -160,10 +162,11 @@ function hasFailed(
   { entry, objectsAs }: CountedPeer,
   { version, log, resumedMonoMs, order, also, newest }: Counted
 ): boolean {
-  const { phase, isLocal, afterResume } = announcedProgress(entry.announcement, version) ?? {}
+  const progress = announcedProgress(entry.announcement, version)
+  const { phase, isLocal, afterResume } = progress ?? {}
   const isAhead = also === 'ahead' && hasMovedOn(entry.announcement, phase, newest)
-  const isFailed =
-    phase !== undefined && isFailurePhase(phase) && (isLocal !== true || (also === 'local' && phase === 'rolledBack'))
+  const countsIfLocal = also === 'local' && (phase === 'rolledBack' || phase === 'trial')
+  const isFailed = progress !== undefined && reportsFailure(progress) && (isLocal !== true || countsIfLocal)
   if (!isAhead && !isFailed) return false
   // A version has no code that could fail at a class that it does not change.
   if (objectsAs === undefined || upgradeAt(log, objectsAs, version) === undefined) return false

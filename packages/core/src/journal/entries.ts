@@ -65,6 +65,8 @@ export type JournalEntry =
       readonly wasSuspect?: boolean
       /** Why the trial failed. Used if the peer keeps the failed version instead of rolling back. An empty string clears the failure. */
       readonly failure?: string
+      /** Set with `failure`, if there is evidence that the version has caused it. */
+      readonly isBlamed?: true
       /** Why the previous version cannot use the current state (§8). */
       readonly unreadable?: string
       /** An operator has approved the version. */

@@ -1,9 +1,15 @@
-import { loadMax, pastFailuresMax, type Announcement, type AnnouncementContent } from '../announcement/announcement.js'
+import {
+  loadMax,
+  pastFailuresMax,
+  reportsFailure,
+  type Announcement,
+  type AnnouncementContent
+} from '../announcement/announcement.js'
 import { isSameJson } from '../codec/json.js'
 import { chainIdPrefix, classAt, supersederOf, type Lineage } from '../version-log/version-log.js'
 import { divergedAt, rollbackTargetOf } from './versions/history.js'
 import { defined } from '../defined.js'
-import { isFailurePhase, type Phase } from './phase.js'
+import type { Phase } from './phase.js'
 import { servedRange } from './host/routes.js'
 import type { PeerState } from './state.js'
 import { crashLoopOf, crashLoopWords } from './host/supervise.js'
@@ -124,14 +130,15 @@ function unsettled(state: PeerState): Announcement['versions'] {
       .filter(({ version }) => !(walk?.isBegun === true && version > walk.from && version < walk.to))
       .sort((a, b) => a.version - b.version)
       .slice(0, versionsMax)
-      .map(({ version, phase, reason, cause, wait, isLocal }) => {
+      .map(({ version, phase, reason, cause, wait, isLocal, trial }) => {
         const text = reason ?? cause
-        const afterResume = isFailurePhase(phase) ? state.resumedHere.get(version)?.order : undefined
+        const hasFailed = trial?.failure !== undefined || undefined
+        const afterResume = reportsFailure({ phase, hasFailed }) ? state.resumedHere.get(version)?.order : undefined
         return {
           version,
           chainId: chainIdPrefix(state.log, version) ?? '',
           phase,
-          ...defined({ reason: text?.slice(0, reasonCharactersMax), wait, isLocal, afterResume })
+          ...defined({ reason: text?.slice(0, reasonCharactersMax), wait, isLocal, hasFailed, afterResume })
         }
       })
   )

@@ -34,7 +34,13 @@ function readBySchedules(entry: RosterEntry | undefined): readonly unknown[] {
   // Schedules do not read announcements of peers that are not admitted.
   if (entry === undefined || entry.admission.by === 'nothing') return []
   const { class: className, groups, labels, running, floor, served, versions, pastFailures } = entry.announcement
-  const phases = versions.map(({ version, chainId, phase, isLocal }) => [version, chainId, phase, isLocal])
+  const phases = versions.map(({ version, chainId, phase, isLocal, hasFailed }) => [
+    version,
+    chainId,
+    phase,
+    isLocal,
+    hasFailed
+  ])
   return [phases, pastFailures, className, groups, labels, running, floor, served, entry.admission]
 }
 

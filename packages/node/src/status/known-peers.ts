@@ -2,9 +2,9 @@ import {
   defined,
   byPeer,
   announcesCrashLoop,
-  isFailurePhase,
   isVouchedFor,
   occupiesLimit,
+  reportsFailure,
   serves,
   supersederOf,
   exclusionReason,
@@ -58,11 +58,11 @@ export function surveyPeers(
 
   const byKind = Map.groupBy(roster.values(), (entry): Kind => {
     const { announcement } = entry
-    const phases = versionsShown(state, announcement).map(({ phase }) => phase)
+    const shown = versionsShown(state, announcement)
     if (exclusionReason(state, entry, now) !== undefined) return 'stranger'
-    if (phases.some(isFailurePhase) || announcesCrashLoop(announcement)) return 'failing'
+    if (shown.some(reportsFailure) || announcesCrashLoop(announcement)) return 'failing'
     if (isWaitedFor(entry)) return 'waitedFor'
-    if (phases.some(occupiesLimit)) return 'upgrading'
+    if (shown.some(({ phase }) => occupiesLimit(phase))) return 'upgrading'
     if (isSilent(entry)) return 'silent'
     return connected.has(announcement.peer) ? 'neighbour' : 'other'
   })
@@ -107,7 +107,7 @@ function waitedFor(
 function versionsShown(
   { log, running }: Readonly<PeerState>,
   { versions, pastFailures }: Announcement
-): readonly Pick<Announcement['versions'][number], 'version' | 'phase' | 'reason'>[] {
+): readonly Pick<Announcement['versions'][number], 'version' | 'phase' | 'reason' | 'hasFailed'>[] {
   if (pastFailures === undefined) return versions
   const failures = pastFailures.filter(
     ({ version }) => version === running || (version > running && supersederOf(log, version) === undefined)
@@ -119,10 +119,10 @@ function versionsShown(
 function addTo(spread: ReadonlyMap<number, Spread>, state: Readonly<PeerState>, announcement: Announcement): void {
   const [{ running }, versions] = [announcement, versionsShown(state, announcement)]
   for (const [version, counts] of spread) {
-    const phase = versions.find(each => each.version === version)?.phase
+    const progress = versions.find(each => each.version === version)
     if (running.version >= version) counts.running++
-    if (running.version >= version || phase !== undefined) counts.known++
-    if (phase !== undefined && isFailurePhase(phase)) counts.failing++
+    if (running.version >= version || progress !== undefined) counts.known++
+    if (progress !== undefined && reportsFailure(progress)) counts.failing++
   }
 }
 
@@ -186,10 +186,10 @@ function neighbourStatus(
     running: announcement.running.version,
     floor: announcement.floor,
     ...defined({ served: announcement.served }),
-    versions: versionsShown(state, announcement).map(({ version, phase, reason }) => ({
+    versions: versionsShown(state, announcement).map(({ version, phase, reason, hasFailed }) => ({
       version,
       phase,
-      ...defined({ reason })
+      ...defined({ reason, hasFailed })
     })),
     lastHeardMs: Math.max(0, Math.round(now.monoMs - entry.heardMonoMs)),
     reachable: silentSinceMs(state, entry, now, contacts) === undefined,

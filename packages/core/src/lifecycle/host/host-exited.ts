@@ -4,7 +4,7 @@ import { causeOnTrial, mayBeByStranger, isEvidence } from '../trial/evidence.js'
 import type { CausedBy, HostExited } from '../input.js'
 import { leaveOut } from '../introduce/leave-out.js'
 import { handleVersionCrash } from './simulation-failed.js'
-import { countCrash, goalNow } from './supervise.js'
+import { countHostCrash, goalNow } from './supervise.js'
 import { failedOnTrial } from '../trial/trial.js'
 import { progressOf, type Turn } from '../turn.js'
 
@@ -27,7 +27,7 @@ export function hostExited(turn: Turn, fact: HostExited): void {
   // A crash caused by a known caller does not count towards the restart limit. The peer refuses that call from now on, so the code can
   // stay.
   const caller = by === undefined || by === 'unknown' ? undefined : by.caller
-  if (caller === undefined) countCrash(turn, cause, suspect, causeOnTrial(fact) !== undefined)
+  if (caller === undefined) countHostCrash(turn, cause, suspect, causeOnTrial(fact) !== undefined)
   // If the cause of the crash is known, restart after a short pause at most. The crash should not recur, because the peer removes the
   // faulty code or refuses the call.
   const isKnown = suspect !== undefined || caller !== undefined

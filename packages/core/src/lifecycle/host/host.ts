@@ -14,7 +14,7 @@ import { recordUpgradeTo, leave } from '../upgrade/record-upgrade.js'
 import { stopOf } from '../versions/stop.js'
 import { needsRefusedProgram } from './programs.js'
 import { rehearsePendingAgain } from './service-config.js'
-import { countCrash, goalNow } from './supervise.js'
+import { countHostCrash, goalNow } from './supervise.js'
 import { failedOnTrial, recordUnreadableData, rollbackFailed } from '../trial/trial.js'
 import type { Goal, SwitchPurpose } from './host-state.js'
 import type { PeerState } from '../state.js'
@@ -229,7 +229,7 @@ function switchFailed(
     host.failures++
     host.retryMonoMs = now.monoMs + backoffMs(timing, host.failures)
     if (purpose === 'start' && !isResourceShortage) {
-      countCrash(turn, outcome.cause)
+      countHostCrash(turn, outcome.cause)
       withdrawSuspect(turn, outcome.cause, true)
       const progress = state.versions.get(state.running)
       if (progress?.phase === 'trial' && isProgramStart) failedOnTrial(turn, progress, outcome.cause, 'unknown')

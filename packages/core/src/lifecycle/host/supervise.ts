@@ -1,9 +1,9 @@
-import { upgradeAt } from '../../version-log/version-log.js'
 import { desiredGoal } from './goal.js'
 import type { Goal } from './host-state.js'
 import { isSwitching } from '../phase.js'
 import { effectivePolicy } from '../policy/policy.js'
 import type { PeerState } from '../state.js'
+import { canRollBack } from '../trial/trial-policy.js'
 import { setPhase, wakeAtMono, type Turn } from '../turn.js'
 
 /** After this many crashes of committed code in a row, the peer reports a crash loop. */
@@ -70,7 +70,7 @@ function lastCrashIsOver(host: PeerState['host'], runsWellAfterMs: number, monoM
  * @param suspect the contract revision whose code caused the crash, if known
  * @param mayBeByCaller whether a caller may have caused the crash, although it could not be traced to a call
  */
-export function countCrash(turn: Turn, cause: string, suspect?: number, mayBeByCaller = false): void {
+export function countHostCrash(turn: Turn, cause: string, suspect?: number, mayBeByCaller = false): void {
   const { state, now } = turn
   const { host } = state
   if (!isObjectCommitted(state) && !isHeldWithoutRollback(state)) {
@@ -103,10 +103,8 @@ function isObjectCommitted({ versions, running }: PeerState): boolean {
 }
 
 /** Whether the object has failed its trial and cannot roll back. As with committed code, only an upgrade can then end its crashes. */
-function isHeldWithoutRollback({ versions, running, lineage, log }: PeerState): boolean {
-  const progress = versions.get(running)
-  if (progress?.phase !== 'trial' || progress.trial?.failure === undefined || lineage === undefined) return false
-  return upgradeAt(log, lineage, running)?.back === 'none'
+function isHeldWithoutRollback(state: PeerState): boolean {
+  return state.versions.get(state.running)?.trial?.failure !== undefined && !canRollBack(state, state.running)
 }
 
 /**

@@ -59,6 +59,8 @@ export interface TrialWatch {
   }
   /** Why the trial failed. Used if the peer keeps running the failed version instead of rolling back. */
   failure: string | undefined
+  /** Whether there is evidence that the version has caused `failure`. Without evidence, the peer announces the failure as local. */
+  isBlamed: boolean
   /** Describes a state entry that the previous version cannot read. While this is set, the peer does not roll back automatically (§8). */
   unreadable: string | undefined
   /** Whether an operator has approved the version, which turns off the trial's health checks. */
@@ -91,6 +93,7 @@ export function createTrialWatch(
     crashes: { own: 0, isOutsideCalls: false, callers: new Set(), witnesses: new Set(), cause: undefined },
     probes: { missed: 0, answered: 0, cause: undefined, isUncertain: false, areMissesNew: false },
     failure: undefined,
+    isBlamed: false,
     unreadable: undefined,
     approved: false,
     round: 0

@@ -83,7 +83,10 @@ export function foldTrial(
   if (lastedMs !== undefined) trial.begunMonoMs = monoMs - lastedMs
   if (before !== undefined) trial.before = before
   if (entry.wasSuspect !== undefined) trial.wasSuspect = entry.wasSuspect
-  if (failure !== undefined) trial.failure = failure === '' ? undefined : failure
+  if (failure !== undefined) {
+    trial.failure = failure === '' ? undefined : failure
+    trial.isBlamed = entry.isBlamed === true
+  }
   if (entry.unreadable !== undefined) trial.unreadable = entry.unreadable
   if (entry.approved === true) trial.approved = true
 }
@@ -138,6 +141,7 @@ export function compactTrial(
             before: trial.before,
             wasSuspect: trial.wasSuspect || undefined,
             failure: trial.failure,
+            isBlamed: trial.isBlamed || undefined,
             unreadable: trial.unreadable,
             approved: trial.approved || undefined
           })

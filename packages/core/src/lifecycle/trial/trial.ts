@@ -12,7 +12,7 @@ import { isSwitching } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { stopOf } from '../versions/stop.js'
 import { note, rememberTrial } from './trial-journal.js'
-import { trialPolicy } from './trial-policy.js'
+import { canRollBack, trialPolicy } from './trial-policy.js'
 import { setPhase, wakeAtMono, type Turn } from '../turn.js'
 
 /**
@@ -40,8 +40,8 @@ export function endTrials(turn: Turn): void {
   // One caller can keep a trial from ending. Announce such a delay as local, so that it does not stop a rolling upgrade (decision 103).
   const stableMs = upgradeAt(state.log, state.lineage, progress.version)?.stableMs ?? 0
   const isLate = now.monoMs - trial.begunMonoMs > waitMs + stableMs + idleCommitMs
-  const isServing = state.host.status === 'up' && trial.failure === undefined
-  progress.isLocal = (isLate && isServing && !hasTrialEvidence(turn, trial, policy)) || undefined
+  const isDelayed = isLate && state.host.status === 'up' && !hasTrialEvidence(turn, trial, policy)
+  progress.isLocal = (trial.failure === undefined ? isDelayed : !trial.isBlamed) || undefined
   for (const atMs of [timeoutMs, idleCommitMs].map(ms => trial.begunMonoMs + ms))
     if (atMs > now.monoMs) wakeAtMono(turn, atMs)
 }
@@ -96,7 +96,7 @@ function missingWithoutTimeout({ state, now }: Turn, version: number): string | 
 }
 
 /**
- * Handles a failed trial. The peer either rolls back, or keeps the new version and reports the failure once. If the old version cannot read
+ * Handles a failed trial. The peer either rolls back, or keeps the new version and reports the failure. If the old version cannot read
  * the current state, the peer leaves the decision to the operator, because a rollback would make even more calls fail.
  */
 function trialFailed(turn: Turn, progress: VersionProgress, watch: TrialWatch, cause: string): void {
@@ -114,10 +114,12 @@ function trialFailed(turn: Turn, progress: VersionProgress, watch: TrialWatch, c
     rollBack(turn, version, cause, !hasTrialEvidence(turn, watch, policy))
     return
   }
-  if (watch.failure !== undefined) return
-  watch.failure = cause
-  progress.cause = cause
-  note(turn, version, { failure: cause })
+  // The held version keeps running, so evidence against it can still arrive.
+  const isBlamed = watch.isBlamed || hasTrialEvidence(turn, watch, policy)
+  if (watch.failure !== undefined && isBlamed === watch.isBlamed) return
+  watch.failure = progress.cause = cause
+  watch.isBlamed = isBlamed
+  note(turn, version, { failure: cause, ...defined({ isBlamed: isBlamed || undefined }) })
 }
 
 function rollsBackByItself(state: PeerState, version: number, { unreadable }: TrialWatch): boolean {
@@ -169,10 +171,6 @@ function isSwitchingToLater({ versions, running }: PeerState): boolean {
   return [...versions.values()].some(({ version, phase }) => version > running && isSwitching(phase))
 }
 
-function canRollBack({ lineage, log }: PeerState, version: number): boolean {
-  return lineage !== undefined && upgradeAt(log, lineage, version)?.back !== 'none'
-}
-
 /** Records that the version on trial has written data that the previous version cannot read (§8). */
 export function recordUnreadableData(turn: Turn, plan: number, cause: string): void {
   const { versions, running, host } = turn.state
@@ -216,7 +214,7 @@ export function failedOnTrial(turn: Turn, progress: VersionProgress, cause: stri
   if (by === undefined) progress.trial.crashes.isOutsideCalls = true
 }
 
-/** Restarts the trial's health checks at the operator's request. */
+/** Restarts the trial's health checks after a `resume`. */
 export function restartTrialChecks(turn: Turn, progress: VersionProgress): void {
   const { trial, version } = progress
   if (progress.phase !== 'trial' || trial === undefined) return
@@ -231,6 +229,7 @@ export function restartTrialChecks(turn: Turn, progress: VersionProgress): void 
   trial.probes.missed = 0
   trial.begunMonoMs = turn.now.monoMs
   trial.failure = undefined
+  trial.isBlamed = false
   progress.cause = undefined
   progress.watchedMonoMs = turn.now.monoMs
   note(turn, version, { failure: '', lastedMs: 0, wasSuspect: false })
@@ -241,6 +240,7 @@ export function approveTrial(turn: Turn, progress: VersionProgress): void {
   if (progress.phase !== 'trial' || trial === undefined) return
   trial.approved = true
   trial.failure = undefined
+  trial.isBlamed = false
   progress.cause = undefined
   note(turn, version, { approved: true, failure: '' })
 }

@@ -159,8 +159,9 @@ function questionsOf(
           const row = rowOf(peer, self.class, version, rollOutPositionOf(chainId, peer).place)
           const endedMs = waited.endedMs.get(peer.announcement.peer) ?? 0
           const member = toMember(row, peer, overstays(phaseAt(peer.announcement, version), endedMs))
-          const isLocal = peer.announcement.versions.some(each => each.version === version && each.isLocal === true)
-          const isDelayed = isLocal && (member.phase === 'trial' || member.phase === 'rollingBack')
+          const { isLocal, hasFailed } = peer.announcement.versions.find(each => each.version === version) ?? {}
+          const isDelayed =
+            isLocal === true && hasFailed !== true && (member.phase === 'trial' || member.phase === 'rollingBack')
           return isDelayed ? { ...member, isDelayedByCallers: true } : member
         },
         isBefore: (a, b) => a.peer < b.peer,

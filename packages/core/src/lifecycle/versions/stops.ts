@@ -4,7 +4,7 @@ import { conflictAt, divergedAt } from './history.js'
 import { isFailurePhase, isStopped, isSwitching, type Phase } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { decisionWords, divergedWords, isKeptOut, stopOf, type Stop } from './stop.js'
-import { rollBack } from '../trial/trial.js'
+import { restartTrialChecks, rollBack } from '../trial/trial.js'
 import { newWaited, newProgress, newRehearsal, setPhase, type Turn } from '../turn.js'
 import { defined } from '../../defined.js'
 
@@ -99,7 +99,7 @@ function markDiverged(turn: Turn): void {
 }
 
 /**
- * Applies signed resume orders (§4). The peer retries a failed version, and ignores earlier failures at other peers (§1). Every start
+ * Applies signed resume orders (§4). The peer retries a failed version, checks a held trial again, and ignores earlier failures at other peers (§1). Every start
  * replays all orders, so this function skips the orders that it has already applied.
  */
 export function applyResumeOrders(turn: Turn): void {
@@ -128,6 +128,7 @@ export function recordResume(turn: Turn, version: number, order?: string): void 
   if (progress !== undefined) {
     progress.returns = 0
     endLeaveOut(turn, progress)
+    if (progress.trial?.failure !== undefined) restartTrialChecks(turn, progress)
   }
   if (progress !== undefined && version > state.running && givenUp.has(progress.phase)) startAgain(turn, progress)
 }

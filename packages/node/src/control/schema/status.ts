@@ -171,7 +171,17 @@ export const neighbourStatusSchema = z.object({
   running: version,
   floor: version,
   served: z.tuple([version, version]).optional(),
-  versions: z.array(z.object({ version, phase: z.enum(phases), reason: z.string().optional() })),
+  versions: z.array(
+    z.object({
+      version,
+      phase: z.enum(phases),
+      reason: z.string().optional(),
+      hasFailed: z
+        .literal(true)
+        .optional()
+        .describe('Set if the trial has failed, but the peer keeps running the version.')
+    })
+  ),
   lastHeardMs: z.number().describe("Milliseconds since the peer's last announcement, by the clock of this peer (§13)."),
   reachable: z.boolean(),
   connected: z.boolean(),
