@@ -223,7 +223,7 @@ export {
 export { differsFrom } from './roster/count.js'
 export { admittedMax, strangersMax, type Roster } from './roster/roster.js'
 export { firstOf } from './roster/sorted-list.js'
-export { isVouchedFor } from './roster/vouched.js'
+export { isVouchedFor, stoppingShare } from './roster/vouched.js'
 export { contractIdOf, findSameContract, type CalledClass } from './version-log/same-contract.js'
 export { flawInHistory } from './version-log/flaw-in-history.js'
 export {

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { defined, isVouchedCaller } from '@instar/core'
+import { defined, isVouchedCaller, isReachable, type RosterEntry } from '@instar/core'
 import { AdmissionService } from '../admission/admission-service.js'
 import { Announcements } from '../overlay/announcements.js'
 import { HeadTopic } from '../overlay/head-topic.js'
@@ -30,21 +30,21 @@ export async function createNetworkParts(foundation: Foundation) {
     onFact: input
   })
 
-  const clocks = new NeighbourClocks({
-    wallMs,
-    monoMs,
-    counts: peer => {
-      // Ignore the certificate's validity dates. Checking them would rely on the local clock, which is the clock being checked here.
-      const admission = engine.state.roster.get(peer)?.admission
-      return admission !== undefined && admission.by !== 'nothing'
-    }
-  })
+  // Ignore the certificate's validity dates. Checking them would rely on the local clock, which is the clock being checked here.
+  const isCounted = (entry: RosterEntry | undefined): boolean => entry !== undefined && entry.admission.by !== 'nothing'
+  const clocks = new NeighbourClocks({ wallMs, monoMs, counts: peer => isCounted(engine.state.roster.get(peer)) })
+  const countLivePeers = (): number => {
+    const { roster, config } = engine.state
+    return [...roster.values()].filter(
+      entry => isCounted(entry) && isReachable(entry, monoMs(), config.timing.unreachableAfterMs)
+    ).length
+  }
   const renewal =
     signer === undefined
       ? undefined
       : new Renewal({
           ...{ trust, signer, audit, wallMs, monoMs, log },
-          clockDifference: () => clocks.difference(),
+          isClockWrong: () => clocks.stopsRenewal(countLivePeers),
           onChange: () => events.emit('statusChanged')
         })
   const isVouched = (peer: string): boolean => isVouchedCaller(engine.state, peer, readNow())

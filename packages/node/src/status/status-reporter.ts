@@ -77,7 +77,7 @@ export class StatusReporter {
       network: config.network,
       addresses: overlay.addresses(),
       contacts: overlay.contacts(),
-      clock: { now: timeNow(), ...defined({ aheadMs: clock?.aheadMs }) },
+      clock: { now: timeNow(), ...defined({ aheadMs: clock?.aheadMs, disagreeing: clock && [...clock.peers] }) },
       trust: trustStatus(trust, init.renewal),
       admission,
       audit: init.audit.head(),

@@ -29,6 +29,13 @@ describe('comparing the clock with neighbours', () => {
     }
   })
 
+  it('stops the renewal only if the disagreeing neighbours are 5 % of all live peers', () => {
+    const watch = clocks()
+    expect(watch.stopsRenewal(() => 0)).toBe(false)
+    for (const peer of ['a', 'b', 'c', 'd']) watch.heard(peer, wallMs + day)
+    expect([4, 80, 81, 1000].map(live => watch.stopsRenewal(() => live))).toEqual([true, true, false, false])
+  })
+
   it('reports nothing any more after the clock was corrected', () => {
     const watch = clocks()
     watch.heard('a', wallMs - day)

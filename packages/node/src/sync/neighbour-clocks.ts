@@ -1,4 +1,4 @@
-import { durationWords, namePeers } from '@instar/core'
+import { durationWords, namePeers, stoppingShare } from '@instar/core'
 
 /** The difference between this peer's wall clock and the clocks of its neighbours. */
 export interface ClockDifference {
@@ -60,6 +60,17 @@ export class NeighbourClocks {
     const aheadMs = disagreeing[Math.floor(disagreeing.length / 2)]?.ms
     if (aheadMs === undefined || disagreeing.length <= ahead.length / 2) return undefined
     return { aheadMs, peers: disagreeing.map(({ peer }) => peer), asked: ahead.length }
+  }
+
+  /**
+   * Whether enough peers disagree with this clock to stop the renewal of trust documents. Without a renewal no upgrade starts, so this
+   * takes a share of the network, like every other stop (decision 114).
+   *
+   * @param countLivePeers counts the admitted peers that are not silent. It is called only if the clocks differ
+   */
+  stopsRenewal(countLivePeers: () => number): boolean {
+    const disagreeing = this.difference()?.peers.length
+    return disagreeing !== undefined && disagreeing >= stoppingShare * countLivePeers()
   }
 }
 

@@ -33,7 +33,7 @@ interface SigningInit {
   readonly checkEveryMs?: number
   /** If set, `caughtUp` is called before `start`, as if the peer had received the newest documents very quickly. */
   readonly isCaughtUp?: true
-  readonly clockDifference?: NonNullable<RenewalInit['clockDifference']>
+  readonly isClockWrong?: NonNullable<RenewalInit['isClockWrong']>
 }
 
 /** Starts a trust service and its renewal, without a disk or a network. */
@@ -63,7 +63,7 @@ async function startSigning(init: SigningInit): Promise<Signing> {
     signer: await openOnlineSigner({ directory: init.keys ?? network.keys, index, signers }),
     audit,
     ...clock,
-    ...defined({ clockDifference: init.clockDifference }),
+    ...defined({ isClockWrong: init.isClockWrong }),
     random: init.random ?? (() => 0.5),
     checkEveryMs,
     log
@@ -111,8 +111,8 @@ test('renews timestamp and snapshot soon after half of their lifetime, throughou
 test('signs nothing while its neighbours report a wrong clock, and continues when the clock is corrected', async () => {
   const clock = simulatedClock(Date.now())
   let isWrong = true
-  const clockDifference = () => (isWrong ? { aheadMs: 400 * day, peers: ['a', 'b', 'c'], asked: 3 } : undefined)
-  const peer = await startSigning({ network: await makeNetwork(), clock, clockDifference, isCaughtUp: true })
+  const isClockWrong = () => isWrong
+  const peer = await startSigning({ network: await makeNetwork(), clock, isClockWrong, isCaughtUp: true })
   await clock.pass(6 * day)
   expect(peer.signed).toEqual([])
   isWrong = false

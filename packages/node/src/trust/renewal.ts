@@ -1,7 +1,6 @@
 import { InstarError, messageOf } from '@instar/core'
 import { refreshTimestamp, renewalDue, type Expiry, type RenewalDue } from '@instar/signer'
 import type { Logger } from 'pino'
-import type { ClockDifference } from '../sync/neighbour-clocks.js'
 import type { AuditLog } from '../audit/audit-log.js'
 import type { OnlineSigner } from './online-signer.js'
 import type { TrustService } from './trust-service.js'
@@ -10,8 +9,8 @@ export interface RenewalInit {
   readonly trust: Pick<TrustService, 'state' | 'submit' | 'onChange'>
   readonly signer: OnlineSigner
   readonly audit: Pick<AuditLog, 'append'>
-  /** Returns the clock difference if the neighbours' clocks disagree with this peer's clock. The peer signs nothing while they do. */
-  readonly clockDifference?: () => ClockDifference | undefined
+  /** Whether enough other peers disagree with this peer's clock. The peer signs nothing while they do. */
+  readonly isClockWrong?: () => boolean
   /** How long new documents are valid. Default: the values of the signer package. */
   readonly expiry?: Partial<Expiry>
   readonly wallMs: () => number
@@ -131,7 +130,7 @@ export class Renewal {
 
   async #check(): Promise<void> {
     this.#watchClock()
-    if (this.#init.clockDifference?.() !== undefined) {
+    if (this.#init.isClockWrong?.() === true) {
       // Show no problem here, because the status already reports the difference between the clocks.
       this.#show(undefined, undefined)
       this.#checkIn(this.#checkEveryMs)

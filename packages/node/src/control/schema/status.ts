@@ -253,7 +253,11 @@ export const peerStatusSchema = z.object({
         .optional()
         .describe(
           'How far the clock is ahead of those of most neighbours; negative if it is behind. Absent if the clocks agree, or if the peer has no neighbours.'
-        )
+        ),
+      disagreeing: z
+        .array(z.string())
+        .optional()
+        .describe('The ids of the neighbours whose clocks differ by that much.')
     })
     .describe('Signing commands compare their own clock with it.'),
   trust: trustStatusSchema,
