@@ -1,19 +1,12 @@
-import {
-  canExtendChain,
-  InstarError,
-  messageOf,
-  type CodeRef,
-  type HostPlan,
-  type SimulationPlan,
-  type UpgradeStep
-} from '@instar/core'
-import type { Contract } from '../../contract/contract.js'
-import type { ClassDefinition, Initialize, ReadEntry } from '../../definition/define-class.js'
-import type { SimulationDefinition, Transform, UpgradeDefinition, Verify } from '../../definition/define-upgrade.js'
+import { canExtendChain, InstarError, messageOf, type CodeRef, type HostPlan, type UpgradeStep } from '@instar/core'
+import type { Initialize, ReadEntry } from '../../definition/define-class.js'
+import type { Transform, Verify } from '../../definition/define-upgrade.js'
 import type { EntriesTransform } from '../../definition/entries.js'
 import type { ReverseDefinition } from '../../definition/reverse.js'
 import type { Mapping } from '../../definition/twin.js'
-import type { FacadeCode, FacadeMethod, ShadowMethod, ShadowCode } from '../call/facade.js'
+import type { FacadeCode } from '../call/facade.js'
+import { classOf, mappingOf, reverseOf, toDefinition, upgradeOf, type Definition } from './definition.js'
+import { objectCode, simulationCode } from './facade-code.js'
 import { machineFaultIn } from './machine-fault.js'
 import { failedAt } from './failed-step.js'
 
@@ -133,107 +126,6 @@ async function readModule<T>(
   }
 }
 
-type Definition = ClassDefinition | UpgradeDefinition
-
-/** Recognises a definition by its fields and not by `instanceof`, because each bundle contains its own copy of the authoring functions. */
-function toDefinition(exported: unknown): Definition {
-  const definition = exported as { instar?: unknown; format?: unknown } | null | undefined
-  const instar = definition?.instar
-  if (instar !== 'class' && instar !== 'upgrade') {
-    throw new TypeError('its default export is neither a class (defineClass) nor an upgrade (defineUpgrade)')
-  }
-  if (definition?.format !== 1)
-    throw new TypeError(
-      `it uses format ${String(definition?.format)} of the authoring functions, but this release supports only format 1`
-    )
-  return exported as Definition
-}
-
-function classOf(definition: Definition): ClassDefinition {
-  return definition.instar === 'class' ? definition : definition.to
-}
-
-function mappingOf(definition: Definition): Mapping {
-  const { map, to } = upgradeOf(definition)
-  if (to.directory !== undefined)
-    throw new TypeError('the upgrade is a twin, but its new class keeps its state in files')
-  if (typeof map !== 'function') throw new TypeError('the upgrade is a twin without a mapping function')
-  return map
-}
-
-function objectCode(definition: Definition, plan: HostPlan): FacadeCode {
-  const code = classOf(definition)
-  if (code.contract.name !== plan.className) {
-    throw new TypeError(
-      `the class is called ${plan.className} in the descriptor, but ${code.contract.name} in the code`
-    )
-  }
-  const { revision, version, contractIds } = plan.object
-  const place = {
-    revision,
-    version,
-    contractIds,
-    role: 'object',
-    model: 'direct',
-    interceptorRevision: undefined
-  } as const
-  const facade = facadeCode(code.contract, { model: 'direct', disallow: {}, ...code }, place)
-  return { ...facade, directory: code.directory }
-}
-
-function simulationCode(
-  definition: Definition,
-  { revision, model, contractIds }: SimulationPlan,
-  role: 'past' | 'future',
-  delegate: FacadeCode
-): FacadeCode {
-  const upgrade = upgradeOf(definition)
-  const { from, to, [role]: code } = upgrade
-  if (code === undefined) throw new TypeError(`the upgrade has no ${role} simulation object`)
-  const [serves, delegateContract] = role === 'past' ? [from, to.contract] : [to.contract, from]
-  if (code.model !== model)
-    throw new TypeError(`its model is ${model} in the descriptor, but ${code.model} in the code`)
-  assertServes(delegate, delegateContract)
-  const place = { revision, version: revision, contractIds, role, model, interceptorRevision: undefined }
-  const config = code.config ?? upgrade.to.config
-  const facade = { ...facadeCode(serves, code, place), config }
-  if (model === 'direct') return facade
-  if (model === 'shadowed') return { ...facade, delegateShadows: shadowsOf(code, delegateContract) }
-  if (model === 'twin') {
-    const other = role === 'past' ? upgrade.future : upgrade.past
-    if (other?.model !== 'twin') throw new TypeError('only one of its two simulation objects is a twin')
-    return { ...facade, delegateShadows: shadowsOf(code, delegateContract), reverseShadows: shadowsOf(other, serves) }
-  }
-  if (code.instead === undefined) throw new TypeError('the interceptor has no `instead`')
-  const instead = facadeCode(
-    delegateContract,
-    { model, implementation: code.instead, disallow: {} },
-    {
-      ...place,
-      revision: delegate.revision,
-      version: delegate.version,
-      contractIds: delegate.contractIds,
-      interceptorRevision: revision
-    }
-  )
-  return { ...facade, instead: { ...instead, config } }
-}
-
-/**
- * Collects a class's shadow methods (`$m`), which mirror the commands of the neighbouring version (§7). Each of those commands needs one.
- */
-function shadowsOf(code: SimulationDefinition, delegate: Contract): ShadowCode {
-  const prototype = code.implementation.prototype as Record<string, unknown>
-  const shadows = new Map<string, ShadowMethod>()
-  for (const [name, { kind }] of Object.entries(delegate.methods)) {
-    const shadow = prototype[`$${name}`]
-    if (kind !== 'command') continue
-    if (typeof shadow !== 'function') throw new TypeError(`its class lacks the shadow $${name}`)
-    shadows.set(name, shadow as ShadowMethod)
-  }
-  return { implementation: code.implementation as unknown as ShadowCode['implementation'], shadows }
-}
-
 /**
  * Checks that every simulation object can mirror the commands of its neighbours (§7). A failure here means that the peer built an invalid
  * plan.
@@ -293,12 +185,6 @@ function stepCode(definition: Definition, step: UpgradeStep): StepCode {
   }
 }
 
-function reverseOf(definition: Definition): ReverseCode {
-  const { reverse } = upgradeOf(definition)
-  if (typeof reverse?.transform === 'function' || typeof reverse?.entries?.entries === 'function') return reverse
-  throw new TypeError('the descriptor names a reverse transform, but the upgrade has none')
-}
-
 const carriedOver = {
   transform: undefined,
   entries: undefined,
@@ -306,70 +192,4 @@ const carriedOver = {
   initialize: undefined,
   initializePast: undefined,
   verify: undefined
-}
-
-function upgradeOf(definition: Definition): UpgradeDefinition {
-  if (definition.instar !== 'upgrade') throw new TypeError('it defines a class, but an upgrade is needed')
-  return definition
-}
-
-/** Checks that a simulation object's delegate has all methods that the simulation object was written against. */
-function assertServes(delegate: FacadeCode, contract: Contract): void {
-  for (const [name, method] of Object.entries(contract.methods)) {
-    const served = delegate.methods.get(name)
-    if (served === undefined) {
-      throw new TypeError(
-        `it was written for an adjacent version with the method ${name}, which ${delegate.className} version ${delegate.revision} does not have`
-      )
-    }
-    if (served.kind !== method.kind) {
-      throw new TypeError(
-        `it expects ${name} to be a ${method.kind}, but it is a ${served.kind} in ${delegate.className} version ${delegate.revision}`
-      )
-    }
-  }
-}
-
-function facadeCode(
-  contract: Contract,
-  code: SimulationDefinition,
-  place: Pick<FacadeCode, 'revision' | 'version' | 'contractIds' | 'role' | 'model' | 'interceptorRevision'>
-): FacadeCode {
-  if (typeof code.implementation !== 'function') throw new TypeError('its implementation is not a class')
-  const prototype = code.implementation.prototype as Record<string, unknown>
-  const methods = new Map<string, FacadeMethod>()
-  for (const [name, method] of Object.entries(contract.methods)) {
-    // Names with `$` are reserved for shadow methods and for built-in methods of the runtime.
-    if (name.startsWith('$'))
-      throw new TypeError(
-        `the contract ${contract.name} has the method ${name}, but method names must not begin with $`
-      )
-    const run = prototype[name]
-    const disallowed = code.disallow[name]
-    if (typeof run !== 'function' && disallowed === undefined) {
-      throw new TypeError(`its class lacks the method ${name} of the contract ${contract.name} (R6)`)
-    }
-    methods.set(name, {
-      name,
-      kind: method.kind,
-      input: method.input['~standard'],
-      output: method.output['~standard'],
-      http: method.http,
-      disallowed,
-      run: run as FacadeMethod['run']
-    })
-  }
-  return {
-    ...place,
-    className: contract.name,
-    implementation: code.implementation as unknown as FacadeCode['implementation'],
-    methods,
-    delegateShadows: undefined,
-    reverseShadows: undefined,
-    instead: undefined,
-    initialize: code.initialize,
-    readEntry: code.readEntry,
-    config: code.config,
-    directory: undefined
-  }
 }
