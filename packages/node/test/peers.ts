@@ -115,7 +115,7 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
     ...defined({ announce: init.announce }),
     bootstrap: init.bootstrap ?? [],
     peerProtocol: syncProtocol,
-    connectionMonitor: false,
+    pings: false,
     store,
     log
   })

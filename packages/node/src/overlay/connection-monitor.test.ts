@@ -1,10 +1,14 @@
 import { connectionParts } from '@instar/rpc'
+import { generateKeyPair } from '@libp2p/crypto/keys'
 import type { Libp2p, Stream } from '@libp2p/interface'
 import { PING_PROTOCOL } from '@libp2p/ping'
+import { multiaddr } from '@multiformats/multiaddr'
 import { createLibp2p } from 'libp2p'
-import { afterEach, expect, test } from 'vitest'
+import { pino } from 'pino'
+import { afterEach, expect, onTestFinished, test } from 'vitest'
 import { ConnectionMonitor } from './connection-monitor.js'
 import { pingLimits } from './limits.js'
+import { Overlay } from './overlay.js'
 
 const nodes: Libp2p[] = []
 afterEach(async () => {
@@ -49,6 +53,25 @@ test('closes a connection that does not answer, and keeps those of a peer and a 
   }).pingRound()
   const open = peer.getConnections().filter(({ status }) => status === 'open')
   expect(open.map(({ remotePeer }) => remotePeer.toString())).toEqual(alive)
+})
+
+test('the overlay disconnects a program that does not answer its pings', async () => {
+  const overlay = await Overlay.open({
+    identity: await generateKeyPair('Ed25519'),
+    network: 'ab'.repeat(32),
+    listen: ['/ip4/127.0.0.1/tcp/0'],
+    bootstrap: [],
+    peerProtocol: '/test/1',
+    pings: { ...pingLimits, everyMs: 100, timeoutMsMin: 100 },
+    log: pino({ level: 'silent' })
+  })
+  onTestFinished(() => overlay.stop())
+  await overlay.start()
+  const disconnected = new Promise(resolve => overlay.on('disconnected', resolve))
+  const silent = await startNode()
+  await silent.handle(PING_PROTOCOL, () => undefined)
+  await silent.dial(overlay.addresses().map(multiaddr))
+  expect(await disconnected).toBe(silent.peerId.toString())
 })
 
 test('pings many connections in turn, without delaying the pings of an admitted neighbour', async () => {

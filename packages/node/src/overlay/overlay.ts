@@ -10,7 +10,7 @@ import { ConnectionLimiter } from './connection-limiter.js'
 import { ConnectionMonitor } from './connection-monitor.js'
 import { Gossip, type Topic, type TopicInit } from './gossip.js'
 import { createNode, type Node } from './libp2p-node.js'
-import { banLimits, type connectionLimits } from './limits.js'
+import { banLimits, type connectionLimits, type pingLimits } from './limits.js'
 import { Neighbours } from './neighbours.js'
 import { toListenError, unreachable } from './network-errors.js'
 import { Refusals } from './refusals.js'
@@ -32,8 +32,8 @@ export interface OverlayInit {
   readonly isAdmitted?: (peer: string) => boolean
   /** Lifts the connection limits for peers that share one IP address. Default: true if the peer listens only on loopback. */
   readonly sameHost?: boolean
-  /** Whether to ping the connections regularly, which detects dead ones. Default true. */
-  readonly connectionMonitor?: boolean
+  /** The pace of the pings that detect dead connections. `false` turns them off. */
+  readonly pings?: typeof pingLimits | false
   /** Stores the addresses of known peers, so that they survive a restart. */
   readonly store?: {
     readKnownPeers(): Promise<readonly KnownPeer[]>
@@ -108,6 +108,7 @@ export class Overlay {
       log: init.log
     })
     this.#monitor = new ConnectionMonitor({
+      ...defined({ limits: init.pings || undefined }),
       connections: () => node.getConnections(),
       isPreferred: peer => neighbourIds.has(peer) && init.isAdmitted?.(peer) !== false
     })
@@ -194,7 +195,7 @@ export class Overlay {
     }
     this.#gossip.subscribe()
     this.#dialler.start()
-    if (this.#init.connectionMonitor !== false) this.#monitor.start()
+    if (this.#init.pings !== false) this.#monitor.start()
     this.#saveTimer = setInterval(() => void this.#save(), saveEveryMs)
     this.#init.log.info({ peer: this.peerId, addresses: this.addresses() }, 'listening')
   }
