@@ -384,7 +384,7 @@ describe('crashes that two peers cannot trace to a caller do not stop a third pe
 
   it.each([
     ['run out of time on a busy host', (caller: string) => ({ caller, isUncertain: true })],
-    ['pass on the calls of a stranger', (caller: string) => ({ caller, isPassedOn: true })],
+    ['pass on the calls of a stranger', (caller: string) => ({ caller, isForwarded: true })],
     ['have set timers', (caller: string) => ({ caller: toTimerCaller(caller) })]
   ])('if callers with certificates %s', (_, causeBy) => {
     expectCommit(

@@ -187,7 +187,7 @@ describe('a version that fails for callers', () => {
     ['have no certificate', { by: 'nothing', code: 'NotAdmitted', reason: 'it has none' } as const, {}],
     ['are admitted only by an open policy', { by: 'policy' } as const, {}],
     ['have an expired certificate', certificate({ untilMs: 1 }), {}],
-    ['passed on the call of another caller', certificate(), { isPassedOn: true }],
+    ['passed on the call of another caller', certificate(), { isForwarded: true }],
     ['may have been delayed by another caller', certificate(), { isUncertain: true }]
   ])('is not withdrawn for callers that %s', (_, admission, over) => {
     expect(afterCalls(admission, over)).not.toBe('introduceFailed')

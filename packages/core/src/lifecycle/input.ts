@@ -36,7 +36,7 @@ export type CausedBy =
       /** The contract revision at which the call was made. */
       readonly revision: number
       /** True if the caller was itself handling another call, so the original caller is unknown. */
-      readonly isPassedOn?: boolean
+      readonly isForwarded?: boolean
       /** True if another caller may be at fault, because the code ran out of time or memory that all callers share. */
       readonly isUncertain?: boolean
     }

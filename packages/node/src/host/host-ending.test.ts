@@ -58,13 +58,13 @@ describe('a process that exited and reported which call it was running', () => {
   })
 
   it('marks a call that came through other objects', () => {
-    expect(judge(endedFor(served(1, 2)), planOf(1), [facade(1, 'object')], []).by).toMatchObject({ isPassedOn: true })
+    expect(judge(endedFor(served(1, 2)), planOf(1), [facade(1, 'object')], []).by).toMatchObject({ isForwarded: true })
   })
 
   it("does not take an object's call to itself for the probe of the same method", () => {
     const probe = { ...running(1)[0]!, isProbe: true } as const
     const ending = judge(endedFor(served(1, 1)), planOf(1), [facade(1, 'object')], [probe])
-    expect(ending.by).toMatchObject({ isPassedOn: true })
+    expect(ending.by).toMatchObject({ isForwarded: true })
     expect(didCrashHost(ending, probe)).toBe(false)
   })
 

@@ -163,7 +163,7 @@ export function didCrashHost(
   const isUncertain = by === 'unknown' || by?.isUncertain === true
   // Any earlier call of a stranger may have started the work. If the calls of trusted peers failed, these peers would drop queued calls.
   if (isTrusted && isUncertain && calledBy === 'stranger') return false
-  // A trusted peer may have passed on a stranger's input in one session. That peer's calls in other sessions must not fail.
+  // A trusted peer may have forwarded a stranger's input in one session. That peer's calls in other sessions must not fail.
   if (isTrusted && !isUncertain && call.session !== undefined && call.session !== refused?.session) return false
   if (refused !== undefined) return isSame(call, refused)
   // Any of the running calls to this method may have brought down the host, so all of them fail.
@@ -188,11 +188,11 @@ function onlyCall([first, ...others]: readonly RunningCall[]): ServedCall | unde
 /** If all running calls come from one caller, blames that caller even though the exact call is unknown. */
 function onlyCaller([first, ...others]: readonly RunningCall[], { object }: HostPlan): CausedBy {
   if (first === undefined || others.some(each => each.caller !== first.caller)) return 'unknown'
-  const isPassedOn = [first, ...others].some(each => (each.hops ?? 0) > 0)
+  const isForwarded = [first, ...others].some(each => (each.hops ?? 0) > 0)
   return {
     caller: first.caller,
     revision: object.revision,
-    ...defined({ isPassedOn: isPassedOn || undefined })
+    ...defined({ isForwarded: isForwarded || undefined })
   }
 }
 
@@ -206,7 +206,7 @@ function ranAsShadow(call: ServedCall, blame: Blame | undefined, plan: HostPlan)
 }
 
 function toCause({ caller, revision, hops }: ServedCall): CausedBy {
-  return { caller, revision, ...defined({ isPassedOn: hops > 0 || undefined }) }
+  return { caller, revision, ...defined({ isForwarded: hops > 0 || undefined }) }
 }
 
 function nameCall({ revision, method }: ServedCall, facades: readonly FacadeDescription[]): Running {

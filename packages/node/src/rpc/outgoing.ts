@@ -57,12 +57,11 @@ export class Outgoing {
     // trail.
     const onward = call.hops === 0 ? call : { ...call, trail: `${call.trail} at …${this.#init.self.slice(-8)}` }
     const isQueued = request !== undefined || call.method === openSessionMethod || call.method === committedMethod
-    try {
-      return await (isQueued ? this.#sendQueued(peer, onward, request) : this.#caller.call(() => [peer], onward))
-    } catch (thrown) {
-      this.#noteFork(peer, thrown)
-      throw thrown
-    }
+    if (isQueued) return this.#sendQueued(peer, onward, request)
+    return this.#notingFork(
+      peer,
+      this.#caller.call(() => [peer], onward)
+    )
   }
 
   /**
@@ -71,11 +70,7 @@ export class Outgoing {
    */
   async #sendQueued(peer: string, queued: Omit<CallOut, 'peer'>, request: RequestId | undefined): Promise<Uint8Array> {
     const { versionLog } = this.#init
-    const send = (at: CalledClass) =>
-      this.#caller.send(peer, { ...queued, ...at }, request).catch((thrown: unknown) => {
-        this.#noteFork(peer, thrown)
-        throw thrown
-      })
+    const send = (at: CalledClass) => this.#notingFork(peer, this.#caller.send(peer, { ...queued, ...at }, request))
     const first = addressOf(versionLog(), queued)
     try {
       return await send(first)
@@ -87,7 +82,11 @@ export class Outgoing {
     }
   }
 
-  #noteFork(peer: string, thrown: unknown): void {
-    if (thrown instanceof CallError && thrown.code === 'Diverged') this.#init.onOtherHistory?.(peer)
+  /** Passes an answer through, and reports a peer that refuses the call because of a fork. */
+  #notingFork(peer: string, answer: Promise<Uint8Array>): Promise<Uint8Array> {
+    return answer.catch((thrown: unknown) => {
+      if (thrown instanceof CallError && thrown.code === 'Diverged') this.#init.onOtherHistory?.(peer)
+      throw thrown
+    })
   }
 }

@@ -29,7 +29,7 @@ export function isVouchedCaller(state: Readonly<PeerState>, caller: string, now:
  * can come from a stranger (decision 113).
  */
 export function isByDirectCall(by: CausedBy): by is Exclude<CausedBy, 'unknown'> {
-  return by !== 'unknown' && by.isPassedOn !== true && by.isUncertain !== true && !isTimerCaller(by.caller)
+  return by !== 'unknown' && by.isForwarded !== true && by.isUncertain !== true && !isTimerCaller(by.caller)
 }
 
 /** Whether a caller that is not trusted may have caused a crash. `by` is the result of {@link causeOnTrial}. */

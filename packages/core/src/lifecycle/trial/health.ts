@@ -189,7 +189,7 @@ function missingCalls(watch: TrialWatch, policy: HealthPolicy, elapsedMs: number
 
 /**
  * Returns a reason to wait if trusted callers have errors, but too few calls for a verdict. Such callers may call rarely, and one stranger
- * can make them pass on a failing call. So the wait ends after `idleCommitMs`.
+ * can make them forward a failing call. So the wait ends after `idleCommitMs`.
  */
 function missingTrustedCalls(watch: TrialWatch, policy: HealthPolicy, elapsedMs: number): string | undefined {
   if (elapsedMs >= policy.idleCommitMs || !isSuspect(ofTrusted(watch), policy)) return undefined

@@ -177,7 +177,7 @@ export class Scope implements RequestScope {
   addFailure(failure: SimulationFailure): void {
     const { caller, request } = this.#init
     const { revision, hops = 0 } = request
-    const doubts = defined({ isPassedOn: hops > 0 || undefined, isUncertain: this.#hasTimedOut || undefined })
+    const doubts = defined({ isForwarded: hops > 0 || undefined, isUncertain: this.#hasTimedOut || undefined })
     this.failures.push({ ...failure, by: { caller, revision, ...doubts } })
   }
 

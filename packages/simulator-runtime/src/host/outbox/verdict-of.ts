@@ -55,7 +55,7 @@ export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
 
 /**
  * Whether the receiver holds a call back for a reason that will end: a ban, or code that it has not committed. Such a call expires much later.
- * Otherwise a caller could make innocent calls expire, by making the sender pass on a harmful input.
+ * Otherwise a caller could make innocent calls expire, by making the sender forward a harmful input.
  *
  * @param wasTried whether the receiver may have started the call. Such a call may have caused the ban. It must expire, or it would block
  *   the calls behind it forever.
