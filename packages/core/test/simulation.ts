@@ -426,6 +426,7 @@ export class SimulatedPeer {
         // A cancelled rehearsal still delivers its result, which the core must ignore.
         return
       case 'announce':
+        assertNoFalseCommit(effect.content)
         this.announced = {
           format: 1,
           network,
@@ -777,4 +778,13 @@ function mulberry32(seed: number): () => number {
     t = (t + Math.imul(t ^ (t >>> 7), 61 | t)) ^ t
     return ((t ^ (t >>> 14)) >>> 0) / 4294967296
   }
+}
+
+/** Other peers read the first entry of a version, and start their own upgrades when that entry says `committed`. */
+function assertNoFalseCommit({ versions, floor }: Extract<Effect, { effect: 'announce' }>['content']): void {
+  const isWrong = versions.some(
+    ({ version, phase }, index) =>
+      phase === 'committed' && (version > floor || versions.findLastIndex(each => each.version === version) !== index)
+  )
+  if (isWrong) throw new Error(`a peer announces a commit that it has not made: ${JSON.stringify(versions)}`)
 }

@@ -166,6 +166,7 @@ it('a failed trial without a rollback is a crash loop if it keeps crashing, so t
   simulation.run(() => phaseOf(peer, 2) === 'trial')
   for (let times = 0; times < 7; times++) crash(simulation, peer, 2)
   expect([phaseOf(peer, 2), loopOf(peer)?.cause]).toEqual(['trial', cause])
+  expect(peer.announced?.versions).toMatchObject([{ version: 2, phase: 'trial', hasFailed: true, keepsCrashing: true }])
   simulation.publish(repair(log, 1))
   simulation.run(() => peer.isCommittedAt(3))
 })

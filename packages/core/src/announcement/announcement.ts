@@ -86,6 +86,8 @@ const announcementSchema = z.strictObject({
       progressSchema.extend({
         chainId: chainIdPrefix,
         reason: z.string().max(300).optional(),
+        /** Set if the host process keeps crashing on this version, and the version is not committed. See `announcesCrashLoop`. */
+        keepsCrashing: z.literal(true).optional(),
         /** The machine-readable reason why the upgrade is delayed. */
         wait: waitSchema.optional()
       })

@@ -48,7 +48,7 @@ function contentOf(state: PeerState, lineage: Lineage, monoMs: number): Announce
     running: { version: state.running, chainId: chainIdPrefix(log, state.running) ?? '' },
     floor: floorOf(state),
     ...defined({ served: served && ([...served] as [number, number]) }),
-    versions: [...supersededUpToFloor(state), ...inTrouble(state, monoMs), ...unsettled(state)].slice(0, versionsMax),
+    versions: [...supersededUpToFloor(state), ...withCrashLoop(state, monoMs, unsettled(state))].slice(0, versionsMax),
     ...pastFailuresOf(state),
     newest: Math.max(state.trusted.length, 1),
     instar: state.config.instar
@@ -83,15 +83,18 @@ function isSettled(phase: Phase): boolean {
 }
 
 /**
- * Returns an announcement entry for the running version if its host process keeps crashing. This is the only case in which an announcement
- * lists a committed version.
+ * Adds to the listed versions that the host process keeps crashing, if it does. This is the only case in which an announcement lists a
+ * committed version.
  */
-function inTrouble(state: PeerState, monoMs: number): Announcement['versions'] {
+function withCrashLoop(state: PeerState, monoMs: number, listed: Announcement['versions']): Announcement['versions'] {
   const loop = crashLoopOf(state, monoMs)
-  if (loop === undefined) return []
+  if (loop === undefined) return listed
   const version = state.running
   const reason = crashLoopWords(loop).slice(0, reasonCharactersMax)
-  return [{ version, chainId: chainIdPrefix(state.log, version) ?? '', phase: 'committed', reason }]
+  // A version on trial must keep its phase. Other peers would take `committed` for a success, and start the next stage.
+  if (listed.some(each => each.version === version))
+    return listed.map(each => (each.version === version ? { ...each, reason, keepsCrashing: true } : each))
+  return [{ version, chainId: chainIdPrefix(state.log, version) ?? '', phase: 'committed', reason }, ...listed]
 }
 
 /**

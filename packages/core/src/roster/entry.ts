@@ -109,10 +109,12 @@ export function phaseAt(announcement: Announcement, version: number, floor = ann
 
 /**
  * Whether a peer's host process keeps crashing. A peer signals this by listing its running version with the phase `committed`. Healthy
- * peers never list committed versions.
+ * peers never list committed versions. A version that is not committed keeps its phase, and has the flag `keepsCrashing`.
  */
 export function announcesCrashLoop({ running, versions }: Announcement): boolean {
-  return versions.some(({ version, phase }) => version === running.version && phase === 'committed')
+  return versions.some(
+    ({ version, phase, keepsCrashing }) => version === running.version && (phase === 'committed' || keepsCrashing)
+  )
 }
 
 /** Whether the peer serves calls at this version now. */
