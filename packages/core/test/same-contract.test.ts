@@ -31,3 +31,10 @@ it('finds a repair only if it keeps the contract of the superseded version', () 
   expect(findSameContract(repaired(true), at(3), [1, 4])).toEqual(at(4))
   expect(findSameContract(repaired(false), at(3), [1, 4])).toBeUndefined()
 })
+
+it('finds the second repair if both repairs keep the contract', () => {
+  const keeping = (from: number) => ({ compatible: from >= 3 })
+  const once = appendVersion(log, repair(log, 1, keeping))
+  const twice = appendVersion(once, repair(once, 2, keeping))
+  expect(findSameContract(twice, at(3), [1, 5])).toEqual(at(5))
+})

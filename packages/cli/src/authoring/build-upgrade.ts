@@ -3,6 +3,7 @@ import {
   appendVersion,
   classAt,
   classesAt,
+  contractIdOf,
   findLineage,
   InstarError,
   soakMsOf,
@@ -165,10 +166,12 @@ function patchedBelow(
   const newest = log.length
   const lineage = findLineage(log, patch.change.fields.newClass, newest)
   if (lineage === undefined) return []
-  const { revision } = classAt(log, lineage, newest)
+  // Compare contract ids, because a repair can keep a contract and still have another revision number.
+  const contractAt = (version: number) =>
+    contractIdOf(log, { className: classAt(log, lineage, version).className, version })
   const found: BuiltStart[] = []
   for (let start = newest - 1; start >= Math.max(lowest, lineage.since); start--) {
-    if (named.some(each => each.from === start) || classAt(log, lineage, start).revision !== revision) continue
+    if (named.some(each => each.from === start) || contractAt(start) !== contractAt(newest)) continue
     found.push({ ...patch, from: start, known: classesAt(log, start), change: { ...patch.change, hints: [] } })
   }
   return found

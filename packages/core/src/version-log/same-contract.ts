@@ -18,14 +18,13 @@ export function findSameContract(
   called: CalledClass,
   [low, high]: readonly [number, number]
 ): CalledClass | undefined {
-  const found = findNamed(log, called)
-  if (found === undefined) return undefined
-  const { lineage, named } = found
-  const revisions = revisionsOf(log, lineage, { ...called, version: named })
+  const lineage = findNamed(log, called)?.lineage
+  if (lineage === undefined) return undefined
+  const id = contractIdOf(log, called)
   for (let version = Math.min(high, log.length); version >= Math.max(low, lineage.since); version--) {
-    const { className, revision } = classAt(log, lineage, version)
-    if (version !== called.version && revisions.includes(revision) && supersederOf(log, version) === undefined)
-      return { className, version }
+    if (version === called.version || supersederOf(log, version) !== undefined) continue
+    const other = { className: classAt(log, lineage, version).className, version }
+    if (contractIdOf(log, other) === id) return other
   }
   return undefined
 }
@@ -68,15 +67,4 @@ function findNamed(
   let named = version
   while (named > lineage.since && classAt(log, lineage, named).className !== className) named--
   return { lineage, named }
-}
-
-/** Returns the revisions that have the called contract. A repair can keep that contract and still have another revision number. */
-function revisionsOf(log: VersionLog, lineage: Lineage, { className, version }: CalledClass): number[] {
-  const { revision } = classAt(log, lineage, version)
-  const repair = supersederOf(log, version)
-  if (repair === undefined) return [revision]
-  const upgrade = entryOf(log, repair).descriptor.classes.find(
-    each => each.oldClass === className && startOf(each, repair) === version
-  )
-  return upgrade?.compatible === true ? [revision, classAt(log, lineage, repair).revision] : [revision]
 }
