@@ -272,13 +272,17 @@ function futureUpgrades(
 ): { readonly found: ReadonlyArray<Simulated<'future'>>; readonly endsBefore: number | undefined } {
   const found: Array<Simulated<'future'>> = []
   const across = pastModels(state, lineage, object)
+  // A twin is built from the entries of the version before it. Those entries do not exist until that version's transform has run.
+  let isTransformPending = false
   for (let version = object + 1; version <= high; version++) {
     if (state.versions.get(version)?.phase === 'superseded') continue
     const upgrade = upgradeAt(state.log, lineage, version)
+    if (upgrade?.compatible === true && upgrade.transform !== 'none') isTransformPending = true
     if (upgrade === undefined || upgrade.compatible) continue
     const inner = found.map(each => each.upgrade.future)
     if (upgrade.future === undefined || !canExtendChain(upgrade.future, inner, across))
       return { found, endsBefore: version }
+    if (upgrade.future === 'twin' && isTransformPending) return { found, endsBefore: version }
     found.push({ version, upgrade: { ...upgrade, future: upgrade.future } })
   }
   return { found, endsBefore: undefined }
