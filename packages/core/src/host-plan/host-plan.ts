@@ -173,6 +173,11 @@ export interface StateMeta {
   /** Increases each time a new state is built. The number is part of the state's key prefixes. */
   readonly generation: number
   readonly spaces: StateSpaces
+  /**
+   * The bundle of each future simulation object, keyed by the revision of its contract. A repair has one module for each version that it
+   * starts from, so the revision alone does not say which code has written a state (§4).
+   */
+  readonly futureBundles?: Readonly<Record<string, string>>
   /** The cause of failure of each simulation object that was removed (§7), keyed by the revision of its contract. */
   readonly withdrawn?: {
     readonly past: Readonly<Record<string, string>>

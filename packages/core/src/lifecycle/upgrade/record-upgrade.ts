@@ -1,10 +1,12 @@
 import { defined } from '../../defined.js'
-import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
+import { chainIdPrefix, upgradeAt, type Lineage } from '../../version-log/version-log.js'
+import { isIntroduced, isSwitching, type Phase } from '../phase.js'
 import { rollbackTargetOf } from '../versions/history.js'
 import { updateRanVersions } from '../versions/skipped-versions.js'
 import { resetCrashCounts } from '../host/supervise.js'
 import { inheritProbeBaseline } from '../trial/probe.js'
 import { beginTrial } from '../trial/trial-journal.js'
+import { startAgain, stopWork } from '../versions/start-again.js'
 import { progressOf, setPhase, type Turn } from '../turn.js'
 
 // These functions change the running version after an upgrade or after a rollback. They run when a host switch finishes, when a restart
@@ -40,9 +42,32 @@ export function leave(turn: Turn, version: number): void {
   const { state } = turn
   const progress = progressOf(state, version)
   const { cause, isLocal } = progress
+  const { lineage } = state
   progress.attempt = 0
   state.running = rollbackTargetOf(state, version)
   updateRanVersions(state)
   turn.entries.push({ type: 'running', version: state.running, chainId: chainIdPrefix(state.log, state.running) ?? '' })
   setPhase(turn, version, 'rolledBack', defined({ cause, reason: cause, isLocal }))
+  if (lineage !== undefined) reintroduceRepair(turn, version, lineage)
+}
+
+/**
+ * Introduces the repair of a version again, if the rollback makes the peer use another of its modules. That module has passed no rehearsal
+ * and no probation here.
+ *
+ * @param before the lineage from before the rollback
+ */
+function reintroduceRepair(turn: Turn, left: number, before: Lineage): void {
+  const { log, lineage = before, versions } = turn.state
+  for (const progress of [...versions.values()]) {
+    const { version, phase } = progress
+    if (version <= left || !isUnderWay(phase)) continue
+    if (upgradeAt(log, before, version)?.bundle === upgradeAt(log, lineage, version)?.bundle) continue
+    stopWork(turn, progress)
+    startAgain(turn, progress)
+  }
+}
+
+function isUnderWay(phase: Phase): boolean {
+  return phase === 'rehearsing' || phase === 'introducing' || (isIntroduced(phase) && !isSwitching(phase))
 }

@@ -3,9 +3,10 @@ import { endLeaveOut } from '../introduce/leave-out.js'
 import { conflictAt, divergedAt } from './history.js'
 import { isFailurePhase, isStopped, isSwitching, type Phase } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state.js'
+import { startAgain, stopWork } from './start-again.js'
 import { decisionWords, divergedWords, isKeptOut, stopOf, type Stop } from './stop.js'
 import { restartTrialChecks, rollBack } from '../trial/trial.js'
-import { newWaited, newProgress, newRehearsal, setPhase, type Turn } from '../turn.js'
+import { newProgress, setPhase, type Turn } from '../turn.js'
 import { defined } from '../../defined.js'
 
 /** The phases after a failure. A version leaves them only when it is resumed (§4). A halt does not change them. */
@@ -36,11 +37,7 @@ function stopOrRelease(turn: Turn, progress: VersionProgress): void {
   }
   if (phase === stop.phase) progress.reason = stop.reason
   else if (appliesTo(turn.state, progress, stop)) {
-    if (phase === 'rehearsing' && progress.effect !== undefined)
-      turn.effects.push({ effect: 'cancelRehearsal', id: progress.effect })
-    progress.effect = undefined
-    progress.schedule = undefined
-    progress.waited = newWaited()
+    stopWork(turn, progress)
     setPhase(turn, version, stop.phase, { reason: stop.reason, ...failureToKeep(turn.state, progress) })
   }
 }
@@ -59,16 +56,6 @@ function appliesTo(state: PeerState, { version, phase }: VersionProgress, stop: 
   const isIntroduced = phase === 'introduced' || phase === 'waiting'
   const unloads = state.halted.get(version)?.unload === true || isKeptOut(state, version)
   return stop.phase !== 'halted' || !isIntroduced || unloads
-}
-
-function startAgain(turn: Turn, progress: VersionProgress): void {
-  progress.attempt = 0
-  progress.retryMonoMs = 0
-  progress.cause = undefined
-  progress.rehearsal = { ...newRehearsal(), effect: progress.rehearsal.effect }
-  progress.retryTrialMonoMs = undefined
-  progress.witnesses.clear()
-  setPhase(turn, progress.version, 'known')
 }
 
 /**

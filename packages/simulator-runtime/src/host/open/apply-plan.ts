@@ -7,6 +7,7 @@ import { startProgram } from '../program/program-steps.js'
 import { Layer } from '../state/layer.js'
 import { rolledBack } from '../twin/relabel.js'
 import { failedAt } from './failed-step.js'
+import { futureBundlesOf, withoutStatesOfOtherCode } from './future-states.js'
 import { initialState } from './initial-state.js'
 import { keep, keepObject, retainTwinStates } from './kept-states.js'
 import { markDirectory, readMeta, type StoredMeta } from './meta.js'
@@ -43,7 +44,8 @@ export async function applyPlanToState(init: ApplyPlanInit): Promise<StateMeta> 
   } else {
     await markDirectory(init.directory)
     if (stored.meta.current !== plan.object.version) await init.programs?.({ action: 'stop' })
-    now = plan.rollBack !== undefined ? await rollBack(init, stored) : await upgrade(init, stored)
+    now = { ...stored, meta: withoutStatesOfOtherCode(stored.meta, plan) }
+    now = plan.rollBack !== undefined ? await rollBack(init, now) : await upgrade(init, now)
     // Discard the partial results of an unfinished upgrade (`prepared`, `walked`). They become stale as soon as the host serves calls.
     if (now.meta.prepared !== undefined || now.meta.walked !== undefined)
       now = await write(init, { ...now, meta: withoutWalked(withoutPrepared(now.meta)) })
@@ -70,7 +72,8 @@ async function beginState(init: ApplyPlanInit): Promise<StoredMeta> {
       object: adopted ?? name('object', plan.object.revision),
       past: spacesFor(code.past, name),
       future: spacesFor(future, name)
-    }
+    },
+    ...defined({ futureBundles: futureBundlesOf(plan) })
   }
   if (directory !== undefined && adopted === undefined) {
     const path = await makeDirectory(init.directory, meta.spaces.object)
@@ -192,7 +195,7 @@ function missingUpgrade(current: number, { object }: HostPlan): InstarError {
  */
 async function conformFacades(init: ApplyPlanInit, stored: StoredMeta): Promise<StoredMeta> {
   const { code, plan } = init
-  const { before, withdrawn, ...meta } = stored.meta
+  const { before, withdrawn, futureBundles, ...meta } = stored.meta
   const stillWithdrawn = {
     past: causesOf(code.past, withdrawn?.past),
     future: causesOf(code.future, withdrawn?.future)
@@ -213,7 +216,8 @@ async function conformFacades(init: ApplyPlanInit, stored: StoredMeta): Promise<
     (Object.keys(meta.spaces.future).length + newFuture.length - future.length)
   const forgiven = count(withdrawn) - count(stillWithdrawn)
   const dropBefore = before !== undefined && plan.rollback?.by !== 'copy'
-  if (newPast.length + newFuture.length + gone + forgiven === 0 && !dropBefore) return stored
+  const isRecorded = plan.future.every(({ revision, bundle }) => futureBundles?.[revision] === bundle)
+  if (newPast.length + newFuture.length + gone + forgiven === 0 && !dropBefore && isRecorded) return stored
 
   const generation = meta.generation + 1
   const name = spaceNamer(generation, init.random)
@@ -232,6 +236,7 @@ async function conformFacades(init: ApplyPlanInit, stored: StoredMeta): Promise<
     ...(dropBefore ? keep(left, before, init.nowMs) : left),
     spaces,
     ...defined({
+      futureBundles: futureBundlesOf(plan),
       withdrawn: count(stillWithdrawn) === 0 ? undefined : stillWithdrawn,
       before: before === undefined || dropBefore ? undefined : before
     })
