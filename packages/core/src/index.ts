@@ -44,6 +44,7 @@ export {
   isCallErrorCode,
   isHttpAnswer,
   type HttpAnswer,
+  awaitingUpgrade,
   dependsOnCode,
   isRetryable,
   toCallError,
@@ -149,6 +150,7 @@ export {
   type Rollback
 } from './host-plan/host-plan.js'
 export { canExtendChain } from './host-plan/can-extend-chain.js'
+export { futureChain, lowestServable, pastChain, type ServableChain, type Simulated } from './host-plan/servable.js'
 export { decodeJournal, encodeJournalRecord } from './journal/record.js'
 export {
   comparePhases,

@@ -2,19 +2,19 @@ import {
   appendVersion,
   bundleBytes,
   bundleId,
-  canExtendChain,
   canRun,
   defined,
   durationWords,
   findLineage,
+  futureChain,
   InstarError,
+  lowestServable,
+  pastChain,
   startOf,
   upgradeAt,
   upgradeWords,
   type ClassUpgrade,
   type Descriptor,
-  type Lineage,
-  type SimulationModel,
   type UpgradeWords,
   type VersionLog
 } from '@instar/core'
@@ -124,48 +124,16 @@ function planPeer(peer: Known, log: VersionLog, { version, runtime, supersedes }
   const place = { peer: id, class: className, running }
   if (lineage === undefined || upgrade === undefined)
     return { ...place, will: 'renumber', servesBefore: [low, version], servesAfter: [low, version], blockers }
-  const high = servedBefore(log, lineage, { version, running, low, first })
-  const keepsOld = upgrade.compatible || upgrade.past !== undefined
+  const newer = [...first, version]
+  const { endsAt = Infinity } = futureChain(log, lineage, newer, pastChain(log, lineage, running, low))
+  const high = newer.findLast(each => each < endsAt) ?? running
   return {
     ...place,
     will: 'upgrade',
     servesBefore: [low, high],
-    servesAfter: [keepsOld ? low : version, version],
+    servesAfter: [Math.max(low, lowestServable(log, lineage, version)), version],
     blockers
   }
-}
-
-interface Place {
-  readonly version: number
-  readonly running: number
-  readonly low: number
-  /** Versions between `running` and `version`. The peer must upgrade to these first. */
-  readonly first: readonly number[]
-}
-
-/**
- * Returns the highest version that a peer can serve before it upgrades. Each newer contract needs a future simulation object, which
- * translates its calls to the previous version. The range ends before the first version without a usable simulation object (§7).
- */
-function servedBefore(log: VersionLog, lineage: Lineage, { version, running, low, first }: Place): number {
-  const across = [...rangeOf(low + 1, running)]
-    .reverse()
-    .flatMap(each => modelOf(upgradeAt(log, lineage, each), 'past') ?? [])
-  const inner: SimulationModel[] = []
-  let high = running
-  for (const each of [...first, version]) {
-    const upgrade = upgradeAt(log, lineage, each)
-    const model = modelOf(upgrade, 'future')
-    const changesContract = upgrade !== undefined && !upgrade.compatible
-    if (changesContract && (model === undefined || !canExtendChain(model, inner, across))) return high
-    if (model !== undefined) inner.push(model)
-    high = each
-  }
-  return high
-}
-
-function modelOf(upgrade: ClassUpgrade | undefined, side: 'past' | 'future'): SimulationModel | undefined {
-  return upgrade === undefined || upgrade.compatible ? undefined : upgrade[side]
 }
 
 function comesFirst(version: number, { versions }: Known): string {

@@ -135,3 +135,6 @@ export function toCallError(thrown: unknown, prefix = ''): CallError {
   if (thrown instanceof CallError) return thrown
   return new CallError('Failed', { message: `${prefix}${messageOf(thrown)}`, executed: 'unknown' })
 }
+
+/** The `reason` of the error `NotYet` if the peer will serve the version after its own upgrade, which can be days away. */
+export const awaitingUpgrade = 'this peer has not upgraded yet'

@@ -1,7 +1,6 @@
 import { isSameJson } from '../../codec/json.js'
 import { invariant } from '../../errors.js'
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
-import { canExtendChain } from '../../host-plan/can-extend-chain.js'
 import {
   codeOfPlan,
   programsOfPlan,
@@ -13,6 +12,7 @@ import {
   type UpgradeStep,
   type Rollback
 } from '../../host-plan/host-plan.js'
+import { futureChain, lowestAfterRollback, lowestServable, pastChain } from '../../host-plan/servable.js'
 import { contractIdsAt } from '../../version-log/same-contract.js'
 import {
   chainIdPrefix,
@@ -51,13 +51,23 @@ export function desiredGoal(state: PeerState): Goal | undefined {
     high = version
     if (phase === 'introducing' && (state.host.goal === undefined || state.host.goal.high < version)) break
   }
-  return { ...goalAt(state, object), high, rollBack: object < state.running }
+  const { low } = goalAt(state, object)
+  const rollBack = object < state.running
+  return { object, high, low: rollBack ? Math.max(low, lowestAfterLeaving(state, lineage)) : low, rollBack }
+}
+
+/** Returns the lowest version that still has a correct state after a rollback from the running version. */
+export function lowestAfterLeaving(state: PeerState, lineage: Lineage): number {
+  const { log, running } = state
+  const upgrade = upgradeAt(log, lineage, running)
+  if (upgrade === undefined || effectiveBack(state, running, upgrade) === 'copy') return lineage.since
+  return lowestAfterRollback(log, lineage, running, rollbackTargetOf(state, running))
 }
 
 /** Returns the versions that a host serves while its object runs this version: this one, and as many older ones as possible. */
 export function goalAt(state: PeerState, object: number): Goal {
   const low =
-    state.lineage === undefined ? object : Math.max(state.lowest, lowestServable(state, state.lineage, object))
+    state.lineage === undefined ? object : Math.max(state.lowest, lowestServable(state.log, state.lineage, object))
   return { object, high: object, low, rollBack: false }
 }
 
@@ -100,9 +110,7 @@ export function nextVersion(state: PeerState): number | undefined {
 }
 
 /**
- * Whether the peer can serve this version while its object still runs an older one. Each contract change between the two versions needs a
- * suitable future simulation object (§7). Past simulation objects take priority in a conflict, because the peer never drops an old version
- * to serve a new one (P2).
+ * Whether the peer can serve this version while its object still runs an older one (§7).
  */
 export function isServableBefore(
   state: PeerState,
@@ -110,25 +118,7 @@ export function isServableBefore(
   version: number,
   object: number = state.running
 ): boolean {
-  return futureUpgrades(state, lineage, object, version).endsBefore === undefined
-}
-
-/** Returns the lowest version that an object can serve. Each contract change since that version needs a suitable past simulation object. */
-function lowestServable(state: PeerState, lineage: Lineage, object: number): number {
-  const models: SimulationModel[] = []
-  for (const v of upgradePathTo(state.log, lineage, object).toReversed()) {
-    const upgrade = upgradeAt(state.log, lineage, v)
-    if (v === lineage.since || upgrade === undefined || upgrade.compatible) continue
-    if (upgrade.past === undefined || !canExtendChain(upgrade.past, models, [])) return v
-    models.push(upgrade.past)
-  }
-  return lineage.since
-}
-
-/** Returns the models of the simulation objects that serve versions older than `object`, newest first. */
-function pastModels(state: PeerState, lineage: Lineage, object: number): SimulationModel[] {
-  const low = Math.max(state.lowest, lowestServable(state, lineage, object))
-  return pastUpgrades(state, lineage, object, low).map(each => each.upgrade.past)
+  return futureUpTo(state, lineage, object, version).endsAt === undefined
 }
 
 /** Returns the host plan that serves the given versions. The `plan` parameter is only a sequence number. */
@@ -164,8 +154,7 @@ export function planOf(state: PeerState, goal: Goal, plan: number): HostPlan {
 export function upgradePlanOf(state: PeerState, version: number): HostPlan {
   const { lineage } = state
   invariant(lineage !== undefined, 'a peer that has not joined has no plan')
-  const low = Math.max(state.lowest, lowestServable(state, lineage, version))
-  const plan = planOf(state, { object: version, high: version, low, rollBack: false }, 0)
+  const plan = planOf(state, goalAt(state, version), 0)
   const rollback = rollbackTo(state, lineage, classAt(state.log, lineage, version))
   return rollback === undefined ? plan : { ...plan, rollback }
 }
@@ -187,7 +176,7 @@ function rollbackFrom(state: PeerState, lineage: Lineage, to: ClassAt): Pick<Hos
 export function planBack(state: PeerState, version: number, before: number): HostPlan {
   const { lineage, log } = state
   invariant(lineage !== undefined, 'a peer that has not joined has no plan')
-  const low = Math.min(before, Math.max(state.lowest, lineage.since))
+  const low = Math.min(before, goalAt(state, before).low)
   const old = planOf(state, { object: before, high: before, low, rollBack: false }, 0)
   const reverse = [reverseStep(state, classAt(log, lineage, version), classAt(log, lineage, before))]
   return { ...old, future: [], steps: [], rollBack: 'transform', reverse }
@@ -221,14 +210,14 @@ function rollbackTo(state: PeerState, lineage: Lineage, { codeVersion, upgrade }
 }
 
 function pastPlans(state: PeerState, lineage: Lineage, goal: Goal): SimulationPlan[] {
-  return pastUpgrades(state, lineage, goal.object, goal.low).map(({ version, upgrade }) => {
+  return pastChain(state.log, lineage, goal.object, goal.low).found.map(({ version, upgrade }) => {
     const { revision } = classAt(state.log, lineage, versionBefore(state.log, lineage, version))
     return simulationPlan(state, revision, upgrade.past, upgrade)
   })
 }
 
 function futurePlans(state: PeerState, lineage: Lineage, goal: Goal): SimulationPlan[] {
-  return futureUpgrades(state, lineage, goal.object, goal.high).found.map(({ version, upgrade }) =>
+  return futureUpTo(state, lineage, goal.object, goal.high).found.map(({ version, upgrade }) =>
     simulationPlan(state, version, upgrade.future, upgrade)
   )
 }
@@ -242,50 +231,11 @@ function simulationPlan(
   return { revision, model, bundle, entry, contractIds: contractIdsAt(log, revision) }
 }
 
-interface Simulated<Side extends 'past' | 'future'> {
-  readonly version: number
-  readonly upgrade: ClassUpgrade & { readonly [S in Side]: SimulationModel }
-}
-
-/** Returns the class upgrades that provide the past simulation objects for the versions down to `low`, newest first. */
-function pastUpgrades(state: PeerState, lineage: Lineage, object: number, low: number): Array<Simulated<'past'>> {
-  const found: Array<Simulated<'past'>> = []
-  for (const version of upgradePathTo(state.log, lineage, object).toReversed()) {
-    if (version <= low || version === lineage.since) break
-    const upgrade = upgradeAt(state.log, lineage, version)
-    if (upgrade === undefined || upgrade.compatible) continue
-    if (upgrade.past === undefined) break
-    found.push({ version, upgrade: { ...upgrade, past: upgrade.past } })
-  }
-  return found
-}
-
-/**
- * Returns the class upgrades that provide the future simulation objects for the versions up to `high`, oldest first. `endsBefore` is the
- * first version that cannot be served.
- */
-function futureUpgrades(
-  state: PeerState,
-  lineage: Lineage,
-  object: number,
-  high: number
-): { readonly found: ReadonlyArray<Simulated<'future'>>; readonly endsBefore: number | undefined } {
-  const found: Array<Simulated<'future'>> = []
-  const across = pastModels(state, lineage, object)
-  // A twin is built from the entries of the version before it. Those entries do not exist until that version's transform has run.
-  let isTransformPending = false
-  for (let version = object + 1; version <= high; version++) {
-    if (state.versions.get(version)?.phase === 'superseded') continue
-    const upgrade = upgradeAt(state.log, lineage, version)
-    if (upgrade?.compatible === true && upgrade.transform !== 'none') isTransformPending = true
-    if (upgrade === undefined || upgrade.compatible) continue
-    const inner = found.map(each => each.upgrade.future)
-    if (upgrade.future === undefined || !canExtendChain(upgrade.future, inner, across))
-      return { found, endsBefore: version }
-    if (upgrade.future === 'twin' && isTransformPending) return { found, endsBefore: version }
-    found.push({ version, upgrade: { ...upgrade, future: upgrade.future } })
-  }
-  return { found, endsBefore: undefined }
+/** Returns the future simulation objects for the versions up to `high`. */
+function futureUpTo({ log, versions, lowest }: PeerState, lineage: Lineage, object: number, high: number) {
+  const above = Array.from({ length: high - object }, (_, i) => object + 1 + i)
+  const served = above.filter(version => versions.get(version)?.phase !== 'superseded')
+  return futureChain(log, lineage, served, pastChain(log, lineage, object, lowest))
 }
 
 /** Returns the upgrade steps from this peer's initial version to the given version. The host skips steps that are already applied. */

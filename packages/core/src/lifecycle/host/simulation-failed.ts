@@ -4,11 +4,12 @@ import { causeOnTrial, isEvidence, wasAddressedToFailedVersion } from '../trial/
 import type { CausedBy, Fact, HostExited } from '../input.js'
 import { failIntroduction } from '../introduce/building.js'
 import { leaveOut } from '../introduce/leave-out.js'
+import { retireBelow } from '../retire/retire.js'
 import { isSkipped } from '../versions/skipped-versions.js'
 import { isIntroduced, isSwitching } from '../phase.js'
 import type { PeerState } from '../state.js'
 import { failedOnTrial, rollBack } from '../trial/trial.js'
-import { newProgress, setPhase, type Turn } from '../turn.js'
+import { setPhase, type Turn } from '../turn.js'
 
 /**
  * Handles a failed simulation object (§7, P2) and announces the cause.
@@ -126,14 +127,9 @@ function pastFailed(turn: Turn, lineage: Lineage, revision: number, cause: strin
   // Do not retire the old version during a rollback to it, even though its simulation object may fail again in the meantime.
   if (state.versions.get(state.running)?.phase === 'rollingBack') return
   // Retire all versions that depend on the failed simulation object.
-  for (let version = state.lowest; version < state.running; version++) {
-    if (isSkipped(state, version)) continue
-    if (classAt(state.log, lineage, version).revision > revision) return
-    const progress = state.versions.get(version) ?? newProgress(version, 'committed', turn.now.wallMs)
-    state.versions.set(version, progress)
-    setPhase(turn, version, 'retired', { cause, reason: cause })
-    state.lowest = version + 1
-  }
+  let low = state.lowest
+  while (low < state.running && (isSkipped(state, low) || classAt(state.log, lineage, low).revision <= revision)) low++
+  retireBelow(turn, low, cause)
 }
 
 function canRollBack(state: PeerState, lineage: Lineage): boolean {

@@ -50,6 +50,18 @@ export function retireVersions(turn: Turn): void {
   }
 }
 
+/** Retires all versions below `low` at once, because the peer can no longer answer their calls correctly. */
+export function retireBelow(turn: Turn, low: number, cause: string): void {
+  const { state } = turn
+  for (let version = state.lowest; version < low; version++) {
+    if (isSkipped(state, version)) continue
+    const progress = state.versions.get(version) ?? newProgress(version, 'committed', turn.now.wallMs)
+    state.versions.set(version, progress)
+    setPhase(turn, version, 'retired', { cause, reason: cause })
+    state.lowest = version + 1
+  }
+}
+
 /** Why this peer still serves an older version, and when it can stop (§14). */
 export interface Need {
   readonly version: number

@@ -3,6 +3,8 @@ import { chainIdPrefix, upgradeAt, type Lineage } from '../../version-log/versio
 import { isIntroduced, isSwitching, type Phase } from '../phase.js'
 import { rollbackTargetOf } from '../versions/history.js'
 import { updateRanVersions } from '../versions/skipped-versions.js'
+import { lowestAfterLeaving } from '../host/goal.js'
+import { retireBelow } from '../retire/retire.js'
 import { resetCrashCounts } from '../host/supervise.js'
 import { inheritProbeBaseline } from '../trial/probe.js'
 import { beginTrial } from '../trial/trial-journal.js'
@@ -43,6 +45,12 @@ export function leave(turn: Turn, version: number): void {
   const progress = progressOf(state, version)
   const { cause, isLocal } = progress
   const { lineage } = state
+  if (lineage !== undefined)
+    retireBelow(
+      turn,
+      lowestAfterLeaving(state, lineage),
+      `it has missed the commands of the trial of version ${version}`
+    )
   progress.attempt = 0
   state.running = rollbackTargetOf(state, version)
   updateRanVersions(state)

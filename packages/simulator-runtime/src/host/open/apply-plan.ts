@@ -7,10 +7,10 @@ import { startProgram } from '../program/program-steps.js'
 import { Layer } from '../state/layer.js'
 import { rolledBack } from '../twin/relabel.js'
 import { failedAt } from './failed-step.js'
-import { futureBundlesOf, withoutStatesOfOtherCode } from './future-states.js'
 import { initialState } from './initial-state.js'
 import { keep, keepObject, retainTwinStates } from './kept-states.js'
 import { markDirectory, readMeta, type StoredMeta } from './meta.js'
+import { dormantStates, futureBundlesOf, withoutStatesOfOtherCode } from './simulation-states.js'
 import { deleteOtherSpaces, prefixOf, spaceNamer, spacesOf } from './spaces.js'
 import { runReverseStep } from './reverse-step.js'
 import { undoneWork } from './undone-work.js'
@@ -209,10 +209,12 @@ async function conformFacades(init: ApplyPlanInit, stored: StoredMeta): Promise<
   const isNew = (spaces: Readonly<Record<string, string>>) => (each: FacadeCode) => spaces[each.revision] === undefined
   const newPast = past.filter(isNew(meta.spaces.past))
   const newFuture = future.filter(isNew(meta.spaces.future))
+  const dormant = dormantStates(stored.meta, plan)
   const gone =
     Object.keys(meta.spaces.past).length +
     newPast.length -
-    past.length +
+    past.length -
+    Object.keys(dormant).length +
     (Object.keys(meta.spaces.future).length + newFuture.length - future.length)
   const forgiven = count(withdrawn) - count(stillWithdrawn)
   const dropBefore = before !== undefined && plan.rollback?.by !== 'copy'
@@ -225,7 +227,7 @@ async function conformFacades(init: ApplyPlanInit, stored: StoredMeta): Promise<
     Object.fromEntries(codes.map(each => [each.revision, old[each.revision] ?? name(each.role, each.revision)]))
   const spaces: StateSpaces = {
     object: meta.spaces.object,
-    past: pick(past, meta.spaces.past),
+    past: { ...dormant, ...pick(past, meta.spaces.past) },
     future: pick(future, meta.spaces.future)
   }
   const layer = new Layer()

@@ -1,4 +1,4 @@
-import { defined, type HostPlan, type StateMeta } from '@instar/core'
+import { defined, type HostPlan, type StateMeta, type StateSpaces } from '@instar/core'
 
 /** Returns the value of `StateMeta.futureBundles` for a plan. */
 export function futureBundlesOf({ future }: HostPlan): StateMeta['futureBundles'] {
@@ -23,4 +23,15 @@ export function withoutStatesOfOtherCode(meta: StateMeta, { future, steps }: Hos
     futureBundles: below(meta.futureBundles ?? {}),
     ...defined({ withdrawn: withdrawn && { ...withdrawn, future: below(withdrawn.future) } })
   }
+}
+
+/**
+ * Returns the states of past simulation objects that the plan does not serve, but that a rollback serves again. This happens during the
+ * trial of a version that has a reverse transform and no past simulation object.
+ */
+export function dormantStates({ spaces }: StateMeta, { past, steps, rollback }: HostPlan): StateSpaces['past'] {
+  if (rollback?.by !== 'transform' || past.length > 0) return {}
+  // The version directly before needs no such state, because the rollback makes it the object.
+  const { [String(steps.at(-1)?.fromRevision)]: _target, ...older } = spaces.past
+  return older
 }

@@ -1,0 +1,84 @@
+import type { ClassUpgrade } from '../descriptor/descriptor.js'
+import { classAt, upgradeAt, upgradePathTo, type Lineage, type VersionLog } from '../version-log/version-log.js'
+import { canExtendChain } from './can-extend-chain.js'
+import type { SimulationModel } from './host-plan.js'
+
+// These functions say which versions an object can serve beside its own (§7). Each contract change in between needs a simulation object
+// that fits into the chain.
+//
+// A twin also reads and writes the entries of the adjacent version. So no transform may lie between the two, even if it keeps the contract.
+
+type Side = 'past' | 'future'
+
+/** A class upgrade that has a simulation object on one side. */
+export interface Simulated<S extends Side> {
+  readonly version: number
+  readonly upgrade: ClassUpgrade & { readonly [Key in S]: SimulationModel }
+}
+
+/** The simulation objects on one side of the object, nearest first. `endsAt` is the first upgrade that the chain cannot cross. */
+export interface ServableChain<S extends Side> {
+  readonly found: ReadonlyArray<Simulated<S>>
+  readonly endsAt: number | undefined
+}
+
+/** Returns the past simulation objects with which an object serves the versions down to `low`. */
+export function pastChain(log: VersionLog, lineage: Lineage, object: number, low: number): ServableChain<'past'> {
+  const versions = upgradePathTo(log, lineage, object).filter(version => version > Math.max(low, lineage.since))
+  return chainOf(log, lineage, 'past', versions.reverse(), [])
+}
+
+/**
+ * Returns the future simulation objects for these newer versions, in ascending order. Past simulation objects take priority in a conflict,
+ * because a peer never drops an old version to serve a new one (P2).
+ */
+export function futureChain(
+  log: VersionLog,
+  lineage: Lineage,
+  versions: readonly number[],
+  past: ServableChain<'past'>
+): ServableChain<'future'> {
+  return chainOf(
+    log,
+    lineage,
+    'future',
+    versions,
+    past.found.map(({ upgrade }) => upgrade.past)
+  )
+}
+
+/** Returns the lowest version that an object can serve. */
+export function lowestServable(log: VersionLog, lineage: Lineage, object: number): number {
+  return pastChain(log, lineage, object, lineage.since).endsAt ?? lineage.since
+}
+
+/**
+ * Returns the lowest version that an object can serve again after a rollback from `left` to `target` that restores no copy. A simulation
+ * object that was not served during the trial has missed its commands. Only a `direct` one does not need to see them.
+ */
+export function lowestAfterRollback(log: VersionLog, lineage: Lineage, left: number, target: number): number {
+  const { revision } = classAt(log, lineage, Math.min(target, lowestServable(log, lineage, left)))
+  return upgradeAt(log, lineage, revision)?.past === 'direct' ? lineage.since : revision
+}
+
+function chainOf<S extends Side>(
+  log: VersionLog,
+  lineage: Lineage,
+  side: S,
+  versions: readonly number[],
+  across: readonly SimulationModel[]
+): ServableChain<S> {
+  const found: Array<Simulated<S>> = []
+  let hasTransform = false
+  for (const version of versions) {
+    const upgrade = upgradeAt(log, lineage, version)
+    if (upgrade?.compatible === true && upgrade.transform !== 'none') hasTransform = true
+    if (upgrade === undefined || upgrade.compatible) continue
+    const model = upgrade[side]
+    const inner = found.map(each => each.upgrade[side])
+    if (model === undefined || !canExtendChain(model, inner, across) || (model === 'twin' && hasTransform))
+      return { found, endsAt: version }
+    found.push({ version, upgrade: upgrade as Simulated<S>['upgrade'] })
+  }
+  return { found, endsAt: undefined }
+}
