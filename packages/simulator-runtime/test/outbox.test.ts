@@ -1,4 +1,4 @@
-import { CallError } from '@instar/core'
+import { awaitingUpgrade, CallError } from '@instar/core'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -502,6 +502,20 @@ describe('a call in the outbox', () => {
     await pay(1, 2)
     await settled()
     expect(await deposits()).toEqual([1, 2])
+  })
+
+  it.each([
+    [awaitingUpgrade, [1]],
+    [undefined, []]
+  ])('waits for days only if the receiver will serve its version after an upgrade (%s)', async (reason, expected) => {
+    post.before = () => {
+      if (post.sent.length >= 20) return
+      wallMs += 6 * 3_600_000
+      throw new CallError('NotYet', { message: 'not served', ...(reason && { reason }) })
+    }
+    await pay(1)
+    await settled()
+    expect(await deposits()).toEqual(expected)
   })
 
   it('expires despite a ban if it may have caused that ban itself', async () => {

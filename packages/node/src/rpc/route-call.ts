@@ -1,4 +1,4 @@
-import { defined, CallError, type CallErrorDetail, type Route, type Routes } from '@instar/core'
+import { awaitingUpgrade, defined, CallError, type CallErrorDetail, type Route, type Routes } from '@instar/core'
 import type { CallHeader } from '@instar/rpc'
 
 /**
@@ -51,7 +51,7 @@ function byState(route: Route, routes: Routes, retryAfterMs: number): Routing {
       }
     case 'notYet': {
       const message = `version ${version} of ${className} is not introduced here yet, or was rolled back`
-      return { refusal: notYet(message, routes, retryAfterMs), news: false }
+      return { refusal: notYet(message, routes, retryAfterMs, route.awaitsUpgrade && awaitingUpgrade), news: false }
     }
     case 'halted': {
       const message = `version ${version} of ${className} is halted${route.cause === undefined ? '' : `: ${route.cause}`}`
@@ -96,8 +96,12 @@ function unknown(version: number, routes: Routes, retryAfterMs: number): Routing
   return { refusal: new CallError(code, describe(routes, message)), news: false }
 }
 
-function notYet(message: string, routes: Routes, retryAfterMs: number): CallError {
-  return new CallError('NotYet', { ...describe(routes, `${message}: ${servedText(routes)}`), retryAfterMs })
+function notYet(message: string, routes: Routes, retryAfterMs: number, reason?: string): CallError {
+  return new CallError('NotYet', {
+    ...describe(routes, `${message}: ${servedText(routes)}`),
+    retryAfterMs,
+    ...defined({ reason })
+  })
 }
 
 /** The detail that every refusal includes. It lists the served versions, so that the caller can choose one or upgrade (§14). */

@@ -1,4 +1,4 @@
-import { CallError, dependsOnCode, isRetryable } from '@instar/core'
+import { awaitingUpgrade, CallError, dependsOnCode, isRetryable } from '@instar/core'
 import { answerTooLarge } from '../call/session-records.js'
 
 /**
@@ -54,14 +54,16 @@ export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
 }
 
 /**
- * Whether the receiver holds a call back for a reason that will end: a ban, or code that it has not committed. Such a call expires much later.
- * Otherwise a caller could make innocent calls expire, by making the sender forward a harmful input.
+ * Whether the receiver holds a call back for a reason that will end: a ban, a pending upgrade, or code that it has not committed. Such a
+ * call expires much later. Otherwise a caller could make innocent calls expire, by making the sender forward a harmful input.
  *
  * @param wasTried whether the receiver may have started the call. Such a call may have caused the ban. It must expire, or it would block
  *   the calls behind it forever.
  */
 export function isHeldByReceiver(thrown: unknown, wasTried: boolean): boolean {
-  return thrown instanceof CallError && (thrown.code === 'MethodBanned' ? !wasTried : mayEndWithCode(thrown))
+  if (!(thrown instanceof CallError)) return false
+  if (thrown.code === 'NotYet') return thrown.detail.reason === awaitingUpgrade
+  return thrown.code === 'MethodBanned' ? !wasTried : mayEndWithCode(thrown)
 }
 
 /**
