@@ -1,4 +1,4 @@
-import { CallError, messageOf, type Route } from '@instar/core'
+import { CallError, findSameContract, messageOf, type Route } from '@instar/core'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import { anyRevision, type TimerInfo } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
@@ -90,9 +90,16 @@ export class TimerRunner {
 }
 
 /** Returns the route for the timers of a revision, or undefined if the peer does not serve that revision now. */
-export function routeOf(engine: Pick<Engine, 'state' | 'routes'>, revision: number): Route | undefined {
-  const served = engine.routes().entries.filter(each => each.state === 'served')
-  return served.find(each =>
-    revision === anyRevision ? each.version === engine.state.running : each.revision === revision
-  )
+export function routeOf(
+  engine: Pick<Engine, 'routes'> & { readonly state: Pick<Engine['state'], 'log' | 'running'> },
+  revision: number
+): Route | undefined {
+  const { entries, served: range } = engine.routes()
+  const { log, running } = engine.state
+  const served = entries.filter(each => each.state === 'served')
+  if (revision === anyRevision) return served.find(each => each.version === running)
+  // A repair can keep the contract of a version that it supersedes, and still have another revision number.
+  const superseded = entries.find(each => each.version === revision && each.state === 'superseded')
+  const repair = superseded && range && findSameContract(log, superseded, range)
+  return served.find(each => each.revision === revision || each.version === repair?.version)
 }
