@@ -3,7 +3,6 @@ import type { Goal } from './host-state.js'
 import { isSwitching } from '../phase.js'
 import { effectivePolicy } from '../policy/policy.js'
 import type { PeerState } from '../state.js'
-import { canRollBack } from '../trial/trial-policy.js'
 import { setPhase, wakeAtMono, type Turn } from '../turn.js'
 
 /** After this many crashes of committed code in a row, the peer reports a crash loop. */
@@ -73,7 +72,7 @@ function lastCrashIsOver(host: PeerState['host'], runsWellAfterMs: number, monoM
 export function countHostCrash(turn: Turn, cause: string, suspect?: number, mayBeByCaller = false): void {
   const { state, now } = turn
   const { host } = state
-  if (!isObjectCommitted(state) && !isHeldWithoutRollback(state)) {
+  if (!isObjectCommitted(state) && !isHeldOnTrial(state)) {
     host.committedCrashes = 0
     return
   }
@@ -102,9 +101,9 @@ function isObjectCommitted({ versions, running }: PeerState): boolean {
   return phase === undefined || (phase !== 'trial' && !isSwitching(phase))
 }
 
-/** Whether the object has failed its trial and cannot roll back. As with committed code, only an upgrade can then end its crashes. */
-function isHeldWithoutRollback(state: PeerState): boolean {
-  return state.versions.get(state.running)?.trial?.failure !== undefined && !canRollBack(state, state.running)
+/** Whether the peer keeps running a version that has failed its trial. As with committed code, the peer cannot end its crashes by itself. */
+function isHeldOnTrial({ versions, running }: PeerState): boolean {
+  return versions.get(running)?.trial?.failure !== undefined
 }
 
 /**

@@ -7,6 +7,7 @@ import { upgradeAt } from '../../version-log/version-log.js'
 import { hasTrialEvidence, isByDirectCall, mayBeByStranger } from './evidence.js'
 import { isSuspect, noCalls, toBefore } from './error-rate.js'
 import { countCrash, judgeTrial, type TrialWatch } from './health.js'
+import { resetCrashCounts } from '../host/supervise.js'
 import type { CausedBy, Fact } from '../input.js'
 import { isSwitching } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state.js'
@@ -146,6 +147,8 @@ export function rollBack(turn: Turn, version: number, cause: string, mayBeByStra
     progress.reason = `the upgrade cannot be rolled back, so it runs until another version replaces it: ${cause}`
     return
   }
+  // A crash loop may keep the host down, and the rollback needs a host.
+  if (progress.trial?.failure !== undefined) resetCrashCounts(turn)
   setPhase(turn, version, 'rollingBack', { cause, reason: cause, isLocal: mayBeByStrangers })
 }
 
