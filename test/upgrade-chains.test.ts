@@ -63,6 +63,7 @@ class Chain {
       await this.#instar('upgrade', 'back', `${running}`)
       await peer.until('rolls back', now => now.running.version < running)
     } else if (step === 'upgrade' && next !== undefined) {
+      // Only a repair of the running version can start during its trial.
       if (!this.#repairs.has(next) || next !== running + 1) await this.take('commit')
       await this.#instar('upgrade', 'resume', `${next}`)
       await peer.control.approve(next)
@@ -78,7 +79,7 @@ class Chain {
       return (
         status.newest === this.#shapes.length &&
         status.served !== undefined &&
-        (blocked?.phase ?? 'rolledBack') === 'rolledBack'
+        (blocked === undefined || blocked.phase === 'rolledBack')
       )
     })
   }

@@ -1,5 +1,5 @@
 import type { ClassUpgrade } from '../descriptor/descriptor.js'
-import { classAt, upgradeAt, upgradePathTo, type Lineage, type VersionLog } from '../version-log/version-log.js'
+import { upgradeAt, upgradePathTo, type Lineage, type VersionLog } from '../version-log/version-log.js'
 import { canExtendChain } from './can-extend-chain.js'
 import type { SimulationModel } from './host-plan.js'
 
@@ -50,15 +50,6 @@ export function futureChain(
 /** Returns the lowest version that an object can serve. */
 export function lowestServable(log: VersionLog, lineage: Lineage, object: number): number {
   return pastChain(log, lineage, object, lineage.since).endsAt ?? lineage.since
-}
-
-/**
- * Returns the lowest version that an object can serve again after a rollback from `left` to `target` that restores no copy. A simulation
- * object that was not served during the trial has missed its commands. Only a `direct` one does not need to see them.
- */
-export function lowestAfterRollback(log: VersionLog, lineage: Lineage, left: number, target: number): number {
-  const { revision } = classAt(log, lineage, Math.min(target, lowestServable(log, lineage, left)))
-  return upgradeAt(log, lineage, revision)?.past === 'direct' ? lineage.since : revision
 }
 
 function chainOf<S extends Side>(

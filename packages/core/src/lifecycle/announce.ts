@@ -83,7 +83,7 @@ function isSettled(phase: Phase): boolean {
 }
 
 /**
- * Adds to the listed versions that the host process keeps crashing, if it does. This is the only case in which an announcement lists a
+ * Marks the running version in the list if its host process keeps crashing. This is the only case in which an announcement lists a
  * committed version.
  */
 function withCrashLoop(state: PeerState, monoMs: number, listed: Announcement['versions']): Announcement['versions'] {

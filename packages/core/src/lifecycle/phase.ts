@@ -62,6 +62,11 @@ export function isIntroduced(phase: Phase): boolean {
   return phase === 'introduced' || phase === 'waiting' || phase === 'probation' || isSwitching(phase)
 }
 
+/** Whether the host is loading or serving the version in this phase, and the upgrade to it has not begun. */
+export function isInHost(phase: Phase): boolean {
+  return phase === 'introducing' || (isIntroduced(phase) && !isSwitching(phase))
+}
+
 /** Whether the version is halted, forked or superseded (§4, R20). After a halt or fork has ended, the upgrade continues. */
 export function isStopped(phase: Phase): boolean {
   return phase === 'halted' || phase === 'forked' || phase === 'superseded'

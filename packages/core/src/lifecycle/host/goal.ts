@@ -12,7 +12,7 @@ import {
   type UpgradeStep,
   type Rollback
 } from '../../host-plan/host-plan.js'
-import { futureChain, lowestAfterRollback, lowestServable, pastChain } from '../../host-plan/servable.js'
+import { futureChain, lowestServable, pastChain } from '../../host-plan/servable.js'
 import { contractIdsAt } from '../../version-log/same-contract.js'
 import {
   chainIdPrefix,
@@ -53,15 +53,20 @@ export function desiredGoal(state: PeerState): Goal | undefined {
   }
   const { low } = goalAt(state, object)
   const rollBack = object < state.running
-  return { object, high, low: rollBack ? Math.max(low, lowestAfterLeaving(state, lineage)) : low, rollBack }
+  return { object, high, low: rollBack ? Math.max(low, lowestAfterRollback(state, lineage)) : low, rollBack }
 }
 
-/** Returns the lowest version that still has a correct state after a rollback from the running version. */
-export function lowestAfterLeaving(state: PeerState, lineage: Lineage): number {
+/**
+ * Returns the lowest version that the peer can serve after a rollback from the running version. A simulation object that was not served
+ * during the trial has missed its commands. That does no harm if the rollback restores a copy, or if the simulation object is `direct`.
+ */
+export function lowestAfterRollback(state: PeerState, lineage: Lineage): number {
   const { log, running } = state
   const upgrade = upgradeAt(log, lineage, running)
   if (upgrade === undefined || effectiveBack(state, running, upgrade) === 'copy') return lineage.since
-  return lowestAfterRollback(log, lineage, running, rollbackTargetOf(state, running))
+  const lowestIntact = Math.min(rollbackTargetOf(state, running), lowestServable(log, lineage, running))
+  const { revision } = classAt(log, lineage, lowestIntact)
+  return upgradeAt(log, lineage, revision)?.past === 'direct' ? lineage.since : revision
 }
 
 /** Returns the versions that a host serves while its object runs this version: this one, and as many older ones as possible. */
@@ -109,16 +114,14 @@ export function nextVersion(state: PeerState): number | undefined {
   return undefined
 }
 
-/**
- * Whether the peer can serve this version while its object still runs an older one (§7).
- */
+/** Whether the peer can serve this version while its object still runs an older one (§7). */
 export function isServableBefore(
   state: PeerState,
   lineage: Lineage,
   version: number,
   object: number = state.running
 ): boolean {
-  return futureUpTo(state, lineage, object, version).endsAt === undefined
+  return futureChainUpTo(state, lineage, object, version).endsAt === undefined
 }
 
 /** Returns the host plan that serves the given versions. The `plan` parameter is only a sequence number. */
@@ -217,7 +220,7 @@ function pastPlans(state: PeerState, lineage: Lineage, goal: Goal): SimulationPl
 }
 
 function futurePlans(state: PeerState, lineage: Lineage, goal: Goal): SimulationPlan[] {
-  return futureUpTo(state, lineage, goal.object, goal.high).found.map(({ version, upgrade }) =>
+  return futureChainUpTo(state, lineage, goal.object, goal.high).found.map(({ version, upgrade }) =>
     simulationPlan(state, version, upgrade.future, upgrade)
   )
 }
@@ -232,7 +235,7 @@ function simulationPlan(
 }
 
 /** Returns the future simulation objects for the versions up to `high`. */
-function futureUpTo({ log, versions, lowest }: PeerState, lineage: Lineage, object: number, high: number) {
+function futureChainUpTo({ log, versions, lowest }: PeerState, lineage: Lineage, object: number, high: number) {
   const above = Array.from({ length: high - object }, (_, i) => object + 1 + i)
   const served = above.filter(version => versions.get(version)?.phase !== 'superseded')
   return futureChain(log, lineage, served, pastChain(log, lineage, object, lowest))

@@ -28,7 +28,7 @@ export function simulationFailed(turn: Turn, fact: Extract<Fact, { fact: 'simula
   if (lineage === undefined || plan === undefined) return
   if (revision > plan.object.revision && fact.transient === true) postpone(turn, revision, cause)
   else if (revision > plan.object.revision) futureFailed(turn, revision, fact)
-  else if (revision < plan.object.revision && !(canRollBack(state, lineage) && isForTrial(turn, cause, by)))
+  else if (revision < plan.object.revision && !(isOnTrialWithRollback(state, lineage) && isForTrial(turn, cause, by)))
     pastFailed(turn, lineage, revision, cause, by)
 }
 
@@ -55,7 +55,9 @@ export function handleVersionCrash(turn: Turn, revision: number, exit: HostExite
   const isRefused = wasAddressedToFailedVersion(exit.by, revision, object)
   const by = causeOnTrial(exit)
   if (revision > object) futureFailed(turn, revision, exit, isRefused)
-  else if (canRollBack(state, lineage) ? !isForTrial(turn, exit.cause, by) : times >= blamedAfter && !isRefused)
+  else if (
+    isOnTrialWithRollback(state, lineage) ? !isForTrial(turn, exit.cause, by) : times >= blamedAfter && !isRefused
+  )
     pastFailed(turn, lineage, revision, exit.cause, by)
 }
 
@@ -120,7 +122,7 @@ function postpone(turn: Turn, version: number, cause: string): void {
 
 function pastFailed(turn: Turn, lineage: Lineage, revision: number, cause: string, by: CausedBy | undefined): void {
   const { state } = turn
-  if (canRollBack(state, lineage)) {
+  if (isOnTrialWithRollback(state, lineage)) {
     rollBack(turn, state.running, cause, by === 'unknown')
     return
   }
@@ -132,7 +134,7 @@ function pastFailed(turn: Turn, lineage: Lineage, revision: number, cause: strin
   retireBelow(turn, low, cause)
 }
 
-function canRollBack(state: PeerState, lineage: Lineage): boolean {
+function isOnTrialWithRollback(state: PeerState, lineage: Lineage): boolean {
   if (state.versions.get(state.running)?.phase !== 'trial') return false
   const upgrade = upgradeAt(state.log, lineage, state.running)
   return upgrade !== undefined && upgrade.back !== 'none'

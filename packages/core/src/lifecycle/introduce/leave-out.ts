@@ -1,4 +1,4 @@
-import { isIntroduced, isSwitching } from '../phase.js'
+import { isInHost, isSwitching } from '../phase.js'
 import type { LeftOut, PeerState, VersionProgress } from '../state.js'
 import { setPhase, wakeAtMono, type Turn } from '../turn.js'
 
@@ -15,7 +15,7 @@ const timesMax = 3
 /** Removes a simulation object from the host, together with the simulation objects that depend on it. */
 export function leaveOut(turn: Turn, version: number, cause: string): void {
   const progress = turn.state.versions.get(version)
-  if (progress === undefined || !isInHost(progress) || isLeftOut(progress)) return
+  if (progress === undefined || !isInHost(progress.phase) || isLeftOut(progress)) return
   const times = (progress.leftOut?.times ?? 0) + 1
   const pauseMs = times < timesMax ? firstPauseMs * 2 ** (times - 1) : Infinity
   progress.leftOut = { times, cause, untilMonoMs: turn.now.monoMs + pauseMs }
@@ -25,7 +25,7 @@ export function leaveOut(turn: Turn, version: number, cause: string): void {
 export function maybeServeAgain(turn: Turn, progress: VersionProgress): void {
   const { leftOut, version } = progress
   if (leftOut?.untilMonoMs === undefined || isSwitching(progress.phase)) return
-  if (!isInHost(progress)) {
+  if (!isInHost(progress.phase)) {
     progress.leftOut = undefined
     return
   }
@@ -64,8 +64,4 @@ export function leftOutWords({ cause, untilMonoMs }: LeftOut, now: { wallMs: num
   // Round to seconds. Otherwise jitter between the wall clock and the monotonic clock would keep changing the announced text.
   const until = untilMs === Infinity ? 'the peer upgrades' : new Date(Math.ceil(untilMs / 1000) * 1000).toISOString()
   return `callers made its simulation object fail, so it is not served here until ${until}: ${cause}`
-}
-
-function isInHost({ phase }: VersionProgress): boolean {
-  return phase === 'introducing' || (isIntroduced(phase) && !isSwitching(phase))
 }

@@ -6,8 +6,3 @@ import type { PeerState } from '../state.js'
 export function trialPolicy({ lineage, log }: Readonly<PeerState>, version: number): HealthPolicy {
   return healthPolicyOf(lineage === undefined ? undefined : upgradeAt(log, lineage, version))
 }
-
-/** Whether the upgrade to a version has a rollback. A version that does not change the class always has one. */
-export function canRollBack({ lineage, log }: PeerState, version: number): boolean {
-  return lineage !== undefined && upgradeAt(log, lineage, version)?.back !== 'none'
-}

@@ -13,7 +13,7 @@ import { isSwitching } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { stopOf } from '../versions/stop.js'
 import { note, rememberTrial } from './trial-journal.js'
-import { canRollBack, trialPolicy } from './trial-policy.js'
+import { trialPolicy } from './trial-policy.js'
 import { setPhase, wakeAtMono, type Turn } from '../turn.js'
 
 /**
@@ -172,6 +172,11 @@ export function isStuckRollingBack({ versions, running }: PeerState): boolean {
 
 function isSwitchingToLater({ versions, running }: PeerState): boolean {
   return [...versions.values()].some(({ version, phase }) => version > running && isSwitching(phase))
+}
+
+/** Whether the upgrade to a version has a rollback. A version that does not change the class always has one. */
+function canRollBack({ lineage, log }: PeerState, version: number): boolean {
+  return lineage !== undefined && upgradeAt(log, lineage, version)?.back !== 'none'
 }
 
 /** Records that the version on trial has written data that the previous version cannot read (§8). */

@@ -1,9 +1,9 @@
 import { defined } from '../../defined.js'
 import { chainIdPrefix, upgradeAt, type Lineage } from '../../version-log/version-log.js'
-import { isIntroduced, isSwitching, type Phase } from '../phase.js'
+import { isInHost } from '../phase.js'
 import { rollbackTargetOf } from '../versions/history.js'
 import { updateRanVersions } from '../versions/skipped-versions.js'
-import { lowestAfterLeaving } from '../host/goal.js'
+import { lowestAfterRollback } from '../host/goal.js'
 import { retireBelow } from '../retire/retire.js'
 import { resetCrashCounts } from '../host/supervise.js'
 import { inheritProbeBaseline } from '../trial/probe.js'
@@ -45,12 +45,8 @@ export function leave(turn: Turn, version: number): void {
   const progress = progressOf(state, version)
   const { cause, isLocal } = progress
   const { lineage } = state
-  if (lineage !== undefined)
-    retireBelow(
-      turn,
-      lowestAfterLeaving(state, lineage),
-      `it has missed the commands of the trial of version ${version}`
-    )
+  const missed = `it has missed the commands of the trial of version ${version}`
+  if (lineage !== undefined) retireBelow(turn, lowestAfterRollback(state, lineage), missed)
   progress.attempt = 0
   state.running = rollbackTargetOf(state, version)
   updateRanVersions(state)
@@ -69,13 +65,9 @@ function reintroduceRepair(turn: Turn, left: number, before: Lineage): void {
   const { log, lineage = before, versions } = turn.state
   for (const progress of [...versions.values()]) {
     const { version, phase } = progress
-    if (version <= left || !isUnderWay(phase)) continue
+    if (version <= left || !(phase === 'rehearsing' || isInHost(phase))) continue
     if (upgradeAt(log, before, version)?.bundle === upgradeAt(log, lineage, version)?.bundle) continue
     stopWork(turn, progress)
     startAgain(turn, progress)
   }
-}
-
-function isUnderWay(phase: Phase): boolean {
-  return phase === 'rehearsing' || phase === 'introducing' || (isIntroduced(phase) && !isSwitching(phase))
 }

@@ -86,8 +86,8 @@ function markDiverged(turn: Turn): void {
 }
 
 /**
- * Applies signed resume orders (§4). The peer retries a failed version, checks a held trial again, and ignores earlier failures at other peers (§1). Every start
- * replays all orders, so this function skips the orders that it has already applied.
+ * Applies signed resume orders (§4). The peer retries a failed version, checks a held trial again, and ignores earlier failures at other
+ * peers (§1). Every start replays all orders, so this function skips the orders that it has already applied.
  */
 export function applyResumeOrders(turn: Turn): void {
   const { state } = turn

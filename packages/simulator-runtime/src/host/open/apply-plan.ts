@@ -210,16 +210,13 @@ async function conformFacades(init: ApplyPlanInit, stored: StoredMeta): Promise<
   const newPast = past.filter(isNew(meta.spaces.past))
   const newFuture = future.filter(isNew(meta.spaces.future))
   const dormant = dormantStates(stored.meta, plan)
-  const gone =
-    Object.keys(meta.spaces.past).length +
-    newPast.length -
-    past.length -
-    Object.keys(dormant).length +
-    (Object.keys(meta.spaces.future).length + newFuture.length - future.length)
+  const statesBefore = Object.keys(meta.spaces.past).length + Object.keys(meta.spaces.future).length
+  const statesAfter = past.length + future.length + Object.keys(dormant).length
+  const gone = statesBefore + newPast.length + newFuture.length - statesAfter
   const forgiven = count(withdrawn) - count(stillWithdrawn)
   const dropBefore = before !== undefined && plan.rollback?.by !== 'copy'
-  const isRecorded = plan.future.every(({ revision, bundle }) => futureBundles?.[revision] === bundle)
-  if (newPast.length + newFuture.length + gone + forgiven === 0 && !dropBefore && isRecorded) return stored
+  const areBundlesRecorded = plan.future.every(({ revision, bundle }) => futureBundles?.[revision] === bundle)
+  if (newPast.length + newFuture.length + gone + forgiven === 0 && !dropBefore && areBundlesRecorded) return stored
 
   const generation = meta.generation + 1
   const name = spaceNamer(generation, init.random)
