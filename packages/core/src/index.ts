@@ -44,7 +44,6 @@ export {
   isCallErrorCode,
   isHttpAnswer,
   type HttpAnswer,
-  awaitingUpgrade,
   dependsOnCode,
   isRetryable,
   toCallError,
@@ -240,6 +239,7 @@ export {
   supersederOf,
   upgradeAt,
   upgradePathTo,
+  versionBefore,
   type Lineage,
   type VersionLog
 } from './version-log/version-log.js'

@@ -1,4 +1,4 @@
-import { awaitingUpgrade, CallError } from '@instar/core'
+import { CallError } from '@instar/core'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -505,18 +505,21 @@ describe('a call in the outbox', () => {
   })
 
   it.each([
-    [awaitingUpgrade, [1]],
-    [undefined, []]
-  ])('waits for days only if the receiver will serve its version after an upgrade (%s)', async (reason, expected) => {
-    post.before = () => {
-      if (post.sent.length >= 20) return
-      wallMs += 6 * 3_600_000
-      throw new CallError('NotYet', { message: 'not served', ...(reason && { reason }) })
+    [{ awaitsUpgrade: true }, [1]],
+    [{}, []]
+  ] as const)(
+    'waits for days only if the receiver will serve its version after an upgrade (%j)',
+    async (detail, expected) => {
+      post.before = () => {
+        if (post.sent.length >= 20) return
+        wallMs += 6 * 3_600_000
+        throw new CallError('NotYet', { message: 'not served', ...detail })
+      }
+      await pay(1)
+      await settled()
+      expect(await deposits()).toEqual(expected)
     }
-    await pay(1)
-    await settled()
-    expect(await deposits()).toEqual(expected)
-  })
+  )
 
   it('expires despite a ban if it may have caused that ban itself', async () => {
     post.before = () => {

@@ -71,6 +71,8 @@ export interface CallErrorDetail {
    */
   readonly isStored?: true
   readonly retryAfterMs?: number
+  /** Set with `NotYet` if the peer will serve the version only after its own upgrade, which can be days away. */
+  readonly awaitsUpgrade?: true
   readonly served?: readonly [low: number, high: number]
   /** The newest version whose descriptor the peer trusts. A caller on an older version can fetch that descriptor and upgrade (§14). */
   readonly newest?: number
@@ -135,6 +137,3 @@ export function toCallError(thrown: unknown, prefix = ''): CallError {
   if (thrown instanceof CallError) return thrown
   return new CallError('Failed', { message: `${prefix}${messageOf(thrown)}`, executed: 'unknown' })
 }
-
-/** The `reason` of the error `NotYet` if the peer will serve the version after its own upgrade, which can be days away. */
-export const awaitingUpgrade = 'this peer has not upgraded yet'

@@ -1,4 +1,4 @@
-import { awaitingUpgrade, type Route, type Routes } from '@instar/core'
+import type { Route, Routes } from '@instar/core'
 import { describe, expect, it } from 'vitest'
 import { routeCall } from './route-call.js'
 
@@ -48,7 +48,7 @@ describe('routing a call', () => {
     const header = { version: 8, className: 'colour-set', method: 'size', seq: 0, doneBelow: 0, remainingMs: 100 }
     const entries = [route(8, { state: 'notYet', awaitsUpgrade: true })]
     expect(routeCall(header, { ...routes, entries }, 200)).toMatchObject({
-      refusal: { detail: { reason: awaitingUpgrade } }
+      refusal: { detail: { awaitsUpgrade: true } }
     })
   })
 

@@ -1,4 +1,4 @@
-import { awaitingUpgrade, defined, CallError, type CallErrorDetail, type Route, type Routes } from '@instar/core'
+import { defined, CallError, type CallErrorDetail, type Route, type Routes } from '@instar/core'
 import type { CallHeader } from '@instar/rpc'
 
 /**
@@ -50,8 +50,12 @@ function byState(route: Route, routes: Routes, retryAfterMs: number): Routing {
         news: false
       }
     case 'notYet': {
-      const message = `version ${version} of ${className} is not introduced here yet, or was rolled back`
-      return { refusal: notYet(message, routes, retryAfterMs, route.awaitsUpgrade && awaitingUpgrade), news: false }
+      const { awaitsUpgrade } = route
+      const why = awaitsUpgrade
+        ? 'is served here only after an upgrade'
+        : 'is not introduced here yet, or was rolled back'
+      const message = `version ${version} of ${className} ${why}`
+      return { refusal: notYet(message, routes, retryAfterMs, awaitsUpgrade), news: false }
     }
     case 'halted': {
       const message = `version ${version} of ${className} is halted${route.cause === undefined ? '' : `: ${route.cause}`}`
@@ -96,11 +100,11 @@ function unknown(version: number, routes: Routes, retryAfterMs: number): Routing
   return { refusal: new CallError(code, describe(routes, message)), news: false }
 }
 
-function notYet(message: string, routes: Routes, retryAfterMs: number, reason?: string): CallError {
+function notYet(message: string, routes: Routes, retryAfterMs: number, awaitsUpgrade?: true): CallError {
   return new CallError('NotYet', {
     ...describe(routes, `${message}: ${servedText(routes)}`),
     retryAfterMs,
-    ...defined({ reason })
+    ...defined({ awaitsUpgrade })
   })
 }
 

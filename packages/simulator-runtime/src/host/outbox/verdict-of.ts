@@ -1,4 +1,4 @@
-import { awaitingUpgrade, CallError, dependsOnCode, isRetryable } from '@instar/core'
+import { CallError, dependsOnCode, isRetryable } from '@instar/core'
 import { answerTooLarge } from '../call/session-records.js'
 
 /**
@@ -62,7 +62,7 @@ export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
  */
 export function isHeldByReceiver(thrown: unknown, wasTried: boolean): boolean {
   if (!(thrown instanceof CallError)) return false
-  if (thrown.code === 'NotYet') return thrown.detail.reason === awaitingUpgrade
+  if (thrown.code === 'NotYet') return thrown.detail.awaitsUpgrade === true
   return thrown.code === 'MethodBanned' ? !wasTried : mayEndWithCode(thrown)
 }
 
