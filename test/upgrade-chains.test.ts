@@ -121,7 +121,7 @@ async function writeModule(folder: string, name: string, call: string): Promise<
   return path
 }
 
-async function expectNothingLost(steps: readonly Step[]): Promise<void> {
+async function withChain(use: (chain: Chain) => Promise<void>): Promise<void> {
   const folder = await mkdtemp(join(tmpdir(), 'instar-chain-'))
   await cp(fixtureModule('marks/marks'), join(folder, 'marks.ts'))
   await symlink(installed, join(folder, 'node_modules'))
@@ -130,7 +130,16 @@ async function expectNothingLost(steps: readonly Step[]): Promise<void> {
   })
   try {
     const [peer] = (await network.startPeers(['peer'])) as [LocalPeer]
-    const chain = new Chain(folder, network, peer)
+    await use(new Chain(folder, network, peer))
+  } finally {
+    await network.stop()
+    await rm(folder, { recursive: true })
+  }
+}
+
+function expectNothingLost(steps: readonly Step[]): Promise<void> {
+  return withChain(async chain => {
+    const { network, peer } = chain
     const acknowledged: Record<string, number> = {}
     for (const step of ['commit', ...steps] as const) {
       await chain.take(step)
@@ -150,10 +159,7 @@ async function expectNothingLost(steps: readonly Step[]): Promise<void> {
           acknowledged
         )
     }
-  } finally {
-    await network.stop()
-    await rm(folder, { recursive: true })
-  }
+  })
 }
 
 // Each chain starts dozens of processes, so only `.ci/long` runs them. packages/core/test/servable.test.ts covers the rules.
@@ -181,3 +187,23 @@ describe.runIf(runsEverything)('no acknowledged command is lost', () => {
     await fc.assert(fc.asyncProperty(chains, expectNothingLost), { numRuns: 20, endOnFailure: true })
   })
 })
+
+test.runIf(runsEverything)('an author learns how an upgrade affects an older twin', { timeout: 120_000 }, () =>
+  withChain(async chain => {
+    for (const step of [{ publish: 'twin' }, 'upgrade', 'commit'] as const) await chain.take(step)
+    const instar = async (...words: string[]) =>
+      JSON.parse((await runInstar([...words, '--data', chain.peer.dataDirectory, '--json'])).out) as unknown
+    for (const [kind, format, hint, servesAfter] of [
+      ['patch', 2, 'still run code of version 2', [1, 3]],
+      ['transform', 3, 'This transform retires that version', [2, 3]]
+    ] as const) {
+      const call = `upgradeOf('${kind}', { contract: 2, format: 2 }, { contract: 2, format: ${format} })`
+      const module = await writeModule(chain.folder, kind, call)
+      const out = join(chain.folder, kind)
+      expect(await instar('upgrade', 'build', module, '--compatible', '--title', kind, '--out', out)).toMatchObject({
+        hints: expect.arrayContaining([expect.stringContaining(hint)]) as unknown
+      })
+      expect(await instar('upgrade', 'plan', join(out, 'proposal.json'))).toMatchObject({ peers: [{ servesAfter }] })
+    }
+  })
+)

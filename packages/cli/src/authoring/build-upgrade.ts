@@ -31,10 +31,13 @@ import {
   type StartModule
 } from './superseding.js'
 import { rollbackHint, rollbackModeOf } from './rollback.js'
+import { twinHints } from './twin-hints.js'
 
 export interface UpgradeTerms {
   readonly entries: readonly string[]
   readonly trust: ReadTrust
+  /** The lowest version that a live peer serves. */
+  readonly lowestServed: number
   readonly title: string
   readonly notes: string
   readonly schedule: BuiltSchedule
@@ -119,9 +122,10 @@ export async function buildUpgrade(init: UpgradeInit): Promise<BuiltUpgrade> {
       ...classUpgradeOf(each.built, each.change, each.known, init)
     }))
   }
+  const extended = appendVersion(log, descriptor)
   const around = {
     nowMs: init.nowMs,
-    classes: [...classesAt(appendVersion(log, descriptor), version).keys()],
+    classes: [...classesAt(extended, version).keys()],
     groups: [...admissionOf(trusted.state).groups.values()]
   }
   for (const { schedule, stableMs } of descriptor.classes) {
@@ -142,7 +146,7 @@ export async function buildUpgrade(init: UpgradeInit): Promise<BuiltUpgrade> {
         ...change.hints,
         ...(init.back === undefined ? [rollbackHint(change)].filter(each => each !== undefined) : [])
       ])
-      .concat(init.schedule.hints)
+      .concat(twinHints(extended, init.lowestServed), init.schedule.hints)
   }
 }
 

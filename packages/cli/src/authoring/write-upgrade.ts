@@ -1,5 +1,6 @@
 import { join, resolve } from 'node:path'
 import { bundleBytes, encodeDescriptor, encodeManifest, type Descriptor } from '@instar/core'
+import type { PeerStatus } from '@instar/node/control'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
 import { dataDirectoryOf } from '../options/data-directory.js'
@@ -28,12 +29,25 @@ export async function writeUpgrade(
   options: BuildOptions,
   io: Io
 ): Promise<void> {
-  const trust = await withPeer(options, io, async client => readTrust(client, io.now()))
+  const { trust, lowestServed } = await withPeer(options, io, async client => ({
+    trust: await readTrust(client, io.now()),
+    lowestServed: lowestServedOf(await client.wholeStatus())
+  }))
   const entries = modules.map(module => resolve(io.cwd, module))
   const from = options.from?.map(each => ({ ...each, entry: resolve(io.cwd, each.entry) }))
   const contractOf = runningContracts(trust, dataDirectoryOf(options, io))
   const schedule = await buildSchedule(options.schedule, io)
-  const built = await buildUpgrade({ ...options, kind, schedule, from, contractOf, entries, trust, nowMs: io.now() })
+  const built = await buildUpgrade({
+    ...options,
+    kind,
+    schedule,
+    from,
+    contractOf,
+    entries,
+    trust,
+    lowestServed,
+    nowMs: io.now()
+  })
   const out = resolve(io.cwd, options.out)
   const isDry = options.dryRun === true
   if (!isDry) await writeAll(out, built)
@@ -49,6 +63,11 @@ export async function writeUpgrade(
     isDry ? `Would write the upgrade to ${options.out}.` : `Wrote the upgrade to ${options.out}. To sign it:`,
     ...(isDry ? [] : [`  instar proposal sign ${join(options.out, 'proposal.json')} --keys <dir>`])
   ])
+}
+
+function lowestServedOf({ served, running, peers }: PeerStatus): number {
+  const live = peers.filter(({ admitted, reachable }) => admitted && reachable)
+  return live.reduce((lowest, each) => Math.min(lowest, each.served?.[0] ?? lowest), served?.[0] ?? running.version)
 }
 
 function classWords(each: Descriptor['classes'][number]): string {
