@@ -1,7 +1,7 @@
 // These tests check how a peer judges a new version's health during its trial. No single caller may decide the result (§15).
 
 import { colorSet, intSet } from '@instar/examples'
-import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, describe, expect, it } from 'vitest'
 import { branch } from './fixtures/branch.js'
 import { fixtureModule, intSetModule } from './fixtures/modules.js'
@@ -119,6 +119,31 @@ describe('a version that fails three of ten calls', () => {
       expect((await peer!.status()).problems).toEqual([])
     }
   )
+})
+
+describe.runIf(runsEverything)('a version that fails its probe, and is held on trial', () => {
+  it('stops a third peer, which names the two peers that hold it', async () => {
+    network = await createLocalNetwork({ classes: [fixtureModule('counter')] })
+    const peers = await network.startPeers(['first', 'second', 'third'])
+    const [first, second, third] = peers as [LocalPeer, LocalPeer, LocalPeer]
+    await network.upgrade(first, {
+      command: 'patch',
+      modules: [fixtureModule('faulty/counter-cannot-read')],
+      schedule: 'manual',
+      stable: '10m',
+      health: 'probe:value/1s,on-failure:hold'
+    })
+    await untilPhase(third, 'waiting')
+    for (const peer of [first, second]) await takeUp(peer)
+    await third.until('has heard of both', status =>
+      status.peers.every(({ versions }) => versions.some(({ hasFailed }) => hasFailed))
+    )
+    const [why] = (await third.control.why()).versions
+    const gate = why?.gates.find(each => each.gate === 'health')
+    expect(gate).toMatchObject({ open: false, reason: expect.stringContaining('failed at 2 of') as string })
+    const { out } = await runInstar(['status', '--data', third.dataDirectory])
+    expect(out.match(/v2 failed on trial/g)).toHaveLength(2)
+  })
 })
 
 describe('a single caller', () => {
