@@ -1,4 +1,4 @@
-import { expect, it } from 'vitest'
+import { describe, expect, it } from 'vitest'
 import { routesOf, type ClassUpgrade } from '../src/index.js'
 import { repair, twinUpgrade } from './descriptors.js'
 import { onePeer, phaseOf } from './one-peer.js'
@@ -75,4 +75,45 @@ it('a rollback makes the peer introduce a loaded repair again, with the module f
   expect(peer.state.host.plan?.future).toMatchObject([{ bundle: fix.classes.find(({ from }) => from === 1)?.bundle }])
   peer.input({ fact: 'operator', word: 'resume' })
   simulation.run(() => peer.isCommittedAt(3))
+})
+
+describe.each<[string, Partial<ClassUpgrade>]>([
+  ['a version without a future simulation object', { future: undefined, back: 'copy' }],
+  ['a transform', { ...sameContract, transform: 'whole' }]
+])('a twin that waits behind %s', (_, second) => {
+  const probationMs = 60_000
+
+  function waitingPeer() {
+    const overs = [{}, { ...second, stableMs: 3_600_000 }, twinUpgrade(3, { probationMs })]
+    const [simulation, peer] = onePeer(3, version => overs[version - 1] ?? {}, true)
+    simulation.run(() => phaseOf(peer, 3) === 'introduced')
+    return [simulation, peer] as const
+  }
+
+  it.each(['no restart', 'a restart'])('is loaded after that upgrade, with a probation of its own (%s)', restart => {
+    const [simulation, peer] = waitingPeer()
+    if (restart === 'a restart') {
+      peer.kill()
+      peer.boot()
+    }
+    peer.input({ fact: 'operator', word: 'resume' })
+    simulation.run(() => peer.state.running === 2)
+    expect(peer.served()).toEqual([1, 2])
+    simulation.run(() => phaseOf(peer, 3) === 'probation')
+    const startMs = simulation.nowMs
+    simulation.run(() => peer.served()?.[1] === 3)
+    expect(simulation.nowMs - startMs).toBeGreaterThanOrEqual(probationMs)
+  })
+
+  it('repeats a probation that a rollback has interrupted', () => {
+    const [simulation, peer] = waitingPeer()
+    peer.input({ fact: 'operator', word: 'resume' })
+    simulation.run(() => phaseOf(peer, 3) === 'probation')
+    peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
+    simulation.run(() => phaseOf(peer, 2) === 'rolledBack' && phaseOf(peer, 3) === 'introduced')
+    peer.input({ fact: 'operator', word: 'resume', version: 2 })
+    simulation.run(() => peer.state.running === 2)
+    expect(peer.served()).toEqual([1, 2])
+    simulation.run(() => phaseOf(peer, 3) === 'probation')
+  })
 })

@@ -146,7 +146,7 @@ describe('a simulation object that would miss calls', () => {
     expect(futures(peer)).toEqual([2])
     expect(peer.served()).toEqual([1, 2])
     peer.input({ fact: 'operator', word: 'resume' })
-    simulation.run(() => peer.state.running === 2 && futures(peer).length === 1)
+    simulation.run(() => peer.state.running === 2 && peer.served()?.[1] === 3)
     expect(futures(peer)).toEqual([3])
     expect(peer.served()).toEqual([1, 3])
   })

@@ -184,7 +184,7 @@ export interface VersionProgress {
   isRehearsed: boolean
   /** The introduction failed because the host kept crashing, and the faulty code could not be identified. */
   isSuspected: boolean
-  /** Set if crashes or a failed simulation object kept the code out of the host during its probation (decision 51). */
+  /** Set if the code was not in the host for a whole probation. The peer introduces the version again once it can load the code. */
   missedProbation: true | undefined
   /** The trusted callers whose calls made code of this version fail (§2c); see `isEvidence`. */
   readonly witnesses: Set<string>

@@ -42,9 +42,11 @@ export function desiredGoal(state: PeerState): Goal | undefined {
   const object = objectVersion(state)
   let high = Math.max(object, state.running)
   for (const version of versionsAbove(state, high)) {
-    const phase = state.versions.get(version)?.phase
+    const { phase, missedProbation } = state.versions.get(version) ?? {}
     if (phase === 'superseded') continue
     if (phase === undefined || !inPlan(phase)) break
+    // The switch to an earlier version must not load unwatched code. The peer first starts this introduction over.
+    if (missedProbation && !isSwitching(phase)) break
     if (isLeftOutAt(state, version)) break
     if (phase === 'introducing' && state.foreign.has(version)) break
     if (!isServableBefore(state, lineage, version, object)) break

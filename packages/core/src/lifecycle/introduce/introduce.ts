@@ -39,19 +39,19 @@ export function introduceVersions(turn: Turn): void {
 }
 
 /**
- * Starts an introduction over if the code has missed its probation, and can now be loaded. A caller must not get unwatched code into the
- * host, or make other peers follow a probation that did not happen.
+ * Starts an introduction over if the code has missed its probation, and can now be loaded. Otherwise unwatched code would get into the
+ * host, and other peers would follow a probation that did not happen.
  */
 function repeatMissedProbations(turn: Turn): void {
   for (const { version, phase, missedProbation } of turn.state.versions.values())
-    if (missedProbation && !isSwitching(phase) && !isUnloadedByFailures(turn, version)) setPhase(turn, version, 'known')
+    if (missedProbation && !isSwitching(phase) && !isUnloaded(turn, version)) setPhase(turn, version, 'known')
 }
 
-/** Whether failures that a caller can cause keep the code of this version out of the host. */
-function isUnloadedByFailures(turn: Turn, version: number): boolean {
+/** Whether the code of this version stays out of the host, because of failures or because no simulation object can serve it now. */
+function isUnloaded(turn: Turn, version: number): boolean {
   const { versions, running } = turn.state
   const needed = [...versions.values()].filter(each => each.version > running && each.version <= version)
-  return isLooping(turn) || needed.some(isLeftOut)
+  return skipsProbation(turn, version) || needed.some(isLeftOut)
 }
 
 function isSettledIntroduction(progress: VersionProgress): boolean {
@@ -123,7 +123,7 @@ function introduce(turn: Turn, progress: VersionProgress): void {
         ? leftOutWords(leftOut, now)
         : (closedGate(turn, version) ?? pauseOfHost(turn))
     if (upgrade !== undefined && skipsProbation(turn, version)) {
-      progress.missedProbation = isUnloadedByFailures(turn, version) || undefined
+      progress.missedProbation = true
       setPhase(turn, version, 'introduced')
     }
   }
@@ -224,7 +224,7 @@ function pauseOfHost({ state: { host }, now }: Turn): string | undefined {
 
 function watch(turn: Turn, progress: VersionProgress, probationMs: number): void {
   const endsAt = progress.watchedMonoMs + probationMs
-  if (isUnloadedByFailures(turn, progress.version)) progress.missedProbation = true
+  if (isUnloaded(turn, progress.version)) progress.missedProbation = true
   progress.reason = `watching the new code for crashes for ${durationWords(probationMs)}`
   if (turn.now.monoMs < endsAt) wakeAtMono(turn, endsAt)
   else if (turn.state.host.status === 'up') {
