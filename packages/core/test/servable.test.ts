@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { routesOf, type ClassUpgrade } from '../src/index.js'
+import type { ClassUpgrade } from '../src/index.js'
 import { repair, twinUpgrade } from './descriptors.js'
 import { onePeer, phaseOf } from './one-peer.js'
 
@@ -16,7 +16,6 @@ it.each([
   const [simulation, peer] = onePeer(3, over, true)
   simulation.run(() => ['introduced', 'waiting'].includes(phaseOf(peer, 3) ?? ''))
   expect(peer.served()).toEqual(served)
-  expect(routesOf(peer.state).entries[2]?.awaitsUpgrade).toBe(served[1] < 3 || undefined)
   peer.input({ fact: 'operator', word: 'resume' })
   simulation.run(() => peer.isCommittedAt(3))
 })

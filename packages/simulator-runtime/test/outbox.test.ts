@@ -505,17 +505,25 @@ describe('a call in the outbox', () => {
   })
 
   it.each([
-    [{ awaitsUpgrade: true }, [1]],
-    [{}, []]
+    ['serves the version before its upgrade', 1, [1]],
+    ['runs the version', 2, [1]],
+    ['has rolled the version back', 'back', []]
   ] as const)(
-    'waits for days only if the receiver will serve its version after an upgrade (%j)',
-    async (detail, expected) => {
+    'at a version that its receiver does not serve waits for days, unless it was rolled back: the sender %s',
+    async (_, at, expected) => {
+      await (at === 1 ? sender.introduce(2) : sender.upgrade())
       post.before = () => {
-        if (post.sent.length >= 20) return
-        wallMs += 6 * 3_600_000
-        throw new CallError('NotYet', { message: 'not served', ...detail })
+        throw unreachable('no')
       }
-      await pay(1)
+      await sender.at(2, bank2).pay('other', [1])
+      if (at === 'back') await sender.rollBack(1).then(() => sender.withdraw(2))
+      await receiver.introduce(2)
+      const sentMax = post.sent.length + 20
+      post.before = () => {
+        if (post.sent.length >= sentMax) return
+        wallMs += 6 * 3_600_000
+        throw new CallError('NotYet', { message: 'not served' })
+      }
       await settled()
       expect(await deposits()).toEqual(expected)
     }

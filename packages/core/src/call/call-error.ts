@@ -71,8 +71,6 @@ export interface CallErrorDetail {
    */
   readonly isStored?: true
   readonly retryAfterMs?: number
-  /** Set with `NotYet` if the peer will serve the version only after its own upgrade, which can be days away. */
-  readonly awaitsUpgrade?: true
   readonly served?: readonly [low: number, high: number]
   /** The newest version whose descriptor the peer trusts. A caller on an older version can fetch that descriptor and upgrade (§14). */
   readonly newest?: number

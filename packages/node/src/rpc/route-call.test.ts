@@ -44,14 +44,6 @@ function answer(version: number, fields: { className?: string; chainId?: string 
 }
 
 describe('routing a call', () => {
-  it('tells the caller if the peer will serve the version after its upgrade', () => {
-    const header = { version: 8, className: 'colour-set', method: 'size', seq: 0, doneBelow: 0, remainingMs: 100 }
-    const entries = [route(8, { state: 'notYet', awaitsUpgrade: true })]
-    expect(routeCall(header, { ...routes, entries }, 200)).toMatchObject({
-      refusal: { detail: { awaitsUpgrade: true } }
-    })
-  })
-
   it.each([
     [1, 'Retired'],
     [2, 'Retired'],

@@ -50,12 +50,8 @@ function byState(route: Route, routes: Routes, retryAfterMs: number): Routing {
         news: false
       }
     case 'notYet': {
-      const { awaitsUpgrade } = route
-      const why = awaitsUpgrade
-        ? 'is served here only after an upgrade'
-        : 'is not introduced here yet, or was rolled back'
-      const message = `version ${version} of ${className} ${why}`
-      return { refusal: notYet(message, routes, retryAfterMs, awaitsUpgrade), news: false }
+      const message = `version ${version} of ${className} is not introduced here yet, or was rolled back`
+      return { refusal: notYet(message, routes, retryAfterMs), news: false }
     }
     case 'halted': {
       const message = `version ${version} of ${className} is halted${route.cause === undefined ? '' : `: ${route.cause}`}`
@@ -100,12 +96,8 @@ function unknown(version: number, routes: Routes, retryAfterMs: number): Routing
   return { refusal: new CallError(code, describe(routes, message)), news: false }
 }
 
-function notYet(message: string, routes: Routes, retryAfterMs: number, awaitsUpgrade?: true): CallError {
-  return new CallError('NotYet', {
-    ...describe(routes, `${message}: ${servedText(routes)}`),
-    retryAfterMs,
-    ...defined({ awaitsUpgrade })
-  })
+function notYet(message: string, routes: Routes, retryAfterMs: number): CallError {
+  return new CallError('NotYet', { ...describe(routes, `${message}: ${servedText(routes)}`), retryAfterMs })
 }
 
 /** The detail that every refusal includes. It lists the served versions, so that the caller can choose one or upgrade (§14). */

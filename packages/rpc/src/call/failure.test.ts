@@ -9,7 +9,6 @@ describe('a call error on the wire', () => {
       message: 'not yet',
       isStored: true,
       retryAfterMs: 5,
-      awaitsUpgrade: true,
       served: [1, 2],
       newest: 3,
       by: 4,

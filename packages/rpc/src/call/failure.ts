@@ -22,7 +22,7 @@ export function encodeFailure(error: CallError): Uint8Array {
 export function decodeFailure(payload: Uint8Array): CallError {
   const json = parseBoundedJson(payload, { bytesMax: failureBytesMax, depthMax: 3, itemsMax: 64 })
   const fields = json.verdict === 'accept' && isRecord(json.value) ? json.value : {}
-  const { code, message, executed, isStored, retryAfterMs, awaitsUpgrade, served, newest, by, reason, http } = fields
+  const { code, message, executed, isStored, retryAfterMs, served, newest, by, reason, http } = fields
   const text =
     typeof message === 'string' ? message.slice(0, textCharactersMax) : 'the peer sent an error that cannot be read'
   if (typeof code !== 'string' || !isCallErrorCode(code)) {
@@ -35,7 +35,6 @@ export function decodeFailure(payload: Uint8Array): CallError {
     ...defined({
       isStored: isStored === true ? (true as const) : undefined,
       retryAfterMs: isCount(retryAfterMs) ? retryAfterMs : undefined,
-      awaitsUpgrade: awaitsUpgrade === true ? (true as const) : undefined,
       served: isRange(served) ? served : undefined,
       newest: isCount(newest) ? newest : undefined,
       http: isHttpAnswer(http) ? http : undefined,

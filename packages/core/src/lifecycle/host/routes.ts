@@ -20,8 +20,6 @@ export interface Route {
    * to this contract yet.
    */
   readonly isProvisional?: true
-  /** Set if the peer has accepted the version, but serves it only after its own upgrade. Only with `notYet`. */
-  readonly awaitsUpgrade?: true
   /** The version that superseded this one. Only with `superseded`. */
   readonly by?: number
   readonly cause?: string
@@ -95,10 +93,8 @@ export function routesOf(state: PeerState): Routes {
       }
       if (state.host.keptDown !== undefined && version >= state.lowest && version <= state.running)
         return { ...base, state: 'down', cause: state.host.keptDown.cause }
-      if (served === undefined || version > served[1]) {
-        const awaitsUpgrade = phase === 'introduced' || phase === 'waiting' || undefined
-        return { ...base, state: version < state.lowest ? 'retired' : 'notYet', ...defined({ awaitsUpgrade }) }
-      }
+      if (served === undefined || version > served[1])
+        return { ...base, state: version < state.lowest ? 'retired' : 'notYet' }
       if (version < served[0]) {
         const cause = state.versions.get(version)?.cause
         return { ...base, state: 'retired', ...defined({ cause }) }

@@ -24,6 +24,8 @@ export interface DeliveryInit {
   readonly pause: (attempts: number, error?: unknown) => Promise<void>
   /** Whether the outbox, or its room for a receiver with this many calls, is at least half full. */
   readonly isHalfFull: (calls: number) => boolean
+  /** Whether this peer has rolled back or unloaded the code of a version. */
+  readonly isUndone: (version: number) => boolean
   /** Runs when the number of queued calls leaves zero (1), or returns to zero (-1). */
   readonly onBusy: (change: 1 | -1) => void
 }
@@ -56,7 +58,7 @@ export class Delivery {
   #isPollDue = false
   /** The call that was first in the queue when the outbox last synced its writes to the disk. */
   #synced: Waiting | undefined
-  /** When the receiver last held calls back, by a ban or by code that it has not committed. A call's age counts from then. */
+  /** When the receiver last held calls back (see `isHeldByReceiver`). A call's age counts from then. */
   #heldAt = 0
 
   constructor(init: DeliveryInit) {
@@ -154,7 +156,8 @@ export class Delivery {
     // Note this before the verdict. The receiver repeats a call when its host exits, so even a first attempt may have run before its error.
     if (isNumbered && (!(error instanceof CallError) || error.detail.executed === 'unknown')) waiting.maybeRan = true
     if (waiting.maybeRan || (error instanceof CallError && error.code === 'DeadlineExceeded')) waiting.wasTried = true
-    if (isHeldByReceiver(error, waiting.wasTried === true)) this.#heldAt = this.#init.now()
+    const call = { wasTried: waiting.wasTried === true, isUndone: this.#init.isUndone(waiting.send.version) }
+    if (isHeldByReceiver(error, call)) this.#heldAt = this.#init.now()
     let verdict = verdictOf(error, waiting.maybeRan)
     if (verdict === 'retryOnce' && waiting.hasFailed) verdict = 'lost'
     if (verdict === 'park' && !this.#mayPark) verdict = 'refused'

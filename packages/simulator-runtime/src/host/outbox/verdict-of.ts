@@ -54,15 +54,21 @@ export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
 }
 
 /**
- * Whether the receiver holds a call back for a reason that will end: a ban, a pending upgrade, or code that it has not committed. Such a
- * call expires much later. Otherwise a caller could make innocent calls expire, by making the sender forward a harmful input.
+ * Whether the receiver holds a call back for a reason that will end: a ban, a version that it does not serve yet, or code that it has not
+ * committed. Such a call expires much later. Otherwise a caller could make innocent calls expire, by making the sender forward a harmful
+ * input, or by delaying the receiver's upgrade.
  *
  * @param wasTried whether the receiver may have started the call. Such a call may have caused the ban. It must expire, or it would block
  *   the calls behind it forever.
+ * @param isUndone whether the sender has rolled back the code that queued the call. The receiver may never get that version, so the call
+ *   must expire too.
  */
-export function isHeldByReceiver(thrown: unknown, wasTried: boolean): boolean {
+export function isHeldByReceiver(
+  thrown: unknown,
+  { wasTried, isUndone }: { readonly wasTried: boolean; readonly isUndone: boolean }
+): boolean {
   if (!(thrown instanceof CallError)) return false
-  if (thrown.code === 'NotYet') return thrown.detail.awaitsUpgrade === true
+  if (thrown.code === 'NotYet') return !isUndone
   return thrown.code === 'MethodBanned' ? !wasTried : mayEndWithCode(thrown)
 }
 
