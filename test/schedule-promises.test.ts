@@ -118,6 +118,24 @@ it('rolling waits for a peer that holds a failed trial, even if the failure is l
   expect(simulation.peers.filter(peer => peer.state.running === 2)).toEqual([])
 })
 
+it.each([
+  [false, 1],
+  [true, 0]
+])('a stage pauses if two of its peers hold a failed trial (failed: %s)', (hasFailed, upgraded) => {
+  const simulation = network(1, { type: 'canary', stages: [{ percent: 100 }] })
+  for (const peer of simulation.peers)
+    for (const name of ['first', 'second']) {
+      const held = claim(peer, name, 2, 'trial')
+      const versions = held.versions.map(each => ({
+        ...each,
+        ...(hasFailed && ({ isLocal: true, hasFailed } as const))
+      }))
+      hear(peer, { ...held, versions }, certificate)
+    }
+  wait(simulation, 2 * hour)
+  expect(simulation.peers.filter(peer => peer.state.running === 2)).toHaveLength(upgraded)
+})
+
 describe('rolling upgrades one peer at a time', () => {
   it('after an unvouched peer has delayed all peers', () => {
     const simulation = network(4, rolling)

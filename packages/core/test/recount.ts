@@ -202,13 +202,14 @@ function factsOf(
   const className = lineage === undefined ? undefined : classNameAt(log, lineage, version)
   if (className === undefined) return undefined
   const phase = phaseAt(announcement, version, committedOf(state, entry))
+  const progress = announcement.versions.find(each => each.version === version)
   return {
     peer,
     class: className,
     groups: groupsOf(entry),
     labels,
     running: running.version,
-    ...defined({ phase }),
+    ...defined({ phase, hasFailed: progress?.phase === 'trial' ? progress.hasFailed : undefined }),
     place: placeOf(peer, entryOf(log, version).chainId),
     load,
     reachable: isReachable(entry, now.monoMs, config.timing.unreachableAfterMs),

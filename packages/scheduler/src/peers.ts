@@ -59,12 +59,18 @@ function isSilent({ facts, standing }: Row): boolean {
   return !facts.reachable && standing !== 'upgrading' && standing !== 'failed'
 }
 
+/** A peer that holds a failed trial counts as both `upgrading` and `failed`. Both counts are only reasons to wait. */
+function hasStanding(row: Row, standing: Standing): boolean {
+  return row.standing === standing || (standing === 'failed' && row.facts.hasFailed === true)
+}
+
 function peersOf(all: readonly Row[], matches: (peer: PeerRow) => boolean, ofSilent: boolean): Peers {
   const selected = all.filter(({ facts }) => matches(facts))
   const rows = selected.filter(row => isSilent(row) === ofSilent)
   const counted = (standing: Standing, labels?: Labels): readonly Row[] =>
     rows.filter(
-      row => row.standing === standing && (row.facts.vouched || !needsVouched(standing)) && hasLabels(row.facts, labels)
+      row =>
+        hasStanding(row, standing) && (row.facts.vouched || !needsVouched(standing)) && hasLabels(row.facts, labels)
     )
   const count = (standing: Standing, labels?: Labels): number => sum(counted(standing, labels))
   const vouched = (labels?: Labels): number =>

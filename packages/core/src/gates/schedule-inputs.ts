@@ -29,6 +29,8 @@ interface CommonFacts {
   readonly running: number
   /** The phase of the version at the described peer. Absent if that peer has not announced a phase. */
   readonly phase?: Phase
+  /** Set if the peer's trial has failed, but the peer keeps running the version. */
+  readonly hasFailed?: true
   /**
    * The peer's position in the roll-out order, from 0 to 1, evenly distributed by a hash. The first reachable peer of each class gets
    * position 0. So does the first trusted (`vouched`) peer, unless the local peer is ahead of it in the order. An untrusted peer with a

@@ -1,3 +1,4 @@
+import type { Announcement } from '../../announcement/announcement.js'
 import { isPlacedBefore } from '../../gates/roll-out-position.js'
 import {
   namedMax,
@@ -31,7 +32,8 @@ type Row = [
   reachable: boolean,
   vouched: boolean,
   place: number,
-  phase: Phase | null
+  phase: Phase | null,
+  hasFailed: boolean
 ]
 
 /** Returns the peer data that a schedule may read (R15). `self` gets roll-out position 0 if this peer is first in its class. */
@@ -74,8 +76,8 @@ export function expandSamples(
   // Use the rows that the schedule has seen. A liar may since have moved to a row of honest peers.
   const sampled = counts.filter(({ count, named }) => count > named.length && named.every(peer => peers.has(peer)))
   const lists = countPeers(state, now, questionsOf(state, progress, inputs).rows)
-  for (const { class: name, groups, labels, running, reachable, vouched, place, phase = null } of sampled) {
-    const row: Row = [name, groups, labels, running, reachable, vouched, place, phase]
+  for (const { class: name, groups, labels, running, reachable, vouched, place, phase = null, hasFailed } of sampled) {
+    const row: Row = [name, groups, labels, running, reachable, vouched, place, phase, hasFailed === true]
     for (const peer of lists.get(JSON.stringify(row)) ?? []) peers.add(peer)
   }
   return [...peers]
@@ -90,7 +92,15 @@ type Kind = (typeof kinds)[number]
 
 function kindOf({ isVouched, announcement }: CountedPeer, version: number): Kind {
   if (isVouched) return 'vouched'
-  return isFailurePhase(phaseAt(announcement, version) ?? 'known') ? 'failed others' : 'others'
+  return isFailurePhase(phaseAt(announcement, version) ?? 'known') || isHeld(announcement, version)
+    ? 'failed others'
+    : 'others'
+}
+
+/** Whether a peer announces that it keeps running a version whose trial has failed. */
+function isHeld({ versions }: Announcement, version: number): boolean {
+  const progress = versions.find(each => each.version === version)
+  return progress?.phase === 'trial' && progress.hasFailed === true
 }
 
 /**
@@ -159,9 +169,9 @@ function questionsOf(
           const row = rowOf(peer, self.class, version, rollOutPositionOf(chainId, peer).place)
           const endedMs = waited.endedMs.get(peer.announcement.peer) ?? 0
           const member = toMember(row, peer, overstays(phaseAt(peer.announcement, version), endedMs))
-          const { isLocal, hasFailed } = peer.announcement.versions.find(each => each.version === version) ?? {}
-          const isDelayed =
-            isLocal === true && hasFailed !== true && (member.phase === 'trial' || member.phase === 'rollingBack')
+          if (isHeld(peer.announcement, version)) return { ...member, hasFailed: true }
+          const { isLocal } = peer.announcement.versions.find(each => each.version === version) ?? {}
+          const isDelayed = isLocal === true && (member.phase === 'trial' || member.phase === 'rollingBack')
           return isDelayed ? { ...member, isDelayedByCallers: true } : member
         },
         isBefore: (a, b) => a.peer < b.peer,
@@ -199,7 +209,8 @@ function rowOf(
     isReachable,
     isVouched,
     place,
-    phaseAt(announcement, version, committed) ?? null
+    phaseAt(announcement, version, committed) ?? null,
+    isHeld(announcement, version)
   ]
 }
 
@@ -213,7 +224,9 @@ function toMember(row: Row, { announcement: { peer, load = 0 } }: CountedPeer, o
 }
 
 function toCount(row: Row, count: number, named: readonly string[]): PeerCount {
-  const [name, groups, labels, running, reachable, vouched, place, phase] = row
+  const [name, groups, labels, running, reachable, vouched, place, phase, hasFailed] = row
+  if (phase !== null && hasFailed)
+    return { class: name, groups, labels, running, reachable, vouched, place, count, named, phase, hasFailed }
   return phase === null
     ? { class: name, groups, labels, running, reachable, vouched, place, count, named }
     : { class: name, groups, labels, running, reachable, vouched, place, count, named, phase }
