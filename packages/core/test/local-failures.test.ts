@@ -181,9 +181,9 @@ describe.each<[string, Partial<ClassUpgrade>]>([
     })
   })
 
-  it('tries the version if strangers may be the cause, and commits it only when its own callers have used it', () => {
+  it('tries the version if strangers may be the cause, and waits for its own callers only if it can roll back', () => {
     const other = afterAttack(byStrangers, upgrade)
-    expect(phaseOf(other, 2)).toBe('trial')
+    expect(phaseOf(other, 2)).toBe(over.back === 'none' ? 'committed' : 'trial')
     reportCalls(other, [])
     expect(phaseOf(other, 2)).toBe('committed')
   })

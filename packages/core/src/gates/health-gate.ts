@@ -36,7 +36,8 @@ const untried: ReadonlySet<Phase> = new Set<Phase>([
  * only two cases:
  *
  * - Before the upgrade, if a rollback would lose writes at this peer. The operator then decides whether to take that risk.
- * - Before the commit, until this peer's own callers have used the version. Otherwise an idle peer would commit a bad version.
+ * - Before the commit, until this peer's own callers have used the version. Otherwise an idle peer would commit a bad version. This
+ *   does not apply to an upgrade without a rollback, because a longer trial could not undo it.
  *
  * Before the upgrade, the gate also counts peers that have left the version for an unknown later one, because it may have been halted.
  *
@@ -101,6 +102,7 @@ function remedyForLocalFailures(state: PeerState, own: VersionProgress): string 
     return `a failed trial here would lose its writes, so decide whether to try it with \`instar upgrade resume ${version}\``
   const { minCalls } = trialPolicy(state, version)
   if (trial === undefined || trial.approved || trial.answered >= minCalls) return undefined
+  if (state.lineage !== undefined && upgradeAt(state.log, state.lineage, version)?.back === 'none') return undefined
   return `the commit needs ${minCalls} successful calls here, or \`instar upgrade approve ${version}\``
 }
 
