@@ -171,19 +171,23 @@ it('a failed trial without a rollback is a crash loop if it keeps crashing, so t
   simulation.run(() => peer.isCommittedAt(3))
 })
 
-it('a trial that is held by its health policy obeys the restart limit, and can still be rolled back', () => {
-  const simulation = new Simulation({ peers: 1, seed: 1, policy: { restartLimit: 6 } })
-  const peer = simulation.peers[0]!
-  peer.boot()
-  const held = { back: 'copy', stableMs: 600_000, health: { onFailure: 'hold' } } as const
-  for (const { descriptor } of versions(2, version => ({ classes: [classUpgrade(version, held)] })))
-    simulation.publish(descriptor)
-  simulation.run(() => phaseOf(peer, 2) === 'trial')
-  for (let times = 0; times < 8; times++) crash(simulation, peer, 2)
-  expect(loopOf(peer)?.staysDown).toBe(true)
-  peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
-  simulation.run(() => phaseOf(peer, 2) === 'rolledBack' && peer.state.host.status === 'up')
-})
+it.each([false, true])(
+  'a held trial obeys the restart limit, and can still be rolled back (signed resume: %s)',
+  isResumed => {
+    const simulation = new Simulation({ peers: 1, seed: 1, policy: { restartLimit: 6 } })
+    const peer = simulation.peers[0]!
+    peer.boot()
+    const held = { back: 'copy', stableMs: 600_000, health: { onFailure: 'hold' } } as const
+    for (const { descriptor } of versions(2, version => ({ classes: [classUpgrade(version, held)] })))
+      simulation.publish(descriptor)
+    simulation.run(() => phaseOf(peer, 2) === 'trial')
+    for (let times = 0; times < 8; times++) crash(simulation, peer, 2)
+    if (isResumed) peer.trust({ fact: 'resume', version: 2, order: '2026-02-01T00:00:00.000Z' })
+    expect(loopOf(peer)?.staysDown).toBe(true)
+    peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
+    simulation.run(() => phaseOf(peer, 2) === 'rolledBack' && peer.state.host.status === 'up')
+  }
+)
 
 describe('the repair of a version whose host keeps crashing', () => {
   /** Creates two peers that have committed version 2. From then on, their hosts crash at every start. */

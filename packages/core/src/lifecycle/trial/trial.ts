@@ -148,7 +148,7 @@ export function rollBack(turn: Turn, version: number, cause: string, mayBeByStra
     return
   }
   // A crash loop may keep the host down, and the rollback needs a host.
-  if (progress.trial?.failure !== undefined) resetCrashCounts(turn)
+  if (state.host.keptDown !== undefined || progress.trial?.failure !== undefined) resetCrashCounts(turn)
   setPhase(turn, version, 'rollingBack', { cause, reason: cause, isLocal: mayBeByStrangers })
 }
 
