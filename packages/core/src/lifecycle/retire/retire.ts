@@ -29,12 +29,7 @@ export function retireVersions(turn: Turn): void {
   for (let version = state.lowest; version < floorOf(state); version++) recordUnusedTime(turn, version)
   while (state.lowest < floorOf(state)) {
     const version = state.lowest
-    if (isSkipped(state, version)) {
-      // This peer skipped the version and never served it.
-      state.lowest = version + 1
-      turn.entries.push({ type: 'served', low: state.lowest })
-      continue
-    }
+    if (passSkipped(turn, version)) continue
     const progress = state.versions.get(version) ?? newProgress(version, 'committed', turn.now.wallMs)
     state.versions.set(version, progress)
     const need = needOf(state, version, turn.now)
@@ -54,12 +49,20 @@ export function retireVersions(turn: Turn): void {
 export function retireBelow(turn: Turn, low: number, cause: string): void {
   const { state } = turn
   for (let version = state.lowest; version < low; version++) {
-    if (isSkipped(state, version)) continue
+    if (passSkipped(turn, version)) continue
     const progress = state.versions.get(version) ?? newProgress(version, 'committed', turn.now.wallMs)
     state.versions.set(version, progress)
     setPhase(turn, version, 'retired', { cause, reason: cause })
     state.lowest = version + 1
   }
+}
+
+/** Moves the lowest served version past this one, if the peer has skipped it. Returns whether it did. */
+function passSkipped({ state, entries }: Turn, version: number): boolean {
+  if (!isSkipped(state, version)) return false
+  state.lowest = version + 1
+  entries.push({ type: 'served', low: state.lowest })
+  return true
 }
 
 /** Why this peer still serves an older version, and when it can stop (§14). */
