@@ -9,7 +9,7 @@ export function addUpgradeBack(upgrade: Command): void {
     .argument('<version>', 'the version that is on trial', parseVersion)
     .summary('end a trial and roll back to the previous version')
     .description(
-      'Use this if a new version misbehaves during its trial at the local peer. The peer then runs the previous version again. A rollback can lose changes that were made during the trial. To see which changes would be lost, run instar upgrade plan. The peer does not retry the version until you run instar upgrade resume. A committed version cannot be rolled back.'
+      'Use this if a new version misbehaves during its trial at the local peer. The peer then runs the previous version again. A rollback can lose changes that were made during the trial, and it deletes data that only the new version can store. To see which changes would be lost, run instar upgrade plan. The peer does not retry the version until you run instar upgrade resume. A committed version cannot be rolled back.'
     )
     .addHelpText('after', '\nExamples:\n  $ instar upgrade back 2 --data ./one')
     .run(async (io, version: number, options: PeerOptions & WriteOptions) => {

@@ -59,8 +59,8 @@ const classUpgradeSchema = z.strictObject({
   /**
    * How a peer can roll back from a trial, and what it loses (§8):
    *
-   * - `exact`: nothing is lost. This needs an upgrade that keeps both states up to date (a twin), or a compatible upgrade without a
-   *   transform.
+   * - `exact`: only data that the old version cannot store is lost. This needs an upgrade that keeps both states up to date (a twin), or
+   *   a compatible upgrade without a transform.
    * - `transform`: the upgrade's reverse transform rebuilds the old state. `loses` describes the lost data.
    * - `copy`: the state from before the upgrade is restored. Changes during the trial are lost.
    * - `none`: the peer cannot roll back.

@@ -50,7 +50,12 @@ export function upgradeWords(
     before: compatible ? same : simulated(future, names.new, 'its callers wait until the peer has upgraded'),
     after: compatible ? same : simulated(past, names.old, 'a peer that has upgraded refuses its callers'),
     state: `${isCopied ? 'copied during the upgrade, and callers wait as long as that takes' : transformWords[transform]}; ${stateWords(upgrade)}`,
-    back: loses === undefined ? backWords[back] + condition : `${backWords[back]} ${loses.replace(/\.\s*$/, '')}`,
+    back:
+      loses === undefined
+        ? back === 'exact' && !compatible
+          ? twinBackWords(names)
+          : backWords[back] + condition
+        : `${backWords[back]} ${loses.replace(/\.\s*$/, '')}`,
     health: healthWords(upgrade)
   }
 }
@@ -90,6 +95,11 @@ const roundTripWords =
 
 const replicatedWords =
   '; the old program must accept the current files, and peers do NOT test this for a replicated program'
+
+/** A twin's rollback keeps the old state, which is up to date, and deletes the new state. */
+function twinBackWords(names: { readonly old: string; readonly new: string }): string {
+  return `exact: ${names.old} keeps the effects of every acknowledged call; data that only ${names.new} can store is LOST`
+}
 
 const backWords: Readonly<Record<ClassUpgrade['back'], string>> = {
   exact: 'exact: every acknowledged call and answer of both versions is kept',

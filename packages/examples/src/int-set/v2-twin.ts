@@ -41,7 +41,7 @@ class PastIntSet extends IntSet {
 
 /**
  * The upgrade to version 2 as a twin: the classes of both versions run, each with its own complete state. No call is refused, and a
- * rollback loses nothing.
+ * rollback keeps every element. It loses the colours, because version 1 cannot store them.
  */
 export default defineUpgrade({
   from: oldClass,

@@ -143,7 +143,7 @@ interface TwinUpgradeInit<
   readonly future?: never
   readonly past?: never
   readonly transform?: never
-  /** A twin upgrade needs no reverse transform. It keeps the old state up to date, so a rollback loses no data. */
+  /** A twin upgrade needs no reverse transform. It keeps the old state up to date, and a rollback returns to that state. */
   readonly reverse?: never
 }
 
