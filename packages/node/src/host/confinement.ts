@@ -26,6 +26,8 @@ export function confinement(read: readonly string[], write: readonly string[]): 
     '--permission',
     '--allow-addons',
     '--allow-worker',
+    // Node warns about the two flags above. That warning would appear as the cause of every crash that prints nothing itself.
+    '--disable-warning=SecurityWarning',
     ...readable.map(path => `--allow-fs-read=${path}`),
     ...write.map(path => `--allow-fs-write=${path}`)
   ]

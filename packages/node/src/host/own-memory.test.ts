@@ -37,9 +37,10 @@ describe.runIf(process.platform === 'linux')('the memory of a process', () => {
     expect(Number(stdout)).toBeGreaterThan(stateBytes / 2)
   })
 
-  it('can be read by a confined host', async () => {
+  it('can be read by a confined host, which prints no warning', async () => {
     const code = `process.stdout.write(require('node:fs').readFileSync('${memoryReport}', 'latin1'))`
-    const { stdout } = await promisify(execFile)(process.execPath, [...confinement([], []), '-e', code])
+    const { stdout, stderr } = await promisify(execFile)(process.execPath, [...confinement([], []), '-e', code])
     expect(stdout).toMatch(/^RssAnon:/m)
+    expect(stderr).toBe('')
   })
 })
