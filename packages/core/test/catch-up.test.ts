@@ -304,6 +304,34 @@ describe('a peer that returns after the others have upgraded', () => {
     expect(moments).toBeGreaterThan(runsEverything ? 40 : 5)
   })
 
+  it.each(['is killed', 'fails'])('keeps a served twin loaded if the switch through several versions %s', ending => {
+    const patch = { compatible: true, future: undefined, past: undefined, transform: 'none', back: 'exact' } as const
+    let fails = false
+    const { simulation, away, effects } = late(3, version => (version === 2 ? patch : twinUpgrade(3)), {
+      faults: {
+        switch: plan =>
+          fails && plan.object.version === 3 ? { cause: 'no room', stage: 'activated', restored: true } : undefined
+      }
+    })
+    away.boot()
+    away.input({ fact: 'operator', word: 'hold' })
+    simulation.run(() => away.served()?.[1] === 3)
+    effects.length = 0
+    fails = ending === 'fails'
+    away.input({ fact: 'operator', word: 'resume' })
+    simulation.run(() => away.state.walk?.isBegun === true)
+    if (fails) simulation.run(() => away.state.walk === undefined)
+    else {
+      away.kill()
+      away.boot()
+    }
+    fails = false
+    simulation.run(() => away.isCommittedAt(3))
+    // A plan without the twin would delete the data that only version 3 stores.
+    const plans = effects.filter(isSwitch).map(({ plan }) => plan)
+    expect(plans.filter(({ object, future }) => object.version < 3 && future.length === 0)).toEqual([])
+  })
+
   it('continues with the next step after a crash between two steps, and serves nothing in between', () => {
     const { simulation, away, effects } = late(5)
     away.boot()

@@ -19,7 +19,7 @@ import { failedOnTrial, recordUnreadableData, rollbackFailed } from '../trial/tr
 import type { Goal, SwitchPurpose } from './host-state.js'
 import type { PeerState } from '../state.js'
 import { nextEffectId, progressOf, setPhase, wakeAtMono, type Turn } from '../turn.js'
-import { isWalkStopped, walkFailed, walkTo } from '../upgrade/multi-version-upgrade.js'
+import { abortWalk, isWalkStopped, walkFailed, walkTo } from '../upgrade/multi-version-upgrade.js'
 
 /**
  * Starts or replaces the host process whenever a phase change alters the versions that it must serve. Only one `switchHost` effect runs at
@@ -207,7 +207,7 @@ function switchFailed(
     // If the stored state is already at the new version, the upgrade has happened and can no longer be cancelled (R13).
     const walk = walkTo(state, version)
     if (moved) recordUpgradeTo(turn, version)
-    else if (walk !== undefined && switching.isCancelled) setPhase(turn, version, 'known')
+    else if (walk !== undefined && switching.isCancelled) abortWalk(turn, walk)
     else if (walk !== undefined) walkFailed(turn, walk, outcome.step)
     else if (switching.isCancelled) setPhase(turn, version, 'introduced')
     else upgradeFailed(turn, version, outcome.cause, isResourceShortage)

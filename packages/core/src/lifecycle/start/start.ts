@@ -13,7 +13,7 @@ import { isSwitching } from '../phase.js'
 import { replayUnusedTime } from '../retire/unused-time.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { foldResumed, foldTrial } from '../trial/trial-journal.js'
-import { isWalkStopped, walkTo } from '../upgrade/multi-version-upgrade.js'
+import { abortWalk, isWalkStopped, walkTo } from '../upgrade/multi-version-upgrade.js'
 import { endWalk, newProgress, newRehearsal, setPhase, type Turn } from '../turn.js'
 
 /**
@@ -208,7 +208,7 @@ function interrupted(turn: Turn, { version }: VersionProgress, { walkedTo }: Fou
   const { state } = turn
   const walk = walkTo(state, version)
   if (walk === undefined) setPhase(turn, version, 'waiting', { reason: 'the upgrade was interrupted and begins again' })
-  else if (walkedTo === undefined || isWalkStopped(state, walk)) setPhase(turn, version, 'known')
+  else if (walkedTo === undefined || isWalkStopped(state, walk)) abortWalk(turn, walk)
 }
 
 /** After a restart, the peer repeats any unfinished loading or probation of a new version. */

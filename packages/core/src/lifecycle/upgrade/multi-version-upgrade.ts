@@ -2,7 +2,7 @@ import { backoffMs } from '../config.js'
 import type { LoadOutcome } from '../input.js'
 import type { PeerState, Walk } from '../state.js'
 import { haltOrForkOf } from '../versions/stop.js'
-import { setPhase, type Turn } from '../turn.js'
+import { progressOf, setPhase, type Turn } from '../turn.js'
 
 /** Returns the multi-version upgrade that leads to this version, while that upgrade's host switch or trial is in progress (§14). */
 export function walkTo({ walk }: Readonly<PeerState>, version: number): Walk | undefined {
@@ -31,7 +31,14 @@ export function walkRehearsed(turn: Turn, walk: Walk, outcome: LoadOutcome): voi
 export function walkFailed(turn: Turn, walk: Walk, step: number | undefined): void {
   const { state } = turn
   state.oneByOne = step === undefined ? { first: walk.from + 1, last: walk.to } : { first: step, last: step }
-  // If the host switch has already begun, resetting the phase also ends the multi-version upgrade.
-  if (walk.isBegun) setPhase(turn, walk.to, 'known')
+  if (walk.isBegun) abortWalk(turn, walk)
   else state.walk = undefined
+}
+
+/**
+ * Ends a multi-version upgrade whose host switch has not succeeded. A version that was introduced before stays introduced. Otherwise the
+ * host would unload its simulation object, and delete the data that only this version stores.
+ */
+export function abortWalk(turn: Turn, { to }: Walk): void {
+  setPhase(turn, to, progressOf(turn.state, to).readyMs === undefined ? 'known' : 'introduced')
 }
