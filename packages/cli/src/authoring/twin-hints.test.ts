@@ -11,10 +11,15 @@ const kinds = {
 type Kind = keyof typeof kinds
 
 /** Returns the versions of a class `Set`. The descriptors have only the fields that the hints read. */
-function logOf(upgrades: readonly Kind[]): VersionLog {
+function logOf(upgrades: readonly Kind[], supersedes: readonly number[] = []): VersionLog {
   const network = '0'.repeat(64)
   return [{}, ...upgrades.map(kind => ({ oldClass: 'Set', ...kinds[kind] }))].reduce<VersionLog>((log, each, i) => {
-    const place = { network, version: i + 1, previous: log.at(-1)?.chainId ?? network, supersedes: [] }
+    const place = {
+      network,
+      version: i + 1,
+      previous: log.at(-1)?.chainId ?? network,
+      supersedes: i === upgrades.length ? supersedes : []
+    }
     return appendVersion(log, { ...place, classes: [{ newClass: 'Set', ...each }] } as unknown as Descriptor)
   }, [])
 }
@@ -36,4 +41,12 @@ it.each<[Kind[], number]>([
   [['twin', 'twin'], 1]
 ])('does not warn after %j if version %i is the lowest that is served', (upgrades, lowestServed) => {
   expect(twinHints(logOf(upgrades), lowestServed)).toEqual([])
+})
+
+it.each<[Kind, number]>([
+  ['twin', 1],
+  ['direct', 0]
+])('warns if a repair supersedes a twin (%s)', (kind, count) => {
+  const hints = twinHints(logOf([kind, 'patch'], [2]), 1)
+  expect(hints.filter(hint => hint.startsWith('Version 2 is a twin.'))).toHaveLength(count)
 })

@@ -1,5 +1,6 @@
 import {
   classesAt,
+  entryOf,
   findLineage,
   lowestServable,
   pastChain,
@@ -9,13 +10,27 @@ import {
 } from '@instar/core'
 
 /**
- * Returns warnings about older twins that peers still serve. An upgrade that keeps the contract affects such a twin in two ways that an
- * author may not expect. A transform retires the twin, and a patch does not replace the twin's code.
+ * Returns warnings about effects on earlier twins that an author may not expect.
  *
  * @param log all versions, with the new upgrade as the last one
  * @param lowestServed the lowest version that a live peer serves
  */
 export function twinHints(log: VersionLog, lowestServed: number): string[] {
+  return [...supersededTwinHints(log), ...servedTwinHints(log, lowestServed)]
+}
+
+/** A peer that has not upgraded to a superseded twin deletes the twin's state. */
+function supersededTwinHints(log: VersionLog): string[] {
+  return (log.at(-1)?.descriptor.supersedes ?? [])
+    .filter(version => entryOf(log, version).descriptor.classes.some(({ future }) => future === 'twin'))
+    .map(
+      version =>
+        `Version ${version} is a twin. Peers that serve it, but have not upgraded to it, will lose the data that only this version can store.`
+    )
+}
+
+/** An upgrade that keeps the contract does not replace an older twin's code. If it has a transform, it retires the twin. */
+function servedTwinHints(log: VersionLog, lowestServed: number): string[] {
   const version = log.length
   return [...classesAt(log, version).keys()].flatMap(className => {
     const lineage = findLineage(log, className)

@@ -63,5 +63,5 @@ export function leftOutWords({ cause, untilMonoMs }: LeftOut, now: { wallMs: num
   const untilMs = now.wallMs + Math.max(0, (untilMonoMs ?? Infinity) - now.monoMs)
   // Round to seconds. Otherwise jitter between the wall clock and the monotonic clock would keep changing the announced text.
   const until = untilMs === Infinity ? 'the peer upgrades' : new Date(Math.ceil(untilMs / 1000) * 1000).toISOString()
-  return `callers made its simulation object fail, so it is not served here until ${until}: ${cause}`
+  return `its simulation object was unloaded after a failure, so it is not served here until ${until}: ${cause}`
 }
