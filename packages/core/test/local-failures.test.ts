@@ -203,6 +203,19 @@ describe.each<[string, Partial<ClassUpgrade>]>([
   })
 })
 
+it.each([
+  ['strangers', 'trial'],
+  ['trusted callers', 'waiting']
+])('operators who roll back trials that have failed for %s leave a third peer in the phase %s', (callers, phase) => {
+  const upgrade = (version: number) => twinUpgrade(version, { health: { onFailure: 'hold' } })
+  const attack: Attack = victim => {
+    reportCalls(victim, callers === 'strangers' ? ['a', 'b'] : vouchedCallers(victim))
+    if (victim.state.versions.get(2)?.trial?.failure !== undefined)
+      victim.input({ fact: 'operator', word: 'rollBack', version: 2 })
+  }
+  expect(phaseOf(afterAttack(attack, upgrade), 2)).toBe(phase)
+})
+
 describe('after callers have made two peers roll back, a third peer', () => {
   const strangers: Attack = victim => reportCalls(victim, ['a', 'b'])
 

@@ -30,7 +30,9 @@ export function applyOperatorOrder(turn: Turn, word: OperatorCommand, version: n
   progress.schedule = undefined
   applyOrder(progress, word)
   if (word === 'approve') approveTrial(turn, progress)
-  if (word === 'rollBack') rollBack(turn, version, 'an operator requested a rollback')
+  // A failure that strangers may have caused stays local, even if the operator then rolls back (decision 103).
+  const isLocal = progress.trial?.failure !== undefined && !progress.trial.isBlamed
+  if (word === 'rollBack') rollBack(turn, version, 'an operator requested a rollback', isLocal)
   if (word !== 'resume') return
   restartTrialChecks(turn, progress)
   progress.attempt = 0
