@@ -505,29 +505,28 @@ describe('a call in the outbox', () => {
   })
 
   it.each([
-    ['serves the version before its upgrade', 1, [1]],
-    ['runs the version', 2, [1]],
-    ['has rolled the version back', 'back', []]
-  ] as const)(
-    'at a version that its receiver does not serve waits for days, unless it was rolled back: the sender %s',
-    async (_, at, expected) => {
-      await (at === 1 ? sender.introduce(2) : sender.upgrade())
-      post.before = () => {
-        throw unreachable('no')
-      }
-      await sender.at(2, bank2).pay('other', [1])
-      if (at === 'back') await sender.rollBack(1).then(() => sender.withdraw(2))
-      await receiver.introduce(2)
-      const sentMax = post.sent.length + 20
-      post.before = () => {
-        if (post.sent.length >= sentMax) return
-        wallMs += 6 * 3_600_000
-        throw new CallError('NotYet', { message: 'not served' })
-      }
-      await settled()
-      expect(await deposits()).toEqual(expected)
+    ['serves that version', { upgrades: false, rollsBack: false, paysAgain: true }, [1, 2]],
+    ['runs that version', { upgrades: true, rollsBack: false, paysAgain: true }, [1, 2]],
+    ['has rolled it back', { upgrades: true, rollsBack: true, paysAgain: false }, [1]],
+    ['has rolled it back and has another call', { upgrades: true, rollsBack: true, paysAgain: true }, [2]]
+  ])('gets NotYet for days from its receiver, while the sender %s', async (_, story, expected) => {
+    await (story.upgrades ? sender.upgrade() : sender.introduce(2))
+    post.before = () => {
+      throw unreachable('no')
     }
-  )
+    await sender.at(2, bank2).pay('other', [1])
+    if (story.rollsBack) await sender.rollBack(1).then(() => sender.withdraw(2))
+    if (story.paysAgain) await pay(2)
+    await receiver.introduce(2)
+    const sentMax = post.sent.length + 20
+    post.before = ({ version }) => {
+      if (version === 1 || post.sent.length >= sentMax) return
+      wallMs += 6 * 3_600_000
+      throw new CallError('NotYet', { message: 'not served' })
+    }
+    await settled()
+    expect(await deposits()).toEqual(expected)
+  })
 
   it('expires despite a ban if it may have caused that ban itself', async () => {
     post.before = () => {

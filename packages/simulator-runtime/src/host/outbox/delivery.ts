@@ -156,8 +156,9 @@ export class Delivery {
     // Note this before the verdict. The receiver repeats a call when its host exits, so even a first attempt may have run before its error.
     if (isNumbered && (!(error instanceof CallError) || error.detail.executed === 'unknown')) waiting.maybeRan = true
     if (waiting.maybeRan || (error instanceof CallError && error.code === 'DeadlineExceeded')) waiting.wasTried = true
-    const call = { wasTried: waiting.wasTried === true, isUndone: this.#init.isUndone(waiting.send.version) }
-    if (isHeldByReceiver(error, call)) this.#heldAt = this.#init.now()
+    const { isUndone, now } = this.#init
+    const isInTheWay = isUndone(waiting.send.version) && this.#queue.some(({ send }) => !isUndone(send.version))
+    if (isHeldByReceiver(error, { wasTried: waiting.wasTried === true, isInTheWay })) this.#heldAt = now()
     let verdict = verdictOf(error, waiting.maybeRan)
     if (verdict === 'retryOnce' && waiting.hasFailed) verdict = 'lost'
     if (verdict === 'park' && !this.#mayPark) verdict = 'refused'

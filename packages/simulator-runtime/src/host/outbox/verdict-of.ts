@@ -60,15 +60,15 @@ export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
  *
  * @param wasTried whether the receiver may have started the call. Such a call may have caused the ban. It must expire, or it would block
  *   the calls behind it forever.
- * @param isUndone whether the sender has rolled back the code that queued the call. The receiver may never get that version, so the call
- *   must expire too.
+ * @param isInTheWay whether the sender has rolled back the code that queued the call, and calls of its current code wait behind it. The
+ *   receiver may never get the undone version, so the call must expire too.
  */
 export function isHeldByReceiver(
   thrown: unknown,
-  { wasTried, isUndone }: { readonly wasTried: boolean; readonly isUndone: boolean }
+  { wasTried, isInTheWay }: { readonly wasTried: boolean; readonly isInTheWay: boolean }
 ): boolean {
   if (!(thrown instanceof CallError)) return false
-  if (thrown.code === 'NotYet') return !isUndone
+  if (thrown.code === 'NotYet') return !isInTheWay
   return thrown.code === 'MethodBanned' ? !wasTried : mayEndWithCode(thrown)
 }
 
