@@ -55,6 +55,9 @@ function late(
 const isSwitch = (effect: Effect): effect is Extract<Effect, { effect: 'switchHost' }> => effect.effect === 'switchHost'
 const switchesOf = (effects: readonly Effect[]): string[] =>
   effects.filter(isSwitch).map(({ purpose, plan }) => `${purpose} ${plan.object.version}`)
+/** Returns the host plans that would delete the data that only this twin version stores. */
+const plansWithoutTwin = (effects: readonly Effect[], version: number) =>
+  effects.filter(isSwitch).filter(({ plan }) => plan.object.version < version && plan.future.length === 0)
 const runsOf = (peer: SimulatedPeer): number[] =>
   peer.disk.journal.flatMap(entry => (entry.type === 'running' ? [entry.version] : []))
 
@@ -304,6 +307,18 @@ describe('a peer that returns after the others have upgraded', () => {
     expect(moments).toBeGreaterThan(runsEverything ? 40 : 5)
   })
 
+  it('keeps a twin loaded if the patch after it rolls back to the start of the switch', () => {
+    const patch = { compatible: true, future: undefined, past: undefined, transform: 'none', back: 'exact' } as const
+    const { simulation, away, effects } = late(3, version => (version === 2 ? twinUpgrade(2) : patch))
+    away.boot()
+    simulation.run(() => phaseOf(away, 3) === 'trial')
+    effects.length = 0
+    away.input({ fact: 'operator', word: 'rollBack', version: 3 })
+    simulation.run(() => phaseOf(away, 3) === 'rolledBack' && away.isCommittedAt(2))
+    expect(runsOf(away)).toEqual([3, 1, 2])
+    expect(plansWithoutTwin(effects, 2)).toEqual([])
+  })
+
   it.each(['is killed', 'fails'])('keeps a served twin loaded if the switch through several versions %s', ending => {
     const patch = { compatible: true, future: undefined, past: undefined, transform: 'none', back: 'exact' } as const
     let fails = false
@@ -327,9 +342,7 @@ describe('a peer that returns after the others have upgraded', () => {
     }
     fails = false
     simulation.run(() => away.isCommittedAt(3))
-    // A plan without the twin would delete the data that only version 3 stores.
-    const plans = effects.filter(isSwitch).map(({ plan }) => plan)
-    expect(plans.filter(({ object, future }) => object.version < 3 && future.length === 0)).toEqual([])
+    expect(plansWithoutTwin(effects, 3)).toEqual([])
   })
 
   it('continues with the next step after a crash between two steps, and serves nothing in between', () => {

@@ -52,7 +52,18 @@ export function leave(turn: Turn, version: number): void {
   updateRanVersions(state)
   turn.entries.push({ type: 'running', version: state.running, chainId: chainIdPrefix(state.log, state.running) ?? '' })
   setPhase(turn, version, 'rolledBack', defined({ cause, reason: cause, isLocal }))
-  if (lineage !== undefined) reintroduceRepair(turn, version, lineage)
+  if (lineage === undefined) return
+  reintroduceRepair(turn, version, lineage)
+  if (upgradeAt(state.log, lineage, version)?.back === 'exact') keepWalkedVersions(turn, version)
+}
+
+/**
+ * Keeps serving the versions that a rolled-back walk has passed (§14). Otherwise the host would unload their twins, and delete the data
+ * that only these versions store. They need no probation, because most peers have committed them.
+ */
+function keepWalkedVersions(turn: Turn, left: number): void {
+  for (const { version, phase } of turn.state.versions.values())
+    if (version > turn.state.running && version < left && phase === 'known') setPhase(turn, version, 'introduced')
 }
 
 /**
