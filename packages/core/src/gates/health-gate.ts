@@ -37,7 +37,7 @@ const untried: ReadonlySet<Phase> = new Set<Phase>([
  *
  * - Before the upgrade, if a rollback would lose writes at this peer. The operator then decides whether to take that risk.
  * - Before the commit, until this peer's own callers have used the version. Otherwise an idle peer would commit a bad version. This
- *   does not apply to an upgrade without a rollback, because a longer trial could not undo it.
+ *   applies only if the version changes this peer's class and has a rollback. Otherwise a longer trial could undo nothing.
  *
  * Before the upgrade, the gate also counts peers that have left the version for an unknown later one, because it may have been halted.
  *
@@ -102,7 +102,8 @@ function remedyForLocalFailures(state: PeerState, own: VersionProgress): string 
     return `a failed trial here would lose its writes, so decide whether to try it with \`instar upgrade resume ${version}\``
   const { minCalls } = trialPolicy(state, version)
   if (trial === undefined || trial.approved || trial.answered >= minCalls) return undefined
-  if (state.lineage !== undefined && upgradeAt(state.log, state.lineage, version)?.back === 'none') return undefined
+  const upgrade = state.lineage === undefined ? undefined : upgradeAt(state.log, state.lineage, version)
+  if (upgrade === undefined || upgrade.back === 'none') return undefined
   return `the commit needs ${minCalls} successful calls here, or \`instar upgrade approve ${version}\``
 }
 
