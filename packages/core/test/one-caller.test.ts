@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import type { Admission, CausedBy, ClassUpgrade, Fact } from '../src/index.js'
-import { classUpgrade, versions } from './descriptors.js'
+import { classUpgrade, descriptor, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
@@ -129,6 +129,22 @@ describe('a simulation object that fails on calls of the old version', () => {
     // If the operator resumes the version, the peer serves it again.
     peer.input({ fact: 'operator', word: 'resume', version: 2 })
     simulation.run(() => serves(peer, 2))
+  })
+
+  it('does not make other classes wait for a later version that leaves this class unchanged', () => {
+    const simulation = network(1)
+    const [peer] = simulation.peers as [SimulatedPeer]
+    peer.input({ fact: 'operator', word: 'hold' })
+    for (let times = 0; times < 3; times++) {
+      simulation.run(() => serves(peer, 2), 10 * minute)
+      crashHost(peer, { suspect: 2, by: stranger(1) })
+    }
+    simulation.publish(descriptor(peer.state.log, { classes: [classUpgrade(1, { newClass: 'Other' })] }))
+    // Other peers do not wait for a peer that announces this phase without serving the version.
+    simulation.run(() => ['introduced', 'waiting'].includes(phaseOf(peer, 3) ?? ''))
+    expect(peer.served()).toEqual([1, 1])
+    peer.input({ fact: 'operator', word: 'resume' })
+    simulation.run(() => peer.isCommittedAt(3))
   })
 })
 

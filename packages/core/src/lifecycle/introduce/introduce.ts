@@ -122,7 +122,8 @@ function introduce(turn: Turn, progress: VersionProgress): void {
       isLeftOut(progress) && leftOut !== undefined
         ? leftOutWords(leftOut, now)
         : (closedGate(turn, version) ?? pauseOfHost(turn))
-    if (upgrade !== undefined && skipsProbation(turn, version)) {
+    // Other classes wait until this peer serves a version that leaves its class unchanged. A caller must not prolong that wait.
+    if (upgrade === undefined ? isBlockedByCallers(state, version) : skipsProbation(turn, version)) {
       progress.missedProbation = true
       setPhase(turn, version, 'introduced')
     }
@@ -134,7 +135,12 @@ function introduce(turn: Turn, progress: VersionProgress): void {
 function skipsProbation(turn: Turn, version: number): boolean {
   const { state } = turn
   const isServable = state.lineage !== undefined && isServableBefore(state, state.lineage, version)
-  return !isServable || isLooping(turn) || isStuckRollingBack(state) || isLeftOutPermanently(state, version)
+  return !isServable || isLooping(turn) || isBlockedByCallers(state, version)
+}
+
+/** Whether a lasting failure that one caller can cause keeps this peer from serving the version. */
+function isBlockedByCallers(state: PeerState, version: number): boolean {
+  return isStuckRollingBack(state) || isLeftOutPermanently(state, version)
 }
 
 /**
