@@ -43,6 +43,7 @@ export function upgradeWords(
   const isCopied = upgrade.program !== undefined && !isReplicated && transform === 'none' && back !== 'exact'
   const condition =
     back === 'exact' && upgrade.state === 'directory' ? (isReplicated ? replicatedWords : roundTripWords) : ''
+  const rollback = back === 'exact' && !compatible ? twinBackWords(names) : backWords[back]
   const same = `the contract is the same: one object answers the calls of ${names.old} and of ${names.new}`
   const simulated = (model: SimulationModel | undefined, served: string, missing: string): string =>
     model === undefined ? `${served} is not served: ${missing}` : `${served} is served ${modelWords[model]}`
@@ -50,12 +51,7 @@ export function upgradeWords(
     before: compatible ? same : simulated(future, names.new, 'its callers wait until the peer has upgraded'),
     after: compatible ? same : simulated(past, names.old, 'a peer that has upgraded refuses its callers'),
     state: `${isCopied ? 'copied during the upgrade, and callers wait as long as that takes' : transformWords[transform]}; ${stateWords(upgrade)}`,
-    back:
-      loses === undefined
-        ? back === 'exact' && !compatible
-          ? twinBackWords(names)
-          : backWords[back] + condition
-        : `${backWords[back]} ${loses.replace(/\.\s*$/, '')}`,
+    back: loses === undefined ? rollback + condition : `${rollback} ${loses.replace(/\.\s*$/, '')}`,
     health: healthWords(upgrade)
   }
 }

@@ -36,8 +36,8 @@ const untried: ReadonlySet<Phase> = new Set<Phase>([
  * only two cases:
  *
  * - Before the upgrade, if a rollback would lose writes at this peer. The operator then decides whether to take that risk.
- * - Before the commit, until this peer's own callers have used the version. Otherwise an idle peer would commit a bad version. This
- *   applies only if the version changes this peer's class and has a rollback. Otherwise a longer trial could undo nothing.
+ * - Before the commit, until this peer's own callers have used the version. Otherwise an idle peer would commit a bad version. The
+ *   peer waits only if it has new code that it can roll back.
  *
  * Before the upgrade, the gate also counts peers that have left the version for an unknown later one, because it may have been halted.
  *
