@@ -68,7 +68,7 @@ describe('an upgrade in the shadowed model', () => {
     expect(await o.contains(1)).toBe(true)
     const { problems, versions } = await peer.until('serves version 1 only', ({ served }) => served?.[1] === 1)
     expect(problems).toEqual([
-      expect.stringMatching(/Version 2: callers made .* ColorSet \(version 2\) failed in \$insert: no shadow today/)
+      expect.stringMatching(/Version 2: .* was unloaded .* ColorSet \(version 2\) failed in \$insert: no shadow today/)
     ])
     // Only one caller has caused this failure, so the peer does not blame the version.
     expect(versions.find(each => each.version === 2)?.phase).toBe('waiting')

@@ -188,7 +188,7 @@ export interface VersionProgress {
   missedProbation: true | undefined
   /** The trusted callers whose calls made code of this version fail (§2c); see `isEvidence`. */
   readonly witnesses: Set<string>
-  /** Set while the host runs without the version's simulation object, because callers made it fail (§2c); see `leaveOut`. */
+  /** Set while the host runs without the version's simulation object, after a failure that proves nothing (§2c); see `leaveOut`. */
   leftOut: LeftOut | undefined
   /** This peer's progress in the staggered introduction of the version (§2b). Set once the version is ready to be introduced. */
   ramp: Ramp | undefined
