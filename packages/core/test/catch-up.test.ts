@@ -114,7 +114,7 @@ describe('a peer that returns after the others have upgraded', () => {
     expect(phaseOf(away, 4)).toBe('rolledBack')
   })
 
-  const patch = { compatible: true, transform: 'none', back: 'exact' } as const
+  const patch = { compatible: true, future: undefined, past: undefined, transform: 'none', back: 'exact' } as const
   it.each([
     ['twins', twinUpgrade],
     ['patches', version => classUpgrade(version, version === 1 ? {} : patch)]
@@ -308,7 +308,6 @@ describe('a peer that returns after the others have upgraded', () => {
   })
 
   it('keeps a twin loaded if the patch after it rolls back to the start of the switch', () => {
-    const patch = { compatible: true, future: undefined, past: undefined, transform: 'none', back: 'exact' } as const
     const { simulation, away, effects } = late(3, version => (version === 2 ? twinUpgrade(2) : patch))
     away.boot()
     simulation.run(() => phaseOf(away, 3) === 'trial')
@@ -320,7 +319,6 @@ describe('a peer that returns after the others have upgraded', () => {
   })
 
   it.each(['is killed', 'fails'])('keeps a served twin loaded if the switch through several versions %s', ending => {
-    const patch = { compatible: true, future: undefined, past: undefined, transform: 'none', back: 'exact' } as const
     let fails = false
     const { simulation, away, effects } = late(3, version => (version === 2 ? patch : twinUpgrade(3)), {
       faults: {

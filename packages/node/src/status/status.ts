@@ -223,8 +223,8 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
   const loop = crashLoopOf(state, monoMs())
   if (loop !== undefined) {
     const help = loop.staysDown ? ' `instar upgrade resume` starts it again.' : ''
-    const standing = state.versions.get(state.running)?.phase === 'trial' ? 'on trial' : 'committed'
-    problems.push(`Version ${state.running} is ${standing}, and ${crashLoopWords(loop)}.${help}`)
+    const phaseWords = state.versions.get(state.running)?.phase === 'trial' ? 'on trial' : 'committed'
+    problems.push(`Version ${state.running} is ${phaseWords}, and ${crashLoopWords(loop)}.${help}`)
   } else if (host.status === 'down' && host.lastError !== undefined)
     problems.push(`The host process is not running: ${host.lastError}`)
   for (const [bundle, fetch] of from.fetches) {

@@ -122,7 +122,7 @@ function introduce(turn: Turn, progress: VersionProgress): void {
       isLeftOut(progress) && leftOut !== undefined
         ? leftOutWords(leftOut, now)
         : (closedGate(turn, version) ?? pauseOfHost(turn))
-    // Other classes wait until this peer serves a version that leaves its class unchanged. A caller must not prolong that wait.
+    // Peers of other classes wait for this peer, even if the version leaves its class unchanged. A caller must not prolong that wait.
     if (upgrade === undefined ? isBlockedByCallers(state, version) : skipsProbation(turn, version)) {
       progress.missedProbation = true
       setPhase(turn, version, 'introduced')

@@ -1,13 +1,5 @@
-import type { Announcement } from '../../announcement/announcement.js'
 import { isPlacedBefore } from '../../gates/roll-out-position.js'
-import {
-  namedMax,
-  placeSteps,
-  type PeerCount,
-  type PeerFacts,
-  type ScheduleInputs,
-  type SelfFacts
-} from '../../gates/schedule-inputs.js'
+import type { PeerFacts, ScheduleInputs, SelfFacts } from '../../gates/schedule-inputs.js'
 import { countPeers } from '../../roster/count.js'
 import { rollOutPositionOf, type CountedPeer } from '../../roster/counted-peer.js'
 import { groupsOf, phaseAt } from '../../roster/entry.js'
@@ -17,24 +9,13 @@ import { classNameAt, entryOf } from '../../version-log/version-log.js'
 import type { Now } from '../input.js'
 import { isFailurePhase, occupiesLimit, type Phase } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state.js'
+import { countsOf, isHeld, rowOf, stepOf, toMember, type First, type Row } from './peer-rows.js'
 import { turnMs, waitedMs } from './wait-times.js'
 
 // Builds a schedule's `members` and `counts` inputs from the cached lists of known peers. Each evaluation adds two things that
 // announcements do not contain: the first peer of each class in the roll-out order, and the peers that are taking too long.
 
 type Placed = Pick<PeerFacts, 'peer' | 'place'>
-/** The attributes shared by all peers in one `PeerCount` row. */
-type Row = [
-  className: string,
-  groups: readonly string[],
-  labels: PeerFacts['labels'],
-  running: number,
-  reachable: boolean,
-  vouched: boolean,
-  place: number,
-  phase: Phase | null,
-  hasFailed: boolean
-]
 
 /** Returns the peer data that a schedule may read (R15). `self` gets roll-out position 0 if this peer is first in its class. */
 export function schedulePeers(
@@ -83,7 +64,6 @@ export function expandSamples(
   return [...peers]
 }
 
-type First = Pick<PeerFacts, 'peer' | 'place' | 'class'>
 type Order = ReadonlyMap<string, SortedList<Placed>>
 
 /** The kinds of peers that each have a first peer in the roll-out order. Only the first kind is trusted. */
@@ -95,12 +75,6 @@ function kindOf({ isVouched, announcement }: CountedPeer, version: number): Kind
   return isFailurePhase(phaseAt(announcement, version) ?? 'known') || isHeld(announcement, version)
     ? 'failed others'
     : 'others'
-}
-
-/** Whether a peer announces that it keeps running a version whose trial has failed. */
-function isHeld({ versions }: Announcement, version: number): boolean {
-  const progress = versions.find(each => each.version === version)
-  return progress?.phase === 'trial' && progress.hasFailed === true
 }
 
 /**
@@ -192,113 +166,9 @@ function questionsOf(
   }
 }
 
-const noLabels = Object.freeze({})
-
-function rowOf(
-  { entry, announcement, committed, isReachable, isVouched }: CountedPeer,
-  className: string,
-  version: number,
-  place: number
-): Row {
-  const { labels = noLabels, running } = announcement
-  return [
-    className,
-    groupsOf(entry),
-    labels,
-    running.version,
-    isReachable,
-    isVouched,
-    place,
-    phaseAt(announcement, version, committed) ?? null,
-    isHeld(announcement, version)
-  ]
-}
-
-// The next two functions list every field explicitly. Spread syntax would create objects that are larger and several times slower.
-
-function toMember(row: Row, { announcement: { peer, load = 0 } }: CountedPeer, overstays: boolean): PeerFacts {
-  const [name, groups, labels, running, reachable, vouched, place, phase] = row
-  return phase === null
-    ? { peer, class: name, groups, labels, running, reachable, vouched, place, load, overstays }
-    : { peer, class: name, groups, labels, running, reachable, vouched, place, load, overstays, phase }
-}
-
-function toCount(row: Row, count: number, named: readonly string[]): PeerCount {
-  const [name, groups, labels, running, reachable, vouched, place, phase, hasFailed] = row
-  if (phase !== null && hasFailed)
-    return { class: name, groups, labels, running, reachable, vouched, place, count, named, phase, hasFailed }
-  return phase === null
-    ? { class: name, groups, labels, running, reachable, vouched, place, count, named }
-    : { class: name, groups, labels, running, reachable, vouched, place, count, named, phase }
-}
-
-function stepOf(place: number): number {
-  return place === 0 ? 0 : (placeSteps.find(step => place < step) ?? 1)
-}
-
 /** Updates one peer's entry in `members`, if it has an entry. `members` must be sorted by id. */
 function amend(members: PeerFacts[], peer: string, change: (facts: PeerFacts) => PeerFacts): void {
   const index = prefixLength(members, each => each.peer < peer)
   const facts = members[index]
   if (facts?.peer === peer) members[index] = change(facts)
-}
-
-/** Returns the `PeerCount` rows, sorted by each row's lowest peer id. A peer at roll-out position 0 gets its own row. */
-function countsOf(lists: Lists, firsts: readonly First[]): PeerCount[] {
-  const counts: PeerCount[] = []
-  const split: PeerCount[] = []
-  for (const { count: row, peers } of currentRows(lists)) {
-    const first = firsts.find(each => stepOf(each.place) === row.place && peers.has(each.peer))
-    if (first === undefined) {
-      counts.push(row)
-      continue
-    }
-    split.push({ ...row, place: 0, count: 1, named: [first.peer] })
-    const named = peers.first(namedMax + 1).filter(peer => peer !== first.peer)
-    if (named.length > 0) split.push({ ...row, count: row.count - 1, named: named.slice(0, namedMax) })
-  }
-  for (const row of split)
-    counts.splice(
-      prefixLength(counts, each => byFirstNamed(each, row) < 0),
-      0,
-      row
-    )
-  return counts
-}
-
-type Lists = ReadonlyMap<string, SortedList<string>>
-
-interface KeptRow {
-  readonly row: Row
-  readonly peers: SortedList<string>
-  /** The value of `peers.revision` when `count` was computed, used to detect a stale `count`. */
-  revision: number
-  count: PeerCount
-}
-
-/** Caches the rows from the schedule's last evaluation. Few rows change between evaluations, so sorting them again is cheap. */
-const lastRows = new WeakMap<Lists, readonly KeptRow[]>()
-
-function currentRows(lists: Lists): readonly KeptRow[] {
-  // Drop cached rows that have no peers left. If such peers appear again, the roster creates a new list for them.
-  const rows = (lastRows.get(lists) ?? []).filter(({ peers }) => peers.length > 0)
-  if (rows.length < lists.size) {
-    const known = new Set(rows.map(({ peers }) => peers))
-    for (const [key, peers] of lists) {
-      if (known.has(peers)) continue
-      const row = JSON.parse(key) as Row
-      rows.push({ row, peers, revision: 0, count: toCount(row, 0, []) })
-    }
-  }
-  for (const kept of rows) {
-    if (kept.revision === kept.peers.revision) continue
-    kept.revision = kept.peers.revision
-    kept.count = toCount(kept.row, kept.peers.length, kept.peers.first(namedMax))
-  }
-  lastRows.set(lists, rows)
-  return rows.sort((a, b) => byFirstNamed(a.count, b.count))
-}
-
-function byFirstNamed(a: PeerCount, b: PeerCount): number {
-  return (a.named[0] ?? '') < (b.named[0] ?? '') ? -1 : 1
 }

@@ -1,0 +1,137 @@
+import type { Announcement } from '../../announcement/announcement.js'
+import { namedMax, placeSteps, type PeerCount, type PeerFacts } from '../../gates/schedule-inputs.js'
+import type { CountedPeer } from '../../roster/counted-peer.js'
+import { groupsOf, phaseAt } from '../../roster/entry.js'
+import { prefixLength, type SortedList } from '../../roster/sorted-list.js'
+import type { Phase } from '../phase.js'
+
+// A schedule sees peers with identical attributes as one row with a count. This file builds these rows, and caches them.
+
+/** The attributes shared by all peers in one `PeerCount` row. */
+export type Row = [
+  className: string,
+  groups: readonly string[],
+  labels: PeerFacts['labels'],
+  running: number,
+  reachable: boolean,
+  vouched: boolean,
+  place: number,
+  phase: Phase | null,
+  hasFailed: boolean
+]
+
+/** A peer that gets roll-out position 0. */
+export type First = Pick<PeerFacts, 'peer' | 'place' | 'class'>
+
+const noLabels = Object.freeze({})
+
+/** Returns the attributes by which a peer is grouped with others. */
+export function rowOf(
+  { entry, announcement, committed, isReachable, isVouched }: CountedPeer,
+  className: string,
+  version: number,
+  place: number
+): Row {
+  const { labels = noLabels, running } = announcement
+  return [
+    className,
+    groupsOf(entry),
+    labels,
+    running.version,
+    isReachable,
+    isVouched,
+    place,
+    phaseAt(announcement, version, committed) ?? null,
+    isHeld(announcement, version)
+  ]
+}
+
+// The next two functions list every field explicitly. Spread syntax would create objects that are larger and several times slower.
+
+/** Returns the entry of one peer in `members`. */
+export function toMember(row: Row, { announcement: { peer, load = 0 } }: CountedPeer, overstays: boolean): PeerFacts {
+  const [name, groups, labels, running, reachable, vouched, place, phase] = row
+  return phase === null
+    ? { peer, class: name, groups, labels, running, reachable, vouched, place, load, overstays }
+    : { peer, class: name, groups, labels, running, reachable, vouched, place, load, overstays, phase }
+}
+
+function toCount(row: Row, count: number, named: readonly string[]): PeerCount {
+  const [name, groups, labels, running, reachable, vouched, place, phase, hasFailed] = row
+  if (phase !== null && hasFailed)
+    return { class: name, groups, labels, running, reachable, vouched, place, count, named, phase, hasFailed }
+  return phase === null
+    ? { class: name, groups, labels, running, reachable, vouched, place, count, named }
+    : { class: name, groups, labels, running, reachable, vouched, place, count, named, phase }
+}
+
+/** Rounds a roll-out position up to one of `placeSteps`. Position 0 stays 0. */
+export function stepOf(place: number): number {
+  return place === 0 ? 0 : (placeSteps.find(step => place < step) ?? 1)
+}
+
+/** Whether a peer announces that it keeps running a version whose trial has failed. */
+export function isHeld({ versions }: Announcement, version: number): boolean {
+  const progress = versions.find(each => each.version === version)
+  return progress?.phase === 'trial' && progress.hasFailed === true
+}
+
+/** Returns the `PeerCount` rows, sorted by each row's lowest peer id. A peer at roll-out position 0 gets its own row. */
+export function countsOf(lists: Lists, firsts: readonly First[]): PeerCount[] {
+  const counts: PeerCount[] = []
+  const split: PeerCount[] = []
+  for (const { count: row, peers } of currentRows(lists)) {
+    const first = firsts.find(each => stepOf(each.place) === row.place && peers.has(each.peer))
+    if (first === undefined) {
+      counts.push(row)
+      continue
+    }
+    split.push({ ...row, place: 0, count: 1, named: [first.peer] })
+    const named = peers.first(namedMax + 1).filter(peer => peer !== first.peer)
+    if (named.length > 0) split.push({ ...row, count: row.count - 1, named: named.slice(0, namedMax) })
+  }
+  for (const row of split)
+    counts.splice(
+      prefixLength(counts, each => byFirstNamed(each, row) < 0),
+      0,
+      row
+    )
+  return counts
+}
+
+type Lists = ReadonlyMap<string, SortedList<string>>
+
+interface KeptRow {
+  readonly row: Row
+  readonly peers: SortedList<string>
+  /** The value of `peers.revision` when `count` was computed, used to detect a stale `count`. */
+  revision: number
+  count: PeerCount
+}
+
+/** Caches the rows from the schedule's last evaluation. Few rows change between evaluations, so sorting them again is cheap. */
+const lastRows = new WeakMap<Lists, readonly KeptRow[]>()
+
+function currentRows(lists: Lists): readonly KeptRow[] {
+  // Drop cached rows that have no peers left. If such peers appear again, the roster creates a new list for them.
+  const rows = (lastRows.get(lists) ?? []).filter(({ peers }) => peers.length > 0)
+  if (rows.length < lists.size) {
+    const known = new Set(rows.map(({ peers }) => peers))
+    for (const [key, peers] of lists) {
+      if (known.has(peers)) continue
+      const row = JSON.parse(key) as Row
+      rows.push({ row, peers, revision: 0, count: toCount(row, 0, []) })
+    }
+  }
+  for (const kept of rows) {
+    if (kept.revision === kept.peers.revision) continue
+    kept.revision = kept.peers.revision
+    kept.count = toCount(kept.row, kept.peers.length, kept.peers.first(namedMax))
+  }
+  lastRows.set(lists, rows)
+  return rows.sort((a, b) => byFirstNamed(a.count, b.count))
+}
+
+function byFirstNamed(a: PeerCount, b: PeerCount): number {
+  return (a.named[0] ?? '') < (b.named[0] ?? '') ? -1 : 1
+}
