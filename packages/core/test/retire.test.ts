@@ -8,8 +8,8 @@ import {
   type Announcement,
   type PeerState
 } from '../src/index.js'
-import { classUpgrade, network, versions } from './descriptors.js'
-import { onePeer } from './one-peer.js'
+import { classUpgrade, descriptor, network, repair, twinUpgrade, versions } from './descriptors.js'
+import { onePeer, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
 const hour = 3_600_000
@@ -195,6 +195,30 @@ describe('a peer', () => {
       }),
       { numRuns: 25 }
     )
+  })
+
+  it('does not load an old twin again after a rollback, even if the peer has skipped the version above that twin', () => {
+    const simulation = new Simulation({ peers: 1, seed: 1 })
+    const peer = simulation.peers[0]!
+    peer.boot()
+    const retirement = { quietMs: day }
+    const log = versions(2, version => ({ classes: [twinUpgrade(version)] }))
+    peer.input({ fact: 'operator', word: 'hold', version: 2 })
+    publish(simulation, log)
+    const twin = { future: 'twin', past: 'twin', transform: 'mapping', back: 'exact', retirement } as const
+    simulation.publish(repair(log, 1, () => twin))
+    simulation.run(() => peer.state.log.length === 3)
+    peer.input({ fact: 'operator', word: 'resume' })
+    simulation.run(() => peer.isCommittedAt(3))
+    expect([phaseOf(peer, 2), peer.served()]).toEqual(['superseded', [1, 3]])
+    // A peer serves no twin across a transform, so the twin of version 1 misses the commands of this trial.
+    const { future: _future, past: _past, ...patch } = classUpgrade(4, { newClass: 'Counter3', compatible: true })
+    simulation.publish(descriptor(peer.state.log, { classes: [{ ...patch, back: 'transform', loses: 'nothing' }] }))
+    simulation.run(() => phaseOf(peer, 4) === 'trial')
+    peer.input({ fact: 'operator', word: 'rollBack', version: 4 })
+    simulation.run(() => phaseOf(peer, 4) === 'rolledBack')
+    const { past } = (peer.state.host.switching?.plan ?? peer.state.host.plan)!
+    expect(past).toEqual([])
   })
 
   it.each([

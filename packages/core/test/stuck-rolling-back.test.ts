@@ -66,6 +66,14 @@ describe('a rollback that fails', () => {
     expect(peer.disk.journal.flatMap(each => (each.type === 'running' ? [each.version] : []))).toEqual([2, 1])
   })
 
+  it('does not make other classes wait for a later version that leaves this class unchanged', () => {
+    const [simulation, peer] = rollingBack(Infinity)
+    simulation.publish(descriptor(log, { classes: [classUpgrade(1, { newClass: 'Other' })] }))
+    // Other peers do not wait for a peer that announces this phase without serving the version.
+    simulation.run(() => ['introduced', 'waiting'].includes(phaseOf(peer, 3) ?? ''))
+    expect([phaseOf(peer, 2), peer.served()]).toEqual(['rollingBack', [1, 2]])
+  })
+
   it('delays a superseding version until it has been tried once', () => {
     const [simulation, peer] = rollingBack(0)
     simulation.publish(repair(log, 1))
