@@ -42,7 +42,7 @@ function crash(peer: SimulatedPeer): void {
 function crashOften(simulation: Simulation, peers: readonly SimulatedPeer[]): void {
   simulation.run(() => {
     peers.forEach(crash)
-    return peers.every(peer => peer.state.host.committedCrashes >= 5)
+    return peers.every(peer => peer.state.host.loopCrashes >= 5)
   })
 }
 

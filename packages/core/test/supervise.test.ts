@@ -49,7 +49,7 @@ describe('a host that cannot write to its disk any more', () => {
     simulation.run(() => serves(peer))
     const { host } = peer.state
     expect(host.plan).toEqual({ ...plan, plan: plan!.plan + 1 })
-    expect([host.crashes, host.failures, host.committedCrashes, host.isSpent]).toEqual([0, 0, 0, false])
+    expect([host.crashes, host.failures, host.loopCrashes, host.isSpent]).toEqual([0, 0, 0, false])
     expect(phaseOf(peer, 2)).toBe('waiting')
     // The peer must ignore this report, because it comes from a host process that has already ended.
     peer.input({ fact: 'hostSpent', plan: plan!.plan })

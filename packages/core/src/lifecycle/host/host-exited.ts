@@ -21,7 +21,7 @@ export function hostExited(turn: Turn, fact: HostExited): void {
   // The host has run for a long time since the last crash, so earlier crashes no longer count.
   if (now.monoMs - host.upMonoMs > state.config.timing.retryMaxMs) {
     host.failures = 0
-    host.committedCrashes = 0
+    host.loopCrashes = 0
   }
   host.failures++
   // A crash caused by a known caller does not count towards the restart limit. The peer refuses that call from now on, so the code can

@@ -62,9 +62,9 @@ export interface HostState {
     readonly caller: string | undefined
     readonly mayBeByStranger: boolean
   }>
-  /** The number of crashes and failed starts in a row while the host ran only committed code; see supervise.ts. */
-  committedCrashes: number
-  /** The cause of the last crash that happened while the host ran only committed code. */
+  /** The number of crashes and failed starts in a row that neither unloading a version nor a rollback can end; see `CrashLoop`. */
+  loopCrashes: number
+  /** The cause of the last of these crashes. */
   loopCause: string | undefined
   /** Set while the host stays down after too many crashes. Cleared when the operator resumes the host or the running version changes. */
   keptDown: { readonly crashes: number; readonly cause: string; readonly sinceWallMs: number } | undefined
@@ -90,7 +90,7 @@ export function createHostState(): HostState {
     upMonoMs: 0,
     crashes: 0,
     objectCrashes: [],
-    committedCrashes: 0,
+    loopCrashes: 0,
     loopCause: undefined,
     keptDown: undefined,
     retryMonoMs: 0,

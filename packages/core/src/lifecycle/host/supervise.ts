@@ -5,12 +5,12 @@ import { effectivePolicy } from '../policy/policy.js'
 import type { PeerState } from '../state.js'
 import { setPhase, wakeAtMono, type Turn } from '../turn.js'
 
-/** After this many crashes of committed code in a row, the peer reports a crash loop. */
+/** After this many crashes in a row, the peer reports a crash loop. */
 const loopFrom = 5
 
 /**
- * Describes a host that keeps crashing although it runs only committed code. In this case there is no new version to remove, and no old one
- * to roll back to.
+ * Describes a host that keeps crashing, while the peer has no new version to unload and cannot roll back. The running version is either
+ * committed, or is held after a failed trial.
  */
 export interface CrashLoop {
   readonly crashes: number
@@ -23,23 +23,23 @@ export interface CrashLoop {
 export function watchCrashLoop(turn: Turn): void {
   const { state, now } = turn
   const { host, config } = state
-  if (host.status !== 'up' || host.committedCrashes === 0) return
-  if (lastCrashIsOver(host, config.timing.retryMaxMs, now.monoMs)) host.committedCrashes = 0
+  if (host.status !== 'up' || host.loopCrashes === 0) return
+  if (lastCrashIsOver(host, config.timing.retryMaxMs, now.monoMs)) host.loopCrashes = 0
   else wakeAtMono(turn, host.upMonoMs + config.timing.retryMaxMs + 1)
 }
 
 /** Returns the current crash loop of this peer, or undefined if its host does not keep crashing (R18). */
 export function crashLoopOf({ host, config }: Readonly<PeerState>, monoMs: number): CrashLoop | undefined {
-  const { keptDown, committedCrashes: crashes, lastError } = host
+  const { keptDown, loopCrashes: crashes, lastError } = host
   if (keptDown !== undefined) return { crashes: keptDown.crashes, cause: keptDown.cause, staysDown: true }
   if (crashes < loopFrom || lastCrashIsOver(host, config.timing.retryMaxMs, monoMs)) return undefined
   return { crashes, cause: host.loopCause ?? lastError ?? 'unknown', staysDown: false }
 }
 
 /**
- * Whether the host keeps crashing although it runs only committed code, so that only an upgrade can help. In such a crash loop, the peer
- * does not load a new version in advance, because the new version could be blamed for the crashes. The peer upgrades directly instead. That
- * disturbs no caller, because the host answers no calls anyway (decision 51).
+ * Whether the host is in a `CrashLoop`, so that only an upgrade can help. The peer then does not load a new version in advance, because the
+ * new version could be blamed for the crashes. The peer upgrades directly instead. That disturbs no caller, because the host answers no
+ * calls anyway (decision 51).
  */
 export function isLooping({ state, now }: Turn): boolean {
   return crashLoopOf(state, now.monoMs) !== undefined
@@ -73,17 +73,17 @@ export function countHostCrash(turn: Turn, cause: string, suspect?: number, mayB
   const { state, now } = turn
   const { host } = state
   if (!isObjectCommitted(state) && !isHeldOnTrial(state)) {
-    host.committedCrashes = 0
+    host.loopCrashes = 0
     return
   }
   if (suspect === undefined ? hasFuture(host) : suspect !== host.plan?.object.revision) return
-  host.committedCrashes++
+  host.loopCrashes++
   host.loopCause = cause
-  if (host.committedCrashes >= loopFrom) releaseSuspects(turn, mayBeByCaller)
+  if (host.loopCrashes >= loopFrom) releaseSuspects(turn, mayBeByCaller)
   const { restartLimit } = effectivePolicy(state)
-  if (restartLimit === undefined || host.committedCrashes < restartLimit) return
-  host.keptDown = { crashes: host.committedCrashes, cause, sinceWallMs: now.wallMs }
-  turn.entries.push({ type: 'hostKeptDown', crashes: host.committedCrashes, cause, atMs: now.wallMs })
+  if (restartLimit === undefined || host.loopCrashes < restartLimit) return
+  host.keptDown = { crashes: host.loopCrashes, cause, sinceWallMs: now.wallMs }
+  turn.entries.push({ type: 'hostKeptDown', crashes: host.loopCrashes, cause, atMs: now.wallMs })
 }
 
 /**
@@ -119,7 +119,7 @@ export function resetCrashCounts(turn: Turn): void {
   const { host } = turn.state
   if (host.keptDown !== undefined) turn.entries.push({ type: 'hostReleased' })
   host.keptDown = undefined
-  host.committedCrashes = 0
+  host.loopCrashes = 0
   host.failures = 0
   host.retryMonoMs = 0
 }
