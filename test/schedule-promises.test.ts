@@ -27,9 +27,9 @@ const window = (from: string, to: string) => ({
 })
 
 /** Starts peers and publishes version 2 with a six-hour deadline. On return, all peers know version 2, but none is ready to upgrade. */
-function network(peers: number, strategy: Strategy, over: Partial<ClassUpgrade> = {}): Simulation {
+function network(peers: number, strategy: Strategy, over: Partial<ClassUpgrade> = {}, open = false): Simulation {
   const simulation = new Simulation({
-    ...{ peers, seed: 1 },
+    ...{ peers, seed: 1, open },
     // Use a long timeout, because simulated peers send no periodic announcements and would otherwise look unreachable.
     timing: { unreachableAfterMs: 24 * hour, introduceGraceMs: hour, lookEveryMs: 10 * minute },
     evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, timeIn)
@@ -169,6 +169,37 @@ describe('rolling upgrades one peer at a time', () => {
     wait(simulation, minute / 2)
     expect(simulation.peers.filter(peer => peer.state.running === 2).map(({ id }) => id)).toEqual([third])
     expect(mostAtOnce(simulation, 'trial')).toBe(1)
+  })
+})
+
+describe('minimizeStateLoss upgrades one member at a time', () => {
+  /** Starts an open network with one peer for each list of groups. Returns the peers in the order of their ids. */
+  function replicas(...groups: string[][]): [Simulation, ...SimulatedPeer[]] {
+    const simulation = network(groups.length, { type: 'minimizeStateLoss' }, { stableMs: 20 * minute }, true)
+    const peers = simulation.peers.toSorted((a, b) => (a.id < b.id ? -1 : 1))
+    for (const [i, peer] of peers.entries()) Object.assign(peer.state.config, { groups: groups[i] })
+    return [simulation, ...peers]
+  }
+
+  function mostOnTrial(simulation: Simulation, members: readonly SimulatedPeer[]): number {
+    let most = 0
+    simulation.run(() => {
+      most = Math.max(most, members.filter(peer => phaseOf(peer, 2) === 'trial').length)
+      return members.every(peer => peer.isCommittedAt(2))
+    }, 5 * hour)
+    return most
+  }
+
+  it('after a stranger has taken the first place, and has not upgraded', () => {
+    const [simulation, ...members] = replicas(['g'], ['g'], ['g'], ['g'])
+    const peer = `12D3Koo${'1'.repeat(40)}`
+    for (const each of members) hear(each, { ...claim(each, '', 2, 'waiting'), peer, groups: ['g'] }, openAdmission)
+    expect(mostOnTrial(simulation, members)).toBe(1)
+  })
+
+  it('after the first member has waited for another of its groups', () => {
+    const [simulation, , ...members] = replicas(['h'], ['g', 'h'], ['g'], ['g'])
+    expect(mostOnTrial(simulation, members)).toBe(1)
   })
 })
 

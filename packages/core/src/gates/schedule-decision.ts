@@ -9,6 +9,7 @@ import { waitKinds, type ScheduleDecision } from './schedule-inputs.js'
 const reason = z.string().transform(text => toOneLine(text.slice(0, 300)))
 /** The upper bound is about 3,000 years, so adding the current time still gives a valid `Date`. */
 const ms = z.number().min(0).max(1e14)
+const peers = z.array(z.string().refine(id => peerIdText.safeParse(id).success, 'expected a peer id'))
 
 // Validation is strict because these fields are copied into this peer's announcement, which other peers reject if a field is invalid.
 const decisionSchema = z.discriminatedUnion('decision', [
@@ -17,7 +18,8 @@ const decisionSchema = z.discriminatedUnion('decision', [
     decision: z.literal('wait'),
     kind: z.enum(waitKinds),
     reason,
-    waitsFor: z.array(z.string().refine(id => peerIdText.safeParse(id).success, 'expected a peer id')).optional(),
+    waitsFor: peers.optional(),
+    blockedBy: peers.optional(),
     untilMs: ms.optional(),
     lookAgainMs: ms.optional()
   })
@@ -33,6 +35,6 @@ export function parseScheduleDecision(bytes: Uint8Array): Verdict<ScheduleDecisi
     return reject('NotADecision', flaws.join('; ').slice(0, 300))
   }
   if (data.decision === 'upgrade') return accept(data)
-  const { waitsFor, untilMs, lookAgainMs, ...required } = data
-  return accept({ ...required, ...defined({ waitsFor, untilMs, lookAgainMs }) })
+  const { waitsFor, blockedBy, untilMs, lookAgainMs, ...required } = data
+  return accept({ ...required, ...defined({ waitsFor, blockedBy, untilMs, lookAgainMs }) })
 }

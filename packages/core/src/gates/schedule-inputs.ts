@@ -109,7 +109,7 @@ export type ScheduleDecision =
       readonly reason: string
       /** The ids of the peers that must act first. Operators see this list. The wait for each listed peer eventually times out. */
       readonly waitsFor?: readonly string[]
-      /** Peers that block a stage or `bigFlip`. Unlike `waitsFor`, this list stays whole when `and` joins the wait with another one. */
+      /** Further peers to show to operators. Unlike `waitsFor`, this list starts no timeout, and stays whole when `and` joins two waits. */
       readonly blockedBy?: readonly string[]
       /** The wall clock time at which the wait ends. Present only if the wait depends on time alone. */
       readonly untilMs?: number

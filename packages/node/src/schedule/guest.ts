@@ -26,8 +26,7 @@ globalThis.decide = (schedule, inputs) => {
   const answer = schedule(factsOf(JSON.parse(inputs), timeIn))
   if (answer?.decision === undefined)
     throw new TypeError('the function returned ' + String(answer) + ' instead of go() or wait(reason)')
-  // Truncate the list of awaited peers, which can have thousands of entries, to keep the result small.
-  // Only built-in strategies may set blockedBy, which a function inherits if it calls one of them.
-  return JSON.stringify({ ...answer, waitsFor: answer.waitsFor?.slice(0, 500), blockedBy: undefined })
+  // Truncate the lists of awaited peers, which can have thousands of entries, to keep the result small.
+  return JSON.stringify({ ...answer, waitsFor: answer.waitsFor?.slice(0, 500), blockedBy: answer.blockedBy?.slice(0, 400) })
 }
 `

@@ -41,6 +41,12 @@ describe('the sandbox', () => {
       await expect(sandbox.load(`import '${name}'`, 0)).rejects.toThrow('cannot import')
   })
 
+  it('shortens the lists of awaited peers to fit the size limit of an answer', async () => {
+    const peers = `Array(5000).fill('12D3KooW${'a'.repeat(44)}')`
+    const decision = await decide(`return { ...wait('x'), waitsFor: ${peers}, blockedBy: ${peers} }`)
+    expect(decision).toMatchObject({ waitsFor: { length: 500 }, blockedBy: { length: 400 } })
+  })
+
   it('shortens a reason to one printable line', async () => {
     expect((await decide('return wait("a\\u001bb\\n" + "c".repeat(999))')).reason).toBe(`a b ${'c'.repeat(296)}`)
   })

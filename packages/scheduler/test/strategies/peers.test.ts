@@ -92,9 +92,16 @@ describe('minimizeStateLoss', () => {
     ['is upgrading', other('z', 'trial', { groups }), 'peers'],
     ['is silent', other('z', 'committed', { groups, reachable: false }), 'peers'],
     ['has failed', other('z', 'failed', { groups }), 'failures'],
-    ['comes first', other('a', 'introduced', { groups }), 'peers']
-  ])('waits for a member of its group that %s', (_, replica, kind) => {
-    expect(ask(schedule, me, [replica])).toMatchObject({ decision: 'wait', kind, waitsFor: [replica.peer] })
+    ['comes first, but may be waiting for another group', other('a', 'introduced', { groups: ['g', 'h'] }), 'peers']
+  ])('waits without a timeout for a member of its group that %s', (_, replica, kind) => {
+    const decision = ask(schedule, me, [replica])
+    expect(decision).toMatchObject({ decision: 'wait', kind, blockedBy: [replica.peer] })
+    expect(decision).not.toHaveProperty('waitsFor')
+  })
+
+  it.each(['introduced', 'fetching'] as const)('lets only the next member time out, which is %s', phase => {
+    const members = [other('a', phase, { groups }), other('b', 'introduced', { groups })]
+    expect(ask(schedule, me, members)).toMatchObject({ decision: 'wait', waitsFor: ['a'] })
   })
 
   it('does not wait for peers of other groups', () => {
