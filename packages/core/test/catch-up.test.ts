@@ -307,15 +307,40 @@ describe('a peer that returns after the others have upgraded', () => {
     expect(moments).toBeGreaterThan(runsEverything ? 40 : 5)
   })
 
-  it('keeps a twin loaded if the patch after it rolls back to the start of the switch', () => {
-    const { simulation, away, effects } = late(3, version => (version === 2 ? twinUpgrade(2) : patch))
+  it.each(['nothing else has happened', 'the peer has restarted on trial', 'a caller had got the twin unloaded'])(
+    'keeps a twin loaded if the patch after it rolls back to the start of the switch, and %s',
+    history => {
+      const { simulation, away, effects } = late(4, version => (version === 3 ? twinUpgrade(3) : patch))
+      if (history.includes('unloaded')) away.disk.journal.push({ type: 'policy', set: { hold: true } })
+      away.boot()
+      if (history.includes('unloaded')) {
+        simulation.run(() => away.served()?.[1] === 4)
+        const by = { caller: 'stranger', revision: 1 }
+        away.input({ fact: 'simulationFailed', plan: away.state.host.plan!.plan, revision: 3, cause: 'it threw', by })
+        away.input({ fact: 'operator', word: 'resume' })
+      }
+      simulation.run(() => phaseOf(away, 4) === 'trial')
+      effects.length = 0
+      if (history.includes('restarted')) {
+        away.kill()
+        away.boot()
+      }
+      away.input({ fact: 'operator', word: 'rollBack', version: 4 })
+      simulation.run(() => phaseOf(away, 4) === 'rolledBack' && away.isCommittedAt(3))
+      expect(runsOf(away).slice(0, 2)).toEqual([4, 1])
+      expect(plansWithoutTwin(effects, 3)).toEqual([])
+    }
+  )
+
+  it('does not blame a crash on trial on a version that the switch has passed during its probation', () => {
+    const { simulation, away } = late(3, () => ({ back: 'copy', probationMs: 60_000 }))
+    away.disk.journal.push({ type: 'policy', set: { hold: true } })
     away.boot()
+    simulation.run(() => phaseOf(away, 2) === 'probation')
+    away.input({ fact: 'operator', word: 'resume' })
     simulation.run(() => phaseOf(away, 3) === 'trial')
-    effects.length = 0
-    away.input({ fact: 'operator', word: 'rollBack', version: 3 })
-    simulation.run(() => phaseOf(away, 3) === 'rolledBack' && away.isCommittedAt(2))
-    expect(runsOf(away)).toEqual([3, 1, 2])
-    expect(plansWithoutTwin(effects, 2)).toEqual([])
+    away.input({ fact: 'hostExited', plan: away.state.host.plan!.plan, cause: 'it exited', crash: true })
+    expect([runsOf(away), phaseOf(away, 2)]).toEqual([[3], 'known'])
   })
 
   it.each(['is killed', 'fails'])('keeps a served twin loaded if the switch through several versions %s', ending => {

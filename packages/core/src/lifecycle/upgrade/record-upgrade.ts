@@ -1,5 +1,5 @@
 import { defined } from '../../defined.js'
-import { chainIdPrefix, upgradeAt, type Lineage } from '../../version-log/version-log.js'
+import { chainIdPrefix, upgradeAt, upgradePathTo, type Lineage } from '../../version-log/version-log.js'
 import { isInHost } from '../phase.js'
 import { rollbackTargetOf } from '../versions/history.js'
 import { updateRanVersions } from '../versions/skipped-versions.js'
@@ -9,7 +9,7 @@ import { resetCrashCounts } from '../host/supervise.js'
 import { inheritProbeBaseline } from '../trial/probe.js'
 import { beginTrial } from '../trial/trial-journal.js'
 import { startAgain, stopWork } from '../versions/start-again.js'
-import { progressOf, setPhase, type Turn } from '../turn.js'
+import { newProgress, progressOf, setPhase, type Turn } from '../turn.js'
 
 // These functions change the running version after an upgrade or after a rollback. They run when a host switch finishes, when a restart
 // finds a finished switch, or when a version needs no switch because the class is unchanged.
@@ -22,6 +22,9 @@ export function recordUpgradeTo(turn: Turn, version: number): void {
   // now the target of any rollback from the fix.
   const left = state.versions.get(state.running)?.phase
   if (left === 'trial' || left === 'rollingBack') setPhase(turn, state.running, 'committed')
+  // A walk can pass a version whose probation has not ended. That version must not be blamed for the crashes of this trial.
+  for (const { version: passed, phase } of state.versions.values())
+    if (passed < version && (phase === 'introducing' || phase === 'probation')) setPhase(turn, passed, 'known')
   state.running = version
   updateRanVersions(state)
   turn.entries.push({ type: 'running', version, chainId: chainIdPrefix(state.log, version) ?? '' })
@@ -54,16 +57,26 @@ export function leave(turn: Turn, version: number): void {
   setPhase(turn, version, 'rolledBack', defined({ cause, reason: cause, isLocal }))
   if (lineage === undefined) return
   reintroduceRepair(turn, version, lineage)
-  if (upgradeAt(state.log, lineage, version)?.back === 'exact') keepWalkedVersions(turn, version)
+  if (upgradeAt(state.log, lineage, version)?.back === 'exact') keepWalkedVersions(turn, version, lineage)
 }
 
 /**
  * Keeps serving the versions that a rolled-back walk has passed (§14). Otherwise the host would unload their twins, and delete the data
  * that only these versions store. They need no probation, because most peers have committed them.
  */
-function keepWalkedVersions(turn: Turn, left: number): void {
-  for (const { version, phase } of turn.state.versions.values())
-    if (version > turn.state.running && version < left && phase === 'known') setPhase(turn, version, 'introduced')
+function keepWalkedVersions(turn: Turn, left: number, lineage: Lineage): void {
+  const { state, now } = turn
+  for (const version of upgradePathTo(state.log, lineage, left)) {
+    if (version <= state.running || version === left) continue
+    // The journal has no entry for a version that stayed `known`, so a restart during the trial forgets that version.
+    const progress = state.versions.get(version) ?? newProgress(version, 'known', now.wallMs)
+    state.versions.set(version, progress)
+    if (progress.phase !== 'known' && !isInHost(progress.phase)) continue
+    // The walk has rebuilt the twin, so earlier failures and a missed probation must no longer keep it out of the host.
+    progress.leftOut = undefined
+    setPhase(turn, version, 'known')
+    setPhase(turn, version, 'introduced')
+  }
 }
 
 /**
