@@ -508,8 +508,13 @@ describe('a call in the outbox', () => {
     ['serves that version', { upgrades: false, rollsBack: false, paysAgain: true }, [1, 2]],
     ['runs that version', { upgrades: true, rollsBack: false, paysAgain: true }, [1, 2]],
     ['has rolled it back', { upgrades: true, rollsBack: true, paysAgain: false }, [1]],
-    ['has rolled it back and has another call', { upgrades: true, rollsBack: true, paysAgain: true }, [2]]
+    ['has rolled it back and has another call', { upgrades: true, rollsBack: true, paysAgain: true }, [2]],
+    ['has rolled it back and has no room', { upgrades: true, rollsBack: true, paysAgain: false, room: 1 }, []]
   ])('gets NotYet for days from its receiver, while the sender %s', async (_, story, expected) => {
+    if ('room' in story) {
+      await sender.close()
+      sender = await open('sender', { outboxCallsPerPeerMax: story.room })
+    }
     await (story.upgrades ? sender.upgrade() : sender.introduce(2))
     post.before = () => {
       throw unreachable('no')

@@ -24,6 +24,8 @@ export interface DeliveryInit {
   readonly pause: (attempts: number, error?: unknown) => Promise<void>
   /** Whether the outbox, or its room for a receiver with this many calls, is at least half full. */
   readonly isHalfFull: (calls: number) => boolean
+  /** Like `isHalfFull`, but true only if commands get `Busy` now or soon. */
+  readonly isAlmostFull: (calls: number) => boolean
   /** Whether this peer has rolled back or unloaded the code of a version. */
   readonly isUndone: (version: number) => boolean
   /** Runs when the number of queued calls leaves zero (1), or returns to zero (-1). */
@@ -156,8 +158,10 @@ export class Delivery {
     // Note this before the verdict. The receiver repeats a call when its host exits, so even a first attempt may have run before its error.
     if (isNumbered && (!(error instanceof CallError) || error.detail.executed === 'unknown')) waiting.maybeRan = true
     if (waiting.maybeRan || (error instanceof CallError && error.code === 'DeadlineExceeded')) waiting.wasTried = true
-    const { isUndone, now } = this.#init
-    const isInTheWay = isUndone(waiting.send.version) && this.#queue.some(({ send }) => !isUndone(send.version))
+    const { isUndone, isAlmostFull, now } = this.#init
+    const isInTheWay =
+      isUndone(waiting.send.version) &&
+      (isAlmostFull(this.size) || this.#queue.some(({ send }) => !isUndone(send.version)))
     if (isHeldByReceiver(error, { wasTried: waiting.wasTried === true, isInTheWay })) this.#heldAt = now()
     let verdict = verdictOf(error, waiting.maybeRan)
     if (verdict === 'retryOnce' && waiting.hasFailed) verdict = 'lost'

@@ -55,6 +55,7 @@ export class Outbox {
       remove: (waiting, ending) => this.#remove(waiting, ending),
       pause: (attempts, error) => this.#pause(attempts, error),
       isHalfFull: calls => this.#usedShare(calls) >= 0.5,
+      isAlmostFull: calls => this.#usedShare(calls) >= almostFullShare,
       isUndone: version => version > init.meta().current && init.meta().futureBundles?.[version] === undefined,
       onBusy: change => (this.#busyReceivers += change)
     }
