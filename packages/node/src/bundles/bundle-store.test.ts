@@ -1,5 +1,5 @@
 import { createHash, randomBytes } from 'node:crypto'
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { chunkBytes, encodeManifest, type Manifest } from '@instar/core'
@@ -99,6 +99,18 @@ describe('the store of bundles', () => {
     expect(partial.missing()).toMatchObject([{ path: 'deep/large.bin', chunk: 1 }])
     await store.put(sample.bytes, sample.files)
     expect(store.has(sample.bundle)).toBe(true)
+  })
+
+  it('reports a read error as an unavailable bundle, and keeps the bundle', async () => {
+    await store.put(sample.bytes, sample.files)
+    const manifest = join(directory, sample.bundle, 'manifest.json')
+    const ref = { bundle: sample.bundle, entry: 'a.mjs' }
+    await rm(manifest)
+    await mkdir(manifest)
+    await expect(store.modulePath(ref)).rejects.toMatchObject({ code: 'BundleUnavailable', cause: { code: 'EISDIR' } })
+    await rm(manifest, { recursive: true })
+    await writeFile(manifest, sample.bytes)
+    expect(await store.modulePath(ref)).toContain('a.mjs')
   })
 
   it('does not list a bundle with a damaged manifest', async () => {

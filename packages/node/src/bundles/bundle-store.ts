@@ -1,6 +1,6 @@
 import { mkdir, readdir, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { InstarError, parseManifest, type CodeRef, type Manifest } from '@instar/core'
+import { InstarError, messageOf, parseManifest, type CodeRef, type Manifest } from '@instar/core'
 import { onDisk } from '../store/disk-errors.js'
 import { syncDirectory } from '../store/durable-file.js'
 import { chunkOf, pathInside, readChunkAt, readRange, sha256 } from './bundle-folder.js'
@@ -62,7 +62,7 @@ export class BundleStore {
    * Returns the path of a module in a stored bundle. Verifies every file first, because the code is about to run. A damaged bundle reverts
    * to an unfinished download, and the next fetch replaces only the damaged chunks.
    *
-   * @throws InstarError BundleUnavailable if the bundle is missing or damaged
+   * @throws InstarError BundleUnavailable if the bundle is missing, damaged or unreadable
    */
   async modulePath({ bundle, entry }: CodeRef): Promise<string> {
     const found = await this.#verified(bundle)
@@ -77,7 +77,7 @@ export class BundleStore {
    * Returns the folder with the files of a program. Verifies the files like {@link modulePath}, but skips files that are unchanged since
    * this process last verified them.
    *
-   * @throws InstarError BundleUnavailable if the bundle is missing or damaged
+   * @throws InstarError BundleUnavailable if the bundle is missing, damaged or unreadable
    */
   async programFolder(bundle: string): Promise<string> {
     return join((await this.#verified(bundle)).folder, 'files')
@@ -174,7 +174,11 @@ export class BundleStore {
     const found = this.#stored.get(bundle)
     if (found === undefined)
       throw new InstarError('BundleUnavailable', `The bundle ${bundle} is not on this peer.`, { detail: { bundle } })
-    const flaw = await found.flaw()
+    // A disk error must get this code. Otherwise the rehearsal or the switch would blame the version.
+    const flaw = await found.flaw().catch((thrown: unknown) => {
+      const message = `The bundle ${bundle} cannot be read now: ${messageOf(thrown)}.`
+      throw new InstarError('BundleUnavailable', message, { detail: { bundle }, cause: thrown })
+    })
     if (flaw !== undefined) {
       // A concurrent check may have found the damage first.
       if (this.#stored.get(bundle) === found) await this.#setAside(bundle, flaw)
