@@ -122,7 +122,7 @@ describe('a version that fails three of ten calls', () => {
 })
 
 describe.runIf(runsEverything)('a version that fails its probe, and is held on trial', () => {
-  it('stops a third peer, which names the two peers that hold it', async () => {
+  it('stops a third peer, which names the two peers that hold it, and is not called committed if it crashes', async () => {
     network = await createLocalNetwork({ classes: [fixtureModule('counter')] })
     const peers = await network.startPeers(['first', 'second', 'third'])
     const [first, second, third] = peers as [LocalPeer, LocalPeer, LocalPeer]
@@ -143,6 +143,16 @@ describe.runIf(runsEverything)('a version that fails its probe, and is held on t
     expect(gate).toMatchObject({ open: false, reason: expect.stringContaining('failed at 2 of') as string })
     const { out } = await runInstar(['status', '--data', third.dataDirectory])
     expect(out.match(/v2 failed on trial/g)).toHaveLength(2)
+
+    expect(await runInstar(['policy', 'set', 'restart-limit', '3', '--data', first.dataDirectory])).toMatchObject({
+      code: 0
+    })
+    let killed: number | undefined
+    const { problems } = await first.until('keeps its host down', ({ host: { pid }, problems }) => {
+      if (pid !== undefined && pid !== killed) process.kill((killed = pid), 'SIGKILL')
+      return problems.join().includes('stays down')
+    })
+    expect(problems).toContainEqual(expect.stringContaining('Version 2 is on trial, and its host stays down'))
   })
 })
 

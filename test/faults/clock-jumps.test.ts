@@ -111,9 +111,13 @@ describe.runIf(lacks === undefined)('a clock that jumps a day', () => {
       await network.publish(peer, await build({}))
       await peer.until('waits', waits)
       await clock.setDays(days[direction])
-      // Poll the status several times to confirm that the peer keeps waiting for the approval.
-      let looks = 0
-      await peer.until('has looked again and again', status => waits(status) && ++looks >= looksMin)
+      // The peer runs its rules every 500 ms. It sends no status events while nothing changes, so poll its clock.
+      const peerMs = async () => Date.parse((await peer.status()).clock.now)
+      await expect
+        .poll(async () => Math.abs((await peerMs()) - Date.now()), { timeout: 30_000 })
+        .toBeGreaterThan(3_600_000)
+      await expect.poll(peerMs, { timeout: 30_000 }).toBeGreaterThan((await peerMs()) + 1500)
+      expect(waits(await peer.status())).toBe(true)
       await peer.control.approve(2)
       expect(await recover(peer, hasCommitted, direction)).toEqual([])
     }
@@ -147,5 +151,3 @@ describe.runIf(lacks === undefined)('a clock that jumps a day', () => {
     await callers.check(peer, direction)
   })
 })
-
-const looksMin = 3
