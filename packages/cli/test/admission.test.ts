@@ -108,7 +108,7 @@ describe('a new network', () => {
   it('is open only with --policy open, and then prints a warning', async () => {
     const create = ['network', 'create', '--class', './counter.ts', '--no-passphrase', '--data', 'open', '--keys', 'k']
     const { out } = await instarHere(folder, [...create, '--policy', 'open'])
-    expect(out).toContain('anyone who runs two peers can stop upgrades, but cannot start any.')
+    expect(out).toContain('anyone who runs two peers can stop upgrades or disturb their order, but cannot start any.')
     expect(out).toContain('instar ticket --data open | instar join - --data')
     const seed = await readGenesisSeed(join(folder, 'open'))
     expect(admissionOf(restoreTrust(seed!.network, seed!.documents)).policy).toBe('open')

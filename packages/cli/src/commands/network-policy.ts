@@ -4,7 +4,8 @@ import { addAdmissionOptions, changeAdmission } from '../authoring/change-admiss
 import type { Command } from '../command.js'
 
 /** The warning that commands show about the `open` admission policy. */
-export const openWords = 'In an open network, anyone who runs two peers can stop upgrades, but cannot start any.'
+export const openWords =
+  'In an open network, anyone who runs two peers can stop upgrades or disturb their order, but cannot start any.'
 
 export function addNetworkPolicy(network: Command): void {
   const command = network

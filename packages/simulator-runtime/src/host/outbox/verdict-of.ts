@@ -60,8 +60,8 @@ export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
  *
  * @param wasTried whether the receiver may have started the call. Such a call may have caused the ban. It must expire, or it would block
  *   the calls behind it forever.
- * @param isInTheWay whether the sender has rolled back the code that queued the call, and calls of its current code wait behind it or
- *   lack room. The receiver may never get the undone version, so the call must expire too.
+ * @param isInTheWay whether the sender has rolled back or unloaded the code that queued the call, and newer calls wait behind it or lack
+ *   room. The receiver may never get the undone version, so the call must expire too.
  */
 export function isHeldByReceiver(
   thrown: unknown,
