@@ -62,14 +62,8 @@ function waitOfStage(
   const canOutvote = earlier.count('committed') >= outvotingCount
   const isLoneFailure = tried.count('failed') === 1 && (canOutvote || earlier.count('failed') === 0)
   // Even if the overall failure rate is low, pause if so many peers have failed that the earlier stages can never finish.
-  if (!isLoneFailure && (tried.share('failed') > failedShare || 1 - earlier.share('failed') < doneShare)) {
-    const failed = tried.some('failed')
-    const words = formatPeerList({ peers: failed, count: tried.count('failed') })
-    return wait(`${name}: the roll-out is paused, because the version failed at ${words}`, {
-      kind: 'failures',
-      waitsFor: failed
-    })
-  }
+  if (!isLoneFailure && (tried.share('failed') > failedShare || 1 - earlier.share('failed') < doneShare))
+    return pauseForFailures(name, tried)
   if (index === 0) return undefined
   const isOneLeft = canOutvote && earlier.vouched() - earlier.count('committed') === 1
   if (isOneLeft && now >= self.readyMs + index * (beginMs + 2 * inputs.stableMs)) return undefined
@@ -81,6 +75,16 @@ function waitOfStage(
   const fromMs = self.readyMs + index * 2 * inputs.stableMs
   if (now >= fromMs) return undefined
   return wait(`${stage} begins at ${new Date(fromMs).toISOString()}`, { kind: 'time', untilMs: fromMs })
+}
+
+/** Returns a decision to wait that names the peers at which the version has failed. `name` is the name of the strategy. */
+export function pauseForFailures(name: string, peers: Peers): ScheduleDecision {
+  const failed = peers.some('failed')
+  const words = formatPeerList({ peers: failed, count: peers.count('failed') })
+  return wait(`${name}: the roll-out is paused, because the version failed at ${words}`, {
+    kind: 'failures',
+    waitsFor: failed
+  })
 }
 
 /** Returns a decision to wait, or undefined once the required share of peers has committed the version. */

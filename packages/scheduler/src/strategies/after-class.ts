@@ -1,6 +1,6 @@
 import { go, wait } from '../decision.js'
 import type { ScheduleFunction } from '../facts.js'
-import { waitUntilCommitted } from '../stages.js'
+import { pauseForFailures, waitUntilCommitted } from '../stages.js'
 
 const doneShare = 0.9
 
@@ -10,8 +10,10 @@ export function afterClass({ class: name }: { readonly class: string }): Schedul
     if (self.class === name) return go(`afterClass: this peer is of class ${name}`)
     const others = peers.ofClass(name)
     if (others.vouched() === 0) return wait(`afterClass: no admitted peer of class ${name} is known`, { kind: 'peers' })
-    return (
-      waitUntilCommitted(`afterClass: waits for class ${name}:`, others, doneShare) ?? go(`afterClass: ${name} is done`)
-    )
+    const decision = waitUntilCommitted(`afterClass: waits for class ${name}:`, others, doneShare)
+    if (decision === undefined) return go(`afterClass: ${name} is done`)
+    // If too many peers have failed for the class to finish, name them instead of the peers that are merely late.
+    const failed = others.only(({ vouched }) => vouched).count('failed')
+    return 1 - failed / others.vouched() < doneShare ? pauseForFailures('afterClass', others) : decision
   }
 }

@@ -74,6 +74,11 @@ describe('afterClass', () => {
     expect(ask(schedule, self(), [server('committed'), other('a')]).decision).toBe('upgrade')
   })
 
+  it('names the failed peers if that class cannot finish without them', () => {
+    const late = other('l', 'introduced', { class: 'Server' })
+    expect(ask(schedule, self(), [late, server('rolledBack')])).toMatchObject({ kind: 'failures', waitsFor: ['s'] })
+  })
+
   it('waits while no peer of that class is known', () => {
     expect(ask(schedule, self(), [other('a', 'committed')]).decision).toBe('wait')
   })
