@@ -1,6 +1,14 @@
 // These tests run the real core and the real scheduler in simulated time. They check that delays, deadlines and untrusted peers never make
 // a peer upgrade earlier than its schedule allows (docs/protocol/claims.md).
-import { defined, openAdmission, timeIn, type ClassUpgrade, type PeerState, type Strategy } from '@instar/core'
+import {
+  defined,
+  openAdmission,
+  peerWaits,
+  timeIn,
+  type ClassUpgrade,
+  type PeerState,
+  type Strategy
+} from '@instar/core'
 import { evaluate } from '@instar/scheduler'
 import { describe, expect, it } from 'vitest'
 import { placeOf } from '../packages/core/src/gates/roll-out-position.js'
@@ -195,6 +203,14 @@ describe('minimizeStateLoss upgrades one member at a time', () => {
     const peer = `12D3Koo${'1'.repeat(40)}`
     for (const each of members) hear(each, { ...claim(each, '', 2, 'waiting'), peer, groups: ['g'] }, openAdmission)
     expect(mostOnTrial(simulation, members)).toBe(1)
+  })
+
+  it('and reports a silent member that keeps the others waiting', () => {
+    const [simulation, member] = replicas(['g'])
+    const silent = { ...claim(member!, 'silent', 2, 'waiting'), groups: ['g'] }
+    member!.input({ fact: 'announcement', announcement: silent, ageMs: 25 * hour, admission: openAdmission })
+    wait(simulation, minute)
+    expect(peerWaits(member!.state, member!.now).map(({ peer }) => peer)).toEqual([silent.peer])
   })
 
   it('after the first member has waited for another of its groups', () => {

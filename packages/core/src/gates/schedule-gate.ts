@@ -147,7 +147,10 @@ function isOnItsWay({ announcement }: RosterEntry, version: number): boolean {
 /** Returns the schedule's latest decision. If the inputs have changed since then, the gate is closed until a new decision arrives. */
 export function strategyGate(state: PeerState, { schedule }: VersionProgress, now: Now): GateState {
   if (schedule === undefined) return closed('schedule', 'R15', 'the schedule is being evaluated')
-  if (schedule.decision === 'wait') return closed('schedule', 'R15', schedule.reason, schedule.waitsFor, schedule.cause)
+  if (schedule.decision === 'wait') {
+    const { reason, waitsFor, blockedBy = [], cause } = schedule
+    return closed('schedule', 'R15', reason, waitsFor.length > 0 ? waitsFor : blockedBy, cause)
+  }
   if (schedule.rosterRevision !== state.rosterRevision && now.monoMs >= schedule.keptUntilMonoMs) {
     return closed('schedule', 'R15', 'the schedule is being evaluated: its inputs have changed')
   }

@@ -1,6 +1,6 @@
-import type { PeerFacts, ScheduleDecision } from '@instar/core'
+import type { PeerFacts } from '@instar/core'
 import { namePeers } from '@instar/core/for-schedules'
-import { go, wait } from '../decision.js'
+import { go } from '../decision.js'
 import type { ScheduleFunction } from '../facts.js'
 import { comesBefore, inOrderOfTurns } from '../stages.js'
 import { standingOf } from '../standing.js'
@@ -14,27 +14,23 @@ import { standingOf } from '../standing.js'
  */
 export function minimizeStateLoss(): ScheduleFunction {
   return facts => {
-    const { self, version, inputs } = facts
+    const { self, inputs } = facts
     const isOwn = (group: string) => self.groups.includes(group)
     const replicas = inputs.members.filter(each => each.groups.some(isOwn))
     const failed = replicas.filter(each => standingOf(each) === 'failed')
-    if (failed.length > 0) return waitWithoutTimeout('the version failed at', 'failures', failed)
+    if (failed.length > 0) return waitFor('the version failed at', 'failures', failed)
     const missing = replicas.filter(each => !each.reachable || standingOf(each) === 'upgrading')
-    if (missing.length > 0) return waitWithoutTimeout('their copy of the state may be missing:', 'peers', missing)
-    const before = replicas.filter(each => each.running < version && !each.overstays && comesBefore(each, facts))
+    if (missing.length > 0) return waitFor('their copy of the state may be missing:', 'peers', missing)
+    const before = replicas.filter(each => standingOf(each) === 'ready' && !each.overstays && comesBefore(each, facts))
     const [next] = inOrderOfTurns(before, facts)
     if (next === undefined) return go('minimizeStateLoss: all other members have the state')
     // Only a member that can start now may time out. A member of a further group may be waiting for that group.
-    if (!next.groups.every(isOwn)) return waitWithoutTimeout('before this peer:', 'peers', [next])
-    return wait(`minimizeStateLoss: before this peer: ${namePeers([next.peer])}`, {
-      kind: 'peers',
-      waitsFor: [next.peer]
-    })
+    return { ...waitFor('before this peer:', 'peers', before), waitsFor: next.groups.every(isOwn) ? [next.peer] : [] }
   }
 }
 
-/** Returns a decision to wait for these members. They keep their places in the order, however long the wait takes. */
-function waitWithoutTimeout(words: string, kind: 'failures' | 'peers', peers: readonly PeerFacts[]): ScheduleDecision {
+/** Returns a decision that names these members, but starts no timeout for them. */
+function waitFor(words: string, kind: 'failures' | 'peers', peers: readonly PeerFacts[]) {
   const blockedBy = peers.map(each => each.peer)
-  return { decision: 'wait', kind, reason: `minimizeStateLoss: ${words} ${namePeers(blockedBy)}`, blockedBy }
+  return { decision: 'wait', kind, reason: `minimizeStateLoss: ${words} ${namePeers(blockedBy)}`, blockedBy } as const
 }

@@ -101,12 +101,16 @@ describe('minimizeStateLoss', () => {
   ])('waits without a timeout for a member of its group that %s', (_, replica, kind) => {
     const decision = ask(schedule, me, [replica])
     expect(decision).toMatchObject({ decision: 'wait', kind, blockedBy: [replica.peer] })
-    expect(decision).not.toHaveProperty('waitsFor')
+    expect(decision).not.toHaveProperty('waitsFor.0')
   })
 
-  it.each(['introduced', 'fetching'] as const)('lets only the next member time out, which is %s', phase => {
-    const members = [other('a', phase, { groups }), other('b', 'introduced', { groups })]
-    expect(ask(schedule, me, members)).toMatchObject({ decision: 'wait', waitsFor: ['a'] })
+  it('names all ready members before this peer, but lets only the next one time out', () => {
+    const members = [
+      other('a', 'fetching', { groups }),
+      other('b', 'introduced', { groups }),
+      other('c', 'waiting', { groups })
+    ]
+    expect(ask(schedule, me, members)).toMatchObject({ decision: 'wait', waitsFor: ['b'], blockedBy: ['b', 'c'] })
   })
 
   it('does not wait for peers of other groups', () => {
