@@ -332,6 +332,19 @@ describe('a peer that returns after the others have upgraded', () => {
     }
   )
 
+  it.each([2, 3])('starts again after the root has rejected version %i of a switch that was on trial', rejected => {
+    const { simulation, away } = late(3, () => ({ back: 'copy' }))
+    away.boot()
+    simulation.run(() => phaseOf(away, 3) === 'trial')
+    away.decide(rejected, [])
+    const isBack = () => away.state.log.length === rejected - 1 && away.served()?.[1] === rejected - 1
+    simulation.run(() => isBack() && away.state.running === rejected - 1)
+    away.kill()
+    away.boot()
+    simulation.run(isBack)
+    expect([away.state.damage, away.state.walk]).toEqual([undefined, undefined])
+  })
+
   it('does not blame a crash on trial on a version that the switch has passed during its probation', () => {
     const { simulation, away } = late(3, () => ({ back: 'copy', probationMs: 60_000 }))
     away.disk.journal.push({ type: 'policy', set: { hold: true } })

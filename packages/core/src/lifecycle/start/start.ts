@@ -78,6 +78,7 @@ function isOfLog(log: VersionLog, entry: JournalEntry): boolean {
     entry.type !== 'operator' &&
     entry.type !== 'rehearsed' &&
     entry.type !== 'trial' &&
+    entry.type !== 'walk' &&
     entry.type !== 'quiet'
   )
     return true
