@@ -345,6 +345,16 @@ describe('a peer that returns after the others have upgraded', () => {
     expect([away.state.damage, away.state.walk]).toEqual([undefined, undefined])
   })
 
+  it('cancels a switch that it is still rehearsing if the root rejects the last version', () => {
+    const { simulation, away, effects } = late(3)
+    away.boot()
+    simulation.run(() => away.state.walk?.effect !== undefined)
+    away.decide(3, [])
+    simulation.run(() => away.isCommittedAt(2))
+    expect(runsOf(away)).toEqual([2])
+    expect(effects.map(({ effect }) => effect)).toContain('cancelRehearsal')
+  })
+
   it('does not blame a crash on trial on a version that the switch has passed during its probation', () => {
     const { simulation, away } = late(3, () => ({ back: 'copy', probationMs: 60_000 }))
     away.disk.journal.push({ type: 'policy', set: { hold: true } })

@@ -24,6 +24,7 @@ type Shape = (version: number) => ClassUpgrade
 const copies: Shape = version =>
   classUpgrade(version, { ...(version > 1 && { back: 'copy' }), retirement: { quietMs: 10_000_000 } })
 const oneWay: Shape = version => classUpgrade(version, { retirement: { quietMs: 10_000_000 } })
+const otherClass: ClassUpgrade = { ...classUpgrade(2, { newClass: 'Other', transform: 'none' }), oldClass: undefined }
 
 const before: readonly Phase[] = ['fetching', 'rehearsing', 'introducing', 'probation', 'waiting', 'preparing']
 const underWay: readonly Phase[] = ['draining', 'transforming', 'activating']
@@ -167,10 +168,9 @@ describe.each([
   }
 
   it('of a version that does not change the class is harmless: the peer adopts the other descriptor', () => {
-    const other: ClassUpgrade = { ...classUpgrade(2, { newClass: 'Other', transform: 'none' }), oldClass: undefined }
     const simulation = new Simulation({ peers: 1, seed: 1 })
     const peer = simulation.peers[0]!
-    const log = versions(2, version => (version === 2 ? { classes: [other] } : {}))
+    const log = versions(2, version => (version === 2 ? { classes: [otherClass] } : {}))
     peer.boot()
     for (const each of log) simulation.publish(each.descriptor)
     simulation.run(() => phaseOf(peer, 2) === 'committed')
@@ -179,6 +179,41 @@ describe.each([
     happens(peer)
     simulation.run(() => peer.isSettledAt(2) && peer.disk.meta?.current === 2)
     expect(divergedAt(peer.state)).toBeUndefined()
+  })
+
+  it('of a version that does not change the class lets a peer that has joined there take the other descriptor', () => {
+    const simulation = new Simulation({ peers: 2, seed: 1 })
+    const [first, newcomer] = simulation.peers as [SimulatedPeer, SimulatedPeer]
+    const log = versions(2, version => (version === 2 ? { classes: [otherClass] } : {}))
+    first.boot()
+    for (const each of log) simulation.publish(each.descriptor)
+    simulation.run(() => phaseOf(first, 2) === 'committed')
+    newcomer.boot()
+    simulation.run(() => newcomer.served() !== undefined)
+    expect(newcomer.state.joinedAt).toBe(2)
+    const kept = descriptor(log.slice(0, 1))
+    for (const peer of simulation.peers) peer.decide(2, [kept])
+    happens(newcomer)
+    simulation.run(() => newcomer.disk.meta?.current === 2 && newcomer.isCommittedAt(2))
+    restart(newcomer)
+    expect([newcomer.state.running, newcomer.state.damage]).toEqual([2, undefined])
+  })
+
+  it('of a version that does not change the class makes the peer serve the retired version before it again', () => {
+    const simulation = new Simulation({ peers: 1, seed: 1 })
+    const peer = simulation.peers[0]!
+    const third = classUpgrade(3, { oldClass: 'Counter1', back: 'copy', stableMs: 600_000 })
+    const log = versions(3, version => (version === 1 ? {} : { classes: [version === 2 ? otherClass : third] }))
+    peer.boot()
+    for (const each of log) simulation.publish(each.descriptor)
+    simulation.run(() => phaseOf(peer, 3) === 'trial' && phaseOf(peer, 1) === 'retired')
+    peer.decide(2, [])
+    happens(peer)
+    settle(simulation)
+    expect(peer.served()).toEqual([1, 1])
+    restart(peer)
+    settle(simulation)
+    expect(peer.served()).toEqual([1, 1])
   })
 })
 

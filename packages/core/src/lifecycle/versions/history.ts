@@ -7,6 +7,7 @@ import {
   chainIdPrefix,
   classAt,
   upgradeAt,
+  type Lineage,
   type VersionEntry,
   type VersionLog
 } from '../../version-log/version-log.js'
@@ -107,8 +108,10 @@ export function followTrusted(turn: Turn): void {
     return
   }
   if (lineage !== undefined) {
-    if (state.running >= at && classAt(log, lineage, state.running).codeVersion < at) setNumberBack(turn, at)
+    if (state.running >= at && classAt(log, lineage, state.running).codeVersion < at)
+      setNumberBack(turn, lineage, at - 1)
     if (!isClearOf(state, at)) return
+    dropWalkInto(turn, at)
     // Reset the rejected versions to `known` in the journal. If the root key holders later accept them after all, a restart must not
     // continue from their old phases.
     for (const { version } of [...state.versions.values()].filter(each => each.version >= at)) {
@@ -120,10 +123,26 @@ export function followTrusted(turn: Turn): void {
 }
 
 /** Lowers the running version number. The object stays the same, because the abandoned versions did not change its class. */
-function setNumberBack({ state, entries }: Turn, at: number): void {
-  if (at - 1 < state.joinedAt) return
-  state.running = at - 1
-  entries.push({ type: 'running', version: at - 1, chainId: chainIdPrefix(state.log, at - 1) ?? '' })
+function setNumberBack(turn: Turn, { since, className }: Lineage, version: number): void {
+  const { state, entries } = turn
+  const chainId = chainIdPrefix(state.log, version) ?? ''
+  if (version < state.joinedAt) {
+    state.joinedAt = version
+    entries.push({ type: 'joined', lineage: { since, className }, version, chainId })
+  }
+  // The peer may have retired this number already. It must serve the number again, or it would serve nothing.
+  if (state.versions.get(version)?.phase === 'retired') setPhase(turn, version, 'committed')
+  state.lowest = Math.min(state.lowest, version)
+  state.running = version
+  entries.push({ type: 'served', low: state.lowest }, { type: 'running', version, chainId })
+}
+
+/** Cancels a multi-version upgrade that leads to version `at` or a later one. */
+function dropWalkInto({ state, effects }: Turn, at: number): void {
+  const { walk } = state
+  if (walk === undefined || walk.to < at) return
+  if (walk.effect !== undefined) effects.push({ effect: 'cancelRehearsal', id: walk.effect })
+  state.walk = undefined
 }
 
 /**
