@@ -1,16 +1,9 @@
 // These tests run the real core and the real scheduler in simulated time. They check that delays, deadlines and untrusted peers never make
 // a peer upgrade earlier than its schedule allows (docs/protocol/claims.md).
-import {
-  defined,
-  openAdmission,
-  peerWaits,
-  timeIn,
-  type ClassUpgrade,
-  type PeerState,
-  type Strategy
-} from '@instar/core'
+import { defined, openAdmission, timeIn, type ClassUpgrade, type PeerState, type Strategy } from '@instar/core'
 import { evaluate } from '@instar/scheduler'
 import { describe, expect, it } from 'vitest'
+import { peerWaits } from '../packages/core/src/gates/peer-waits.js'
 import { placeOf } from '../packages/core/src/gates/roll-out-position.js'
 import { certificate, claim, hear } from '../packages/core/test/claims.js'
 import { classUpgrade, descriptor, repair, versions } from '../packages/core/test/descriptors.js'
