@@ -53,12 +53,16 @@ function wait(simulation: Simulation, ms: number): void {
   simulation.run(() => simulation.nowMs >= untilMs, ms + 1)
 }
 
-/** Runs the roll-out to its end. Returns the largest number of peers that were in this phase at the same time. */
-function mostAtOnce(simulation: Simulation, phase: 'probation' | 'trial'): number {
+/** Runs until these peers have committed. Returns how many of them were in this phase at the same time, at most. */
+function mostAtOnce(
+  simulation: Simulation,
+  phase: 'probation' | 'trial',
+  peers: readonly SimulatedPeer[] = simulation.peers
+): number {
   let most = 0
   simulation.run(() => {
-    most = Math.max(most, simulation.peers.filter(peer => phaseOf(peer, 2) === phase).length)
-    return simulation.peers.every(peer => peer.isCommittedAt(2))
+    most = Math.max(most, peers.filter(peer => phaseOf(peer, 2) === phase).length)
+    return peers.every(peer => peer.isCommittedAt(2))
   }, 5 * hour)
   return most
 }
@@ -182,20 +186,11 @@ describe('minimizeStateLoss upgrades one member at a time', () => {
     return [simulation, ...peers]
   }
 
-  function mostOnTrial(simulation: Simulation, members: readonly SimulatedPeer[]): number {
-    let most = 0
-    simulation.run(() => {
-      most = Math.max(most, members.filter(peer => phaseOf(peer, 2) === 'trial').length)
-      return members.every(peer => peer.isCommittedAt(2))
-    }, 5 * hour)
-    return most
-  }
-
   it('after a stranger has taken the first place, and has not upgraded', () => {
     const [simulation, ...members] = replicas(['g'], ['g'], ['g'], ['g'])
     const peer = `12D3Koo${'1'.repeat(40)}`
     for (const each of members) hear(each, { ...claim(each, '', 2, 'waiting'), peer, groups: ['g'] }, openAdmission)
-    expect(mostOnTrial(simulation, members)).toBe(1)
+    expect(mostAtOnce(simulation, 'trial', members)).toBe(1)
   })
 
   it('and reports a silent member that keeps the others waiting', () => {
@@ -208,7 +203,7 @@ describe('minimizeStateLoss upgrades one member at a time', () => {
 
   it('after the first member has waited for another of its groups', () => {
     const [simulation, , ...members] = replicas(['h'], ['g', 'h'], ['g'], ['g'])
-    expect(mostOnTrial(simulation, members)).toBe(1)
+    expect(mostAtOnce(simulation, 'trial', members)).toBe(1)
   })
 })
 

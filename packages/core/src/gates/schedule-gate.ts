@@ -149,6 +149,7 @@ export function strategyGate(state: PeerState, { schedule }: VersionProgress, no
   if (schedule === undefined) return closed('schedule', 'R15', 'the schedule is being evaluated')
   if (schedule.decision === 'wait') {
     const { reason, waitsFor, blockedBy = [], cause } = schedule
+    // A wait without a timeout has only `blockedBy`. The status must still report these peers if they are silent.
     return closed('schedule', 'R15', reason, waitsFor.length > 0 ? waitsFor : blockedBy, cause)
   }
   if (schedule.rosterRevision !== state.rosterRevision && now.monoMs >= schedule.keptUntilMonoMs) {

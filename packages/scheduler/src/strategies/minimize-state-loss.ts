@@ -18,19 +18,20 @@ export function minimizeStateLoss(): ScheduleFunction {
     const isOwn = (group: string) => self.groups.includes(group)
     const replicas = inputs.members.filter(each => each.groups.some(isOwn))
     const failed = replicas.filter(each => standingOf(each) === 'failed')
-    if (failed.length > 0) return waitFor('the version failed at', 'failures', failed)
+    if (failed.length > 0) return waitWithoutTimeout('the version failed at', 'failures', failed)
     const missing = replicas.filter(each => !each.reachable || standingOf(each) === 'upgrading')
-    if (missing.length > 0) return waitFor('their copy of the state may be missing:', 'peers', missing)
+    if (missing.length > 0) return waitWithoutTimeout('their copy of the state may be missing:', 'peers', missing)
     const before = replicas.filter(each => standingOf(each) === 'ready' && !each.overstays && comesBefore(each, facts))
     const [next] = inOrderOfTurns(before, facts)
     if (next === undefined) return go('minimizeStateLoss: all other members have the state')
-    // Only a member that can start now may time out. A member of a further group may be waiting for that group.
-    return { ...waitFor('before this peer:', 'peers', before), waitsFor: next.groups.every(isOwn) ? [next.peer] : [] }
+    // Members in `waitsFor` time out, so list only the next one. Leave it out too if it may be waiting for another of its groups.
+    const waitsFor = next.groups.every(isOwn) ? [next.peer] : []
+    return { ...waitWithoutTimeout('before this peer:', 'peers', before), waitsFor }
   }
 }
 
 /** Returns a decision that names these members, but starts no timeout for them. */
-function waitFor(words: string, kind: 'failures' | 'peers', peers: readonly PeerFacts[]) {
+function waitWithoutTimeout(words: string, kind: 'failures' | 'peers', peers: readonly PeerFacts[]) {
   const blockedBy = peers.map(each => each.peer)
   return { decision: 'wait', kind, reason: `minimizeStateLoss: ${words} ${namePeers(blockedBy)}`, blockedBy } as const
 }

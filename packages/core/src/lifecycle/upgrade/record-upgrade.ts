@@ -72,8 +72,9 @@ function keepWalkedVersions(turn: Turn, left: number, lineage: Lineage): void {
     const progress = state.versions.get(version) ?? newProgress(version, 'known', now.wallMs)
     state.versions.set(version, progress)
     if (progress.phase !== 'known' && !isInHost(progress.phase)) continue
-    // The walk has rebuilt the twin, so earlier failures and a missed probation must no longer keep it out of the host.
+    // The walk has rebuilt the twin, so earlier failures must no longer keep it out of the host.
     progress.leftOut = undefined
+    // The step through `known` clears the missed probation, also in the journal.
     setPhase(turn, version, 'known')
     setPhase(turn, version, 'introduced')
   }
