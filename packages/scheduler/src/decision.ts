@@ -23,6 +23,6 @@ export function wait(reason: string, options: WaitOptions = {}): ScheduleDecisio
 }
 
 /** Returns a decision to wait for these peers. `instar why` names all of them, even if `and` combines this schedule with another one. */
-export function blockedBy(reason: string, peers: readonly string[]): ScheduleDecision {
+export function waitForPeers(reason: string, peers: readonly string[]): ScheduleDecision {
   return { decision: 'wait', kind: 'peers', reason, waitsFor: peers, blockedBy: peers }
 }

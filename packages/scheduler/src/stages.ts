@@ -1,5 +1,5 @@
 import type { PeerFacts, ScheduleDecision, Stage, WaitKind } from '@instar/core'
-import { blockedBy, wait } from './decision.js'
+import { wait, waitForPeers } from './decision.js'
 import type { ScheduleFacts } from './facts.js'
 import { hasLabels, type PeerRow, type Peers } from './peers.js'
 import { formatPeerList } from './words.js'
@@ -92,7 +92,7 @@ export function waitUntilCommitted(words: string, peers: Peers, share: number): 
   if (peers.share('committed') >= share) return undefined
   const left = (['upgrading', 'ready', 'behind'] as const).flatMap(standing => peers.some(standing))
   const count = peers.vouched() - peers.count('committed')
-  return blockedBy(`${words} ${formatPeerList({ peers: left, count })}`, left)
+  return waitForPeers(`${words} ${formatPeerList({ peers: left, count })}`, left)
 }
 
 /**

@@ -1,4 +1,4 @@
-import { blockedBy, go, wait } from '../decision.js'
+import { go, wait, waitForPeers } from '../decision.js'
 import type { ScheduleFunction } from '../facts.js'
 import { formatPeerList } from '../words.js'
 
@@ -12,7 +12,7 @@ export function bigFlip({ time }: { readonly time: string }): ScheduleFunction {
     if (now < fromMs) return wait(`bigFlip: all peers upgrade at ${time}`, { kind: 'time', untilMs: fromMs })
     if (peers.share('behind') <= behindShare) return go('bigFlip: all peers are ready')
     const behind = peers.some('behind')
-    return blockedBy(
+    return waitForPeers(
       `bigFlip: not ready yet: ${formatPeerList({ peers: behind, count: peers.count('behind') })}`,
       behind
     )
