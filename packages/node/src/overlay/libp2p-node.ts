@@ -1,13 +1,14 @@
 import { createHash } from 'node:crypto'
-import { defined } from '@instar/core'
+import { defined, messageOf } from '@instar/core'
 import { gossipsub, StrictNoSign, type GossipSub, type GossipSubComponents } from '@chainsafe/libp2p-gossipsub'
 import { createTopicScoreParams } from '@chainsafe/libp2p-gossipsub/score'
 import { connectionParts } from '@instar/rpc'
 import { identify } from '@libp2p/identify'
-import type { ConnectionGater, Libp2p, PrivateKey } from '@libp2p/interface'
+import type { ConnectionGater, Libp2p, PeerId, PrivateKey } from '@libp2p/interface'
 import { ping } from '@libp2p/ping'
 import { multiaddr, type Multiaddr } from '@multiformats/multiaddr'
 import { createLibp2p } from 'libp2p'
+import type { Logger } from 'pino'
 import { connectionLimits, gossipLimits } from './limits.js'
 import { pacedRegistrar } from './paced-streams.js'
 
@@ -61,6 +62,11 @@ const decodeRpcLimits = {
   maxPeerInfos: 16
 }
 
+const stopTimeoutMs = 5000
+
+/** The delay before a disconnected peer's data is deleted. libp2p still uses the data briefly after the disconnection. */
+const forgetAfterMs = 10_000
+
 /** Creates the libp2p node of a peer, but does not start it. */
 export async function createNode(init: NodeInit): Promise<Node> {
   const announce = init.announce ?? []
@@ -92,6 +98,31 @@ export async function createNode(init: NodeInit): Promise<Node> {
       pubsub: pacedGossipsub(init, now)
     }
   })
+}
+
+/** Stops the node, but waits at most a few seconds. libp2p waits for the remote end of each connection, and that end may be dead. */
+export async function stopNode(node: Node, log: Logger): Promise<void> {
+  let timer: NodeJS.Timeout | undefined
+  const late = new Promise<'late'>(resolve => {
+    timer = setTimeout(() => resolve('late'), stopTimeoutMs)
+  })
+  const outcome = await Promise.race([Promise.resolve(node.stop()), late])
+  clearTimeout(timer)
+  if (outcome === 'late')
+    log.warn({ stopTimeoutMs }, 'libp2p did not stop in time; the process ends without waiting for it')
+}
+
+/**
+ * Deletes libp2p's records of a disconnected peer. libp2p would keep them forever, so an attacker could fill the memory by connecting with
+ * new peer ids.
+ */
+export function forgetPeerLater(node: Node, peer: PeerId, log: Logger): void {
+  setTimeout(() => {
+    if (node.status !== 'started' || node.getConnections(peer).length > 0) return
+    node.peerStore.delete(peer).catch((thrown: unknown) => {
+      log.debug({ peer: peer.toString(), cause: messageOf(thrown) }, 'could not forget a peer')
+    })
+  }, forgetAfterMs).unref()
 }
 
 /** Puts the announced addresses first, because tickets and other peers keep only the first few. */

@@ -1,51 +1,19 @@
 import { defined, messageOf } from '@instar/core'
-import type { Connection, PeerId, PrivateKey, Stream } from '@libp2p/interface'
+import type { Connection, Stream } from '@libp2p/interface'
 import { peerIdFromString } from '@libp2p/peer-id'
 import { multiaddr } from '@multiformats/multiaddr'
-import type { Logger } from 'pino'
 import type { KnownPeer } from '../store/store.js'
 import { AddressBook, peerOf } from './address-book.js'
 import type { Contacts } from './contacts.js'
-import { ConnectionLimiter } from './connection-limiter.js'
+import type { ConnectionLimiter } from './connection-limiter.js'
 import { ConnectionMonitor } from './connection-monitor.js'
 import { Gossip, type Topic, type TopicInit } from './gossip.js'
-import { createNode, type Node } from './libp2p-node.js'
-import { banLimits, type connectionLimits, type pingLimits } from './limits.js'
+import { forgetPeerLater, stopNode, type Node } from './libp2p-node.js'
+import { banLimits } from './limits.js'
 import { Neighbours } from './neighbours.js'
 import { toListenError, unreachable } from './network-errors.js'
-import { Refusals } from './refusals.js'
+import { createOverlayParts, type OverlayInit, type OverlayParts } from './overlay-parts.js'
 import type { BannedPeer } from './ban-list.js'
-import { announcementTopicName, headTopicName } from './topics.js'
-
-export interface OverlayInit {
-  readonly identity: PrivateKey
-  /** The network id. The names of the gossip topics contain it. */
-  readonly network: string
-  /** The multiaddrs to listen on. With port 0, the system chooses a free port. */
-  readonly listen: readonly string[]
-  readonly announce?: readonly string[]
-  /** Multiaddrs with `/p2p/<peer id>` to dial at startup. The peer redials them with backoff while it has too few neighbours. */
-  readonly bootstrap: readonly string[]
-  /** A protocol that only peers of this network support. Connected programs count as neighbours if they support it, or else as clients. */
-  readonly peerProtocol: string
-  /** Whether a peer is admitted. A peer without an admitted neighbour keeps dialling admitted peers. Default: all peers are admitted. */
-  readonly isAdmitted?: (peer: string) => boolean
-  /** Lifts the connection limits for peers that share one IP address. Default: true if the peer listens only on loopback. */
-  readonly sameHost?: boolean
-  /** The pace of the pings that detect dead connections. `false` turns them off. */
-  readonly pings?: typeof pingLimits | false
-  /** Stores the addresses of known peers, so that they survive a restart. */
-  readonly store?: {
-    readKnownPeers(): Promise<readonly KnownPeer[]>
-    writeKnownPeers(peers: readonly KnownPeer[]): Promise<void>
-  }
-  readonly connections?: Partial<typeof connectionLimits>
-  /** Counts refused connections and messages. Default: a new counter. */
-  readonly refusals?: Refusals
-  readonly now?: () => number
-  readonly random?: () => number
-  readonly log: Logger
-}
 
 type StreamHandler = (stream: Stream, peer: string, connection: Connection) => void | Promise<void>
 
@@ -57,12 +25,8 @@ interface OverlayEvents {
   neighbour: string
 }
 
-const stopTimeoutMs = 5000
 const dialTimeoutMs = 10_000
 const saveEveryMs = 30_000
-
-/** The delay before a disconnected peer's data is deleted. libp2p still uses the data briefly after the disconnection. */
-const forgetAfterMs = 10_000
 
 /** The connections of this peer to others, with streams and gossip. Peer ids are strings. */
 export class Overlay {
@@ -81,14 +45,7 @@ export class Overlay {
   /** The time since which this peer has had no neighbours: either startup, or the last neighbour's disconnection. */
   #aloneSinceMs: number
 
-  private constructor(
-    init: OverlayInit,
-    node: Node,
-    limiter: ConnectionLimiter,
-    neighbourIds: Set<string>,
-    refusals: Refusals,
-    now: () => number
-  ) {
+  private constructor(init: OverlayInit, { node, limiter, neighbourIds, refusals, now }: OverlayParts) {
     this.#init = init
     this.#node = node
     this.#limiter = limiter
@@ -129,28 +86,7 @@ export class Overlay {
   }
 
   static async open(init: OverlayInit): Promise<Overlay> {
-    const now = init.now ?? Date.now
-    const neighbourIds = new Set<string>()
-    const sameHost = init.sameHost ?? init.listen.every(address => /^\/(ip4\/127\.|ip6\/::1\/)/.test(address))
-    const refusals = init.refusals ?? new Refusals({ log: init.log, now })
-    const limiter = new ConnectionLimiter({
-      sameHost,
-      ...defined({ limits: init.connections }),
-      isNeighbour: peer => neighbourIds.has(peer),
-      refusals,
-      now
-    })
-    const node = await createNode({
-      identity: init.identity,
-      listen: init.listen,
-      ...defined({ announce: init.announce }),
-      topics: [headTopicName(init.network), announcementTopicName(init.network)],
-      sameHost,
-      connectionGater: limiter.gater,
-      connections: limiter.limits,
-      now
-    })
-    return new Overlay(init, node, limiter, neighbourIds, refusals, now)
+    return new Overlay(init, await createOverlayParts(init))
   }
 
   /** Returns the multiaddrs at which others can reach this peer, each with `/p2p/<peer id>`. Empty before the start. */
@@ -206,15 +142,7 @@ export class Overlay {
     this.#monitor.stop()
     clearInterval(this.#saveTimer)
     await this.#save()
-    let timer: NodeJS.Timeout | undefined
-    const late = new Promise<'late'>(resolve => {
-      timer = setTimeout(() => resolve('late'), stopTimeoutMs)
-    })
-    // Limit the wait, because libp2p waits for the remote end of each connection, and that end may be dead.
-    const outcome = await Promise.race([Promise.resolve(this.#node.stop()), late])
-    clearTimeout(timer)
-    if (outcome === 'late')
-      this.#init.log.warn({ stopTimeoutMs }, 'libp2p did not stop in time; the process ends without waiting for it')
+    await stopNode(this.#node, this.#init.log)
   }
 
   /** Connects to an address and returns the id of the peer there. @throws InstarError Unreachable */
@@ -323,7 +251,7 @@ export class Overlay {
     this.#node.addEventListener('peer:disconnect', ({ detail }) => {
       this.#removeNeighbour(detail.toString())
       this.#emit('disconnected', detail.toString())
-      this.#forgetLater(detail)
+      forgetPeerLater(this.#node, detail, this.#init.log)
       this.#dialler.maintain()
     })
     this.#node.addEventListener('peer:identify', ({ detail }) => {
@@ -331,19 +259,6 @@ export class Overlay {
       if (!detail.protocols.includes(this.#init.peerProtocol)) return
       this.#book.meet(detail.peerId.toString(), detail.listenAddrs.map(String))
     })
-  }
-
-  /**
-   * Deletes libp2p's records of a disconnected peer. libp2p would keep them forever, so an attacker could fill the memory by connecting
-   * with new peer ids.
-   */
-  #forgetLater(peer: PeerId): void {
-    setTimeout(() => {
-      if (this.#node.status !== 'started' || this.#node.getConnections(peer).length > 0) return
-      this.#node.peerStore.delete(peer).catch((thrown: unknown) => {
-        this.#init.log.debug({ peer: peer.toString(), cause: messageOf(thrown) }, 'could not forget a peer')
-      })
-    }, forgetAfterMs).unref()
   }
 
   #addNeighbour(peer: string): void {

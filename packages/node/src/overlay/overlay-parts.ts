@@ -1,0 +1,75 @@
+import { defined } from '@instar/core'
+import type { PrivateKey } from '@libp2p/interface'
+import type { Logger } from 'pino'
+import type { KnownPeer } from '../store/store.js'
+import { ConnectionLimiter } from './connection-limiter.js'
+import { createNode, type Node } from './libp2p-node.js'
+import type { connectionLimits, pingLimits } from './limits.js'
+import { Refusals } from './refusals.js'
+import { announcementTopicName, headTopicName } from './topics.js'
+
+export interface OverlayInit {
+  readonly identity: PrivateKey
+  /** The network id. The names of the gossip topics contain it. */
+  readonly network: string
+  /** The multiaddrs to listen on. With port 0, the system chooses a free port. */
+  readonly listen: readonly string[]
+  readonly announce?: readonly string[]
+  /** Multiaddrs with `/p2p/<peer id>` to dial at startup. The peer redials them with backoff while it has too few neighbours. */
+  readonly bootstrap: readonly string[]
+  /** A protocol that only peers of this network support. Connected programs count as neighbours if they support it, or else as clients. */
+  readonly peerProtocol: string
+  /** Whether a peer is admitted. A peer without an admitted neighbour keeps dialling admitted peers. Default: all peers are admitted. */
+  readonly isAdmitted?: (peer: string) => boolean
+  /** Lifts the connection limits for peers that share one IP address. Default: true if the peer listens only on loopback. */
+  readonly sameHost?: boolean
+  /** The pace of the pings that detect dead connections. `false` turns them off. */
+  readonly pings?: typeof pingLimits | false
+  /** Stores the addresses of known peers, so that they survive a restart. */
+  readonly store?: {
+    readKnownPeers(): Promise<readonly KnownPeer[]>
+    writeKnownPeers(peers: readonly KnownPeer[]): Promise<void>
+  }
+  readonly connections?: Partial<typeof connectionLimits>
+  /** Counts refused connections and messages. Default: a new counter. */
+  readonly refusals?: Refusals
+  readonly now?: () => number
+  readonly random?: () => number
+  readonly log: Logger
+}
+
+/** The libp2p node, and the parts that it shares with the overlay. */
+export interface OverlayParts {
+  readonly node: Node
+  readonly limiter: ConnectionLimiter
+  /** The overlay keeps this set up to date, and the limiter reads it. */
+  readonly neighbourIds: Set<string>
+  readonly refusals: Refusals
+  readonly now: () => number
+}
+
+/** Creates the libp2p node with its connection limits. The node is not started yet. */
+export async function createOverlayParts(init: OverlayInit): Promise<OverlayParts> {
+  const now = init.now ?? Date.now
+  const neighbourIds = new Set<string>()
+  const sameHost = init.sameHost ?? init.listen.every(address => /^\/(ip4\/127\.|ip6\/::1\/)/.test(address))
+  const refusals = init.refusals ?? new Refusals({ log: init.log, now })
+  const limiter = new ConnectionLimiter({
+    sameHost,
+    ...defined({ limits: init.connections }),
+    isNeighbour: peer => neighbourIds.has(peer),
+    refusals,
+    now
+  })
+  const node = await createNode({
+    identity: init.identity,
+    listen: init.listen,
+    ...defined({ announce: init.announce }),
+    topics: [headTopicName(init.network), announcementTopicName(init.network)],
+    sameHost,
+    connectionGater: limiter.gater,
+    connections: limiter.limits,
+    now
+  })
+  return { node, limiter, neighbourIds, refusals, now }
+}
