@@ -417,7 +417,8 @@ function withLiars(strategy: Strategy) {
 it.each<Strategy>([
   { type: 'canary', stages: [{ labels: { ring: 'a' } }] },
   { type: 'bigFlip', time: '2026-01-01T00:00:00.000Z' },
-  { type: 'all', of: [{ type: 'canary', stages: [{ labels: { ring: 'a' } }] }, rolling, manual] }
+  { type: 'all', of: [{ type: 'canary', stages: [{ labels: { ring: 'a' } }] }, rolling, manual] },
+  { type: 'all', of: [{ type: 'canary', stages: [{ labels: { ring: 'a' } }] }, manual] }
 ])('`why` names every peer that blocks the schedule $type, and no other', strategy => {
   const { peer, liars } = withLiars(strategy)
   expect(waitedForBy(peer)).toEqual(liars.toSorted())

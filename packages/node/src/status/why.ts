@@ -147,7 +147,7 @@ function reasonHere(state: Readonly<PeerState>, progress: VersionProgress, now: 
 
 /** Replaces the sample of peers in a schedule's decision by all of these peers, so that one `instar revoke --blocking` excludes them. */
 function withAllPeers(state: Readonly<PeerState>, progress: VersionProgress, gate: GateState, now: Now): GateState {
-  if (gate.open || gate.waitsFor !== progress.schedule?.waitsFor) return gate
+  if (gate.open || gate.rule !== 'R15' || progress.schedule?.decision !== 'wait') return gate
   return { ...gate, waitsFor: waitedForBySchedule(state, progress, now) }
 }
 
