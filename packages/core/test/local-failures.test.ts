@@ -76,6 +76,22 @@ function reportTrusted(
   peer.input({ fact: 'health', version: 2, round: 0, answered: figures.calls - figures.errors, ...results })
 }
 
+it.each([
+  [true, 'committed'],
+  [false, 'rehearsing']
+])(
+  'if two rehearsals fail and overload may be the cause (%s), a third peer ends in phase %s',
+  (mayBeByOverload, phase) => {
+    const attack: Attack = victim => {
+      const progress = victim.state.versions.get(2)
+      const outcome = { of: 'rehearse', ok: false, cause, transient: false, mayBeByOverload } as const
+      if (progress?.phase === 'rehearsing' && progress.effect !== undefined)
+        victim.input({ fact: 'done', id: progress.effect, outcome })
+    }
+    expect(phaseOf(afterAttack(attack, classUpgrade), 2)).toBe(phase)
+  }
+)
+
 describe('entries that two peers cannot convert do not stop a third peer', () => {
   it.each([false, true])('if the rehearsal fails (compacted journal: %s)', compact => {
     const attack: Attack = victim => {

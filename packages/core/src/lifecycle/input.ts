@@ -195,6 +195,8 @@ export type LoadOutcome =
       readonly transient: boolean
       /** A configuration value is missing or invalid. */
       readonly needsConfig?: boolean
+      /** The rehearsal ran out of time or was killed. A caller may have overloaded the machine, so the failure is local. */
+      readonly mayBeByOverload?: boolean
       /** If a multi-version upgrade failed: the version that caused the failure, if known. */
       readonly step?: number
     }

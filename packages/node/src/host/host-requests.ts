@@ -71,7 +71,7 @@ export class PeerEnd {
     const id = ++this.#lastId
     const fail = (code: ErrorCode, what: string, detail: ErrorDetail = {}): void =>
       reject(new InstarError(code, `The host of ${name} ${what}.`, { detail }))
-    const timer = setTimeout(() => fail(late, `did not ${task} within ${timeoutMs} ms`), timeoutMs)
+    const timer = setTimeout(() => fail(late, `did not ${task} within ${timeoutMs} ms`, { timeoutMs }), timeoutMs)
     let grace: NodeJS.Timeout | undefined
     const cancel = (): void => {
       send({ id, cancel: true })

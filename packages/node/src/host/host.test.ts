@@ -13,7 +13,7 @@ import { hostModules } from '../../test/host-modules.js'
 import { ScratchFolder } from '../store/scratch-folder.js'
 import { HostManager } from './host-manager.js'
 import type { HostExit, HostManagerInit } from './host-manager-init.js'
-import { rehearse } from './rehearsal.js'
+import { mayBeByOverload, rehearse } from './rehearsal.js'
 
 const network = 'ab'.repeat(32)
 
@@ -497,7 +497,9 @@ describe('a rehearsal', () => {
     ['reads files outside its bundle', 'importReads', 'BundleLoadFailed']
   ])('fails for a module that %s', async (_what, entry, code) => {
     const plan = planOf(entry, 2, { limits: { ...limits, loadMs: entry === 'importLoops' ? 3_000 : 5_000 } })
-    expect(await tried(plan)).toMatchObject({ ok: false, error: { code } })
+    const result = await tried(plan)
+    expect(result).toMatchObject({ ok: false, error: { code } })
+    expect(!result.ok && mayBeByOverload(result.error)).toBe(entry === 'importLoops')
   })
 
   it('blames the machine and not the module if Node does not start in time', async () => {

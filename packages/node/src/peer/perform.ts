@@ -19,7 +19,7 @@ import type { BundleExchange, FetchProgress } from '../bundles/bundle-exchange.j
 import type { BundleStore } from '../bundles/bundle-store.js'
 import type { Cleaner } from '../cleaning/cleaner.js'
 import type { HostManager } from '../host/host-manager.js'
-import type { RehearsalResult } from '../host/rehearsal.js'
+import { mayBeByOverload, type RehearsalResult } from '../host/rehearsal.js'
 import type { StageDetail } from '../host/switch-result.js'
 import type { Announcements } from '../overlay/announcements.js'
 import { evaluateSchedule } from '../schedule/evaluate-schedule.js'
@@ -168,7 +168,7 @@ export class Performer {
       return
     }
     const { error } = result
-    this.#done(id, { of: 'rehearse', ok: false, ...failureOf(error) })
+    this.#done(id, { of: 'rehearse', ok: false, ...failureOf(error), mayBeByOverload: mayBeByOverload(error) })
   }
 
   async #rehearseState(

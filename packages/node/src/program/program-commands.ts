@@ -63,12 +63,13 @@ export async function runProgram(job: ProgramJob, space: string): Promise<ReadyP
   if (answer === undefined) return { command, port }
   const exit = await command.kill()
   signal.throwIfAborted()
-  const what =
+  const how = describeProcessExit(exit)
+  const [what, detail] =
     over.signal.reason === 'late'
-      ? `was not ready within ${readyMs} ms: GET ${ready} on port ${port} gave ${answer}`
-      : `ended before it was ready: ${describeProcessExit(exit)}`
+      ? [`was not ready within ${readyMs} ms: GET ${ready} on port ${port} gave ${answer}`, { timeoutMs: readyMs }]
+      : [`ended before it was ready: ${how}`, { how }]
   const code = mentionsFullDisk(exit.lastStderr) ? 'DiskFull' : 'HostFailed'
-  throw new InstarError(code, `The program of version ${job.version} ${what}.`)
+  throw new InstarError(code, `The program of version ${job.version} ${what}.`, { detail })
 }
 
 /**

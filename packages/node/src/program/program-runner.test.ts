@@ -108,7 +108,10 @@ it.runIf(process.platform === 'linux')('resumes a program if the host that suspe
 })
 
 it('says why a program did not get ready', async () => {
-  await expect(started(hostWith({ run: ['sleep', '600'], readyMs: 50 }))).rejects.toThrow('not ready within 50 ms')
+  await expect(started(hostWith({ run: ['sleep', '600'], readyMs: 50 }))).rejects.toMatchObject({
+    message: expect.stringContaining('not ready within 50 ms') as string,
+    detail: { timeoutMs: 50 }
+  })
   await expect(started(hostWith({ run: ['sh', '-c', 'echo bad flag >&2; exit 3'] }))).rejects.toThrow(
     'ended before it was ready: exit code 3, bad flag'
   )

@@ -218,7 +218,8 @@ export function rehearsed(turn: Turn, progress: VersionProgress, outcome: LoadOu
     progress.reason = `its rehearsal could not run: ${outcome.cause}; it is retried`
     progress.retryMonoMs = turn.now.monoMs + backoffMs(turn.state.config.timing, progress.attempt)
   } else {
-    setPhase(turn, progress.version, 'introduceFailed', { cause: outcome.cause, reason: outcome.cause })
+    const { cause, mayBeByOverload = false } = outcome
+    setPhase(turn, progress.version, 'introduceFailed', { cause, reason: cause, isLocal: mayBeByOverload })
   }
 }
 
