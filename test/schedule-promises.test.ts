@@ -193,6 +193,14 @@ describe('minimizeStateLoss upgrades one member at a time', () => {
     expect(mostAtOnce(simulation, 'trial', members)).toBe(1)
   })
 
+  it('if the first member becomes ready a moment after the second', () => {
+    const [simulation, member] = replicas(['g'])
+    const peer = `12D3Koo${'1'.repeat(40)}`
+    hear(member!, { ...claim(member!, '', 2, 'probation'), peer, groups: ['g'], served: [1, 2] }, openAdmission)
+    wait(simulation, 5 * minute)
+    expect(member!.state.versions.get(2)?.reason).toContain('minimizeStateLoss: not ready yet')
+  })
+
   it('and reports a silent member that keeps the others waiting', () => {
     const [simulation, member] = replicas(['g'])
     const silent = { ...claim(member!, 'silent', 2, 'waiting'), groups: ['g'] }

@@ -5,6 +5,9 @@ import type { ScheduleFunction } from '../facts.js'
 import { comesBefore, inOrderOfTurns } from '../stages.js'
 import { standingOf } from '../standing.js'
 
+/** How long a peer that has just become ready waits for the members before it to become ready too. */
+const catchUpMs = 60_000
+
 /**
  * A schedule for upgrades that lose a peer's state, so that the peer must recover it from the other members of its groups. A peer upgrades
  * only while all those members are reachable and none is upgrading. Members take turns in id order.
@@ -14,14 +17,25 @@ import { standingOf } from '../standing.js'
  */
 export function minimizeStateLoss(): ScheduleFunction {
   return facts => {
-    const { self, inputs } = facts
+    const { self, now, inputs } = facts
     const isOwn = (group: string) => self.groups.includes(group)
     const replicas = inputs.members.filter(each => each.groups.some(isOwn))
     const failed = replicas.filter(each => standingOf(each) === 'failed')
     if (failed.length > 0) return waitWithoutTimeout('the version failed at', 'failures', failed)
     const missing = replicas.filter(each => !each.reachable || standingOf(each) === 'upgrading')
     if (missing.length > 0) return waitWithoutTimeout('their copy of the state may be missing:', 'peers', missing)
-    const before = replicas.filter(each => standingOf(each) === 'ready' && !each.overstays && comesBefore(each, facts))
+    const ahead = replicas.filter(each => !each.overstays && comesBefore(each, facts))
+    // Members often become ready at almost the same time. If this peer ignored such a member, both would start together.
+    const leftMs = self.readyMs + catchUpMs - now
+    const almostReady = ahead.filter(
+      each => each.phase === 'probation' || (leftMs > 0 && standingOf(each) === 'behind')
+    )
+    if (almostReady.length > 0)
+      return {
+        ...waitWithoutTimeout('not ready yet:', 'peers', almostReady),
+        ...(leftMs > 0 && { lookAgainMs: leftMs })
+      }
+    const before = ahead.filter(each => standingOf(each) === 'ready')
     const [next] = inOrderOfTurns(before, facts)
     if (next === undefined) return go('minimizeStateLoss: all other members have the state')
     // Members in `waitsFor` time out, so list only the next one. Leave it out too if it may be waiting for another of its groups.

@@ -97,6 +97,7 @@ describe('minimizeStateLoss', () => {
     ['is upgrading', other('z', 'trial', { groups }), 'peers'],
     ['is silent', other('z', 'committed', { groups, reachable: false }), 'peers'],
     ['has failed', other('z', 'failed', { groups }), 'failures'],
+    ['comes first, and is still on probation', other('a', 'probation', { groups }), 'peers'],
     ['comes first, but may be waiting for another group', other('a', 'introduced', { groups: ['g', 'h'] }), 'peers']
   ])('waits without a timeout for a member of its group that %s', (_, replica, kind) => {
     const decision = ask(schedule, me, [replica])
@@ -111,6 +112,17 @@ describe('minimizeStateLoss', () => {
       other('c', 'waiting', { groups })
     ]
     expect(ask(schedule, me, members)).toMatchObject({ decision: 'wait', waitsFor: ['b'], blockedBy: ['b', 'c'] })
+  })
+
+  it('waits one minute for a member before it that is not ready yet', () => {
+    const late = [other('a', 'rehearsing', { groups })]
+    const readyFor = (ms: number) => self('m', { groups, readyMs: 1_000_000 - ms })
+    expect(ask(schedule, readyFor(59_000), late)).toMatchObject({
+      decision: 'wait',
+      blockedBy: ['a'],
+      lookAgainMs: 1000
+    })
+    expect(ask(schedule, readyFor(60_000), late).decision).toBe('upgrade')
   })
 
   it('does not wait for peers of other groups', () => {
