@@ -43,7 +43,7 @@ export class HostExits {
     const { plan, facades, channel } = host
     const { calledBy } = this.#gate
     const ending = judge(
-      this.#withoutInnocentCall(exit, channel),
+      this.#withUncertainStall(this.#withoutInnocentCall(exit, channel), channel),
       plan,
       facades,
       this.#gate.underWay(channel),
@@ -71,6 +71,19 @@ export class HostExits {
       this.#gate.isLikeProbe(channel, call) ||
       (mayHaveStrangersInput(this.#gate.calledBy) && this.#isVouched(call.caller))
     return isInnocent ? { ...exit, watch: { ...watch, call: null } } : exit
+  }
+
+  /**
+   * A stranger's calls can overload the machine, so that a harmless probe or trusted call blocks the host for too long. Such a stall counts
+   * like one in which several callers took part, so it is no evidence against the version.
+   */
+  #withUncertainStall(exit: ProcessExit, channel: HostChannel): ProcessExit {
+    const { watch } = exit
+    if (watch?.type !== 'stalled' || watch.isStarved !== true || !watch.call) return exit
+    const isWitness = this.#gate.isLikeProbe(channel, watch.call) || this.#isVouched(watch.call.caller)
+    return isWitness && mayHaveStrangersInput(this.#gate.calledBy)
+      ? { ...exit, watch: { ...watch, isMixed: true } }
+      : exit
   }
 
   #banCause({ refused, blame, by, kind, cause }: HostEnding, { facades }: HostProcess): void {

@@ -20,12 +20,17 @@ export interface StackSnapshot {
  * A report that a host process writes before it ends, as one line of JSON. The types are:
  *
  * - `stalled` and `memory`: the process exceeds a limit, and is about to be killed. `isMixed` means that the code did not work for the
- *   same caller during the whole stall.
+ *   same caller during the whole stall. `isStarved` means that the main thread got little processor time.
  * - `seen`: memory use has grown past the heap limit, so V8 may end the process soon.
  * - `ending`: code running in the host is terminating the process.
  */
 export type WatchReport =
-  | (StackSnapshot & { readonly type: 'stalled'; readonly silentMs: number; readonly isMixed?: boolean })
+  | (StackSnapshot & {
+      readonly type: 'stalled'
+      readonly silentMs: number
+      readonly isMixed?: boolean
+      readonly isStarved?: boolean
+    })
   | (StackSnapshot & { readonly type: 'memory'; readonly usedMiB: number; readonly limitMiB: number })
   | (StackSnapshot & { readonly type: 'seen' })
   | (StackSnapshot & { readonly type: 'ending' })
@@ -73,11 +78,15 @@ const nameCharactersMax = 120
 export function parseReport(line: string): WatchReport | undefined {
   if (line.length > lineCharactersMax) return undefined
   const value = maybeParseJson(line)
-  const { type, frames, call, silentMs, isMixed, usedMiB, limitMiB } = (value ?? {}) as Record<string, unknown>
+  const { type, frames, call, silentMs, isMixed, isStarved, usedMiB, limitMiB } = (value ?? {}) as Record<
+    string,
+    unknown
+  >
   const served = toServedCall(call)
   const snapshot = { frames: toFrames(frames), ...defined({ call: served }) }
   if (type === 'seen' || type === 'ending') return { type, ...snapshot }
-  if (type === 'stalled' && isCount(silentMs)) return { type, silentMs, isMixed: isMixed === true, ...snapshot }
+  if (type === 'stalled' && isCount(silentMs))
+    return { type, silentMs, isMixed: isMixed === true, isStarved: isStarved === true, ...snapshot }
   if (type === 'memory' && isCount(usedMiB) && isCount(limitMiB)) return { type, usedMiB, limitMiB, ...snapshot }
   return undefined
 }

@@ -1,6 +1,7 @@
 import { defined } from '@instar/core'
 import { Session, type Runtime } from 'node:inspector'
 import { parentPort, workerData } from 'node:worker_threads'
+import { mainThreadCpuMs } from './main-thread-time.js'
 import { ownMemory } from './own-memory.js'
 import {
   busyCheckMs,
@@ -34,6 +35,8 @@ const stackMs = { stalled: 5000, halfway: 2000, memory: 500 }
 const evaluationMs = 2000
 /** How much memory use must grow before the watchdog sends another memory warning (a `seen` report). */
 const seenStepMiB = 32
+/** A blocked main thread counts as starved if it gets less than this share of a processor core. */
+const starvedShare = 0.25
 const bytesPerMiB = 1024 * 1024
 
 let beats = -1
@@ -43,6 +46,10 @@ let seenMiB = heapMiB - seenStepMiB
 let busy = false
 /** What the main thread was doing when half of `stallMs` had passed. */
 let halfway: StackSnapshot | undefined
+/** The processor time that the main thread has used during `silentMs`. */
+let silentCpuMs = 0
+/** The last reading of that time. A snapshot discards it, because snapshots use the main thread too. */
+let lastCpuMs: number | undefined
 
 let timer = setInterval(check, checkEveryMs)
 parentPort?.on('message', (everyMs: number) => {
@@ -85,8 +92,9 @@ function check(): void {
  * earlier snapshot shows the same caller.
  */
 function stallReport(last: StackSnapshot): WatchReport {
-  if (halfway === undefined || callerIn(halfway) === callerIn(last)) return { type: 'stalled', silentMs, ...last }
-  return { type: 'stalled', silentMs, isMixed: true, ...(halfway.call ? halfway : last) }
+  const stall = { type: 'stalled', silentMs, isStarved: silentCpuMs < starvedShare * silentMs } as const
+  if (halfway === undefined || callerIn(halfway) === callerIn(last)) return { ...stall, ...last }
+  return { ...stall, isMixed: true, ...(halfway.call ? halfway : last) }
 }
 
 function callerIn({ call }: StackSnapshot): string | null | undefined {
@@ -100,8 +108,15 @@ function isSilent(): boolean {
   // blocked.
   silentMs = isServing && now === beats ? silentMs + checkEveryMs : 0
   if (silentMs === 0) halfway = undefined
+  countCpuTime()
   beats = now
   return silentMs >= stallMs
+}
+
+function countCpuTime(): void {
+  const cpuMs = silentMs === 0 ? undefined : mainThreadCpuMs()
+  silentCpuMs = cpuMs === undefined ? 0 : silentCpuMs + cpuMs - (lastCpuMs ?? cpuMs)
+  lastCpuMs = cpuMs
 }
 
 function end(waitMs: number, toReport: (snapshot: StackSnapshot) => WatchReport): void {
@@ -134,6 +149,7 @@ const call = {
 
 /** Briefly pauses the main thread to read its stack and the call that it is serving. Calls `onSnapshot` exactly once. */
 function takeSnapshot(waitMs: number, onSnapshot: (snapshot: StackSnapshot) => void): void {
+  lastCpuMs = undefined
   const session = new Session()
   let isOver = false
   let frames: Array<{ readonly function: string; of?: string | undefined }> = []

@@ -19,7 +19,7 @@ import { pbkdf2Sync } from 'node:crypto'
 const any = { '~standard': { version: 1, vendor: 'test', validate: value => ({ value }) } }
 const query = { kind: 'query', input: any, output: any }
 const command = { kind: 'command', input: any, output: any }
-const methods = { add: command, get: query, spin: query, spinLater: query, spinCommand: command, wait: query, fillHeap: query, fillBuffers: query, exit: command, abort: query, throwLater: query, throwWhenTold: query, rejectUnheard: query, spinFor: query, spinWhenIdle: query, startTimer: query, failTimer: query, work: command, hash: query, hashLater: query }
+const methods = { add: command, get: query, spin: query, spinLater: query, spinCommand: command, wait: query, fillHeap: query, fillBuffers: query, exit: command, abort: query, throwLater: query, throwWhenTold: query, rejectUnheard: query, spinFor: query, spinWhenIdle: query, startTimer: query, failTimer: query, work: command, hash: query, hashLater: query, sleep: query }
 const contract = { name: 'Counter', methods }
 class Counter {
   constructor (ctx) { this.ctx = ctx }
@@ -41,6 +41,7 @@ class Counter {
   work (ms) { const end = performance.now() + ms; while (performance.now() < end); }
   hash (rounds) { pbkdf2Sync('a', 'b', rounds, 8, 'sha256') }
   hashLater (rounds) { setImmediate(() => setImmediate(() => this.hash(rounds))) }
+  sleep () { Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0) }
   fillHeap () { const all = []; while (true) all.push({ n: all.length }) }
   fillBuffers () { const all = []; while (true) all.push(Buffer.alloc(4 * 1024 * 1024, 1)) }
 }
@@ -130,6 +131,19 @@ function call(method: string, args: readonly unknown[] = [], remainingMs = 30_00
 }
 
 describe('a host whose code blocks the main thread', () => {
+  // A sleeping thread gets no processor time, like a thread on an overloaded machine.
+  it.each([
+    { who: 'a stranger', caller: 'me', verdict: 'proves nothing', by: 'unknown' },
+    { who: 'only a trusted peer', caller: 'member', verdict: 'blames the code', by: undefined }
+  ])('in a probe without processor time $verdict if $who has called', async ({ caller, by }) => {
+    await start()
+    await call('get', [], 30_000, undefined, caller)
+    const header = { version: 1, revision: 1, className: 'Counter', seq: 0, doneBelow: 0, remainingMs: 30_000 }
+    const probe = { ...header, method: 'sleep', caller: 'self', isProbe: true } as const
+    void manager.call(probe, encodeValue([]), never).catch(() => undefined)
+    await expect.poll(() => exits, { timeout: 30_000 }).toMatchObject([{ ending: { kind: 'stalled', by } }])
+  })
+
   it.runIf(runsEverything)('is killed even if it was idle and therefore checked less often', async () => {
     await start({}, { stallMs: 2000, memoryMiB: 400 })
     expect(await call('spinWhenIdle')).toBe('answered')
