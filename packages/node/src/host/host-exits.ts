@@ -74,12 +74,12 @@ export class HostExits {
   }
 
   /**
-   * A stranger's calls can overload the machine, so that a harmless probe or trusted call blocks the host for too long. Such a stall counts
-   * like one in which several callers took part, so it is no evidence against the version.
+   * The watchdog may find a harmless probe or trusted call running, although a stranger's calls have used up the time or overloaded the
+   * machine. Such a stall counts like one in which several callers took part, so it is no evidence against the version.
    */
   #withUncertainStall(exit: ProcessExit, channel: HostChannel): ProcessExit {
     const { watch } = exit
-    if (watch?.type !== 'stalled' || watch.isStarved !== true || !watch.call) return exit
+    if (watch?.type !== 'stalled' || watch.mayBeByOthers !== true || watch.call?.hops !== 0) return exit
     const isWitness = this.#gate.isLikeProbe(channel, watch.call) || this.#isVouched(watch.call.caller)
     return isWitness && mayHaveStrangersInput(this.#gate.calledBy)
       ? { ...exit, watch: { ...watch, isMixed: true } }

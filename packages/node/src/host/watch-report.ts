@@ -20,7 +20,8 @@ export interface StackSnapshot {
  * A report that a host process writes before it ends, as one line of JSON. The types are:
  *
  * - `stalled` and `memory`: the process exceeds a limit, and is about to be killed. `isMixed` means that the code did not work for the
- *   same caller during the whole stall. `isStarved` means that the main thread got little processor time.
+ *   same caller during the whole stall. `mayBeByOthers` means that other calls were open, or that the main thread got little
+ *   processor time.
  * - `seen`: memory use has grown past the heap limit, so V8 may end the process soon.
  * - `ending`: code running in the host is terminating the process.
  */
@@ -29,7 +30,7 @@ export type WatchReport =
       readonly type: 'stalled'
       readonly silentMs: number
       readonly isMixed?: boolean
-      readonly isStarved?: boolean
+      readonly mayBeByOthers?: boolean
     })
   | (StackSnapshot & { readonly type: 'memory'; readonly usedMiB: number; readonly limitMiB: number })
   | (StackSnapshot & { readonly type: 'seen' })
@@ -48,6 +49,8 @@ export interface WatchInit extends WatchLimits {
   readonly parent: number
   readonly heapMiB: number
   readonly shared: Int32Array
+  /** See `callCounts` in served-call.ts. */
+  readonly callCounts: Int32Array
 }
 
 /** Indexes into the array that the main thread shares with the watchdog thread. */
@@ -78,7 +81,7 @@ const nameCharactersMax = 120
 export function parseReport(line: string): WatchReport | undefined {
   if (line.length > lineCharactersMax) return undefined
   const value = maybeParseJson(line)
-  const { type, frames, call, silentMs, isMixed, isStarved, usedMiB, limitMiB } = (value ?? {}) as Record<
+  const { type, frames, call, silentMs, isMixed, mayBeByOthers, usedMiB, limitMiB } = (value ?? {}) as Record<
     string,
     unknown
   >
@@ -86,7 +89,7 @@ export function parseReport(line: string): WatchReport | undefined {
   const snapshot = { frames: toFrames(frames), ...defined({ call: served }) }
   if (type === 'seen' || type === 'ending') return { type, ...snapshot }
   if (type === 'stalled' && isCount(silentMs))
-    return { type, silentMs, isMixed: isMixed === true, isStarved: isStarved === true, ...snapshot }
+    return { type, silentMs, isMixed: isMixed === true, mayBeByOthers: mayBeByOthers === true, ...snapshot }
   if (type === 'memory' && isCount(usedMiB) && isCount(limitMiB)) return { type, usedMiB, limitMiB, ...snapshot }
   return undefined
 }

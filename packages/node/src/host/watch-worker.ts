@@ -3,6 +3,7 @@ import { Session, type Runtime } from 'node:inspector'
 import { parentPort, workerData } from 'node:worker_threads'
 import { mainThreadCpuMs } from './main-thread-time.js'
 import { ownMemory } from './own-memory.js'
+import { StallMeter, type StallReadings } from './stall-meter.js'
 import {
   busyCheckMs,
   framesMax,
@@ -27,7 +28,7 @@ import {
  * In the last two cases, the watchdog first pauses the main thread through V8 and reports its stack.
  */
 const init = workerData as WatchInit
-const { shared, parent, stallMs, memoryMiB, heapMiB } = init
+const { shared, callCounts, parent, stallMs, memoryMiB, heapMiB } = init
 
 /** How long to wait for the main thread to pause. Pausing is slow only if native code is running or the machine is busy. */
 const stackMs = { stalled: 5000, halfway: 2000, memory: 500 }
@@ -35,8 +36,6 @@ const stackMs = { stalled: 5000, halfway: 2000, memory: 500 }
 const evaluationMs = 2000
 /** How much memory use must grow before the watchdog sends another memory warning (a `seen` report). */
 const seenStepMiB = 32
-/** A blocked main thread counts as starved if it gets less than this share of a processor core. */
-const starvedShare = 0.25
 const bytesPerMiB = 1024 * 1024
 
 let beats = -1
@@ -46,10 +45,8 @@ let seenMiB = heapMiB - seenStepMiB
 let busy = false
 /** What the main thread was doing when half of `stallMs` had passed. */
 let halfway: StackSnapshot | undefined
-/** The processor time that the main thread has used during `silentMs`. */
-let silentCpuMs = 0
-/** The last reading of that time. A snapshot discards it, because snapshots use the main thread too. */
-let lastCpuMs: number | undefined
+/** Exists from a tenth of `stallMs` on. Calls that have ended before then are too short to explain the stall. */
+let meter: StallMeter | undefined
 
 let timer = setInterval(check, checkEveryMs)
 parentPort?.on('message', (everyMs: number) => {
@@ -92,7 +89,7 @@ function check(): void {
  * earlier snapshot shows the same caller.
  */
 function stallReport(last: StackSnapshot): WatchReport {
-  const stall = { type: 'stalled', silentMs, isStarved: silentCpuMs < starvedShare * silentMs } as const
+  const stall = { type: 'stalled', silentMs, mayBeByOthers: meter?.mayBeByOthers(silentMs) ?? true } as const
   if (halfway === undefined || callerIn(halfway) === callerIn(last)) return { ...stall, ...last }
   return { ...stall, isMixed: true, ...(halfway.call ? halfway : last) }
 }
@@ -107,16 +104,15 @@ function isSilent(): boolean {
   // Add up timer intervals instead of reading a clock. A clock keeps running while the machine is suspended, which would make the host look
   // blocked.
   silentMs = isServing && now === beats ? silentMs + checkEveryMs : 0
-  if (silentMs === 0) halfway = undefined
-  countCpuTime()
+  if (silentMs === 0) halfway = meter = undefined
+  if (silentMs >= stallMs / 10) meter ??= new StallMeter(readStall)
+  meter?.measure()
   beats = now
   return silentMs >= stallMs
 }
 
-function countCpuTime(): void {
-  const cpuMs = silentMs === 0 ? undefined : mainThreadCpuMs()
-  silentCpuMs = cpuMs === undefined ? 0 : silentCpuMs + cpuMs - (lastCpuMs ?? cpuMs)
-  lastCpuMs = cpuMs
+function readStall(): StallReadings {
+  return { cpuMs: mainThreadCpuMs(), begun: Atomics.load(callCounts, 0), answered: Atomics.load(callCounts, 1) }
 }
 
 function end(waitMs: number, toReport: (snapshot: StackSnapshot) => WatchReport): void {
@@ -149,7 +145,7 @@ const call = {
 
 /** Briefly pauses the main thread to read its stack and the call that it is serving. Calls `onSnapshot` exactly once. */
 function takeSnapshot(waitMs: number, onSnapshot: (snapshot: StackSnapshot) => void): void {
-  lastCpuMs = undefined
+  meter?.skip()
   const session = new Session()
   let isOver = false
   let frames: Array<{ readonly function: string; of?: string | undefined }> = []

@@ -130,6 +130,14 @@ function call(method: string, args: readonly unknown[] = [], remainingMs = 30_00
   )
 }
 
+/** Sends a health probe, and ignores its outcome. */
+async function probe(method: string): Promise<void> {
+  const header = { version: 1, revision: 1, className: 'Counter', seq: 0, doneBelow: 0, remainingMs: 30_000 }
+  await manager
+    .call({ ...header, method, caller: 'self', isProbe: true }, encodeValue([]), never)
+    .catch(() => undefined)
+}
+
 describe('a host whose code blocks the main thread', () => {
   // A sleeping thread gets no processor time, like a thread on an overloaded machine.
   it.each([
@@ -138,10 +146,16 @@ describe('a host whose code blocks the main thread', () => {
   ])('in a probe without processor time $verdict if $who has called', async ({ caller, by }) => {
     await start()
     await call('get', [], 30_000, undefined, caller)
-    const header = { version: 1, revision: 1, className: 'Counter', seq: 0, doneBelow: 0, remainingMs: 30_000 }
-    const probe = { ...header, method: 'sleep', caller: 'self', isProbe: true } as const
-    void manager.call(probe, encodeValue([]), never).catch(() => undefined)
+    void probe('sleep')
     await expect.poll(() => exits, { timeout: 30_000 }).toMatchObject([{ ending: { kind: 'stalled', by } }])
+  })
+
+  it('in a probe proves nothing while a call of a stranger is open', async () => {
+    await start()
+    void call('wait')
+    await call('get')
+    void probe('spin')
+    await expect.poll(() => exits, { timeout: 30_000 }).toMatchObject([{ ending: { kind: 'stalled', by: 'unknown' } }])
   })
 
   it.runIf(runsEverything)('is killed even if it was idle and therefore checked less often', async () => {
@@ -334,8 +348,7 @@ describe('a host that one of many callers crashes', () => {
 
   it('blames the code, and no caller, if a timer fails that the probe has started', async () => {
     await start()
-    const header = { version: 1, revision: 1, className: 'Counter', seq: 0, doneBelow: 0, remainingMs: 30_000 }
-    await manager.call({ ...header, method: 'startTimer', caller: 'me', isProbe: true }, encodeValue([]), never)
+    await probe('startTimer')
     await call('failTimer', [], 30_000, undefined, 'member')
     await expect
       .poll(() => exits, { timeout: 30_000 })
