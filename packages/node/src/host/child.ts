@@ -105,7 +105,8 @@ async function open(signal: AbortSignal): Promise<StateMeta> {
 async function rehearseBuilds(opened: HostRuntime): Promise<void> {
   await opened.built()
   if (simulationFailed === undefined) return
-  throw new InstarError(simulationFailed.machine ?? 'TransformFailed', `${simulationFailed.cause}.`)
+  const { machine, isLate = false, cause } = simulationFailed
+  throw new InstarError(machine ?? (isLate ? 'TransformTimeout' : 'TransformFailed'), `${cause}.`)
 }
 
 /** Returns a runtime that has not opened a state yet. After a close or a failure, creates a new runtime from the modules already imported. */

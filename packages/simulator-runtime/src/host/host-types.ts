@@ -85,6 +85,8 @@ export interface SimulationFailed {
    * not affected.
    */
   readonly machine?: ErrorCode
+  /** True if the conversion of an entry took too long while the state was built. */
+  readonly isLate?: boolean
 }
 
 /** The part of pino's Logger that the runtime uses. */

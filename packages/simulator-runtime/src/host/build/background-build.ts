@@ -1,4 +1,4 @@
-import { messageOf } from '@instar/core'
+import { InstarError, messageOf } from '@instar/core'
 import type { Deadlines } from '../call/deadlines.js'
 import type { Lane } from '../call/lane.js'
 import type { HostRuntimeLimits } from '../host-types.js'
@@ -232,7 +232,7 @@ export class BackgroundBuild {
   #inTime<T>(work: Promise<T>): Promise<T> {
     const { deadlines, limits } = this.#init
     return deadlines.limitFairly(work, limits.simulationMsMax, () => {
-      this.#over = new Error(`its mapping took longer than ${limits.simulationMsMax} ms`)
+      this.#over = new InstarError('TransformTimeout', `its mapping took longer than ${limits.simulationMsMax} ms`)
       return this.#over
     })
   }
