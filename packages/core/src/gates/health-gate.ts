@@ -9,6 +9,7 @@ import { countPeers, stoppingClasses } from '../roster/count.js'
 import { byId, type RosterQuery } from '../roster/tally.js'
 import { trialPolicy } from '../lifecycle/trial/trial-policy.js'
 import { supersederOf, upgradeAt, type VersionLog } from '../version-log/version-log.js'
+import { failedClass } from './failed-class.js'
 import { closed, namePeers, open, type GateState } from './gate.js'
 
 /** How many other peers must fail before the health gate closes. A single failure must never stop the whole network. */
@@ -33,8 +34,9 @@ const untried: ReadonlySet<Phase> = new Set<Phase>([
  * - The failed peers are a large enough share of their class (see `stoppingClasses`).
  *
  * A peer marks its failure as *local* if unknown callers may have caused it (decision 103). Other peers' local failures close the gate in
- * only two cases:
+ * only three cases:
  *
+ * - Before the upgrade of a changed class, if another class has failed to load the version and none of its peers has succeeded.
  * - Before the upgrade, if a rollback would lose writes at this peer. The operator then decides whether to take that risk.
  * - Before the commit, until this peer's own callers have used the version. Otherwise an idle peer would commit a bad version. The
  *   peer waits only if it has new code that it can roll back.
@@ -68,11 +70,22 @@ export function healthGate(state: PeerState, version: number, now: Now): GateSta
     const reason = `${ahead.peers.length} peers have given up version ${version}, or have moved to a version that this peer does not know (${namePeers(ahead.peers)}): waiting for newer trust documents`
     return closed('health', '§1', reason, ahead.peers, { kind: 'condition' })
   }
+  // Block only the upgrade, and not the loading. Otherwise two classes with failures would wait for each other.
+  const isReady = isPending && (own?.phase === 'introduced' || own?.phase === 'waiting') && isChanged(state, version)
+  const unable = isReady ? failedClass(state, version, now) : undefined
+  if (unable !== undefined) {
+    const reason = `version ${version} failed to load at ${unable.length} peers of another class (${namePeers(unable)}), and no peer of that class has loaded it: run \`instar upgrade resume ${version}\` there to try again, or here to go on without them`
+    return closed('health', '§1', reason, unable, { kind: 'condition' })
+  }
   const remedy = own === undefined ? undefined : remedyForLocalFailures(state, own)
   const suspected = remedy === undefined ? undefined : tooManyFailures(state, version, now, 'local')
   if (suspected === undefined) return open
   const reason = `${suspected.reason}, possibly because of unknown callers: ${remedy}`
   return closed('health', '§1', reason, suspected.peers, { kind: 'condition' })
+}
+
+function isChanged({ log, lineage }: PeerState, version: number): boolean {
+  return lineage !== undefined && upgradeAt(log, lineage, version) !== undefined
 }
 
 /** Looks for a class with enough failed peers to close the health gate, and returns those peers. */
