@@ -116,8 +116,8 @@ export type Fact =
    * The running host exited unexpectedly.
    * - `suspect` is the contract revision whose code caused the exit, if known.
    * - `crash` means that the process crashed, as opposed to being killed externally.
-   * - `mayBeByStrangers` means that background work crashed, and an untrusted caller may have queued that work. The peer then announces
-   *   any failure of a version as local.
+   * - `mayBeByStrangers` means that background work crashed, or that a probe blocked the host, and an untrusted caller may be the cause.
+   *   The peer then announces any failure of a version as local.
    */
   | {
       readonly fact: 'hostExited'

@@ -45,7 +45,10 @@ export interface HostEnding {
    * no call. Exception: during a trial, a past simulation object must keep running (P2), so the call is banned instead.
    */
   readonly refused: ServedCall | undefined
-  /** True if the host failed in background work, such as a module-level timer, and an untrusted caller may have queued that work. */
+  /**
+   * True if the host failed in background work, such as a module-level timer, and an untrusted caller may have queued that work. Also true
+   * if such a caller may have made a probe block the host.
+   */
   readonly mayBeByStrangers?: boolean
 }
 

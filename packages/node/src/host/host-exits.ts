@@ -42,13 +42,14 @@ export class HostExits {
   handle(host: HostProcess, exit: ProcessExit, wasServing: boolean): HostEnding {
     const { plan, facades, channel } = host
     const { calledBy } = this.#gate
-    const ending = judge(
-      this.#withUncertainStall(this.#withoutInnocentCall(exit, channel), channel),
+    const judged = judge(
+      this.#withoutInnocentCall(exit, channel),
       plan,
       facades,
       this.#gate.underWay(channel),
       calledBy
     )
+    const ending = this.#withDoubtAboutStall(judged, exit)
     // Ignore the exit of a host that was not serving calls. The peer stopped that host, so the service's code is not at fault.
     if (wasServing) {
       this.#faults.hostEnded(ending)
@@ -75,15 +76,16 @@ export class HostExits {
 
   /**
    * The watchdog may find a harmless probe or trusted call running, although a stranger's calls have used up the time or overloaded the
-   * machine. Such a stall counts like one in which several callers took part, so it is no evidence against the version.
+   * machine. Such a stall must not stop other peers. A probe's stall still makes this peer give up the version, because the probe may really
+   * hang.
    */
-  #withUncertainStall(exit: ProcessExit, channel: HostChannel): ProcessExit {
-    const { watch } = exit
-    if (watch?.type !== 'stalled' || watch.mayBeByOthers !== true || watch.call?.hops !== 0) return exit
-    const isWitness = this.#gate.isLikeProbe(channel, watch.call) || this.#isVouched(watch.call.caller)
-    return isWitness && mayHaveStrangersInput(this.#gate.calledBy)
-      ? { ...exit, watch: { ...watch, isMixed: true } }
-      : exit
+  #withDoubtAboutStall(ending: HostEnding, { watch }: ProcessExit): HostEnding {
+    const isInDoubt = watch?.type === 'stalled' && watch.mayBeByOthers === true
+    if (!isInDoubt || !mayHaveStrangersInput(this.#gate.calledBy)) return ending
+    const { by } = ending
+    if (by === undefined) return { ...ending, mayBeByStrangers: true }
+    const isWitness = by !== 'unknown' && by.isForwarded !== true && this.#isVouched(by.caller)
+    return isWitness ? { ...ending, by: { ...by, isUncertain: true } } : ending
   }
 
   #banCause({ refused, blame, by, kind, cause }: HostEnding, { facades }: HostProcess): void {

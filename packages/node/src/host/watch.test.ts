@@ -139,23 +139,37 @@ async function probe(method: string): Promise<void> {
 }
 
 describe('a host whose code blocks the main thread', () => {
+  const expectEnding = (ending: object) =>
+    expect.poll(() => exits, { timeout: 30_000 }).toMatchObject([{ ending: { kind: 'stalled', ...ending } }])
+
   // A sleeping thread gets no processor time, like a thread on an overloaded machine.
   it.each([
-    { who: 'a stranger', caller: 'me', verdict: 'proves nothing', by: 'unknown' },
-    { who: 'only a trusted peer', caller: 'member', verdict: 'blames the code', by: undefined }
-  ])('in a probe without processor time $verdict if $who has called', async ({ caller, by }) => {
-    await start()
-    await call('get', [], 30_000, undefined, caller)
-    void probe('sleep')
-    await expect.poll(() => exits, { timeout: 30_000 }).toMatchObject([{ ending: { kind: 'stalled', by } }])
-  })
+    { who: 'a stranger', caller: 'me', failure: 'local', mayBeByStrangers: true },
+    { who: 'only a trusted peer', caller: 'member', failure: 'general', mayBeByStrangers: false }
+  ])(
+    'in a probe without processor time has a $failure failure if $who has called',
+    async ({ caller, mayBeByStrangers }) => {
+      await start()
+      await call('get', [], 30_000, undefined, caller)
+      void probe('sleep')
+      await expectEnding({ by: undefined, mayBeByStrangers })
+    }
+  )
 
-  it('in a probe proves nothing while a call of a stranger is open', async () => {
+  it('in a probe has a local failure while a call of a stranger is open', async () => {
     await start()
     void call('wait')
     await call('get')
     void probe('spin')
-    await expect.poll(() => exits, { timeout: 30_000 }).toMatchObject([{ ending: { kind: 'stalled', by: 'unknown' } }])
+    await expectEnding({ by: undefined, mayBeByStrangers: true })
+  })
+
+  it('in a trusted call proves nothing while a call of a stranger is open', async () => {
+    await start()
+    void call('wait')
+    await call('get')
+    void call('spin', [], 30_000, undefined, 'member')
+    await expectEnding({ by: { caller: 'member', isUncertain: true } })
   })
 
   it.runIf(runsEverything)('is killed even if it was idle and therefore checked less often', async () => {
