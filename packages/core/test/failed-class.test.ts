@@ -5,7 +5,7 @@ import { classUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation } from './simulation.js'
 
-const store: Admission = { ...certificate, class: 'Store' }
+const store = { ...certificate, class: 'Store' } as Admission
 
 /** Starts a peer of the class `Counter`. Version 2 also changes the class `Store`, whose peers announce these phases. */
 function withStores(phases: readonly Phase[], admission = store) {
