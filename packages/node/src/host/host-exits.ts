@@ -55,7 +55,16 @@ export class HostExits {
       this.#faults.hostEnded(ending)
       this.#banCause(ending, host)
     }
-    this.#gate.ended(channel, call => didCrashHost(ending, call, this.#isVouched(call.caller), calledBy), ending.cause)
+    // If the work of several callers filled a stall, a trusted peer's queued call may just have run at the wrong moment.
+    const isMixed = exit.watch?.type === 'stalled' && exit.watch.isMixed === true && mayHaveStrangersInput(calledBy)
+    this.#gate.ended(
+      channel,
+      call => {
+        const isTrusted = this.#isVouched(call.caller)
+        return !(isTrusted && isMixed) && didCrashHost(ending, call, isTrusted, calledBy)
+      },
+      ending.cause
+    )
     this.#endings.set(host, ending)
     return ending
   }

@@ -90,12 +90,13 @@ function check(): void {
  */
 function stallReport(last: StackSnapshot): WatchReport {
   const stall = { type: 'stalled', silentMs, mayBeByOthers: meter?.mayBeByOthers(silentMs) ?? true } as const
-  if (halfway === undefined || callerIn(halfway) === callerIn(last)) return { ...stall, ...last }
+  if (halfway === undefined || sourceOf(halfway) === sourceOf(last)) return { ...stall, ...last }
   return { ...stall, isMixed: true, ...(halfway.call ? halfway : last) }
 }
 
-function callerIn({ call }: StackSnapshot): string | null | undefined {
-  return call && call.caller
+/** Identifies whose work a snapshot shows. A peer passes on the input of many callers, so each of its sessions counts separately. */
+function sourceOf({ call }: StackSnapshot): string | null | undefined {
+  return call && (call.hops > 0 ? `${call.caller} ${call.session}` : call.caller)
 }
 
 function isSilent(): boolean {
