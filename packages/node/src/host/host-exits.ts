@@ -55,18 +55,19 @@ export class HostExits {
       this.#faults.hostEnded(ending)
       this.#banCause(ending, host)
     }
-    // If the work of several callers filled a stall, a trusted peer's queued call may just have run at the wrong moment.
-    const isMixed = exit.watch?.type === 'stalled' && exit.watch.isMixed === true && mayHaveStrangersInput(calledBy)
-    this.#gate.ended(
-      channel,
-      call => {
-        const isTrusted = this.#isVouched(call.caller)
-        return !(isTrusted && isMixed) && didCrashHost(ending, call, isTrusted, calledBy)
-      },
-      ending.cause
-    )
+    this.#gate.ended(channel, call => this.#mustFail(call, ending, exit), ending.cause)
     this.#endings.set(host, ending)
     return ending
+  }
+
+  /** Whether an unanswered call fails, instead of being sent to the next host. */
+  #mustFail(call: Parameters<typeof didCrashHost>[1], ending: HostEnding, { watch }: ProcessExit): boolean {
+    const { calledBy } = this.#gate
+    const isTrusted = this.#isVouched(call.caller)
+    // If the work of several callers filled a stall, a trusted peer's queued call may just have run at the wrong moment.
+    if (isTrusted && watch?.type === 'stalled' && watch.isMixed === true && mayHaveStrangersInput(calledBy))
+      return false
+    return didCrashHost(ending, call, isTrusted, calledBy)
   }
 
   /**

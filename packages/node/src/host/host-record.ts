@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { errorCodeOf, messageOf } from '@instar/core'
 import type { Logger } from 'pino'
+import { statFields } from './proc-stat.js'
 
 interface Entry {
   readonly boot: string
@@ -101,9 +102,7 @@ function isSame(pid: number, recorded: string): boolean {
 function entryOf(pid: number): Entry | undefined {
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, 'utf8')
-    // The second field is the program name in parentheses, and can contain any characters. So look for the last `)`: the third field
-    // follows it.
-    const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
+    const fields = statFields(stat)
     const [state, startTicks] = [fields[0], fields[19]]
     if (startTicks === undefined || state === 'Z' || state === 'X') return undefined
     return { boot: readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim(), startTicks }

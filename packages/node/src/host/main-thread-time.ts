@@ -1,4 +1,5 @@
 import { readFileSync } from 'node:fs'
+import { statFields } from './proc-stat.js'
 
 /** Linux reports processor time in ticks of this length. */
 const tickMs = 10
@@ -9,10 +10,9 @@ const tickMs = 10
  */
 export function mainThreadCpuMs(): number {
   try {
-    const stat = readFileSync(`/proc/self/task/${process.pid}/stat`, 'latin1')
-    // The program's name in parentheses can contain spaces, so count the fields after it. These two are user time and system time.
-    const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
-    return (Number(fields[11]) + Number(fields[12])) * tickMs
+    const fields = statFields(readFileSync(`/proc/self/task/${process.pid}/stat`, 'latin1'))
+    const [userTicks, systemTicks] = [Number(fields[11]), Number(fields[12])]
+    return (userTicks + systemTicks) * tickMs
   } catch {
     // The system is not Linux, or this host is confined.
     const { user, system } = process.cpuUsage()

@@ -49,8 +49,8 @@ export interface WatchInit extends WatchLimits {
   readonly parent: number
   readonly heapMiB: number
   readonly shared: Int32Array
-  /** See `callCounts` in served-call.ts. */
-  readonly callCounts: Int32Array
+  /** How many calls the host has begun and answered. Each array is shared memory with one number. */
+  readonly callCounts: Readonly<Record<'begun' | 'answered', Int32Array>>
 }
 
 /** Indexes into the array that the main thread shares with the watchdog thread. */

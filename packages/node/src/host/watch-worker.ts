@@ -45,7 +45,7 @@ let seenMiB = heapMiB - seenStepMiB
 let busy = false
 /** What the main thread was doing when half of `stallMs` had passed. */
 let halfway: StackSnapshot | undefined
-/** Exists from a tenth of `stallMs` on. Calls that have ended before then are too short to explain the stall. */
+/** Measures the current stall. It starts after a tenth of `stallMs`, because calls that end sooner cannot explain the stall. */
 let meter: StallMeter | undefined
 
 let timer = setInterval(check, checkEveryMs)
@@ -113,7 +113,11 @@ function isSilent(): boolean {
 }
 
 function readStall(): StallReadings {
-  return { cpuMs: mainThreadCpuMs(), begun: Atomics.load(callCounts, 0), answered: Atomics.load(callCounts, 1) }
+  return {
+    cpuMs: mainThreadCpuMs(),
+    begun: Atomics.load(callCounts.begun, 0),
+    answered: Atomics.load(callCounts.answered, 0)
+  }
 }
 
 function end(waitMs: number, toReport: (snapshot: StackSnapshot) => WatchReport): void {

@@ -1,6 +1,7 @@
 // Reads Linux's list of processes. On a system without /proc, the list is empty.
 
 import { readdirSync, readFileSync } from 'node:fs'
+import { statFields } from '../../host/proc-stat.js'
 
 export interface ProcessEntry {
   readonly pid: number
@@ -21,8 +22,7 @@ export function listProcesses(): ProcessEntry[] {
 export function findProcess(pid: number): ProcessEntry | undefined {
   const stat = readProc(`${pid}/stat`)
   if (stat === '') return undefined
-  // The second field is the name of the program in parentheses, and can contain any characters. The third field follows the last `)`.
-  const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
+  const fields = statFields(stat)
   // The zombie state applies only to the main thread. Check the thread count too, because other threads may still hold file locks.
   const hasEnded = (fields[0] === 'Z' || fields[0] === 'X') && Number(fields[17]) <= 1
   if (hasEnded) return undefined
