@@ -95,18 +95,24 @@ export function waitUntilCommitted(words: string, peers: Peers, share: number): 
   return waitForPeers(`${words} ${formatPeerList({ peers: left, count })}`, left)
 }
 
-/**
- * Whether another peer upgrades before this peer. The order is by stage and then by id. Ordering by id alone could deadlock, because the
- * first stage and later stages would wait for each other.
- */
+/** Whether another peer takes its turn before this peer. */
 export function comesBefore(other: PeerFacts, { self, stages = [] }: ScheduleFacts): boolean {
-  const difference = stageOf(stages, other) - stageOf(stages, self)
+  const difference = compareTurns(stages, other, self)
   return difference === 0 ? other.peer < self.peer : difference < 0
 }
 
-/** Sorts peers into upgrade order: by stage, then by id. The input must already be sorted by id. */
+/** Sorts peers into the order of their turns. The input must already be sorted by id. */
 export function inOrderOfTurns(peers: readonly PeerFacts[], { stages }: ScheduleFacts): readonly PeerFacts[] {
-  return stages === undefined ? peers : peers.toSorted((a, b) => stageOf(stages, a) - stageOf(stages, b))
+  return stages === undefined ? peers : peers.toSorted((a, b) => compareTurns(stages, a, b))
+}
+
+/**
+ * Turns follow the stages, or else peers would wait for each other in a circle. With percentage stages, they also follow the roll-out
+ * positions. Peers that trust different peers can disagree about who is in such a stage, but they agree on who has the lower position.
+ */
+function compareTurns(stages: readonly Stage[], a: Placed, b: Placed): number {
+  const difference = stageOf(stages, a) - stageOf(stages, b)
+  return difference === 0 && stages.some(stage => 'percent' in stage) ? a.place - b.place : difference
 }
 
 function stageOf(stages: readonly Stage[], peer: Placed): number {
