@@ -103,7 +103,7 @@ export class DemoRun {
   }
 }
 
-/** Kills a peer and its host process. Both are in one process group. */
+/** Kills a peer's process group. Its host then exits by itself. */
 function killGroup(pid: number): void {
   try {
     process.kill(-pid, 'SIGKILL')

@@ -20,6 +20,7 @@ import { dataDescriptor, hostChannelLimits, type LoadRequest, type StageReport }
 import { createHostEnd, type FromHost } from './host-requests.js'
 import { lockHost } from './lock-host.js'
 import { ownMemory } from './own-memory.js'
+import { killProcessGroup } from './process-group.js'
 import { serveCall } from './served-call.js'
 import { Watch } from './watch.js'
 
@@ -242,12 +243,15 @@ function reportCrash(thrown: unknown): void {
   setTimeout(() => process.exit(crashExitCode), 500)
 }
 
-// Ctrl-C in a terminal sends SIGINT to the host too. Ignore it: the peer stops the host after the running calls finish.
+// A terminal or a service manager may signal the host too. Ignore that: the peer stops the host after the running calls finish.
 process.on('SIGINT', () => undefined)
 process.on('SIGTERM', () => undefined)
 process.on('uncaughtException', reportCrash)
 process.on('unhandledRejection', reportCrash)
-process.once('disconnect', () => process.exit(0))
+process.once('disconnect', () => {
+  killProcessGroup(process.pid)
+  process.exit(0)
+})
 process.on(
   'message',
   createHostEnd(

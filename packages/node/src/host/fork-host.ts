@@ -39,7 +39,9 @@ export function forkHost({ name, heapMiB, watch = defaultWatch, execArgv }: Fork
       execArgv: [`--max-old-space-size=${heapMiB}`, ...execArgv],
       env: { NODE_ENV: process.env['NODE_ENV'], TZ: process.env['TZ'], TMPDIR: process.env['TMPDIR'] },
       stdio: [...stdio, ...hideDescriptors(stdio.length)],
-      serialization: 'advanced'
+      serialization: 'advanced',
+      // An unconfined host can start helper processes. With a process group of its own, they can be killed together with the host.
+      detached: execArgv.length === 0
     })
     // If too many files are open, Node does not throw. It returns a child without `stdio`, although its types say otherwise.
     if ((child.stdio as unknown) !== undefined) return child

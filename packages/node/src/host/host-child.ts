@@ -7,6 +7,7 @@ import { followLines, HostOutput } from './host-output.js'
 import { dataDescriptor, hostChannelLimits } from './host-protocol.js'
 import type { FromHost, ToHost } from './host-requests.js'
 import type { ProcessExit } from './process-exit.js'
+import { killProcessGroup } from './process-group.js'
 import { parseReport, reportDescriptor, type WatchReport } from './watch-report.js'
 import type { HostProcessInit } from './host-process-init.js'
 
@@ -100,7 +101,10 @@ export class HostChild {
     // Node emits `close` once all output has been read. That may never happen if a child of the host keeps the output open, so listen for
     // `exit` too.
     this.#child.once('close', (code, signal) => ended(code, signal))
-    this.#child.once('exit', (code, signal) => setTimeout(ended, lastOutputMs, code, signal))
+    this.#child.once('exit', (code, signal) => {
+      killProcessGroup(this.pid)
+      setTimeout(ended, lastOutputMs, code, signal)
+    })
     this.#child.once('error', error => {
       log.warn({ err: error }, 'the host process failed')
       if (this.#child.pid === undefined) ended(null, null, error.message)

@@ -5,6 +5,7 @@ import { setTimeout } from 'node:timers/promises'
 import { errorCodeOf, messageOf } from '@instar/core'
 import type { Logger } from 'pino'
 import { statFields } from './proc-stat.js'
+import { killProcessGroup } from './process-group.js'
 
 interface Entry {
   readonly boot: string
@@ -84,6 +85,7 @@ export async function endOrphans(
 }
 
 async function end(pid: number, recorded: string): Promise<void> {
+  killProcessGroup(pid)
   try {
     process.kill(pid, 'SIGKILL')
   } catch (thrown) {

@@ -3,6 +3,7 @@ import { Session, type Runtime } from 'node:inspector'
 import { parentPort, workerData } from 'node:worker_threads'
 import { mainThreadCpuMs } from './main-thread-time.js'
 import { ownMemory } from './own-memory.js'
+import { killProcessGroup } from './process-group.js'
 import { StallMeter, type StallReadings } from './stall-meter.js'
 import {
   busyCheckMs,
@@ -192,5 +193,6 @@ function takeSnapshot(waitMs: number, onSnapshot: (snapshot: StackSnapshot) => v
 }
 
 function kill(): void {
+  killProcessGroup(process.pid)
   process.kill(process.pid, 'SIGKILL')
 }
