@@ -38,7 +38,7 @@ function rollOut(seed: number, strategy: Strategy): { readonly mostAtOnce: numbe
   return { mostAtOnce, ms: simulation.nowMs - startMs }
 }
 
-describe.each<Strategy>([{ type: 'rolling', maxUnavailable: 1 }, { type: 'minimizeStateLoss' }])('$type', turns => {
+describe.each([{ type: 'rolling', maxUnavailable: 1 }, { type: 'minimizeStateLoss' }] as const)('$type', turns => {
   it.each<[string, Stage[]]>([
     ['one percentage stage', [{ percent: 10 }]],
     ['two percentage stages', [{ percent: 10 }, { percent: 50 }]]
