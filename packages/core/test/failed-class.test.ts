@@ -7,11 +7,14 @@ import { Simulation } from './simulation.js'
 
 const store = { ...certificate, class: 'Store' } as Admission
 
-/** Starts a peer of the class `Counter`. Version 2 also changes the class `Store`, whose peers announce these phases. */
-function withStores(phases: readonly Phase[], admission = store) {
+/**
+ * Starts a peer of the class `Counter`, and publishes the versions up to `newest`. Each also changes the class `Store`, whose peers announce
+ * these phases for version 2.
+ */
+function withStores(phases: readonly Phase[], admission = store, newest = 2) {
   const simulation = new Simulation({ peers: 1, seed: 1 })
   const peer = simulation.peers[0]!
-  const [first, second] = versions(2, version => ({
+  const [first, ...later] = versions(newest, version => ({
     classes: [
       classUpgrade(version),
       classUpgrade(version, { newClass: 'Store', ...(version > 1 && { oldClass: 'Store' }) })
@@ -20,8 +23,8 @@ function withStores(phases: readonly Phase[], admission = store) {
   peer.boot()
   simulation.publish(first!.descriptor)
   simulation.run(() => peer.isSettledAt(1))
-  simulation.publish(second!.descriptor)
-  simulation.run(() => peer.state.log.length === 2)
+  for (const { descriptor } of later) simulation.publish(descriptor)
+  simulation.run(() => peer.state.log.length === newest)
   const announce = (i: number, phase: Phase, seq = 1): void => {
     const announcement = claim(peer, `store ${i}`, 2, phase, seq)
     const versions = announcement.versions.map(each => ({
@@ -37,21 +40,31 @@ function withStores(phases: readonly Phase[], admission = store) {
   }
   for (const [i, phase] of phases.entries()) announce(i, phase)
   wait()
-  return { peer, announce, wait }
+  return { simulation, peer, announce, wait }
 }
 
 const twoFailed: readonly Phase[] = ['introduceFailed', 'introduceFailed']
 
 describe('if another class has failed to load a version, although only locally,', () => {
-  it('a peer loads the version, but upgrades only once a peer of that class has loaded it', () => {
-    const { peer, announce, wait } = withStores(twoFailed)
+  it('a peer loads the version, but upgrades only once a peer of that class has passed its probation', () => {
+    const { peer, announce, wait } = withStores([...twoFailed, 'introduceFailed'])
     expect([phaseOf(peer, 2), peer.state.versions.get(2)?.reason]).toEqual([
       'waiting',
-      expect.stringContaining('2 peers of another class')
+      expect.stringContaining('3 peers of another class')
     ])
     announce(0, 'probation', 2)
     wait()
+    expect(peer.state.running).toBe(1)
+    announce(0, 'waiting', 3)
+    wait()
     expect(peer.state.running).toBe(2)
+  })
+
+  it('a signed resume does not let a peer go on, because the failed peers try again', () => {
+    const { peer, wait } = withStores(twoFailed)
+    peer.trust({ fact: 'resume', version: 2, order: '2026-02-01T00:00:00.000Z' })
+    wait()
+    expect(peer.state.running).toBe(1)
   })
 
   it('the operator can let a peer go on', () => {
@@ -59,6 +72,17 @@ describe('if another class has failed to load a version, although only locally,'
     peer.input({ fact: 'operator', word: 'resume', version: 2 })
     wait()
     expect(peer.state.running).toBe(2)
+  })
+
+  it('a peer waits again before the next version, which that class cannot load either', () => {
+    const { simulation, peer, wait } = withStores(twoFailed, store, 3)
+    peer.input({ fact: 'operator', word: 'resume', version: 2 })
+    simulation.run(() => peer.isCommittedAt(2))
+    wait()
+    expect([peer.state.running, peer.state.versions.get(3)?.reason]).toEqual([
+      2,
+      expect.stringContaining('cannot load version 3')
+    ])
   })
 
   it.each<[string, readonly Phase[], Admission]>([

@@ -5,14 +5,17 @@ import { countPeers, stoppingClasses } from '../roster/count.js'
 import { announcedProgress, phaseAt } from '../roster/entry.js'
 import type { SortedList } from '../roster/sorted-list.js'
 import { byId } from '../roster/tally.js'
-import { upgradeAt } from '../version-log/version-log.js'
+import { supersederOf, upgradeAt } from '../version-log/version-log.js'
 
 /**
- * Looks for another class that cannot load a version at all, and returns its failed peers. Their failures may be local, but this peer's new
- * code would still find no peer of that class that answers its calls. Only trusted peers count, on both sides.
+ * Looks for another class that cannot load a version at all, and returns its failed peers. They may have failed at an earlier version, and
+ * their failures may be local. But this peer's new code would still find no peer of that class that answers its calls. Only trusted peers
+ * count, on both sides.
  */
 export function failedClass(state: PeerState, version: number, now: Now): SortedList<string> | undefined {
-  const resumedMonoMs = state.resumedHere.get(version)?.monoMs ?? -Infinity
+  // A signed resume makes the failed peers try again, so it is no reason to go on without them.
+  const resumed = state.resumedHere.get(version)
+  const resumedMonoMs = resumed?.isByOperator === true ? resumed.monoMs : -Infinity
   const failed = stoppingClasses(state, now, {
     name: 'not introduced',
     version,
@@ -20,10 +23,15 @@ export function failedClass(state: PeerState, version: number, now: Now): Sorted
     keyOf: ({ entry, announcement, isVouched, isOwnClass, objectsAs, objectsIn }) =>
       isVouched &&
       !isOwnClass &&
-      announcedProgress(announcement, version)?.phase === 'introduceFailed' &&
-      (entry.troubleMonoMs.get(version) ?? Infinity) > resumedMonoMs &&
       objectsAs !== undefined &&
-      upgradeAt(state.log, objectsAs, version) !== undefined
+      announcement.versions.some(
+        each =>
+          announcedProgress(announcement, each.version)?.phase === 'introduceFailed' &&
+          each.version <= version &&
+          (supersederOf(state.log, each.version) ?? Infinity) > version &&
+          (entry.troubleMonoMs.get(each.version) ?? Infinity) > resumedMonoMs &&
+          upgradeAt(state.log, objectsAs, each.version) !== undefined
+      )
         ? objectsIn
         : undefined,
     listing: byId
@@ -32,10 +40,13 @@ export function failedClass(state: PeerState, version: number, now: Now): Sorted
   const introduced = countPeers(state, now, {
     name: 'introduced',
     version,
-    keyOf({ announcement, committed, isVouched, objectsIn }) {
+    keyOf({ announcement, committed, isReachable, isVouched, objectsIn }) {
       const phase = phaseAt(announcement, version, committed) ?? 'known'
-      const hasLoaded = comparePhases(phase, 'probation') >= 0 && comparePhases(phase, 'retired') <= 0
-      return isVouched && hasLoaded ? objectsIn : undefined
+      const hasLoaded = comparePhases(phase, 'introduced') >= 0 && comparePhases(phase, 'retired') <= 0
+      const isOnProbation = announcement.versions.some(each => each.phase === 'probation' && each.version <= version)
+      // A later version counts too. A peer that catches up must be able to pass through a retired version.
+      const isServing = isReachable && (announcement.served?.[1] ?? 0) >= version
+      return isVouched && hasLoaded && !isOnProbation && isServing ? objectsIn : undefined
     },
     listing: byId
   })

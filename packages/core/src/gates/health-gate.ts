@@ -36,7 +36,7 @@ const untried: ReadonlySet<Phase> = new Set<Phase>([
  * A peer marks its failure as *local* if unknown callers may have caused it (decision 103). Other peers' local failures close the gate in
  * only three cases:
  *
- * - Before the upgrade of a changed class, if another class has failed to load the version and none of its peers has succeeded.
+ * - Before the upgrade of a changed class, if another class has failed to load the version and none of its trusted peers serves it.
  * - Before the upgrade, if a rollback would lose writes at this peer. The operator then decides whether to take that risk.
  * - Before the commit, until this peer's own callers have used the version. Otherwise an idle peer would commit a bad version. The
  *   peer waits only if it has new code that it can roll back.
@@ -74,7 +74,7 @@ export function healthGate(state: PeerState, version: number, now: Now): GateSta
   const isReady = isPending && (own?.phase === 'introduced' || own?.phase === 'waiting') && isChanged(state, version)
   const unable = isReady ? failedClass(state, version, now) : undefined
   if (unable !== undefined) {
-    const reason = `version ${version} failed to load at ${unable.length} peers of another class (${namePeers(unable)}), and no peer of that class has loaded it: run \`instar upgrade resume ${version}\` there to try again, or here to go on without them`
+    const reason = `${unable.length} peers of another class (${namePeers(unable)}) cannot load version ${version}, and no trusted peer of that class serves it: resume the failed version there, or run \`instar upgrade resume ${version}\` here to go on without them`
     return closed('health', '§1', reason, unable, { kind: 'condition' })
   }
   const remedy = own === undefined ? undefined : remedyForLocalFailures(state, own)
