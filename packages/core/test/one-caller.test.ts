@@ -267,3 +267,30 @@ describe('a version on trial', () => {
     }
   )
 })
+
+describe('if calls of two trusted callers block the host', () => {
+  /** For each of the two calls, `doubts` says whether a stranger may have slowed it down. */
+  function afterStalls(revision: number, doubts: readonly boolean[]) {
+    const simulation = network(3, { probationMs: minute })
+    const [peer, ...callers] = simulation.peers as [SimulatedPeer, ...SimulatedPeer[]]
+    for (const [i, mayBeByStrangers] of doubts.entries()) {
+      simulation.run(() => phaseOf(peer, 2) !== 'introducing' && serves(peer, 2))
+      crashHost(peer, { suspect: 2, by: { caller: callers[i]!.id, revision }, mayBeByStrangers })
+    }
+    const { phase, isLocal } = peer.state.versions.get(2)!
+    return phase === 'introduceFailed' ? (isLocal === true ? 'local' : 'general') : 'none'
+  }
+
+  it.each([
+    [[false, false], 'general'],
+    [[true, false], 'local'],
+    [[false, true], 'local'],
+    [[true, true], 'local']
+  ])('at the new version, with doubts %j, the failure is %s', (doubts, failure) => {
+    expect(afterStalls(2, doubts)).toBe(failure)
+  })
+
+  it('at the old version, doubtful stalls are no failure of the new one', () => {
+    expect(afterStalls(1, [true, true])).toBe('none')
+  })
+})

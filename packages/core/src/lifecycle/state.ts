@@ -188,6 +188,8 @@ export interface VersionProgress {
   missedProbation: true | undefined
   /** The trusted callers whose calls made code of this version fail (§2c); see `isEvidence`. */
   readonly witnesses: Set<string>
+  /** The trusted callers whose calls may have made code of this version fail; see `isLocalEvidence`. */
+  readonly possibleWitnesses: Set<string>
   /** Set while the host runs without the version's simulation object, after a failure that proves nothing (§2c); see `leaveOut`. */
   leftOut: LeftOut | undefined
   /** This peer's progress in the staggered introduction of the version (§2b). Set once the version is ready to be introduced. */

@@ -73,6 +73,7 @@ export function newProgress(version: number, phase: Phase, wallMs: number): Vers
     isSuspected: false,
     missedProbation: undefined,
     witnesses: new Set(),
+    possibleWitnesses: new Set(),
     leftOut: undefined,
     ramp: undefined,
     lack: undefined,

@@ -1,8 +1,9 @@
-import { CallError, defined, originalCaller, toCallError } from '@instar/core'
+import { CallError, defined, toCallError } from '@instar/core'
 import type { Cancellation, Channel } from '@instar/rpc'
 import type { HealthWatch } from '../health/health-watch.js'
 import { CallQueue, type HoldLimits, type PendingCall } from './call-queue.js'
-import type { CalledBy } from './host-ending.js'
+import { CallerHistory, type CalledBy } from './caller-history.js'
+import type { InterruptedCall } from './host-ending.js'
 import type { HostCallHeader } from './host-port.js'
 
 export type HostChannel = Pick<Channel, 'request'>
@@ -43,7 +44,7 @@ interface UnsettledCalls {
   /** Calls that timed out since the host last responded. The host may still be running them. */
   readonly overrun: HostCallHeader[]
   /** Why the host ended. Undefined until that is known. */
-  ending: { readonly didCrashHost: (call: HostCallHeader) => boolean; readonly cause: string } | undefined
+  ending: { readonly didCrashHost: (call: InterruptedCall) => boolean; readonly cause: string } | undefined
 }
 
 const overrunMax = 64
@@ -66,7 +67,7 @@ export class CallGate {
   readonly #queue: CallQueue
   #state: CallGate['state'] = 'down'
   #host: HostChannel | undefined
-  #calledBy: CalledBy = 'nobody'
+  readonly #callers: CallerHistory<HostChannel>
   #order = 0
   #running = 0
   readonly #count = { total: 0, cut: 0, resent: 0, heldTotal: 0, refused: 0 }
@@ -74,6 +75,7 @@ export class CallGate {
 
   constructor(init: CallGateInit) {
     this.#init = init
+    this.#callers = new CallerHistory(init.isVouched)
     this.#queue = new CallQueue(init.limits, init.now, (call, why) => this.#expired(call, why))
   }
 
@@ -121,7 +123,7 @@ export class CallGate {
    * Decides the outcome of the calls that were running when `host` exited. Calls that caused the exit fail. Other calls are resent if
    * resending is safe.
    */
-  ended(host: HostChannel, didCrashHost: (call: HostCallHeader) => boolean, cause: string): void {
+  ended(host: HostChannel, didCrashHost: (call: InterruptedCall) => boolean, cause: string): void {
     const unsettled = this.#unsettledOf(host)
     unsettled.ending = { didCrashHost, cause }
     for (const { call, error } of unsettled.interrupted.splice(0)) this.#settle(call, host, error, unsettled.ending)
@@ -139,9 +141,9 @@ export class CallGate {
     return [...each.values()]
   }
 
-  /** The least trusted kind of caller so far. Calls to earlier hosts count, because their input can outlive a process in a file. */
+  /** The least trusted kind of caller so far. */
   get calledBy(): CalledBy {
-    return this.#calledBy
+    return this.#callers.calledBy
   }
 
   /** Whether a call has the same caller and method as the probes that `host` has received. */
@@ -225,11 +227,7 @@ export class CallGate {
     const sentAt = call.arrivedAt + delayMs
     const unsettled = this.#unsettledOf(to)
     if (call.header.isProbe === true) unsettled.lastProbe = call.header
-    else if (this.#calledBy !== 'stranger') {
-      if (this.#init.isVouched?.(originalCaller(call.header.caller)) !== true) this.#calledBy = 'stranger'
-      else if ((call.header.hops ?? 0) > 0) this.#calledBy = 'forwarder'
-      else if (this.#calledBy === 'nobody') this.#calledBy = 'trusted'
-    }
+    else this.#callers.add(call.header, to)
     if (call.sends++ > 0) this.#count.resent++
     // Copy the header only if it must change. Most calls are sent immediately and unchanged.
     const isRepeat = call.executed === 'unknown'
@@ -278,7 +276,7 @@ export class CallGate {
   }
 
   #settle(call: Waiting, from: HostChannel, error: CallError, ending: NonNullable<UnsettledCalls['ending']>): void {
-    if (!ending.didCrashHost(call.header)) {
+    if (!ending.didCrashHost({ ...call.header, hasSharedHost: this.#callers.hasSharedHost(call.header, from) })) {
       this.#resendOrFail(call, from, error)
       return
     }

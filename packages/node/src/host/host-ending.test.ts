@@ -1,7 +1,8 @@
 import type { HostPlan, SimulationPlan } from '@instar/core'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import { describe, expect, it } from 'vitest'
-import { didCrashHost, isUnrelatedToBuild, judge, type CalledBy } from './host-ending.js'
+import type { CalledBy } from './caller-history.js'
+import { didCrashHost, isUnrelatedToBuild, judge } from './host-ending.js'
 import type { ProcessExit } from './process-exit.js'
 import type { ServedCall } from './served-call.js'
 import type { StackSnapshot } from './watch-report.js'
@@ -150,6 +151,20 @@ describe('a failure that another caller can have caused is no evidence', () => {
     const watch = { type: 'stalled', silentMs: 1, frames: [], call: { ...served(1), isAnswered: true } } as const
     const ending = judge({ ...stalled, watch }, planOf(1), [facade(1, 'object')], running(1), 'forwarder')
     expect(didCrashHost(ending, running(1)[0]!, true, 'forwarder')).toBe(false)
+  })
+
+  it.each<[string, ProcessExit['watch']]>([
+    ['blocks the host', { type: 'stalled', silentMs: 1, frames: [], call: { ...served(1), hops: 1, session: 's' } }],
+    ['blocks the host in native code', { type: 'stalled', silentMs: 1, frames: [] }],
+    [
+      'fills the memory',
+      { type: 'memory', usedMiB: 2, limitMiB: 1, frames: [], call: { ...served(1), hops: 1, session: 's' } }
+    ]
+  ])('and fails a queued call that %s only if it had the host to itself', (_, watch) => {
+    const queued = { ...running(1)[0]!, hops: 1, session: 's' }
+    const ending = judge({ ...stalled, watch: watch! }, planOf(1), [facade(1, 'object')], [queued], 'forwarder')
+    const fails = (hasSharedHost: boolean) => didCrashHost(ending, { ...queued, hasSharedHost }, true, 'forwarder')
+    expect([fails(true), fails(false)]).toEqual([false, true])
   })
 
   it('if the watchdog could not see which call blocked the host', () => {

@@ -1,15 +1,10 @@
 import { defined, type CausedBy, type HostPlan } from '@instar/core'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
-import type { ProcessExit } from './process-exit.js'
-import type { ServedCall } from './served-call.js'
+import { mayHaveStrangersInput, type CalledBy } from './caller-history.js'
+import { sentenceOf } from './ending-sentence.js'
+import { isHeapFull, type ProcessExit } from './process-exit.js'
+import type { Running, ServedCall } from './served-call.js'
 import type { StackSnapshot, StackFrame } from './watch-report.js'
-
-/** A method that was running when its host process ended. */
-export interface Running {
-  readonly className: string
-  readonly revision: number
-  readonly method: string
-}
 
 /** A call that was running when its host process ended. */
 export interface RunningCall extends Running {
@@ -18,15 +13,11 @@ export interface RunningCall extends Running {
   readonly isProbe?: true
 }
 
-/**
- * The least trusted kind of caller that has called the object since the peer started. Probes do not count.
- * `forwarder` is a trusted peer that made its call while handling another call, so the input may come from a stranger.
- */
-export type CalledBy = 'nobody' | 'trusted' | 'forwarder' | 'stranger'
-
-/** Whether input from an untrusted caller may have reached the host, directly or through a trusted peer. */
-export function mayHaveStrangersInput(calledBy: CalledBy): boolean {
-  return calledBy === 'stranger' || calledBy === 'forwarder'
+/** A call that its host process has not answered, because the process ended. */
+export interface InterruptedCall extends Omit<RunningCall, 'className'> {
+  readonly session?: string | undefined
+  /** Whether the process has received another call whose input may come from an untrusted caller. */
+  readonly hasSharedHost?: boolean
 }
 
 /** Why a host process ended. Names the code and the call that caused it, if they are known. */
@@ -46,8 +37,8 @@ export interface HostEnding {
    */
   readonly refused: ServedCall | undefined
   /**
-   * True if the host failed in background work, such as a module-level timer, and an untrusted caller may have queued that work. Also true
-   * if such a caller may have made a probe block the host.
+   * True if an untrusted caller may be the real cause. It may have queued the background work that failed, or used up the time or memory
+   * that a harmless call needed (decision 115).
    */
   readonly mayBeByStrangers?: boolean
 }
@@ -106,7 +97,7 @@ export function judge(
     blame,
     by: isUntraced(exit) || isMemoryShared || isLeftOver ? toUncertain(by) : by,
     refused: isOwn || call === undefined || ranAsShadow(call, blame, plan) ? undefined : call,
-    mayBeByStrangers: isBackground && mayHaveStrangersInput(calledBy)
+    mayBeByStrangers: (isBackground || kind !== 'crashed') && mayHaveStrangersInput(calledBy)
   }
 }
 
@@ -155,7 +146,7 @@ export function isUnrelatedToBuild(ending: HostEnding | undefined): boolean {
  */
 export function didCrashHost(
   { kind, blame, by, refused }: HostEnding,
-  call: Omit<RunningCall, 'className'> & { readonly session?: string | undefined },
+  call: InterruptedCall,
   isTrusted = false,
   calledBy: CalledBy = 'nobody'
 ): boolean {
@@ -166,6 +157,9 @@ export function didCrashHost(
   const isUncertain = by === 'unknown' || by?.isUncertain === true
   // Any earlier call of a stranger may have started the work. If the calls of trusted peers failed, these peers would drop queued calls.
   if (isTrusted && isUncertain && calledBy === 'stranger') return false
+  // Another call may have used up the time or memory. The next host shows whether a queued call also fails on its own.
+  const mayBeQueued = call.session !== undefined && (call.hops ?? 0) > 0
+  if (mayBeQueued && call.hasSharedHost === true && (isUncertain || kind !== 'crashed')) return false
   // A trusted peer may have forwarded a stranger's input in one session. That peer's calls in other sessions must not fail.
   if (isTrusted && !isUncertain && call.session !== undefined && call.session !== refused?.session) return false
   if (refused !== undefined) return isSame(call, refused)
@@ -220,19 +214,11 @@ function methodsOf(calls: readonly Running[]): readonly Running[] {
   return [...new Map(calls.map(each => [`${each.revision} ${each.method}`, each])).values()]
 }
 
-function runningName({ className, revision, method }: Running): string {
-  return `${className} version ${revision}, ${method}`
-}
-
 function kindOf(exit: ProcessExit): HostEnding['kind'] {
   if (exit.watch?.type === 'stalled') return 'stalled'
   if (exit.watch?.type === 'memory' || isHeapFull(exit)) return 'memory'
   // Only these signals, or a plain exit, are blamed on the host's code. Other signals come from outside, such as from an operator.
   return exit.signal === null || exit.signal === 'SIGABRT' || exit.signal === 'SIGSEGV' ? 'crashed' : undefined
-}
-
-function isHeapFull({ lastStderr }: ProcessExit): boolean {
-  return /heap out of memory|Reached heap limit/.test(lastStderr)
 }
 
 /** The watchdog writes a `seen` report when memory use grows. That report explains the exit only if the process later ran out of memory. */
@@ -289,24 +275,4 @@ function fromCalls(
   const newest = plan.future.findLast(each => each.revision > only.revision && others.includes(each))
   if (kind !== 'crashed' || newest === undefined) return undefined
   return { className: plan.className, revision: newest.revision, role: 'future', method: '', entries: [] }
-}
-
-const namedMax = 3
-
-function sentenceOf(exit: ProcessExit, plan: HostPlan, ran: readonly Running[]): string {
-  const names = ran.slice(0, namedMax).map(runningName).join('; ')
-  const more = ran.length > namedMax ? ` and ${ran.length - namedMax} more` : ''
-  const during = names === '' ? '' : `, while ${names}${more} ran`
-  return `${whatHappened(exit, plan)}${during}`
-}
-
-function whatHappened(exit: ProcessExit, { limits }: HostPlan): string {
-  const { watch, code, signal } = exit
-  if (watch?.type === 'stalled') return `its event loop was blocked for ${watch.silentMs} ms, so it was killed`
-  if (watch?.type === 'memory')
-    return `it used ${watch.usedMiB} MiB of memory, more than its limit of ${watch.limitMiB} MiB, so it was killed`
-  if (isHeapFull(exit)) return `it ran out of memory (a heap of ${limits.heapMiB} MiB)`
-  const how = signal === null ? `it exited with code ${code ?? 'unknown'}` : `it was ended by ${signal}`
-  const output = exit.reported ?? exit.lastStderr.trim().split('\n').at(-1) ?? ''
-  return output === '' ? how : `${how}: ${output.split('\n')[0] ?? ''}`
 }

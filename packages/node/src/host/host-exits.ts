@@ -1,7 +1,8 @@
 import type { HostPlan } from '@instar/core'
 import type { CallGate, HostChannel } from './call-gate.js'
 import type { FaultReporter } from './fault-reporter.js'
-import { didCrashHost, judge, mayHaveStrangersInput, type HostEnding } from './host-ending.js'
+import { mayHaveStrangersInput } from './caller-history.js'
+import { didCrashHost, judge, type HostEnding } from './host-ending.js'
 import type { HostProcess } from './host-process.js'
 import { moduleKey } from './host-protocol.js'
 import type { ProcessExit } from './process-exit.js'
@@ -42,32 +43,21 @@ export class HostExits {
   handle(host: HostProcess, exit: ProcessExit, wasServing: boolean): HostEnding {
     const { plan, facades, channel } = host
     const { calledBy } = this.#gate
-    const judged = judge(
+    const ending = judge(
       this.#withoutInnocentCall(exit, channel),
       plan,
       facades,
       this.#gate.underWay(channel),
       calledBy
     )
-    const ending = this.#withDoubtAboutStall(judged, exit)
     // Ignore the exit of a host that was not serving calls. The peer stopped that host, so the service's code is not at fault.
     if (wasServing) {
       this.#faults.hostEnded(ending)
       this.#banCause(ending, host)
     }
-    this.#gate.ended(channel, call => this.#mustFail(call, ending, exit), ending.cause)
+    this.#gate.ended(channel, call => didCrashHost(ending, call, this.#isVouched(call.caller), calledBy), ending.cause)
     this.#endings.set(host, ending)
     return ending
-  }
-
-  /** Whether an unanswered call fails, instead of being sent to the next host. */
-  #mustFail(call: Parameters<typeof didCrashHost>[1], ending: HostEnding, { watch }: ProcessExit): boolean {
-    const { calledBy } = this.#gate
-    const isTrusted = this.#isVouched(call.caller)
-    // If the work of several callers filled a stall, a trusted peer's queued call may just have run at the wrong moment.
-    if (isTrusted && watch?.type === 'stalled' && watch.isMixed === true && mayHaveStrangersInput(calledBy))
-      return false
-    return didCrashHost(ending, call, isTrusted, calledBy)
   }
 
   /**
@@ -82,20 +72,6 @@ export class HostExits {
       this.#gate.isLikeProbe(channel, call) ||
       (mayHaveStrangersInput(this.#gate.calledBy) && this.#isVouched(call.caller))
     return isInnocent ? { ...exit, watch: { ...watch, call: null } } : exit
-  }
-
-  /**
-   * The watchdog may find a harmless probe or trusted call running, although a stranger's calls have used up the time or overloaded the
-   * machine. Such a stall must not stop other peers. A probe's stall still makes this peer give up the version, because the probe may really
-   * hang.
-   */
-  #withDoubtAboutStall(ending: HostEnding, { watch }: ProcessExit): HostEnding {
-    const isInDoubt = watch?.type === 'stalled' && watch.mayBeByOthers === true
-    if (!isInDoubt || !mayHaveStrangersInput(this.#gate.calledBy)) return ending
-    const { by } = ending
-    if (by === undefined) return { ...ending, mayBeByStrangers: true }
-    const isWitness = by !== 'unknown' && by.isForwarded !== true && this.#isVouched(by.caller)
-    return isWitness ? { ...ending, by: { ...by, isUncertain: true } } : ending
   }
 
   #banCause({ refused, blame, by, kind, cause }: HostEnding, { facades }: HostProcess): void {

@@ -1,6 +1,6 @@
 import { CallError, originalCaller, setNewest } from '@instar/core'
 import type { HostCallHeader } from './host-port.js'
-import type { Running } from './host-ending.js'
+import type { Running } from './served-call.js'
 
 export interface MethodBansInit {
   /** Whether a caller has a certificate, or is exempt for another reason; see `isVouchedCaller`. */

@@ -26,3 +26,8 @@ function lastLine(text: string): string {
   const errorLine = lines.find(line => /^(FATAL )?\w*Error\b|^FATAL ERROR/.test(line))
   return (errorLine ?? lines.findLast(line => line !== '') ?? '').slice(0, 300)
 }
+
+/** Whether V8 has ended the process because its heap was full. */
+export function isHeapFull({ lastStderr }: ProcessExit): boolean {
+  return /heap out of memory|Reached heap limit/.test(lastStderr)
+}

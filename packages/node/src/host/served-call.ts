@@ -1,5 +1,12 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 
+/** A method that was running when its host process ended. */
+export interface Running {
+  readonly className: string
+  readonly revision: number
+  readonly method: string
+}
+
 /** A call that a host is answering. */
 export interface ServedCall {
   readonly caller: string
@@ -14,20 +21,11 @@ export interface ServedCall {
 
 const calls = new AsyncLocalStorage<ServedCall>()
 
-/** How many calls this host has begun, and how many it has answered. The watchdog thread reads both numbers. */
-export const callCounts = { begun: sharedCounter(), answered: sharedCounter() }
-
-function sharedCounter(): Int32Array {
-  return new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT))
-}
-
 /** Runs `answer` in the context of a call. Within that context, `servedCall` returns the call, even after an `await` or in a timer. */
 export function serveCall<T>(call: ServedCall, answer: () => Promise<T>): Promise<T> {
-  Atomics.add(callCounts.begun, 0, 1)
   const answered = calls.run(call, answer)
   const mark = (): void => {
     call.isAnswered = true
-    Atomics.add(callCounts.answered, 0, 1)
   }
   answered.then(mark, mark)
   return answered

@@ -20,18 +20,12 @@ export interface StackSnapshot {
  * A report that a host process writes before it ends, as one line of JSON. The types are:
  *
  * - `stalled` and `memory`: the process exceeds a limit, and is about to be killed. `isMixed` means that the code did not work for the
- *   same caller during the whole stall. `mayBeByOthers` means that other calls were open, or that the main thread got little
- *   processor time.
+ *   same caller during the whole stall.
  * - `seen`: memory use has grown past the heap limit, so V8 may end the process soon.
  * - `ending`: code running in the host is terminating the process.
  */
 export type WatchReport =
-  | (StackSnapshot & {
-      readonly type: 'stalled'
-      readonly silentMs: number
-      readonly isMixed?: boolean
-      readonly mayBeByOthers?: boolean
-    })
+  | (StackSnapshot & { readonly type: 'stalled'; readonly silentMs: number; readonly isMixed?: boolean })
   | (StackSnapshot & { readonly type: 'memory'; readonly usedMiB: number; readonly limitMiB: number })
   | (StackSnapshot & { readonly type: 'seen' })
   | (StackSnapshot & { readonly type: 'ending' })
@@ -49,8 +43,6 @@ export interface WatchInit extends WatchLimits {
   readonly parent: number
   readonly heapMiB: number
   readonly shared: Int32Array
-  /** How many calls the host has begun and answered. Each array is shared memory with one number. */
-  readonly callCounts: Readonly<Record<'begun' | 'answered', Int32Array>>
 }
 
 /** Indexes into the array that the main thread shares with the watchdog thread. */
@@ -81,15 +73,11 @@ const nameCharactersMax = 120
 export function parseReport(line: string): WatchReport | undefined {
   if (line.length > lineCharactersMax) return undefined
   const value = maybeParseJson(line)
-  const { type, frames, call, silentMs, isMixed, mayBeByOthers, usedMiB, limitMiB } = (value ?? {}) as Record<
-    string,
-    unknown
-  >
+  const { type, frames, call, silentMs, isMixed, usedMiB, limitMiB } = (value ?? {}) as Record<string, unknown>
   const served = toServedCall(call)
   const snapshot = { frames: toFrames(frames), ...defined({ call: served }) }
   if (type === 'seen' || type === 'ending') return { type, ...snapshot }
-  if (type === 'stalled' && isCount(silentMs))
-    return { type, silentMs, isMixed: isMixed === true, mayBeByOthers: mayBeByOthers === true, ...snapshot }
+  if (type === 'stalled' && isCount(silentMs)) return { type, silentMs, isMixed: isMixed === true, ...snapshot }
   if (type === 'memory' && isCount(usedMiB) && isCount(limitMiB)) return { type, usedMiB, limitMiB, ...snapshot }
   return undefined
 }

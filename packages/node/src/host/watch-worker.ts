@@ -1,10 +1,8 @@
 import { defined } from '@instar/core'
 import { Session, type Runtime } from 'node:inspector'
 import { parentPort, workerData } from 'node:worker_threads'
-import { mainThreadCpuMs } from './main-thread-time.js'
 import { ownMemory } from './own-memory.js'
 import { killProcessGroup } from './process-group.js'
-import { StallMeter, type StallReadings } from './stall-meter.js'
 import {
   busyCheckMs,
   framesMax,
@@ -29,7 +27,7 @@ import {
  * In the last two cases, the watchdog first pauses the main thread through V8 and reports its stack.
  */
 const init = workerData as WatchInit
-const { shared, callCounts, parent, stallMs, memoryMiB, heapMiB } = init
+const { shared, parent, stallMs, memoryMiB, heapMiB } = init
 
 /** How long to wait for the main thread to pause. Pausing is slow only if native code is running or the machine is busy. */
 const stackMs = { stalled: 5000, halfway: 2000, memory: 500 }
@@ -46,8 +44,6 @@ let seenMiB = heapMiB - seenStepMiB
 let busy = false
 /** What the main thread was doing when half of `stallMs` had passed. */
 let halfway: StackSnapshot | undefined
-/** Measures the current stall. It starts after a tenth of `stallMs`, because calls that end sooner cannot explain the stall. */
-let meter: StallMeter | undefined
 
 let timer = setInterval(check, checkEveryMs)
 parentPort?.on('message', (everyMs: number) => {
@@ -90,7 +86,7 @@ function check(): void {
  * earlier snapshot shows the same caller.
  */
 function stallReport(last: StackSnapshot): WatchReport {
-  const stall = { type: 'stalled', silentMs, mayBeByOthers: meter?.mayBeByOthers(silentMs) ?? true } as const
+  const stall = { type: 'stalled', silentMs } as const
   if (halfway === undefined || sourceOf(halfway) === sourceOf(last)) return { ...stall, ...last }
   return { ...stall, isMixed: true, ...(halfway.call ? halfway : last) }
 }
@@ -106,19 +102,9 @@ function isSilent(): boolean {
   // Add up timer intervals instead of reading a clock. A clock keeps running while the machine is suspended, which would make the host look
   // blocked.
   silentMs = isServing && now === beats ? silentMs + checkEveryMs : 0
-  if (silentMs === 0) halfway = meter = undefined
-  if (silentMs >= stallMs / 10) meter ??= new StallMeter(readStall)
-  meter?.measure()
+  if (silentMs === 0) halfway = undefined
   beats = now
   return silentMs >= stallMs
-}
-
-function readStall(): StallReadings {
-  return {
-    cpuMs: mainThreadCpuMs(),
-    begun: Atomics.load(callCounts.begun, 0),
-    answered: Atomics.load(callCounts.answered, 0)
-  }
 }
 
 function end(waitMs: number, toReport: (snapshot: StackSnapshot) => WatchReport): void {
@@ -151,7 +137,6 @@ const call = {
 
 /** Briefly pauses the main thread to read its stack and the call that it is serving. Calls `onSnapshot` exactly once. */
 function takeSnapshot(waitMs: number, onSnapshot: (snapshot: StackSnapshot) => void): void {
-  meter?.skip()
   const session = new Session()
   let isOver = false
   let frames: Array<{ readonly function: string; of?: string | undefined }> = []

@@ -19,7 +19,7 @@ import { pbkdf2Sync } from 'node:crypto'
 const any = { '~standard': { version: 1, vendor: 'test', validate: value => ({ value }) } }
 const query = { kind: 'query', input: any, output: any }
 const command = { kind: 'command', input: any, output: any }
-const methods = { add: command, get: query, spin: query, spinLater: query, spinCommand: command, wait: query, fillHeap: query, fillBuffers: query, exit: command, abort: query, throwLater: query, throwWhenTold: query, rejectUnheard: query, spinFor: query, spinWhenIdle: query, startTimer: query, failTimer: query, work: command, hash: query, hashLater: query, sleep: query }
+const methods = { add: command, get: query, spin: query, spinLater: query, spinCommand: command, wait: query, fillHeap: query, fillBuffers: query, exit: command, abort: query, throwLater: query, throwWhenTold: query, rejectUnheard: query, spinFor: query, spinWhenIdle: query, startTimer: query, failTimer: query, work: command, hash: query, hashLater: query }
 const contract = { name: 'Counter', methods }
 class Counter {
   constructor (ctx) { this.ctx = ctx }
@@ -41,7 +41,6 @@ class Counter {
   work (ms) { const end = performance.now() + ms; while (performance.now() < end); }
   hash (rounds) { pbkdf2Sync('a', 'b', rounds, 8, 'sha256') }
   hashLater (rounds) { setImmediate(() => setImmediate(() => this.hash(rounds))) }
-  sleep () { Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0) }
   fillHeap () { const all = []; while (true) all.push({ n: all.length }) }
   fillBuffers () { const all = []; while (true) all.push(Buffer.alloc(4 * 1024 * 1024, 1)) }
 }
@@ -142,34 +141,34 @@ describe('a host whose code blocks the main thread', () => {
   const expectEnding = (ending: object) =>
     expect.poll(() => exits, { timeout: 30_000 }).toMatchObject([{ ending: { kind: 'stalled', ...ending } }])
 
-  // A sleeping thread gets no processor time, like a thread on an overloaded machine.
   it.each([
     { who: 'a stranger', caller: 'me', failure: 'local', mayBeByStrangers: true },
     { who: 'only a trusted peer', caller: 'member', failure: 'general', mayBeByStrangers: false }
-  ])(
-    'in a probe without processor time has a $failure failure if $who has called',
-    async ({ caller, mayBeByStrangers }) => {
-      await start()
-      await call('get', [], 30_000, undefined, caller)
-      void probe('sleep')
-      await expectEnding({ by: undefined, mayBeByStrangers })
-    }
-  )
-
-  it('in a probe has a local failure while a call of a stranger is open', async () => {
+  ])('in a probe has a $failure failure if $who has called', async ({ caller, mayBeByStrangers }) => {
     await start()
-    void call('wait')
-    await call('get')
+    await call('get', [], 30_000, undefined, caller)
     void probe('spin')
-    await expectEnding({ by: undefined, mayBeByStrangers: true })
+    await expectEnding({ by: undefined, mayBeByStrangers })
   })
 
-  it('in a trusted call proves nothing while a call of a stranger is open', async () => {
+  it('in a trusted call proves nothing once a stranger has called', async () => {
     await start()
-    void call('wait')
     await call('get')
     void call('spin', [], 30_000, undefined, 'member')
-    await expectEnding({ by: { caller: 'member', isUncertain: true } })
+    await expectEnding({ by: { caller: 'member' }, mayBeByStrangers: true })
+  })
+
+  it('in a queued call fails that call only if it also blocks a host that no other call has reached', async () => {
+    await start()
+    const header = { version: 1, revision: 1, className: 'Counter', doneBelow: 0, remainingMs: 30_000, hops: 1 }
+    const send = (method: string, request: { seq: number; session?: string }) =>
+      manager.call({ ...header, ...request, method, caller: 'member' }, encodeValue([]), never)
+    const session = decodeValue(await send('$open', { seq: 0 })) as string
+    const outcome = send('spinCommand', { session, seq: 1 }).catch((error: unknown) => error)
+    await expect.poll(() => exits, { timeout: 30_000 }).toHaveLength(1)
+    expect(await manager.switchHost(planOf())).toMatchObject({ ok: true })
+    expect(await outcome).toMatchObject({ code: 'OutOfContract' })
+    expect(exits).toHaveLength(2)
   })
 
   it.runIf(runsEverything)('is killed even if it was idle and therefore checked less often', async () => {

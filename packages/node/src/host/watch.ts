@@ -1,5 +1,5 @@
 import { Worker } from 'node:worker_threads'
-import { callCounts, servedCall } from './served-call.js'
+import { servedCall } from './served-call.js'
 import {
   busyCheckMs,
   servedCallName,
@@ -30,7 +30,7 @@ export class Watch {
    */
   constructor(limits: WatchLimits & { readonly heapMiB: number }, hasWork: () => boolean) {
     this.#hasWork = hasWork
-    const workerData: WatchInit = { ...limits, parent: process.ppid, shared: this.#shared, callCounts }
+    const workerData: WatchInit = { ...limits, parent: process.ppid, shared: this.#shared }
     Object.defineProperty(globalThis, Symbol.for(servedCallName), { value: servedCall })
     // The service's code can end the process with `exit` or `abort`. Node emits no event for `abort`, so replace that function.
     process.on('exit', () => this.ending())

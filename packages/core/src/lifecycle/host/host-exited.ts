@@ -80,17 +80,18 @@ function giveUpBuilds(turn: Turn, cause: string, by: CausedBy | undefined): bool
  * Decides which version to blame for a crash of unknown cause. A newly loaded version that is still on probation is blamed immediately,
  * unless a caller may have caused the crash. Any other new version is blamed after two consecutive crashes.
  */
-function suspectNewest(turn: Turn, { cause, by, mayBeByStrangers }: HostExited): void {
+function suspectNewest(turn: Turn, exit: HostExited): void {
+  const { cause, mayBeByStrangers } = exit
   const { state } = turn
   for (const progress of [...state.versions.values()]) {
     const isTried = progress.phase === 'probation' || isBuilding(state, progress)
     // One crash is blamed on one version. Otherwise an entry that crashes a twin's build would also stop the version before it.
-    if (isTried && isEvidence(turn, progress, by))
+    if (isTried && isEvidence(turn, progress, exit))
       return failIntroduction(turn, progress.version, cause, mayBeByStrangers)
   }
   const version = suspectedVersion(turn)
   if (version === undefined) return
-  if (isEvidence(turn, progressOf(state, version), by)) withdrawSuspect(turn, cause, mayBeByStrangers)
+  if (isEvidence(turn, progressOf(state, version), exit)) withdrawSuspect(turn, cause, mayBeByStrangers)
   else leaveOut(turn, version, cause)
 }
 

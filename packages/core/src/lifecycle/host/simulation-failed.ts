@@ -1,6 +1,6 @@
 import { classAt, upgradeAt, type Lineage } from '../../version-log/version-log.js'
 import { backoffMs } from '../config.js'
-import { causeOnTrial, isEvidence, wasAddressedToFailedVersion } from '../trial/evidence.js'
+import { causeOnTrial, isEvidence, isLocalEvidence, wasAddressedToFailedVersion } from '../trial/evidence.js'
 import type { CausedBy, Fact, HostExited } from '../input.js'
 import { failIntroduction } from '../introduce/building.js'
 import { leaveOut } from '../introduce/leave-out.js'
@@ -69,13 +69,15 @@ export function handleVersionCrash(turn: Turn, revision: number, exit: HostExite
 function futureFailed(
   turn: Turn,
   version: number,
-  { cause, by, mayBeByStrangers }: Pick<HostExited, 'cause' | 'by' | 'mayBeByStrangers'>,
+  failure: Pick<HostExited, 'cause' | 'by' | 'mayBeByStrangers'>,
   isRefused = false
 ): void {
+  const { cause, by, mayBeByStrangers } = failure
   const progress = turn.state.versions.get(version)
   if (progress === undefined) return
-  if (isEvidence(turn, progress, by)) withdraw(turn, version, cause, mayBeByStrangers)
+  if (isEvidence(turn, progress, failure)) withdraw(turn, version, cause, mayBeByStrangers)
   else if (!isRefused) leaveOut(turn, version, cause)
+  else if (isLocalEvidence(turn, progress, by)) withdraw(turn, version, cause, true)
 }
 
 /**
@@ -85,7 +87,7 @@ function futureFailed(
 function isForTrial(turn: Turn, cause: string, by: CausedBy | undefined): boolean {
   const { versions, running } = turn.state
   const progress = versions.get(running)
-  if (progress === undefined || by === undefined || by === 'unknown' || isEvidence(turn, progress, by)) return false
+  if (progress === undefined || by === undefined || by === 'unknown' || isEvidence(turn, progress, { by })) return false
   failedOnTrial(turn, progress, cause, by)
   return true
 }

@@ -39,12 +39,29 @@ export function mayBeByStranger({ state, now }: Turn, by: CausedBy | undefined):
 }
 
 /** Whether a failure is evidence against the version, so that this peer announces it. Also records the caller if it is trusted. */
-export function isEvidence({ state, now }: Turn, { witnesses }: VersionProgress, by: CausedBy | undefined): boolean {
+export function isEvidence(
+  { state, now }: Turn,
+  { witnesses }: VersionProgress,
+  { by, mayBeByStrangers }: Pick<HostExited, 'by' | 'mayBeByStrangers'>
+): boolean {
   if (by === undefined) return true
-  if (!isByDirectCall(by)) return false
+  if (!isByDirectCall(by) || mayBeByStrangers === true) return false
   if (by.caller === state.config.peer) return true
   if (isVouchedCaller(state, by.caller, now)) witnesses.add(by.caller)
   return witnesses.size >= witnessesMin
+}
+
+/**
+ * Like {@link isEvidence}, but also counts calls that may have lacked time or memory because of a stranger. Such failures make this peer
+ * give up the version, but must not stop other peers (decision 115).
+ */
+export function isLocalEvidence(
+  { state, now }: Turn,
+  { possibleWitnesses }: VersionProgress,
+  by: CausedBy | undefined
+): boolean {
+  if (by === undefined || !isByDirectCall(by) || !isVouchedCaller(state, by.caller, now)) return false
+  return possibleWitnesses.add(by.caller).size >= witnessesMin
 }
 
 /** Returns what a trial records as the cause of a crash. If an untrusted caller may have caused the crash, it is never evidence. */

@@ -18,5 +18,6 @@ export function startAgain(turn: Turn, progress: VersionProgress): void {
   progress.rehearsal = { ...newRehearsal(), effect: progress.rehearsal.effect }
   progress.retryTrialMonoMs = undefined
   progress.witnesses.clear()
+  progress.possibleWitnesses.clear()
   setPhase(turn, progress.version, 'known')
 }
