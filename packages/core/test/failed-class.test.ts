@@ -60,6 +60,13 @@ describe('if another class has failed to load a version, although only locally,'
     expect(peer.state.running).toBe(2)
   })
 
+  it('a peer does not wait for a healthy peer of that class to upgrade first, because that peer may be waiting too', () => {
+    const { peer, wait } = withStores(twoFailed)
+    hear(peer, { ...claim(peer, 'healthy store', 2, 'waiting'), class: 'Store', served: [1, 1] }, store)
+    wait()
+    expect(peer.state.running).toBe(2)
+  })
+
   it('a signed resume does not let a peer go on, because the failed peers try again', () => {
     const { peer, wait } = withStores(twoFailed)
     peer.trust({ fact: 'resume', version: 2, order: '2026-02-01T00:00:00.000Z' })
@@ -83,6 +90,13 @@ describe('if another class has failed to load a version, although only locally,'
       2,
       expect.stringContaining('cannot load version 3')
     ])
+  })
+
+  it('a peer does not wait before the next version if the failed peers have been switched off', () => {
+    const { simulation, peer } = withStores(twoFailed, store, 3)
+    peer.input({ fact: 'operator', word: 'resume', version: 2 })
+    simulation.run(() => peer.state.running === 3, 3_600_000)
+    expect(peer.state.running).toBe(3)
   })
 
   it.each<[string, readonly Phase[], Admission]>([

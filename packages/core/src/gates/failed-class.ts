@@ -20,14 +20,15 @@ export function failedClass(state: PeerState, version: number, now: Now): Sorted
     name: 'not introduced',
     version,
     parameter: resumedMonoMs,
-    keyOf: ({ entry, announcement, isVouched, isOwnClass, objectsAs, objectsIn }) =>
+    keyOf: ({ entry, announcement, isReachable, isVouched, isOwnClass, objectsAs, objectsIn }) =>
       isVouched &&
       !isOwnClass &&
       objectsAs !== undefined &&
       announcement.versions.some(
         each =>
           announcedProgress(announcement, each.version)?.phase === 'introduceFailed' &&
-          each.version <= version &&
+          // A class that was switched off after a failure must not block all later versions.
+          (isReachable ? each.version <= version : each.version === version) &&
           (supersederOf(state.log, each.version) ?? Infinity) > version &&
           (entry.troubleMonoMs.get(each.version) ?? Infinity) > resumedMonoMs &&
           upgradeAt(state.log, objectsAs, each.version) !== undefined
@@ -44,9 +45,8 @@ export function failedClass(state: PeerState, version: number, now: Now): Sorted
       const phase = phaseAt(announcement, version, committed) ?? 'known'
       const hasLoaded = comparePhases(phase, 'introduced') >= 0 && comparePhases(phase, 'retired') <= 0
       const isOnProbation = announcement.versions.some(each => each.phase === 'probation' && each.version <= version)
-      // A later version counts too. A peer that catches up must be able to pass through a retired version.
-      const isServing = isReachable && (announcement.served?.[1] ?? 0) >= version
-      return isVouched && hasLoaded && !isOnProbation && isServing ? objectsIn : undefined
+      // Do not require that the peer serves the version. It may be able to do so only after its upgrade, and may be waiting for this class.
+      return isVouched && isReachable && hasLoaded && !isOnProbation ? objectsIn : undefined
     },
     listing: byId
   })

@@ -74,7 +74,7 @@ export function healthGate(state: PeerState, version: number, now: Now): GateSta
   const isReady = isPending && (own?.phase === 'introduced' || own?.phase === 'waiting') && isChanged(state, version)
   const unable = isReady ? failedClass(state, version, now) : undefined
   if (unable !== undefined) {
-    const reason = `${unable.length} peers of another class (${namePeers(unable)}) cannot load version ${version}, and no trusted peer of that class serves it: resume the failed version there, or run \`instar upgrade resume ${version}\` here to go on without them`
+    const reason = `${unable.length} peers of another class (${namePeers(unable)}) cannot load version ${version}, and no trusted peer of that class has loaded it: resume the failed version there, or run \`instar upgrade resume ${version}\` here to go on without them`
     return closed('health', '§1', reason, unable, { kind: 'condition' })
   }
   const remedy = own === undefined ? undefined : remedyForLocalFailures(state, own)
