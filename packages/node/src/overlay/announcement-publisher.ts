@@ -207,6 +207,6 @@ function withoutExplanations(content: AnnouncementContent): AnnouncementContent 
 }
 
 function urgentPart({ running, floor, served, versions }: AnnouncementContent): string {
-  const phases = versions.map(({ version, chainId, phase }) => [version, chainId, phase])
+  const phases = versions.map(each => [each.version, each.chainId, each.phase, each.hasFailed, each.isLocal])
   return JSON.stringify([running.version, running.chainId, floor, served, phases])
 }

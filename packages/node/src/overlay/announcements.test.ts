@@ -57,6 +57,17 @@ test('a peer announces a longer interval between its repeats if many peers are l
   expect(readStoredAnnouncement(announcements.own()!)?.seq).toBe(3)
 })
 
+test('a peer announces a failed trial at once, although the phase stays the same', async () => {
+  const { announcements } = await startPeer({ network, rates: { coalesceMs: 3_600_000 } })
+  const trial = { version: 2, chainId: '0'.repeat(16), phase: 'trial' } as const
+  announcements.announce(contentAt(2, { versions: [trial] }))
+  await until(() => announcements.own() !== undefined, 'the peer announces its trial')
+  announcements.announce(contentAt(2, { versions: [{ ...trial, hasFailed: true }] }))
+  const announced = () => readStoredAnnouncement(announcements.own()!)?.versions[0]
+  await until(() => announced()?.hasFailed === true, 'the peer announces the failure')
+  expect(announced()?.phase).toBe('trial')
+})
+
 test('accepts only newer announcements, and keeps them across a restart', async () => {
   const peer = await startPeer({ network })
   const key = await generateKeyPair('Ed25519')
