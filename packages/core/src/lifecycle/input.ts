@@ -116,7 +116,7 @@ export type Fact =
    * The running host exited unexpectedly.
    * - `suspect` is the contract revision whose code caused the exit, if known.
    * - `crash` means that the process crashed, as opposed to being killed externally.
-   * - `mayBeByStrangers` means that background work crashed, or that time or memory ran out, and an untrusted caller may be the cause.
+   * - `mayBeByStrangers` means that the input of an untrusted caller may have reached the service, and so may be the real cause.
    *   The peer then announces any failure of a version as local.
    */
   | {

@@ -1,9 +1,9 @@
-import { originalCaller } from '@instar/core'
+import { isTimerCaller, originalCaller } from '@instar/core'
 import type { HostCallHeader } from './host-port.js'
 
 /**
  * The least trusted kind of caller that has called the object since the peer started. Probes do not count.
- * `forwarder` is a trusted peer that made its call while handling another call, so the input may come from a stranger.
+ * `forwarder` is a trusted caller that may pass on a stranger's input: its call is a timer, or was made while handling another call.
  */
 export type CalledBy = 'nobody' | 'trusted' | 'forwarder' | 'stranger'
 
@@ -34,7 +34,7 @@ export class CallerHistory<Host extends object> {
     // Nothing can change any more, so skip the cost of looking up the caller.
     if (foreign === 'several' && this.#calledBy === 'stranger') return
     const isTrusted = this.#isVouched(originalCaller(call.caller))
-    if (isTrusted && (call.hops ?? 0) === 0) {
+    if (isTrusted && (call.hops ?? 0) === 0 && !isTimerCaller(call.caller)) {
       if (this.#calledBy === 'nobody') this.#calledBy = 'trusted'
       return
     }

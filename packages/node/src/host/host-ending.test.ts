@@ -137,14 +137,14 @@ describe('a failure that another caller can have caused is no evidence', () => {
     expect(causes).toEqual(['unknown', undefined])
   })
 
-  it('if background work crashes a host that a stranger has called', () => {
+  it("if a stranger has called, because a running call may wait for a batch with the stranger's input", () => {
     const mayBeByStrangers = (call: ServedCall | null, calledBy: CalledBy) =>
       judge({ ...exited, watch: { type: 'ending', frames: [], call } }, planOf(1), [], [], calledBy).mayBeByStrangers
     expect(mayBeByStrangers(null, 'stranger')).toBe(true)
     expect(mayBeByStrangers({ ...served(1), isAnswered: true }, 'stranger')).toBe(true)
     expect(mayBeByStrangers(null, 'forwarder')).toBe(true)
     expect(mayBeByStrangers(null, 'trusted')).toBe(false)
-    expect(mayBeByStrangers(served(1), 'stranger')).toBe(false)
+    expect(mayBeByStrangers(served(1), 'stranger')).toBe(true)
   })
 
   it('and fails no waiting call if an answered call of the same caller has started the work', () => {
@@ -155,6 +155,7 @@ describe('a failure that another caller can have caused is no evidence', () => {
 
   it.each<[string, ProcessExit['watch']]>([
     ['blocks the host', { type: 'stalled', silentMs: 1, frames: [], call: { ...served(1), hops: 1, session: 's' } }],
+    ['crashes the host', { type: 'ending', frames: [], call: { ...served(1), hops: 1, session: 's' } }],
     ['blocks the host in native code', { type: 'stalled', silentMs: 1, frames: [] }],
     [
       'fills the memory',
@@ -162,7 +163,7 @@ describe('a failure that another caller can have caused is no evidence', () => {
     ]
   ])('and fails a queued call that %s only if it had the host to itself', (_, watch) => {
     const queued = { ...running(1)[0]!, hops: 1, session: 's' }
-    const ending = judge({ ...stalled, watch: watch! }, planOf(1), [facade(1, 'object')], [queued], 'forwarder')
+    const ending = judge({ ...exited, watch: watch! }, planOf(1), [facade(1, 'object')], [queued], 'forwarder')
     const fails = (hasSharedHost: boolean) => didCrashHost(ending, { ...queued, hasSharedHost }, true, 'forwarder')
     expect([fails(true), fails(false)]).toEqual([false, true])
   })

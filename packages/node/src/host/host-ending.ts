@@ -37,8 +37,8 @@ export interface HostEnding {
    */
   readonly refused: ServedCall | undefined
   /**
-   * True if an untrusted caller may be the real cause. It may have queued the background work that failed, or used up the time or memory
-   * that a harmless call needed (decision 115).
+   * True if an untrusted caller may be the real cause. Its input may have joined a batch that a harmless call was waiting for. Or it may
+   * have used up the time or memory that this call needed (decision 115).
    */
   readonly mayBeByStrangers?: boolean
 }
@@ -97,7 +97,7 @@ export function judge(
     blame,
     by: isUntraced(exit) || isMemoryShared || isLeftOver ? toUncertain(by) : by,
     refused: isOwn || call === undefined || ranAsShadow(call, blame, plan) ? undefined : call,
-    mayBeByStrangers: (isBackground || kind !== 'crashed') && mayHaveStrangersInput(calledBy)
+    mayBeByStrangers: mayHaveStrangersInput(calledBy)
   }
 }
 
@@ -157,9 +157,9 @@ export function didCrashHost(
   const isUncertain = by === 'unknown' || by?.isUncertain === true
   // Any earlier call of a stranger may have started the work. If the calls of trusted peers failed, these peers would drop queued calls.
   if (isTrusted && isUncertain && calledBy === 'stranger') return false
-  // Another call may have used up the time or memory. The next host shows whether a queued call also fails on its own.
+  // Another call may be the real cause (decision 115). The next host shows whether a queued call also fails on its own.
   const mayBeQueued = call.session !== undefined && (call.hops ?? 0) > 0
-  if (mayBeQueued && call.hasSharedHost === true && (isUncertain || kind !== 'crashed')) return false
+  if (mayBeQueued && call.hasSharedHost === true) return false
   // A trusted peer may have forwarded a stranger's input in one session. That peer's calls in other sessions must not fail.
   if (isTrusted && !isUncertain && call.session !== undefined && call.session !== refused?.session) return false
   if (refused !== undefined) return isSame(call, refused)

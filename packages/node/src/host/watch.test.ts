@@ -143,6 +143,7 @@ describe('a host whose code blocks the main thread', () => {
 
   it.each([
     { who: 'a stranger', caller: 'me', failure: 'local', mayBeByStrangers: true },
+    { who: "a trusted peer's timer", caller: 'timer of member', failure: 'local', mayBeByStrangers: true },
     { who: 'only a trusted peer', caller: 'member', failure: 'general', mayBeByStrangers: false }
   ])('in a probe has a $failure failure if $who has called', async ({ caller, mayBeByStrangers }) => {
     await start()

@@ -52,7 +52,7 @@ export function isEvidence(
 }
 
 /**
- * Like {@link isEvidence}, but also counts calls that may have lacked time or memory because of a stranger. Such failures make this peer
+ * Like {@link isEvidence}, but also counts calls that may have failed because of a stranger's input. Such failures make this peer
  * give up the version, but must not stop other peers (decision 115).
  */
 export function isLocalEvidence(
