@@ -12,12 +12,12 @@ export function mayHaveStrangersInput(calledBy: CalledBy): boolean {
   return calledBy === 'stranger' || calledBy === 'forwarder'
 }
 
-/** Remembers whether the input of untrusted callers may have reached the peer's host processes. `Host` identifies one such process. */
+/** Remembers which kinds of calls have reached the peer's host processes. `Host` identifies one such process. */
 export class CallerHistory<Host extends object> {
   readonly #isVouched: (caller: string) => boolean
   #calledBy: CalledBy = 'nobody'
-  /** For each host, the calls that may carry a stranger's input: the only one so far, or `several`. */
-  readonly #foreignCalls = new WeakMap<Host, HostCallHeader | 'several'>()
+  /** For each host, the only call that it has received so far, or `several`. */
+  readonly #calls = new WeakMap<Host, HostCallHeader | 'several'>()
 
   constructor(isVouched: (caller: string) => boolean = () => false) {
     this.#isVouched = isVouched
@@ -30,20 +30,16 @@ export class CallerHistory<Host extends object> {
 
   /** Records a call that is sent to `host`. Do not record probes. */
   add(call: HostCallHeader, host: Host): void {
-    const foreign = this.#foreignCalls.get(host)
-    // Nothing can change any more, so skip the cost of looking up the caller.
-    if (foreign === 'several' && this.#calledBy === 'stranger') return
-    const isTrusted = this.#isVouched(originalCaller(call.caller))
-    if (isTrusted && (call.hops ?? 0) === 0 && !isTimerCaller(call.caller)) {
-      if (this.#calledBy === 'nobody') this.#calledBy = 'trusted'
-      return
-    }
-    if (this.#calledBy !== 'stranger') this.#calledBy = isTrusted ? 'forwarder' : 'stranger'
-    this.#foreignCalls.set(host, foreign === undefined ? call : 'several')
+    const earlier = this.#calls.get(host)
+    if (earlier !== 'several') this.#calls.set(host, earlier === undefined ? call : 'several')
+    if (this.#calledBy === 'stranger') return
+    if (!this.#isVouched(originalCaller(call.caller))) this.#calledBy = 'stranger'
+    else if ((call.hops ?? 0) > 0 || isTimerCaller(call.caller)) this.#calledBy = 'forwarder'
+    else if (this.#calledBy === 'nobody') this.#calledBy = 'trusted'
   }
 
-  /** Whether `host` has received a call, other than this one, that may carry a stranger's input. */
+  /** Whether `host` has received any call other than this one. A trusted caller can use up time or memory too. */
   hasSharedHost(call: HostCallHeader, host: Host): boolean {
-    return (this.#foreignCalls.get(host) ?? call) !== call
+    return (this.#calls.get(host) ?? call) !== call
   }
 }

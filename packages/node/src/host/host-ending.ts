@@ -16,7 +16,7 @@ export interface RunningCall extends Running {
 /** A call that its host process has not answered, because the process ended. */
 export interface InterruptedCall extends Omit<RunningCall, 'className'> {
   readonly session?: string | undefined
-  /** Whether the process has received another call whose input may come from an untrusted caller. */
+  /** Whether the process has received any other call, except for probes. */
   readonly hasSharedHost?: boolean
 }
 
