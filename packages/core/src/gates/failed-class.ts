@@ -45,7 +45,7 @@ export function failedClass(state: PeerState, version: number, now: Now): Sorted
       const phase = phaseAt(announcement, version, committed) ?? 'known'
       const hasLoaded = comparePhases(phase, 'introduced') >= 0 && comparePhases(phase, 'retired') <= 0
       const isOnProbation = announcement.versions.some(each => each.phase === 'probation' && each.version <= version)
-      // Do not require that the peer serves the version. It may be able to do so only after its upgrade, and may be waiting for this class.
+      // Some classes serve a version only after their upgrade. If the gate waited for that, two such classes could block each other.
       return isVouched && isReachable && hasLoaded && !isOnProbation ? objectsIn : undefined
     },
     listing: byId
