@@ -40,6 +40,7 @@ import { ProgramClient } from './program/program-client.js'
 import { copyState, type CopiedState, type CopyProgress } from './rehearse/copy-state.js'
 import { Layer } from './state/layer.js'
 import type { Database } from './state/merged-entries.js'
+import type { OutboxControl } from './outbox/queued-call.js'
 import type { TimerControl } from './timers/timers.js'
 import { takenOver } from './twin/take-over.js'
 
@@ -212,6 +213,11 @@ export class HostRuntime {
   /** Returns the object's timers, or `undefined` if the host accepts no calls. The host never runs a timer by itself. */
   timers(): TimerControl | undefined {
     return this.#accepting()?.timers
+  }
+
+  /** Returns the object's outbox, or `undefined` if the host accepts no calls. */
+  outbox(): OutboxControl | undefined {
+    return this.#accepting()?.outbox
   }
 
   /**

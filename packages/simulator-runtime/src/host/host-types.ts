@@ -257,8 +257,10 @@ export interface OutboxStats {
   readonly delivered: number
   /** The number of calls that the receiver refused with a permanent error. */
   readonly refused: number
-  /** The number of calls that expired before delivery, or whose outcome cannot be determined. */
+  /** The number of calls that have expired, that the operator has removed, or whose outcome cannot be determined. */
   readonly givenUp: number
   /** The receiver with the most waiting calls. Present only if the outbox is almost full, in total or for that receiver. */
   readonly fullest?: string
+  /** A receiver that has banned the method of its first waiting call, after it may have started that call. */
+  readonly bannedBy?: string
 }

@@ -1,12 +1,13 @@
 import { CallError, defined, isRetryable, messageOf } from '@instar/core'
 import { callWithValues, committedMethod, openSession, outboxArguments } from '../../codec/index.js'
 import type { HostLog, HostRuntimeLimits, OutgoingCall } from '../host-types.js'
+import { Removals } from './removals.js'
 import { unnumbered, type Send } from './send.js'
 import { isHeldByReceiver, verdictOf } from './verdict-of.js'
 import { hasExpired, type Waiting } from './waiting.js'
 
 /** How a call leaves the outbox. */
-export type Ending = 'delivered' | 'refused' | 'givenUp'
+export type Ending = 'delivered' | 'refused' | 'givenUp' | 'cleared'
 
 export interface DeliveryInit {
   readonly outgoing: (call: OutgoingCall) => Promise<Uint8Array>
@@ -20,8 +21,8 @@ export interface DeliveryInit {
   /** Writes a call to the database, and syncs the database to the disk. */
   readonly store: (waiting: Waiting) => Promise<void>
   readonly remove: (waiting: Waiting, ending: Ending) => Promise<void>
-  /** Waits before the next attempt. The pause grows with `attempts`, and respects the retry time in `error`. */
-  readonly pause: (attempts: number, error?: unknown) => Promise<void>
+  /** Waits before the next attempt. The pause grows with `attempts`, and respects the retry time in `error`. `cut` ends it early. */
+  readonly pause: (attempts: number, error?: unknown, cut?: AbortSignal) => Promise<void>
   /** Whether the outbox, or its room for a receiver with this many calls, is at least half full. */
   readonly isHalfFull: (calls: number) => boolean
   /** Like `isHalfFull`, but true only if commands get `Busy` now or soon. */
@@ -51,6 +52,7 @@ const heldMsMax = 30 * 86_400_000
  */
 export class Delivery {
   readonly #init: DeliveryInit
+  readonly #removals = new Removals()
   #queue: Waiting[] = []
   #parked: Waiting[] = []
   /** How many calls have been delivered since the oldest parked call has failed. */
@@ -77,6 +79,11 @@ export class Delivery {
     return this.#queue[0]
   }
 
+  /** All calls that wait for this receiver. */
+  get calls(): readonly Waiting[] {
+    return [...this.#parked, ...this.#queue]
+  }
+
   get isIdle(): boolean {
     return this.size === 0 && !this.#isSending
   }
@@ -91,19 +98,40 @@ export class Delivery {
     if (!this.#isSending) void this.#sendAll()
   }
 
+  /** Removes calls as soon as no attempt is under way. Resolves with those that were still queued. @throws InstarError Stopped */
+  clear(calls: ReadonlySet<Waiting>): Promise<readonly Waiting[]> {
+    const removed = this.#removals.request(calls)
+    this.pump()
+    return removed
+  }
+
   async #sendAll(): Promise<void> {
     this.#isSending = true
     while (!this.#init.signal.aborted) {
+      this.#removals.perform(calls => this.#clearNow(calls))
       // Ask before each new call, so that parked calls come first again after a rollback.
       const [parked] = this.#parked
       if (parked !== undefined && (this.#queue[0]?.send.session ?? '') === '' && !(await this.#checkParked(parked)))
         continue
+      if (this.#removals.signal.aborted) continue
       const [next] = this.#queue
       if (next?.committed !== true || this.#stopped) break
       await this.#advance(next)
     }
     this.#isSending = false
+    this.#removals.cancel()
     void this.#pollLater()
+  }
+
+  async #clearNow(calls: ReadonlySet<Waiting>): Promise<readonly Waiting[]> {
+    const removed = this.calls.filter(each => calls.has(each))
+    this.#queue = this.#queue.filter(each => !calls.has(each))
+    this.#parked = this.#parked.filter(each => !calls.has(each))
+    if (this.#parked.length === 0) this.#passed = 0
+    if (removed.length > 0 && this.size === 0) this.#init.onBusy(-1)
+    for (const each of removed) this.#warn(each, undefined, 'the operator has removed a call to another peer')
+    await Promise.all(removed.map(each => this.#init.remove(each, 'cleared')))
+    return removed
   }
 
   get #stopped(): boolean {
@@ -145,6 +173,7 @@ export class Delivery {
         return undefined
       }
       const request = { session, seq, doneBelow: seq, isRepeat: waiting.maybeRan }
+      waiting.isUnderWay = true
       await this.#outgoing(waiting.send, { method, args, kind: 'command', request })
       // If the outbox has stopped, the answer cannot be recorded. The next host repeats the call and gets the stored answer.
       return this.#stopped ? undefined : 'delivered'
@@ -155,6 +184,8 @@ export class Delivery {
 
   async #failed(waiting: Waiting, error: unknown): Promise<Ending | undefined> {
     const isNumbered = waiting.send.session !== ''
+    waiting.isUnderWay = false
+    if (error instanceof CallError) waiting.lastError = error.code
     // Note this before the verdict. The receiver repeats a call when its host exits, so even a first attempt may have run before its error.
     if (isNumbered && (!(error instanceof CallError) || error.detail.executed === 'unknown')) waiting.maybeRan = true
     if (waiting.maybeRan || (error instanceof CallError && error.code === 'DeadlineExceeded')) waiting.wasTried = true
@@ -194,7 +225,7 @@ export class Delivery {
         break
       case 'retry':
     }
-    await this.#init.pause(waiting.attempts, error)
+    await this.#init.pause(waiting.attempts, error, this.#removals.signal)
     return undefined
   }
 
@@ -224,7 +255,7 @@ export class Delivery {
     } catch (error) {
       const isTemporary = !(error instanceof CallError) || isRetryable(error.code) || error.code === 'DeadlineExceeded'
       if (isTemporary && !this.#isTooOld(first)) {
-        await this.#init.pause(++first.attempts, error)
+        await this.#init.pause(++first.attempts, error, this.#removals.signal)
         return false
       }
     }

@@ -1,4 +1,4 @@
-import { CallError } from '@instar/core'
+import { CallError, defined } from '@instar/core'
 import type { Deadlines } from '../call/deadlines.js'
 import { busy } from '../call/failures.js'
 import type { Turn } from '../call/sessions.js'
@@ -7,6 +7,8 @@ import { Layer, type ByteKey } from '../state/layer.js'
 import { storedEntries } from '../state/merged-entries.js'
 import { Delivery, type DeliveryInit, type Ending } from './delivery.js'
 import { OwnCalls, type OwnCallsInit } from './own-calls.js'
+import { idOf, toQueuedCall, type OutboxControl, type QueuedCall, type QueuedCallSelection } from './queued-call.js'
+import { outboxStopped } from './removals.js'
 import { decodeSend, encodeSend, orderOf, outboxSpace, sendKey, unnumbered, type Send } from './send.js'
 import { createWaiting, type Waiting } from './waiting.js'
 
@@ -32,7 +34,7 @@ const almostFullShare = 0.9
  * Keeps the calls that commands have queued for other peers (§9). Each call is stored in the same batch as its command. A {@link Delivery}
  * for each receiver sends the calls, and retries each call until it gets a final answer.
  */
-export class Outbox {
+export class Outbox implements OutboxControl {
   readonly #init: OutboxInit
   readonly #receivers = new Map<string, Delivery>()
   readonly #stopping = new AbortController()
@@ -53,7 +55,7 @@ export class Outbox {
       signal: this.#stopping.signal,
       store: waiting => this.#store(waiting),
       remove: (waiting, ending) => this.#remove(waiting, ending),
-      pause: (attempts, error) => this.#pause(attempts, error),
+      pause: (attempts, error, cut) => this.#pause(attempts, error, cut),
       isHalfFull: calls => this.#usedShare(calls) >= 0.5,
       isAlmostFull: calls => this.#usedShare(calls) >= almostFullShare,
       isUndone: version => version > init.meta().current && init.meta().futureBundles?.[version] === undefined,
@@ -77,8 +79,34 @@ export class Outbox {
 
   get stats(): OutboxStats {
     let [fullest, most] = ['', 0]
-    for (const [peer, { size }] of this.#receivers) if (size > most) [fullest, most] = [peer, size]
-    return { waiting: this.#waiting, ...this.#counts, ...(this.#usedShare(most) >= almostFullShare && { fullest }) }
+    let bannedBy: string | undefined
+    for (const [peer, { size, first }] of this.#receivers) {
+      if (size > most) [fullest, most] = [peer, size]
+      if (first?.wasTried === true && first.lastError === 'MethodBanned') bannedBy ??= peer
+    }
+    const isAlmostFull = this.#usedShare(most) >= almostFullShare
+    return { waiting: this.#waiting, ...this.#counts, ...(isAlmostFull && { fullest }), ...defined({ bannedBy }) }
+  }
+
+  list({ countMax, peer }: Parameters<OutboxControl['list']>[0]): readonly QueuedCall[] {
+    return [...this.#receivers.values()]
+      .flatMap(({ calls }) => calls.filter(({ committed, send }) => committed && send.peer === (peer ?? send.peer)))
+      .sort((a, b) => orderOf(a.key) - orderOf(b.key))
+      .slice(0, countMax)
+      .map(toQueuedCall)
+  }
+
+  async clear(selection: QueuedCallSelection): Promise<readonly QueuedCall[]> {
+    const ids = new Set('ids' in selection ? selection.ids : [])
+    const isChosen = (each: Waiting) => ('peer' in selection ? each.send.peer === selection.peer : ids.has(idOf(each)))
+    const removals = [...this.#receivers.values()].map(async delivery => {
+      const chosen = delivery.calls.filter(each => each.committed && isChosen(each))
+      return chosen.length === 0 ? [] : delivery.clear(new Set(chosen))
+    })
+    const removed = await Promise.all(removals)
+    // A failed write stops the outbox, and leaves its call stored.
+    if (this.#stopping.signal.aborted) throw outboxStopped()
+    return removed.flat().map(toQueuedCall)
   }
 
   /** Starts to send the calls that an earlier process has left. */
@@ -179,29 +207,31 @@ export class Outbox {
   async #remove(waiting: Waiting, ending: Ending): Promise<void> {
     this.#waiting--
     this.#bytes -= waiting.bytes
-    this.#counts[ending]++
+    this.#counts[ending === 'cleared' ? 'givenUp' : ending]++
     const layer = new Layer()
     layer.entries.set(waiting.key, null)
     this.#ownCalls.removed(waiting, layer)
-    if (!(await this.#init.store.tryCommit(layer))) this.stop()
+    // The operator may make up for a cleared call by hand, so a power loss must not bring the call back.
+    if (ending === 'cleared') await this.#init.store.commitDurably(layer).catch(() => this.stop())
+    else if (!(await this.#init.store.tryCommit(layer))) this.stop()
   }
 
-  async #pause(attempts: number, error: unknown): Promise<void> {
+  async #pause(attempts: number, error: unknown, cut?: AbortSignal): Promise<void> {
     const { outboxRetryMsMin, outboxRetryMsMax } = this.#init.limits
     const backOffMs = outboxRetryMsMin * 2 ** Math.min(attempts - 1, 20)
     const askedMs = error instanceof CallError ? (error.detail.retryAfterMs ?? 0) : 0
     const longestMs = outboxRetryMsMax * Math.max(1, this.#busyReceivers / promptReceiversMax)
     const waitMs = Math.min(Math.max(backOffMs, askedMs), longestMs) * (0.75 + 0.25 * this.#init.random())
     await new Promise<void>(resolve => {
-      const { signal } = this.#stopping
+      const signals = cut === undefined ? [this.#stopping.signal] : [this.#stopping.signal, cut]
       const done = (): void => {
         deadline.cancel()
-        signal.removeEventListener('abort', done)
+        for (const signal of signals) signal.removeEventListener('abort', done)
         resolve()
       }
       const deadline = this.#init.deadlines.add(waitMs, done)
-      signal.addEventListener('abort', done)
-      if (signal.aborted) done()
+      for (const signal of signals) signal.addEventListener('abort', done)
+      if (signals.some(({ aborted }) => aborted)) done()
     })
   }
 }

@@ -17,6 +17,10 @@ export interface Waiting {
   hasFailed: boolean
   /** True if the receiver may have started this call, under any sequence number. */
   wasTried?: true
+  /** True while the sender waits for the receiver's answer to this call. */
+  isUnderWay?: boolean
+  /** The error code of the last attempt. */
+  lastError?: string
 }
 
 /** Returns a call that this process has not tried yet. If the call has a number, an earlier process may have sent it. */
