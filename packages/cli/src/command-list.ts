@@ -97,6 +97,13 @@ export const commandList: Readonly<Record<string, Entry>> = {
       async () => (await import('./commands/timer.js')).addTimerClear
     ]
   },
+  outbox: {
+    summary: 'list and remove the calls that the service has queued for other peers',
+    subcommands: [
+      async () => (await import('./commands/outbox.js')).addOutboxList,
+      async () => (await import('./commands/outbox.js')).addOutboxClear
+    ]
+  },
   join: {
     summary: 'join a network with a new peer',
     command: async () => (await import('./commands/join.js')).addJoin

@@ -169,6 +169,8 @@ export async function startFakePeer(
     },
     timers: async () => [],
     clearTimers: async () => 0,
+    queuedCalls: async () => [],
+    clearQueuedCalls: async () => [],
     async changePolicy(change) {
       fake.asked.push(`policy ${JSON.stringify(change)}`)
       return fake.policy()

@@ -28,6 +28,8 @@ import {
   type PolicyChange,
   type ShownRule,
   type NewToken,
+  type QueuedCallTarget,
+  type ShownQueuedCall,
   type ShownTimer,
   type ShownToken,
   type TokenRequest,
@@ -98,6 +100,10 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
       (await ask<{ timers: ShownTimer[] }>('GET', `/v1/timers?limit=${countMax}`)).timers,
     clearTimers: async (target: TimerTarget): Promise<number> =>
       (await ask<{ cleared: number }>('POST', '/v1/clear-timers', target)).cleared,
+    queuedCalls: async (limit: number, peer?: string): Promise<readonly ShownQueuedCall[]> =>
+      (await ask<{ calls: ShownQueuedCall[] }>('GET', `/v1/outbox?${toQuery({ limit, peer })}`)).calls,
+    clearQueuedCalls: async (target: QueuedCallTarget): Promise<readonly ShownQueuedCall[]> =>
+      (await ask<{ calls: ShownQueuedCall[] }>('POST', '/v1/clear-outbox', target)).calls,
     collectGarbage: (options: { readonly dryRun: boolean }): Promise<GarbageReport> => ask('POST', '/v1/gc', options),
     /** Tries an upgrade on a copy of the state, which can take long. If the client disconnects, the peer cancels the rehearsal. */
     rehearse: (version?: number): Promise<RehearsalReport> =>

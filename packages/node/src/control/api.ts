@@ -22,6 +22,7 @@ export type {
 export type { PeerControl } from './peer-control.js'
 export { isTimeZone } from '../policy/policy-schema.js'
 export type { PolicyRule, ShownRule } from '../policy/shown-policy.js'
+export type { QueuedCallTarget, ShownQueuedCall } from './schema/outbox.js'
 export type { PolicyChange } from './schema/policy.js'
 export {
   configCharactersMax,

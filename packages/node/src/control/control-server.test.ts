@@ -60,6 +60,8 @@ const good: Record<string, [path: string, body: unknown, asked: string]> = {
   revokeToken: ['/v1/revoke-token', { name: 'shop' }, 'revokeToken shop'],
   timers: ['/v1/timers?limit=5', undefined, 'timers 5'],
   clearTimers: ['/v1/clear-timers', { version: 2 }, 'clearTimers {"version":2}'],
+  queuedCalls: ['/v1/outbox?limit=5&peer=other', undefined, 'queuedCalls 5 other'],
+  clearQueuedCalls: ['/v1/clear-outbox', { ids: ['a'] }, 'clearQueuedCalls {"ids":["a"]}'],
   changePolicy: [
     '/v1/policy',
     { set: { highestVersion: null }, unset: ['windows'] },

@@ -21,6 +21,7 @@ import { pageOfPeers } from '../status/known-peers.js'
 import type { StatusReporter } from '../status/status-reporter.js'
 import { whyOf } from '../status/why.js'
 import type { Sync } from '../sync/sync.js'
+import { toShownQueuedCall } from '../status/outbox-status.js'
 import { toShownTimer } from '../timers/timer-status.js'
 import type { TrustService } from '../trust/trust-service.js'
 import { BundleUpload } from './bundle-upload.js'
@@ -49,6 +50,7 @@ import type { ControlEvent } from './schema/events.js'
 import type { PolicyChange } from './schema/policy.js'
 import type { ConfigChange, ConfigReport } from './schema/service-config.js'
 import type { PeerPage, PeerStatus } from './schema/status.js'
+import type { QueuedCallTarget, ShownQueuedCall } from './schema/outbox.js'
 import type { ShownTimer, TimerTarget } from './schema/timers.js'
 import type { Why } from './schema/why.js'
 import { submitAll, trustDocumentsOf } from './trust-documents.js'
@@ -177,6 +179,18 @@ export class PeerController {
     log.info({ target, cleared }, 'the operator has cleared timers')
     reporter.refreshHostStats()
     return cleared
+  }
+
+  /** Lists the oldest calls in the outbox, optionally those to one receiver. @throws InstarError `Stopped` if no host is running */
+  async queuedCalls(countMax: number, peer?: string): Promise<ShownQueuedCall[]> {
+    return (await this.#init.host.outbox().list({ countMax, peer })).map(toShownQueuedCall)
+  }
+
+  /** Removes calls from the outbox, and returns them. @throws InstarError `Stopped` if no host is running */
+  async clearQueuedCalls(target: QueuedCallTarget): Promise<ShownQueuedCall[]> {
+    const cleared = await this.#init.host.outbox().clear(target)
+    this.#init.reporter.refreshHostStats()
+    return cleared.map(toShownQueuedCall)
   }
 
   /** Rolls back a version that is on trial. @throws InstarError `BadInput` if it is not on trial at this peer or cannot be rolled back */

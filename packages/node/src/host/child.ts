@@ -8,8 +8,7 @@ import type {
   FacadeDescription,
   HostRuntime,
   OutgoingCall,
-  SimulationFailed,
-  TimerControl
+  SimulationFailed
 } from '@instar/simulator-runtime/host'
 import { ProgramLink } from '../program/program-link.js'
 import { answerInEnvelope, isHttpCaller } from '../http/envelope.js'
@@ -229,10 +228,10 @@ async function copyState(
   return runtime.copyState(to, { signal, onProgress })
 }
 
-function timers(): TimerControl {
-  const found = runtime?.timers()
-  if (found === undefined) throw new InstarError('Stopped', 'The host is being replaced: try again.')
-  return found
+/** Returns a part of the runtime that exists only while the host accepts calls. */
+function served<T>(part: T | undefined): T {
+  if (part === undefined) throw new InstarError('Stopped', 'The host is being replaced: try again.')
+  return part
 }
 
 function reportCrash(thrown: unknown): void {
@@ -287,9 +286,11 @@ process.on(
       close,
       keepStates,
       programDone: done => programs.hear(done),
-      takeDueTimers: revisions => timers().takeDue(revisions),
-      listTimers: countMax => timers().list(countMax),
-      clearTimers: selection => timers().clear(selection),
+      takeDueTimers: revisions => served(runtime?.timers()).takeDue(revisions),
+      listTimers: countMax => served(runtime?.timers()).list(countMax),
+      clearTimers: selection => served(runtime?.timers()).clear(selection),
+      listOutbox: query => served(runtime?.outbox()).list(query),
+      clearOutbox: selection => served(runtime?.outbox()).clear(selection),
       stats: () => {
         const outbox = runtime?.stats().outbox
         const memory = { used: ownMemory(), heapUsed: process.memoryUsage().heapUsed }

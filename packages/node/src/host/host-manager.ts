@@ -208,9 +208,18 @@ export class HostManager implements HostPort {
 
   /** Returns the timers of the object. @throws InstarError Stopped if no host is running */
   timers(): HostProcess['timers'] {
+    return this.#runningHost().timers
+  }
+
+  /** Returns the outbox of the object. @throws InstarError Stopped if no host is running */
+  outbox(): HostProcess['outbox'] {
+    return this.#runningHost().outbox
+  }
+
+  #runningHost(): HostProcess {
     if (this.#serving === undefined)
       throw new InstarError('Stopped', 'No host is running at this peer: see `instar status`.')
-    return this.#serving.host.timers
+    return this.#serving.host
   }
 
   /** Returns the number of calls since the peer started. Unlike `stats`, it does not ask the host process. */

@@ -16,6 +16,8 @@ import type {
   CopiedState,
   CopyProgress,
   FacadeDescription,
+  OutboxControl,
+  QueuedCallSelection,
   RehearsalRun,
   TakenOver,
   TimerControl
@@ -75,6 +77,13 @@ export class HostProcess {
     takeDue: revisions => this.#control.ask('takeDueTimers', revisions, { task: 'find due timers', timeoutMs: anyMs }),
     list: countMax => this.#control.ask('listTimers', countMax, { task: 'list its timers', timeoutMs: anyMs }),
     clear: selection => this.#control.ask('clearTimers', selection, { task: 'clear timers', timeoutMs: anyMs })
+  }
+  /** The outbox of the object. All methods can throw InstarError Stopped or HostFailed. */
+  readonly outbox = {
+    list: (query: Parameters<OutboxControl['list']>[0]) =>
+      this.#control.ask('listOutbox', query, { task: 'list its queued calls', timeoutMs: anyMs }),
+    clear: (selection: QueuedCallSelection) =>
+      this.#control.ask('clearOutbox', selection, { task: 'remove queued calls', timeoutMs: anyMs })
   }
   readonly #init: HostProcessInit
   readonly #name: string

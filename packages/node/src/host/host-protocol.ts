@@ -7,8 +7,11 @@ import type {
   CopyProgress,
   DueTimers,
   FacadeDescription,
+  OutboxControl,
   OutboxStats,
   ProgramRequest,
+  QueuedCall,
+  QueuedCallSelection,
   RehearsalRun,
   SimulationFailed,
   TakenOver,
@@ -66,6 +69,8 @@ export interface HostRequests {
   takeDueTimers: Request<readonly number[], DueTimers>
   listTimers: Request<number, readonly TimerInfo[]>
   clearTimers: Request<TimerSelection, number>
+  listOutbox: Request<Parameters<OutboxControl['list']>[0], readonly QueuedCall[]>
+  clearOutbox: Request<QueuedCallSelection, readonly QueuedCall[]>
   /** The peer's reply to a `program` event, which asks the peer to start, stop or migrate the program. */
   programDone: Request<ProgramDone, void>
   stats: Request<void, HostMeasures>

@@ -25,6 +25,7 @@ import { timerProblems } from '../timers/timer-status.js'
 import type { TrustService } from '../trust/trust-service.js'
 import { EventFeed } from './event-feed.js'
 import { HostStatsCache } from './host-stats-cache.js'
+import { outboxProblems } from './outbox-status.js'
 import { statusOf } from './status.js'
 import { trustStatus, type RenewalSource } from './trust-status.js'
 
@@ -102,7 +103,7 @@ export class StatusReporter {
         init.renewal?.status().problem,
         clock === undefined ? undefined : clockProblem(clock),
         init.run.problem(),
-        outboxProblem(hostStats?.outbox),
+        ...outboxProblems(hostStats?.outbox),
         ...timerProblems(engine),
         ...configProblems(engine.state),
         ...admissionProblems(admission, engine.state, readNow())
@@ -162,9 +163,4 @@ export class StatusReporter {
 
 function timeNow(): string {
   return new Date(wallMs()).toISOString()
-}
-
-function outboxProblem(outbox: PeerStatus['host']['outbox']): string | undefined {
-  if (outbox?.fullest === undefined) return undefined
-  return `The outbox is full or almost full: ${outbox.waiting} calls wait, and the longest queue is for peer ${outbox.fullest}. Commands that find no room for a call get \`Busy\`. Check that the receiver is running and has finished its upgrade.`
 }

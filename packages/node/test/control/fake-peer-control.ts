@@ -207,6 +207,14 @@ export function createFakePeerControl(): FakePeerControl {
       note(`clearTimers ${JSON.stringify(target)}`)
       return 1
     },
+    async queuedCalls(countMax, peer) {
+      note(`queuedCalls ${countMax} ${peer}`)
+      return []
+    },
+    async clearQueuedCalls(target) {
+      note(`clearQueuedCalls ${JSON.stringify(target)}`)
+      return []
+    },
     async changePolicy(change) {
       note(`changePolicy ${JSON.stringify(change)}`)
       return [{ rule: 'highestVersion', from: 'operator' }]

@@ -88,6 +88,24 @@ export const operateRoutes: readonly Route[] = [
     handle: async (control, { body }) => ({ cleared: await control.clearTimers(body) })
   }),
   defineRoute({
+    method: 'GET',
+    path: '/v1/outbox',
+    name: 'queuedCalls',
+    summary: 'The calls that the object has queued for other peers, the oldest one first.',
+    query: z.object({ limit: z.coerce.number().int().min(1).max(10_000).default(100), peer: z.string().optional() }),
+    answer: 'QueuedCallList',
+    handle: async (control, { query }) => ({ calls: await control.queuedCalls(query.limit, query.peer) })
+  }),
+  defineRoute({
+    method: 'POST',
+    path: '/v1/clear-outbox',
+    name: 'clearQueuedCalls',
+    summary: 'Remove queued calls by id, or all calls to one receiver. The answer lists the removed calls.',
+    body: 'QueuedCallTarget',
+    answer: 'QueuedCallList',
+    handle: async (control, { body }) => ({ calls: await control.clearQueuedCalls(body) })
+  }),
+  defineRoute({
     method: 'POST',
     path: '/v1/roll-back',
     name: 'rollBack',

@@ -1,6 +1,7 @@
 import type { z } from 'zod'
 import { controlEventSchema } from './events.js'
 import * as requests from './requests.js'
+import { queuedCallListSchema, queuedCallTargetSchema } from './outbox.js'
 import { policyChangeSchema, policySchema } from './policy.js'
 import { configChangeSchema, configReportSchema } from './service-config.js'
 import { neighbourStatusSchema, peerPageSchema, peerStatusSchema } from './status.js'
@@ -28,6 +29,8 @@ export const components = {
   TimerList: timerListSchema,
   TimerTarget: timerTargetSchema,
   TimersCleared: timersClearedSchema,
+  QueuedCallList: queuedCallListSchema,
+  QueuedCallTarget: queuedCallTargetSchema,
   Trial: requests.trialSchema,
   RehearsalRequest: requests.rehearsalRequestSchema,
   Rehearsal: requests.rehearsalSchema,

@@ -130,8 +130,15 @@ const hostStatusSchema = z.object({
       waiting: count,
       delivered: count,
       refused: count.describe('Calls that failed with a final error.'),
-      givenUp: count.describe('Calls that could not be delivered for too long, or whose result is unknown.'),
-      fullest: z.string().optional().describe('The receiver with the most waiting calls, if the outbox is almost full.')
+      givenUp: count.describe('Calls that have expired, that the operator has removed, or whose result is unknown.'),
+      fullest: z
+        .string()
+        .optional()
+        .describe('The receiver with the most waiting calls, if the outbox is almost full.'),
+      bannedBy: z
+        .string()
+        .optional()
+        .describe('A receiver whose first waiting call may have caused a ban of its method.')
     })
     .optional()
     .describe('Calls to other peers that commands of the object have queued (§9), since the start of the host.'),
