@@ -1,141 +1,20 @@
-import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
-import type { CodeRef, HostPlan } from '@instar/core'
 import { decodeValue, encodeValue, outboxArguments } from '@instar/simulator-runtime/codec'
-import { pino } from 'pino'
-import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { describe, expect, it } from 'vitest'
 import { runsEverything } from '../../../../test/fixtures/selection.js'
-import type { Fault } from './fault-record.js'
-import { HostManager } from './host-manager.js'
-import type { HostExit } from './host-manager-init.js'
+import {
+  call,
+  exits,
+  faults,
+  manager,
+  never,
+  planOf,
+  probe,
+  refOf,
+  start,
+  useWatchedHost
+} from '../../test/watched-host.js'
 
-/**
- * The source of a class with faulty methods. The tests start real processes, in which these methods block the main thread or fill the
- * memory.
- */
-const module = `
-import { pbkdf2Sync } from 'node:crypto'
-const any = { '~standard': { version: 1, vendor: 'test', validate: value => ({ value }) } }
-const query = { kind: 'query', input: any, output: any }
-const command = { kind: 'command', input: any, output: any }
-const methods = { add: command, get: query, spin: query, spinLater: query, spinCommand: command, wait: query, fillHeap: query, fillBuffers: query, exit: command, abort: query, throwLater: query, throwWhenTold: query, rejectUnheard: query, spinFor: query, spinWhenIdle: query, startTimer: query, failTimer: query, work: command, hash: query, hashLater: query }
-const contract = { name: 'Counter', methods }
-class Counter {
-  constructor (ctx) { this.ctx = ctx }
-  async get () { return await this.ctx.state.get('n') ?? 0 }
-  async add (by) { const n = await this.get() + by; await this.ctx.state.put('n', n); return n }
-  spin () { while (true); }
-  async spinLater () { await this.ctx.state.get('n'); const forever = () => { while (true); }; return forever() }
-  async spinCommand () { await this.ctx.state.put('n', 99); while (true); }
-  wait (path) { return new Promise(() => {}) }
-  exit (who) { if (this.ctx.caller === who) process.exit(7); return 0 }
-  abort () { process.abort() }
-  async throwLater () { setTimeout(() => { throw new Error('nobody caught it') }, 20); await new Promise(() => {}) }
-  async rejectUnheard () { await this.ctx.state.get('n'); void Promise.reject(new Error('nobody heard it')); return this.wait() }
-  throwWhenTold () { this.ctx.signal.addEventListener('abort', () => { throw new Error('told') }); return this.wait() }
-  async spinFor (who) { await this.ctx.state.get('n'); await this.ctx.state.get('m'); while (this.ctx.caller === who); return this.wait() }
-  spinWhenIdle () { setTimeout(() => { while (true); }, 4000); return 0 }
-  startTimer () { setInterval(() => { if (Counter.fails) throw new Error('bad work') }, 10); return 0 }
-  failTimer () { Counter.fails = true; return 0 }
-  work (ms) { const end = performance.now() + ms; while (performance.now() < end); }
-  hash (rounds) { pbkdf2Sync('a', 'b', rounds, 8, 'sha256') }
-  hashLater (rounds) { setImmediate(() => setImmediate(() => this.hash(rounds))) }
-  fillHeap () { const all = []; while (true) all.push({ n: all.length }) }
-  fillBuffers () { const all = []; while (true) all.push(Buffer.alloc(4 * 1024 * 1024, 1)) }
-}
-// Imitates a minified bundle, in which only the name property keeps the real class name.
-class e extends Counter {
-  static { Object.defineProperty(this, 'name', { value: 'FutureCounter' }) }
-  constructor (ctx) { super(ctx) }
-  get () { return this.ctx.delegate.get() }
-  $add () { while (globalThis.process.env.NODE_ENV !== 'never'); }
-  $spinCommand () { return [] }
-  $work () { return [] }
-  $exit () { process.exit(8) }
-}
-const current = { instar: 'class', format: 1, contract, implementation: Counter }
-export default current
-export const upgrade = { instar: 'upgrade', format: 1, from: contract, to: { ...current }, future: { model: 'shadowed', implementation: e, disallow: {} } }
-`
-
-let folder: string
-let manager: HostManager
-let exits: HostExit[]
-let faults: Array<Omit<Fault, 'count' | 'lastWallMs'>>
-let plans = 0
-
-const refOf = (entry: string): CodeRef => ({ bundle: 'b'.repeat(64), entry })
-const planOf = (change: Partial<HostPlan> = {}): HostPlan => ({
-  format: 1,
-  plan: ++plans,
-  className: 'Counter',
-  object: { ...refOf('counter'), version: 1, chainId: '0'.repeat(16), revision: 1 },
-  past: [],
-  future: [],
-  steps: [],
-  rollBack: undefined,
-  durability: 'os',
-  limits: { loadMs: 10_000, drainMs: 300, transformMs: 500, heapMiB: 64 },
-  ...change
-})
-
-beforeEach(async () => {
-  folder = await mkdtemp(join(tmpdir(), 'instar-watch-'))
-  await mkdir(join(folder, 'modules'))
-  await writeFile(join(folder, 'modules', 'counter.mjs'), module)
-  await writeFile(join(folder, 'modules', 'upgrade.mjs'), `export { upgrade as default } from './counter.mjs'`)
-  exits = []
-  faults = []
-})
-afterEach(async () => {
-  await manager.stop()
-  await rm(folder, { recursive: true, force: true })
-})
-
-async function start(change: Partial<HostPlan> = {}, watch = { stallMs: 1000, memoryMiB: 400 }): Promise<void> {
-  manager = new HostManager({
-    stateDirectory: join(folder, 'state'),
-    modulePath: ({ entry }) => join(folder, 'modules', `${entry}.mjs`),
-    network: 'ab'.repeat(32),
-    outgoing: () => Promise.reject(new Error('this test calls no other peer')),
-    log: pino({ level: 'silent' }),
-    now: () => performance.now(),
-    watch,
-    isVouched: caller => caller === 'member',
-    onFault: fault => faults.push(fault),
-    onExit: exit => exits.push(exit)
-  })
-  expect(await manager.switchHost(planOf(change))).toMatchObject({ ok: true })
-}
-
-const never = new AbortController().signal
-
-function call(method: string, args: readonly unknown[] = [], remainingMs = 30_000, session?: string, caller = 'me') {
-  const header = {
-    version: 1,
-    revision: 1,
-    className: 'Counter',
-    method,
-    seq: 0,
-    doneBelow: 0,
-    remainingMs,
-    caller
-  }
-  const whole = session === undefined ? header : { ...header, session, seq: 1, doneBelow: 1 }
-  return manager.call(whole, encodeValue(args), never).then(
-    () => 'answered',
-    (error: unknown) => error
-  )
-}
-
-/** Sends a health probe, and ignores its outcome. */
-async function probe(method: string): Promise<void> {
-  const header = { version: 1, revision: 1, className: 'Counter', seq: 0, doneBelow: 0, remainingMs: 30_000 }
-  await manager
-    .call({ ...header, method, caller: 'self', isProbe: true }, encodeValue([]), never)
-    .catch(() => undefined)
-}
+useWatchedHost()
 
 describe('a host whose code blocks the main thread', () => {
   const expectEnding = (ending: object) =>
