@@ -17,9 +17,9 @@ import { ChildRehearsal } from './child-rehearsal.js'
 import { codeAndState, createRuntime, progressThrottle, warmUp, type RuntimeHooks } from './child-runtime.js'
 import { dataDescriptor, hostChannelLimits, type LoadRequest, type StageReport } from './host-protocol.js'
 import { createHostEnd, type FromHost } from './host-requests.js'
+import { killHostAndHelpers } from './kill-host.js'
 import { lockHost } from './lock-host.js'
 import { ownMemory } from './own-memory.js'
-import { killProcessGroup } from './process-group.js'
 import { serveCall } from './served-call.js'
 import { Watch } from './watch.js'
 
@@ -248,7 +248,7 @@ process.on('SIGTERM', () => undefined)
 process.on('uncaughtException', reportCrash)
 process.on('unhandledRejection', reportCrash)
 process.once('disconnect', () => {
-  killProcessGroup(process.pid)
+  killHostAndHelpers(process.pid)
   process.exit(0)
 })
 process.on(

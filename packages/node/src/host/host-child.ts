@@ -6,8 +6,8 @@ import { forkHost } from './fork-host.js'
 import { followLines, HostOutput } from './host-output.js'
 import { dataDescriptor, hostChannelLimits } from './host-protocol.js'
 import type { FromHost, ToHost } from './host-requests.js'
+import { killHostAndHelpers } from './kill-host.js'
 import type { ProcessExit } from './process-exit.js'
-import { killProcessGroup } from './process-group.js'
 import { parseReport, reportDescriptor, type WatchReport } from './watch-report.js'
 import type { HostProcessInit } from './host-process-init.js'
 
@@ -102,7 +102,7 @@ export class HostChild {
     // `exit` too.
     this.#child.once('close', (code, signal) => ended(code, signal))
     this.#child.once('exit', (code, signal) => {
-      killProcessGroup(this.pid)
+      killHostAndHelpers(this.pid)
       setTimeout(ended, lastOutputMs, code, signal)
     })
     this.#child.once('error', error => {

@@ -4,8 +4,8 @@ import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { errorCodeOf, messageOf } from '@instar/core'
 import type { Logger } from 'pino'
+import { killHostAndHelpers } from './kill-host.js'
 import { statFields } from './proc-stat.js'
-import { killProcessGroup } from './process-group.js'
 
 interface Entry {
   readonly boot: string
@@ -85,7 +85,7 @@ export async function endOrphans(
 }
 
 async function end(pid: number, recorded: string): Promise<void> {
-  killProcessGroup(pid)
+  killHostAndHelpers(pid)
   try {
     process.kill(pid, 'SIGKILL')
   } catch (thrown) {

@@ -1,8 +1,8 @@
 import { defined } from '@instar/core'
 import { Session, type Runtime } from 'node:inspector'
 import { parentPort, workerData } from 'node:worker_threads'
+import { killHostAndHelpers } from './kill-host.js'
 import { ownMemory } from './own-memory.js'
-import { killProcessGroup } from './process-group.js'
 import {
   busyCheckMs,
   framesMax,
@@ -178,6 +178,6 @@ function takeSnapshot(waitMs: number, onSnapshot: (snapshot: StackSnapshot) => v
 }
 
 function kill(): void {
-  killProcessGroup(process.pid)
+  killHostAndHelpers(process.pid)
   process.kill(process.pid, 'SIGKILL')
 }

@@ -4,7 +4,7 @@ import { listProcesses } from '../program/process/process-table.js'
  * Kills a host process and the helper processes that its code has started. Does nothing if none of them is left, or if the host does not
  * lead a process group (see `forkHost`).
  */
-export function killProcessGroup(hostPid: number): void {
+export function killHostAndHelpers(hostPid: number): void {
   // The system reads -0 as the caller's own group, and -1 as all processes.
   if (hostPid <= 1) return
   // The host's group comes last, because the host itself may be the caller.
