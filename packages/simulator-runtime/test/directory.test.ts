@@ -32,6 +32,7 @@ import {
   type Transform
 } from '../src/index.js'
 import { createTestObject, type TestObject, type TestObjectInit } from '../src/testing/index.js'
+import { watchWrites } from './synced-writes.js'
 
 let directory: string
 let object: TestObject
@@ -376,6 +377,17 @@ describe('a command that changes files', () => {
       detail: { executed: 'unknown' }
     })
     expect(await object.at(1, notes).all()).toEqual(['half'])
+  })
+
+  it('starts only when a power loss cannot erase that it has begun', async () => {
+    await start([v1])
+    const session = await object.openSession()
+    const isSynced = watchWrites()
+    const answer = object.call(1, 'addSlowly', ['half'], { session })
+    await reached.promise
+    expect(isSynced('s!')).toBe(true)
+    pause.resolve()
+    await answer
   })
 
   it('keeps its answer for a repeat', async () => {

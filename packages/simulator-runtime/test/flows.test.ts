@@ -5,6 +5,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { HostRuntimeLimits } from '../src/host/host-types.js'
 import { createTestObject, type TestObject } from '../src/testing/index.js'
 import { bank, bank2, bankV1, bankV2, bankV2Intercepted, Post, unreachable, until } from './bank.js'
+import { watchWrites } from './synced-writes.js'
 
 let directory: string
 let post: Post
@@ -48,6 +49,16 @@ function holdPost(): { readonly arrived: () => boolean; release: () => void } {
 }
 
 describe('a flow', () => {
+  it('calls another peer only when a power loss cannot erase that the flow has begun', async () => {
+    const isSynced = watchWrites()
+    const line = holdPost()
+    const flow = object.call(1, 'payInSteps', ['other', 7], request)
+    await until(line.arrived)
+    expect(isSynced(`s!${request.session}`)).toBe(true)
+    line.release()
+    await flow
+  })
+
   it('calls its own commands and those of other peers', async () => {
     expect(await object.at(1, bank).transfer('other', 7)).toEqual({ here: -7, there: 7 })
     expect(await object.at(1, bank).deposits()).toEqual([-7])

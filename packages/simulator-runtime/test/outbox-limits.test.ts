@@ -1,15 +1,15 @@
-import { Level } from 'level'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { CallError } from '@instar/core'
-import { afterEach, beforeEach, expect, it, vi } from 'vitest'
+import { afterEach, beforeEach, expect, it } from 'vitest'
 import { z } from 'zod'
 import { command, defineClass, defineContract, type ObjectContext } from '../src/index.js'
 import { encodeValue } from '../src/codec/codec.js'
 import { createTestObject, type TestObject } from '../src/testing/index.js'
 import { bank, bankV1, Post, until } from './bank.js'
+import { watchWrites } from './synced-writes.js'
 
 let directory: string
 let post: Post
@@ -29,7 +29,6 @@ beforeEach(async () => {
 })
 
 afterEach(async () => {
-  vi.restoreAllMocks()
   await sender.close()
   await receiver.close()
   await rm(directory, { recursive: true })
@@ -38,15 +37,9 @@ afterEach(async () => {
 const settled = (): Promise<void> => until(() => sender.host.stats().outbox.waiting === 0)
 
 it('a call is sent only when a power loss can neither undo its command nor resend an earlier call', async () => {
-  type Batch = [operations: Array<{ key: Buffer }>, options?: { sync?: boolean }]
-  const batches = vi.spyOn(Level.prototype, 'batch').mock.calls as unknown as Batch[]
-  const wasSynced: unknown[] = []
-  post.before = () => {
-    const lastOfOutbox = batches.findLast(([operations]) =>
-      operations.some(({ key }) => key.toString().startsWith('o!'))
-    )
-    wasSynced.push(lastOfOutbox?.[1]?.sync)
-  }
+  const isSynced = watchWrites()
+  const wasSynced: boolean[] = []
+  post.before = () => void wasSynced.push(isSynced('o!'))
   for (const amounts of [[1, 2], [3]]) {
     await sender.at(1, bank).pay('other', amounts)
     await settled()

@@ -114,8 +114,8 @@ export class Command implements LaneJob {
   }
 
   /**
-   * Stores a record that the command has begun, before the command changes any file. After a crash, the record prevents a second run, which
-   * would change the files twice (§8). Returns whether the command is allowed to run.
+   * Stores a record that the command has begun, before the command changes any file. After a crash or a power loss, the record prevents a
+   * second run, which would change the files twice (§8). Returns whether the command is allowed to run.
    */
   async #begin(): Promise<boolean> {
     const { turn, timer, serving } = this.#init
@@ -123,7 +123,7 @@ export class Command implements LaneJob {
     const layer = new Layer()
     turn?.begin(layer)
     if (timer !== undefined) serving.timers.finish(layer, timer)
-    const isWritten = await serving.store.tryCommit(layer)
+    const isWritten = await serving.store.tryCommitDurably(layer)
     if (this.#state !== 'running') return false
     if (!isWritten) this.cut(upgrading('the state cannot be written, so the command cannot begin'))
     return isWritten

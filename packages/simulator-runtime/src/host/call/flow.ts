@@ -19,8 +19,9 @@ export interface FlowInit extends RequestInit {
  * One flow, which is a method with several steps. Each step is a separate request. Between steps, the flow can wait for other peers without
  * blocking other calls (§9).
  *
- * A flow in a session is never rerun, because its steps are not atomic as a whole. The host stores a "begun" record before the first step
- * that may have an effect. If a retry finds this record but no result, the retry fails with an unknown outcome (§12).
+ * A flow in a session is never rerun, because its steps are not atomic as a whole. The host syncs a "begun" record to the disk before the
+ * first step that may have an effect, because effects at other peers outlast a power loss here. If a retry finds this record but no
+ * result, the retry fails with an unknown outcome (§12).
  */
 export class Flow {
   readonly #settle = Promise.withResolvers<Uint8Array>()
@@ -108,7 +109,7 @@ export class Flow {
     if (turn === undefined) return
     const layer = new Layer()
     turn.begin(layer)
-    if (!(await serving.store.tryCommit(layer)))
+    if (!(await serving.store.tryCommitDurably(layer)))
       throw upgrading('the state cannot be written, so the flow cannot begin')
   }
 

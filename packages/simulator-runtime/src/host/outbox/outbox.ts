@@ -212,8 +212,8 @@ export class Outbox implements OutboxControl {
     layer.entries.set(waiting.key, null)
     this.#ownCalls.removed(waiting, layer)
     // The operator may make up for a cleared call by hand, so a power loss must not bring the call back.
-    if (ending === 'cleared') await this.#init.store.commitDurably(layer).catch(() => this.stop())
-    else if (!(await this.#init.store.tryCommit(layer))) this.stop()
+    const { store } = this.#init
+    if (!(await (ending === 'cleared' ? store.tryCommitDurably(layer) : store.tryCommit(layer)))) this.stop()
   }
 
   async #pause(attempts: number, error: unknown, cut?: AbortSignal): Promise<void> {

@@ -87,6 +87,12 @@ export class Store {
     )
   }
 
+  /** Like {@link commitDurably}, but resolves with whether the writes were stored. */
+  tryCommitDurably(layer: Layer): Promise<boolean> {
+    this.#syncNext = true
+    return this.tryCommit(layer)
+  }
+
   /** Accepts the writes of a command. Calls `done` when they are stored and queries can see them. */
   commit(layer: Layer, done: () => void, failed: (error: unknown) => void): void {
     if (this.#broken !== undefined) {
