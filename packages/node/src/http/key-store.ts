@@ -1,5 +1,5 @@
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
-import { openVerified, TableVerifier } from '@instar/simulator-runtime/host'
+import { openVerified, syncOlderLogs, TableVerifier } from '@instar/simulator-runtime/host'
 import { InstarError } from '@instar/core'
 import { Level } from 'level'
 import type { Answer } from './problem.js'
@@ -151,6 +151,7 @@ export class KeyStore {
         else batch.put(key, encodeValue(value))
       }
       await batch.write({ sync })
+      if (sync) await syncOlderLogs(this.#db)
     } catch (thrown) {
       this.#hasFailed = true
       throw thrown

@@ -1,5 +1,5 @@
 import { InstarError, sha256Hex } from '@instar/core'
-import { openVerified, TableVerifier } from '@instar/simulator-runtime/host'
+import { openVerified, syncOlderLogs, TableVerifier } from '@instar/simulator-runtime/host'
 import { Level } from 'level'
 import type { AuditHead } from '../audit/audit-line.js'
 import { onDisk } from './disk-errors.js'
@@ -133,7 +133,7 @@ export class Store {
     const trusted: TrustedSet = { documents: documents.map(each => each.hash), version, chainId, set }
     const record = encodeRecord(trustedSetKey, { ...trusted }, new Uint8Array())
     batch.put(trustedSetKey, record, { sublevel: this.#tables.trust })
-    await onDisk(this.#path, () => batch.write({ sync: true }))
+    await onDisk(this.#path, () => batch.write({ sync: true }).then(() => syncOlderLogs(this.#db)))
     return set
   }
 
@@ -203,8 +203,9 @@ export class Store {
   }
 
   #put(table: Table, key: string, record: Uint8Array, sync: boolean): Promise<void> {
-    return onDisk(this.#path, () =>
-      this.#db.batch().put(key, record, { sublevel: this.#tables[table] }).write({ sync })
-    )
+    return onDisk(this.#path, async () => {
+      await this.#db.batch().put(key, record, { sublevel: this.#tables[table] }).write({ sync })
+      if (sync) await syncOlderLogs(this.#db)
+    })
   }
 }

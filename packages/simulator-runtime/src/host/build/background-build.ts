@@ -5,6 +5,7 @@ import type { HostRuntimeLimits } from '../host-types.js'
 import type { ByteKey, Layer } from '../state/layer.js'
 import { CommandAccess } from '../state/request-access.js'
 import { toOperations, type Store } from '../state/store.js'
+import { syncOlderLogs } from '../state/sync-older-logs.js'
 import { prefixRange } from '../state/view.js'
 import { BuildAccess } from './build-access.js'
 import { BuildGauge, type BuildState } from './build-gauge.js'
@@ -62,7 +63,10 @@ export class BackgroundBuild {
       if (this.#over !== undefined) throw this.#over
     }
     this.#built = new BuildAccess(store.db, assertOpen, layer =>
-      store.aside(() => store.db.batch(toOperations(layer), { sync: true }))
+      store.aside(async () => {
+        await store.db.batch(toOperations(layer), { sync: true })
+        await syncOlderLogs(store.db)
+      })
     )
     this.#run = new MappingRun({ stateMapping, read: key => this.#read(key), built: this.#built })
     for (const [key, value] of stateMapping.initial.entries) this.#built.gather(key, value)

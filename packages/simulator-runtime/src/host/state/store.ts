@@ -1,5 +1,6 @@
 import { toBytes, Layer, type ByteKey } from './layer.js'
 import type { Database, Snapshot } from './merged-entries.js'
+import { syncOlderLogs } from './sync-older-logs.js'
 
 /**
  * The stored state at one point in time, shared by queries. The queries read the live database until the next write. After that, they read
@@ -197,6 +198,7 @@ export class Store {
     this.#syncNext = false
     // Pass no options if possible, because `level` copies them into every operation, which is slow.
     await this.db.batch(toOperations(layer), sync ? { sync } : {})
+    if (sync && !this.#options.sync) await syncOlderLogs(this.db)
   }
 
   #notifyIdle(): void {
