@@ -122,6 +122,15 @@ describe('a twin', () => {
     ])
   })
 
+  it('needs a new process for an upgrade that changes the durability', async () => {
+    await introduced()
+    const takeOver = vi.spyOn(object.host, 'takeOver')
+    await object.upgrade(2)
+    const [plan] = takeOver.mock.calls[0]!
+    expect(await object.host.takeOver({ ...plan, durability: 'disk' })).toBeUndefined()
+    expect(await object.host.takeOver(plan)).toBeDefined()
+  })
+
   it('gives the same answers after a crash or restart at any of these moments', async () => {
     await introduced()
     for (const event of [

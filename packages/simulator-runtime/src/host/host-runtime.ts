@@ -161,6 +161,8 @@ export class HostRuntime {
     if (store.broken) return undefined
     // A configuration change needs a new process, because modules may hold connections that were opened with the old configuration.
     if (next.configChanges !== this.#plan.configChanges) return undefined
+    // The store keeps the durability with which it was opened.
+    if (next.durability !== this.#plan.durability) return undefined
     const loaded = await loadCode(next, this.#modules.importOnce)
     if (this.#configs.flawIn(loaded) !== undefined) return undefined
     const taken = await this.#lane.alone(async () => {
