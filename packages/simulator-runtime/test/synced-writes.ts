@@ -3,7 +3,10 @@ import { onTestFinished, vi } from 'vitest'
 
 type Batch = [operations: Array<{ key: Buffer }>, options?: { sync?: boolean }]
 
-/** Watches the writes to all databases. Returns a function that tells whether the last write of a key with this prefix was synced. */
+/**
+ * Records the batches that the test writes to LevelDB. The returned function takes a key prefix, finds the last batch with such a key, and
+ * tells whether that batch was synced to the disk.
+ */
 export function watchWrites(): (prefix: string) => boolean {
   const spy = vi.spyOn(Level.prototype, 'batch')
   onTestFinished(() => spy.mockRestore())

@@ -16,7 +16,7 @@ import type {
   CopiedState,
   CopyProgress,
   FacadeDescription,
-  OutboxControl,
+  QueuedCallQuery,
   QueuedCallSelection,
   RehearsalRun,
   TakenOver,
@@ -80,7 +80,7 @@ export class HostProcess {
   }
   /** The outbox of the object. All methods can throw InstarError Stopped or HostFailed. */
   readonly outbox = {
-    list: (query: Parameters<OutboxControl['list']>[0]) =>
+    list: (query: QueuedCallQuery) =>
       this.#control.ask('listOutbox', query, { task: 'list its queued calls', timeoutMs: anyMs }),
     clear: (selection: QueuedCallSelection) =>
       this.#control.ask('clearOutbox', selection, { task: 'remove queued calls', timeoutMs: anyMs })

@@ -7,10 +7,10 @@ import type {
   CopyProgress,
   DueTimers,
   FacadeDescription,
-  OutboxControl,
   OutboxStats,
   ProgramRequest,
   QueuedCall,
+  QueuedCallQuery,
   QueuedCallSelection,
   RehearsalRun,
   SimulationFailed,
@@ -69,7 +69,7 @@ export interface HostRequests {
   takeDueTimers: Request<readonly number[], DueTimers>
   listTimers: Request<number, readonly TimerInfo[]>
   clearTimers: Request<TimerSelection, number>
-  listOutbox: Request<Parameters<OutboxControl['list']>[0], readonly QueuedCall[]>
+  listOutbox: Request<QueuedCallQuery, readonly QueuedCall[]>
   clearOutbox: Request<QueuedCallSelection, readonly QueuedCall[]>
   /** The peer's reply to a `program` event, which asks the peer to start, stop or migrate the program. */
   programDone: Request<ProgramDone, void>

@@ -12,7 +12,7 @@ export type {
 export { HostRuntime } from './host-runtime.js'
 export type { CopiedState, CopyProgress } from './rehearse/copy-state.js'
 export { TransformRehearsal, type RehearsalRun, type TransformRehearsalInit } from './rehearse/transform-rehearsal.js'
-export type { OutboxControl, QueuedCall, QueuedCallSelection } from './outbox/queued-call.js'
+export type { QueuedCall, QueuedCallQuery, QueuedCallSelection } from './outbox/queued-call.js'
 export { anyRevision } from './timers/timer.js'
 export type { DueTimers, TimerControl, TimerInfo, TimerSelection } from './timers/timers.js'
 export { rest, restFactor } from './build/rest.js'

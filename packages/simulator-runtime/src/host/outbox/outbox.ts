@@ -7,7 +7,14 @@ import { Layer, type ByteKey } from '../state/layer.js'
 import { storedEntries } from '../state/merged-entries.js'
 import { Delivery, type DeliveryInit, type Ending } from './delivery.js'
 import { OwnCalls, type OwnCallsInit } from './own-calls.js'
-import { idOf, toQueuedCall, type OutboxControl, type QueuedCall, type QueuedCallSelection } from './queued-call.js'
+import {
+  idOf,
+  toQueuedCall,
+  type OutboxControl,
+  type QueuedCall,
+  type QueuedCallQuery,
+  type QueuedCallSelection
+} from './queued-call.js'
 import { outboxStopped } from './removals.js'
 import { decodeSend, encodeSend, orderOf, outboxSpace, sendKey, unnumbered, type Send } from './send.js'
 import { createWaiting, type Waiting } from './waiting.js'
@@ -88,7 +95,7 @@ export class Outbox implements OutboxControl {
     return { waiting: this.#waiting, ...this.#counts, ...(isAlmostFull && { fullest }), ...defined({ bannedBy }) }
   }
 
-  list({ countMax, peer }: Parameters<OutboxControl['list']>[0]): readonly QueuedCall[] {
+  list({ countMax, peer }: QueuedCallQuery): readonly QueuedCall[] {
     return [...this.#receivers.values()]
       .flatMap(({ calls }) => calls.filter(({ committed, send }) => committed && send.peer === (peer ?? send.peer)))
       .sort((a, b) => orderOf(a.key) - orderOf(b.key))

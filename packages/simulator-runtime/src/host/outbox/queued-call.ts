@@ -20,13 +20,19 @@ export interface QueuedCall {
   readonly mayHaveRun: boolean
 }
 
+/** Asks for the oldest queued calls, optionally only those to one receiver. */
+export interface QueuedCallQuery {
+  readonly countMax: number
+  readonly peer?: string | undefined
+}
+
 /** Selects queued calls by their ids, or all calls to one receiver. */
 export type QueuedCallSelection = { readonly ids: readonly string[] } | { readonly peer: string }
 
 /** What an operator can do with the outbox. */
 export interface OutboxControl {
   /** Returns the oldest calls, optionally only those to one receiver. */
-  list(query: { readonly countMax: number; readonly peer?: string | undefined }): readonly QueuedCall[]
+  list(query: QueuedCallQuery): readonly QueuedCall[]
   /**
    * Removes calls for good, and returns them. First waits for attempts that are under way, each of which takes at most `outboxAttemptMs`.
    * If such an attempt delivers its call, the call is not returned.
