@@ -4,12 +4,12 @@ import type { Io } from '../io.js'
 import { adoptHelp, maybeAdopt, type AdoptOptions } from '../options/adopt.js'
 import { addJsonOption, type JsonOptions } from '../options/common.js'
 import { dataDirectoryOf } from '../options/data-directory.js'
-import { addHttpOptions, httpOf, type HttpOptions } from '../options/http.js'
+import { addListenerOptions, listenersOf, type ListenerOptions } from '../options/listeners.js'
 import { collectLabels } from '../options/labels.js'
 import { collect, parseCount } from '../options/numbers.js'
 import { runPeer } from '../peer/run-peer.js'
 
-interface Options extends AdoptOptions, JsonOptions, HttpOptions {
+interface Options extends AdoptOptions, JsonOptions, ListenerOptions {
   readonly data?: string
   readonly listen?: readonly string[]
   readonly announce?: readonly string[]
@@ -72,14 +72,14 @@ export function addJoin(program: Command): void {
           className: options.class,
           listen: options.listen,
           announce: options.announce,
-          http: httpOf(options),
+          ...listenersOf(options),
           allowPrograms: options.allowPrograms,
           groups: options.group,
           labels: options.label
         })
       })
     })
-  addHttpOptions(command)
+  addListenerOptions(command)
   addJsonOption(command)
 }
 

@@ -7,14 +7,14 @@ import type { Command } from '../command.js'
 import type { Io } from '../io.js'
 import { addJsonOption, dataHelp, type JsonOptions } from '../options/common.js'
 import { dataDirectoryOf } from '../options/data-directory.js'
-import { addHttpOptions, httpOf, type HttpOptions } from '../options/http.js'
+import { addListenerOptions, listenersOf, type ListenerOptions } from '../options/listeners.js'
 import { collectLabels } from '../options/labels.js'
 import { collect } from '../options/numbers.js'
 import { addPassphraseOption, passphraseOf, type PassphraseOptions } from '../options/passphrase.js'
 import { addProgramLimitOptions, type ProgramLimitOptions } from '../options/program-limits.js'
 import { runPeer } from '../peer/run-peer.js'
 
-interface Options extends JsonOptions, HttpOptions, PassphraseOptions, ProgramLimitOptions {
+interface Options extends JsonOptions, ListenerOptions, PassphraseOptions, ProgramLimitOptions {
   readonly data?: string
   readonly listen?: readonly string[]
   readonly announce?: readonly string[] | false
@@ -100,7 +100,7 @@ export function addPeerStart(peer: Command): void {
           announce: options.announce === false ? [] : options.announce,
           bootstrap: options.bootstrap,
           className: options.class,
-          http: httpOf(options),
+          ...listenersOf(options),
           groups: options.group,
           labels: options.label === false ? {} : options.label,
           confineHosts: options.confineHosts,
@@ -112,7 +112,7 @@ export function addPeerStart(peer: Command): void {
       })
     })
   addProgramLimitOptions(command)
-  addHttpOptions(command)
+  addListenerOptions(command)
   addJsonOption(addPassphraseOption(command))
 }
 

@@ -37,7 +37,13 @@ export async function runPeer(io: Io, peerOptions: PeerOptions): Promise<void> {
 
 async function serve(peer: Peer, dataDirectory: string, output: Output): Promise<void> {
   await peer.start()
-  await introduce(dataDirectory, defined({ http: peer.httpUrl(), metrics: peer.metricsUrl() }), output)
+  await introduce(
+    dataDirectory,
+    defined({ http: peer.httpUrl(), tcp: peer.tcpUrl(), metrics: peer.metricsUrl() }),
+    output
+  )
+  for (const warning of peer.warnings())
+    output.result({ type: 'warning', warning }, () => output.style('yellow', `! ${warning}`))
   await Promise.race([peer.stopped, follow(dataDirectory, output)])
 }
 
@@ -63,7 +69,7 @@ class Interrupts {
 
 async function introduce(
   dataDirectory: string,
-  urls: { http?: string; metrics?: string },
+  urls: { http?: string; tcp?: string; metrics?: string },
   output: Output
 ): Promise<void> {
   const client = createControlClient(await readControlAccess(dataDirectory))

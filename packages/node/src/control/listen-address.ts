@@ -1,17 +1,18 @@
 import { once } from 'node:events'
-import type { AddressInfo, Server } from 'node:net'
+import { isIP, type AddressInfo, type Server } from 'node:net'
 import { errorCodeOf, InstarError, messageOf } from '@instar/core'
 
-/** The address of an HTTP server of the peer. `host` is a name, or an IP address without brackets. */
+/** The address of a server of the peer. `host` is a name, or an IP address without brackets. */
 export interface ListenAddress {
   readonly host: string
   readonly port: number
 }
 
-/** Each HTTP server's name in messages and its example port, keyed by the server's command line option. */
+/** Each server's name in messages and its example port, keyed by the server's command line option. */
 const servers = {
   metrics: { subject: 'Metrics', object: 'its metrics', port: 9464 },
-  http: { subject: 'HTTP', object: 'HTTP', port: 8080 }
+  http: { subject: 'HTTP', object: 'HTTP', port: 8080 },
+  tcp: { subject: 'TCP', object: 'TCP', port: 6379 }
 }
 
 const form = /^(?:(?:\[([\da-f:.]+)\]|([\w.-]+)):)?(\d{1,5})$/i
@@ -44,12 +45,17 @@ export async function listenAt(server: Server, at: ListenAddress, option: keyof 
     throw new InstarError(isInUse ? 'PortInUse' : 'BadConfig', message, { detail: { address }, cause })
   }
   const { address: host, port } = server.address() as AddressInfo
-  return `http://${toText({ host, port })}`
+  return `${option === 'tcp' ? 'tcp' : 'http'}://${toText({ host, port })}`
 }
 
 /** Whether an IP address can only belong to this machine. */
 export function isLoopback(address = ''): boolean {
   return /^((::ffff:)?127\.|::1$)/.test(address)
+}
+
+/** Whether only this machine can reach a server that listens at this name or IP address. */
+export function isLoopbackHost(host: string): boolean {
+  return host === 'localhost' || (isIP(host) !== 0 && isLoopback(host))
 }
 
 function toText({ host, port }: ListenAddress): string {

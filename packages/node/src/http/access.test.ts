@@ -1,3 +1,5 @@
+import { once } from 'node:events'
+import { get, type IncomingMessage } from 'node:http'
 import { expect, test } from 'vitest'
 import { startListener } from '../../test/http-listener.js'
 import { authenticate } from './access.js'
@@ -8,7 +10,8 @@ test('a caller on another machine needs a token, and so does every caller if the
   const from = (address: string, requireToken = false) =>
     authenticate(head, address, { address: '0', requireToken }, { find: () => undefined })
   for (const address of ['127.0.0.1', '::1', '::ffff:127.0.0.1']) expect(from(address)).toBeUndefined()
-  for (const address of ['192.0.2.1', '::ffff:192.0.2.1', '2001:db8::1']) expect(() => from(address)).toThrow('Bearer')
+  for (const address of ['192.0.2.1', '::ffff:192.0.2.1', '2001:db8::1'])
+    expect(() => from(address)).toThrow(/Bearer.*--http-public/)
   expect(() => from('127.0.0.1', true)).toThrow('Bearer')
 })
 
@@ -27,6 +30,39 @@ test('cross-origin web pages, DNS rebinding and forwarded requests need a token'
     expect(await ask('GET /notes/1', { ...headers, 'instar-token': secret })).toMatchObject({ status: 200 })
   }
 })
+
+test("a public listener leaves logins and Idempotency-Keys to the program, and protects Instar's own paths", async () => {
+  const { ask } = await startListener({ settings: { public: true } })
+  const headers = {
+    host: 'git.example',
+    origin: 'https://other.example',
+    authorization: 'Bearer own',
+    cookie: 'a=1',
+    'idempotency-key': 'same',
+    'x-forwarded-proto': 'https'
+  }
+  for (const url of ['/a', '/b'])
+    expect((await ask(`POST ${url}`, headers)).body).toMatchObject({
+      url,
+      headers: { ...headers, 'instar-caller': 'http:(public)', 'x-forwarded-host': 'git.example' }
+    })
+  expect(await ask('GET /.instar/openapi.json', headers)).toMatchObject({ status: 403 })
+  expect(await ask('GET /.instar/openapi.json', { 'x-forwarded-for': '192.0.2.1' })).toMatchObject({ status: 401 })
+})
+
+test.runIf(process.platform === 'linux')(
+  'one public caller cannot lock out a caller with another address',
+  async () => {
+    const { begin, host, port } = await startListener({
+      settings: { public: true },
+      requestsMax: 3,
+      program: (_, response) => response.flushHeaders()
+    })
+    const answers = [await begin('GET /a'), await begin('GET /a')]
+    answers.push(...((await once(get({ host, port, localAddress: '127.0.0.2' }), 'response')) as [IncomingMessage]))
+    expect(answers.map(answer => answer.destroy().statusCode)).toEqual([200, 503, 200])
+  }
+)
 
 test('an allowed web page passes the preflight, and can read answers and errors', async () => {
   const origin = 'https://app.example'

@@ -8,9 +8,11 @@ import type { Target } from './route-request.js'
 import type { HttpSettings } from './settings.js'
 import type { Tokens } from './tokens.js'
 
-/** Returns the caller's token, or undefined for a local caller that needs no token. @throws Refusal */
+const ownPaths = '/.instar/'
+
+/** Returns the caller's token, or undefined for a caller that needs no token. @throws Refusal */
 export function authenticate(
-  { secret, headers }: RequestHead,
+  { secret, headers, path }: RequestHead,
   address: string | undefined,
   settings: HttpSettings,
   tokens: Pick<Tokens, 'find'>
@@ -20,10 +22,13 @@ export function authenticate(
     if (token === undefined) throw unauthorized('This peer does not know the token, or has revoked it')
     return token
   }
+  const isOwnPath = path.startsWith(ownPaths)
+  if (settings.public === true && !isOwnPath) return undefined
+  const otherWay = isOwnPath ? '' : ' If the service has its own logins, start the peer with --http-public.'
   // Require a token for forwarded requests: a local reverse proxy connects from loopback, but its callers can be anywhere.
   const isForwarded = (headers.forwarded ?? headers['x-forwarded-for'] ?? headers['x-real-ip']) !== undefined
   if (settings.requireToken === true || !isLoopback(address) || isForwarded)
-    throw unauthorized('This request needs the header "Authorization: Bearer <token>"')
+    throw unauthorized('This request needs the header "Authorization: Bearer <token>"', otherWay)
   const foreign =
     allowedOrigin(headers, settings) === undefined
       ? (crossSiteReason(headers) ?? whyEmbedded(headers))
@@ -31,12 +36,12 @@ export function authenticate(
   if (foreign === undefined) return undefined
   throw new Refusal(
     'Forbidden',
-    `The service refuses this request, because ${foreign}. Send a token, or allow a web page with --http-origin.`
+    `The service refuses this request, because ${foreign}. Send a token, or allow a web page with --http-origin.${otherWay}`
   )
 }
 
-function unauthorized(reason: string): Refusal {
-  const message = `${reason}. The operator makes a token with \`instar token create\`.`
+function unauthorized(reason: string, otherWay = ''): Refusal {
+  const message = `${reason}. The operator makes a token with \`instar token create\`.${otherWay}`
   return new Refusal('Unauthorized', message, ['www-authenticate', 'Bearer realm="instar"'])
 }
 

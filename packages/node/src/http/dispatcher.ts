@@ -12,6 +12,7 @@ import type { HealthWatch } from '../health/health-watch.js'
 import type { ProgramGate, ProgramLease } from '../program/program-gate.js'
 import type { Rpc } from '../rpc/rpc.js'
 import { assertClass, assertInScope } from './access.js'
+import { ContractRoutes } from './contract-routes.js'
 import type { Exchange } from './exchange.js'
 import { answerOf, argumentsOf, callHost } from './host-calls.js'
 import { Idempotency, type Keyed } from './idempotency.js'
@@ -66,7 +67,7 @@ export class Dispatcher {
     const { verb, path, headers } = exchange.head
     if (path === openApiPath && safeVerbs.has(verb)) return this.#describe(exchange)
     const key = safeVerbs.has(verb) ? undefined : headers['idempotency-key']?.toString()
-    if (key !== undefined)
+    if (key !== undefined && !this.#leavesKeyToProgram(exchange))
       return this.#idempotency.answer(exchange, key, {
         openSession: () => this.#openSession(exchange),
         send: keyed => this.#send(exchange, keyed)
@@ -80,6 +81,14 @@ export class Dispatcher {
 
   stop(): void {
     this.#agent.destroy()
+  }
+
+  /** A public program may have its own meaning for Idempotency-Key. The peer handles the header only on routes that a contract declares. */
+  #leavesKeyToProgram({ isPublic, head: { verb, path } }: Exchange): boolean {
+    const { isProgram, served } = this.#init
+    if (!isPublic || !isProgram()) return false
+    const { facades } = served()
+    return facades.length > 0 && facades.every(facade => ContractRoutes.of(facade).find(verb, path) === undefined)
   }
 
   /**

@@ -7,7 +7,7 @@ import type { HttpExchange } from '@instar/simulator-runtime/host'
 
 const prefix = 'http:'
 
-/** Returns the caller name for an HTTP token. A caller without a token is named `(local)`, which no token can be named. */
+/** Returns the caller name for an HTTP token. A caller without a token is named `(local)` or `(public)`, which no token can be named. */
 export function httpCaller(token = '(local)'): string {
   return `${prefix}${token}`
 }

@@ -1,6 +1,7 @@
-import type { IncomingMessage, ServerResponse } from 'node:http'
+import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http'
 import { CallError } from '@instar/core'
 import type { Cancellation } from '@instar/rpc'
+import { isLoopback } from '../control/listen-address.js'
 import type { ShownToken } from '../control/schema/tokens.js'
 import { httpCaller } from './envelope.js'
 import { Refusal, type Answer } from './problem.js'
@@ -19,6 +20,8 @@ interface ExchangeInit {
 }
 
 const noBytes = Buffer.alloc(0)
+/** Headers in which a proxy describes its caller. CGI and WSGI treat `_` like `-`. */
+const proxyHeader = /^(forwarded$|x.forwarded.|x.real.ip$)/
 
 /** One authorized HTTP request and its response. It is also a `Cancellation`, which aborts when the caller disconnects. */
 export class Exchange implements Cancellation {
@@ -27,6 +30,10 @@ export class Exchange implements Cancellation {
   readonly head: RequestHead
   readonly token: ShownToken | undefined
   readonly caller: string
+  /** Whether the request has no token and came through a public listener. */
+  readonly isPublic: boolean
+  /** The name under which quotas count the request. Public callers count by address, so that one cannot lock out the others. */
+  readonly account: string
   readonly isWebSocket: boolean
   /** The whole body, once it is in memory. */
   body: Buffer | undefined
@@ -42,7 +49,9 @@ export class Exchange implements Cancellation {
     this.request = init.response.req
     this.head = init.head
     this.token = init.token
-    this.caller = httpCaller(init.token?.name)
+    this.isPublic = init.token === undefined && init.settings.public === true
+    this.caller = httpCaller(this.isPublic ? '(public)' : init.token?.name)
+    this.account = this.isPublic ? (this.request.socket.remoteAddress ?? this.caller) : this.caller
     this.isWebSocket = init.isWebSocket
     if (this.announcedBytes === 0 || init.isWebSocket) this.body = noBytes
   }
@@ -85,7 +94,7 @@ export class Exchange implements Cancellation {
           // Join the parts if there are many tiny ones, because each buffer has a memory overhead.
           if (this.#parts.push(part) > 1024) this.#parts = [Buffer.concat(this.#parts)]
           this.#hold(part.byteLength)
-          const refusal = this.#init.memory.refusal(this.caller)
+          const refusal = this.#init.memory.refusal(this.account)
           if (refusal !== undefined || this.#heldBytes > bytesMax) stop(refusal)
         }
         request.on('data', onData).on('end', stop).on('close', stop).resume()
@@ -107,7 +116,7 @@ export class Exchange implements Cancellation {
    * and address.
    */
   headersWithout(dropped: ReadonlySet<string>): string[] {
-    const { headers } = this.head
+    const headers = this.isPublic ? this.#publicHeaders() : this.head.headers
     const kept: string[] = []
     for (const name in headers) {
       const value = headers[name]
@@ -135,8 +144,16 @@ export class Exchange implements Cancellation {
     this.#hold(-this.#heldBytes)
   }
 
+  /** Services believe the headers of a local proxy. So a stranger on another machine must not choose its own address or scheme in them. */
+  #publicHeaders(): IncomingHttpHeaders {
+    const { headers } = this.head
+    const isLocal = isLoopback(this.request.socket.remoteAddress)
+    const believed = Object.entries(headers).filter(([name]) => isLocal || !proxyHeader.test(name))
+    return { 'x-forwarded-proto': 'http', 'x-forwarded-host': headers.host, ...Object.fromEntries(believed) }
+  }
+
   #hold(bytes: number): void {
     this.#heldBytes += bytes
-    this.#init.memory.add(this.caller, bytes)
+    this.#init.memory.add(this.account, bytes)
   }
 }

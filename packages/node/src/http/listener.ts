@@ -118,11 +118,11 @@ export class Listener {
   async #answer(connection: Connection, response: ServerResponse, isWebSocket: boolean): Promise<void> {
     const exchange = this.#admit(response, isWebSocket)
     if (exchange === undefined) return
-    const { caller, request } = exchange
+    const { account, request } = exchange
     connection.exchange = exchange
-    this.#requests.add(caller, 1)
+    this.#requests.add(account, 1)
     try {
-      const refusal = this.#requests.refusal(caller) ?? this.#memory.refusal(caller)
+      const refusal = this.#requests.refusal(account) ?? this.#memory.refusal(account)
       if (refusal !== undefined) throw refusal
       await this.#dispatcher.answer(exchange)
     } catch (thrown) {
@@ -132,7 +132,7 @@ export class Listener {
     if (exchange.body === undefined) request.resume()
     const release = (): void => {
       exchange.release()
-      this.#requests.add(caller, -1)
+      this.#requests.add(account, -1)
       if (connection.exchange === exchange) connection.exchange = undefined
       if (!this.#server.listening) request.socket.destroySoon()
     }

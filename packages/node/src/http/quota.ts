@@ -23,6 +23,8 @@ export class Quota {
   /** A negative amount gives the resource back. */
   add(caller: string, amount: number): void {
     this.#total += amount
-    this.#used.set(caller, (this.#used.get(caller) ?? 0) + amount)
+    const used = (this.#used.get(caller) ?? 0) + amount
+    if (used === 0) this.#used.delete(caller)
+    else this.#used.set(caller, used)
   }
 }

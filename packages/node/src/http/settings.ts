@@ -1,3 +1,4 @@
+import { InstarError } from '@instar/core'
 import * as z from 'zod'
 import { parseListenAddress } from '../control/listen-address.js'
 
@@ -10,7 +11,9 @@ export const httpSettingsSchema = z.strictObject({
   /** The origins of the web pages that may call the service, such as `https://app.example.org`. */
   origins: z.array(z.string()).optional(),
   /** Whether callers on this machine need a token too. */
-  requireToken: z.boolean().optional()
+  requireToken: z.boolean().optional(),
+  /** Whether all callers reach the service without a token. Instar's own paths stay protected. */
+  public: z.boolean().optional()
 })
 
 /** The operator's settings for the HTTP listener. */
@@ -23,5 +26,7 @@ export function settleHttp(
 ): HttpSettings | undefined {
   const settings = given === false ? undefined : (given ?? stored)
   if (settings !== undefined) parseListenAddress(settings.address, 'http')
+  if (settings?.public === true && settings.requireToken === true)
+    throw new InstarError('BadConfig', '--http-public and --http-require-token contradict each other: give only one.')
   return settings
 }

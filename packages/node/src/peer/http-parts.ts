@@ -15,7 +15,7 @@ export interface RunningHttp {
   stop(): Promise<void>
 }
 
-type Parts = Foundation & NetworkParts & ObjectParts & { readonly tokens: Tokens }
+type Parts = Foundation & NetworkParts & ObjectParts & { readonly tokens: Tokens; readonly isProgram: () => boolean }
 
 /** Connects the HTTP listener with the other parts of the peer, and starts it. @throws InstarError PortInUse, BadConfig */
 export async function startHttp(settings: HttpSettings, parts: Parts): Promise<RunningHttp> {
@@ -35,7 +35,7 @@ export async function startHttp(settings: HttpSettings, parts: Parts): Promise<R
       facades: host.lastServed()?.facades ?? [],
       running: engine.state.running
     }),
-    isProgram: () => (host.lastServed() ?? engine.state.host).plan?.object.program !== undefined,
+    isProgram: parts.isProgram,
     refuseCommands: () => run.refusal(),
     now: monoMs
   })

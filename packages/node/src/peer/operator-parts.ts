@@ -3,13 +3,14 @@ import { PeerController } from '../control/peer-control.js'
 import { Tokens } from '../http/tokens.js'
 import { MetricsServer } from '../metrics/metrics-server.js'
 import { StatusReporter } from '../status/status-reporter.js'
+import { TcpListener } from '../tcp/tcp-listener.js'
 import { instarVersion } from '../version.js'
 import { wallMs } from '../clock.js'
 import type { Foundation } from './foundation.js'
 import type { NetworkParts } from './network-parts.js'
 import type { ObjectParts } from './object-parts.js'
 
-/** Creates the parts for operators: the control API, the metrics and the HTTP listener. */
+/** Creates the parts for operators: the control API, the metrics and the listeners for callers. */
 export function createOperatorParts(foundation: Foundation, network: NetworkParts, object: ObjectParts) {
   const { config, directory, log, signer, events } = foundation
   const { paths, audit } = directory
@@ -33,8 +34,22 @@ export function createOperatorParts(foundation: Foundation, network: NetworkPart
   const server = new ControlServer({ dataDirectory: paths.root, control, instar: instarVersion, log, now: wallMs })
   const metricsServer =
     config.metrics && new MetricsServer({ address: config.metrics, metrics: () => control.metrics(), log })
+  const plan = () => (object.host.lastServed() ?? foundation.engine.state.host).plan
+  const isProgram = (): boolean => plan()?.object.program !== undefined
+  const tcpListener =
+    config.tcp &&
+    new TcpListener({
+      settings: config.tcp,
+      gate: object.programs.gate,
+      holdMs: config.queue.ageMaxMs,
+      refusal: () =>
+        plan() === undefined || isProgram()
+          ? network.run.refusal()?.message
+          : 'the service is not a program, so use --http',
+      log
+    })
   // Most peers have no listener, so its code is loaded only when it is needed.
   const startHttp = async () =>
-    config.http && (await import('./http-parts.js')).startHttp(config.http, { ...parts, tokens })
-  return { reporter, server, metricsServer, tokens, startHttp }
+    config.http && (await import('./http-parts.js')).startHttp(config.http, { ...parts, tokens, isProgram })
+  return { reporter, server, metricsServer, tokens, startHttp, tcpListener }
 }

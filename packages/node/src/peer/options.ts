@@ -19,6 +19,7 @@ import * as z from 'zod'
 import { defaultHoldLimits, type HoldLimits } from '../host/call-queue.js'
 import { canLockHosts } from '../host/lock-host.js'
 import { httpSettingsSchema, settleHttp, type HttpSettings } from '../http/settings.js'
+import { settleTcp, tcpSettingsSchema, type TcpSettings } from '../tcp/tcp-listener.js'
 import { parseListenAddress, type ListenAddress } from '../control/listen-address.js'
 import { assertAddresses, isBootstrapAddress } from '../overlay/address-forms.js'
 import { policyFileSchema } from '../policy/policy-schema.js'
@@ -72,6 +73,8 @@ export interface PeerOptions {
   readonly metrics?: string | false
   /** The HTTP listener for callers of the service. `false` switches it off. Default: false. */
   readonly http?: HttpSettings | false
+  /** The TCP listener for callers of a program. `false` switches it off. Default: false. */
+  readonly tcp?: TcpSettings | false
   /** The logger. By default, JSON lines are written to the file `log` in the data directory. */
   readonly log?: Logger
   /** Overrides for the default timeouts and intervals; see `Timing`. */
@@ -120,6 +123,7 @@ const configSchema = z.strictObject({
   allowPrograms: z.boolean().optional(),
   programLimits: limitsSchema.optional(),
   http: httpSettingsSchema.optional(),
+  tcp: tcpSettingsSchema.optional(),
   metrics: z.string().optional()
 })
 
@@ -140,6 +144,7 @@ export interface PeerConfiguration {
   readonly allowPrograms: boolean
   readonly programLimits: ProgramLimits
   readonly http: HttpSettings | undefined
+  readonly tcp: TcpSettings | undefined
   readonly metrics: ListenAddress | undefined
   /** The invitation from the ticket, which the peer uses to create its own certificate (§5). The invitation itself is never stored. */
   readonly invitation: BearerInvitation | undefined
@@ -194,13 +199,13 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
       options.labels === undefined ? 'BadConfig' : 'BadInput',
       `The labels of the peer are wrong: ${flaw}`
     )
-  const { metrics: storedMetrics, http, announce: _, labels: _labels, ...others } = stored ?? {}
+  const { metrics: storedMetrics, http, tcp, announce: _, labels: _labels, ...others } = stored ?? {}
   const metrics = options.metrics ?? storedMetrics ?? false
   const next: StoredConfig = {
     ...others,
     format: 1,
     network,
-    ...defined({ className, http: settleHttp(options.http, http) }),
+    ...defined({ className, http: settleHttp(options.http, http), tcp: settleTcp(options.tcp, tcp) }),
     groups: [...(options.groups ?? stored?.groups ?? invited?.terms.groups ?? [])],
     ...defined({ labels: Object.keys(labels).length === 0 ? undefined : labels }),
     listen: [...listen],
@@ -238,6 +243,7 @@ export async function settleConfig(options: PeerOptions, seed: string | undefine
     allowPrograms: next.allowPrograms ?? false,
     metrics: metrics === false ? undefined : parseListenAddress(metrics),
     http: next.http,
+    tcp: next.tcp,
     queue: Object.freeze({ ...defaultHoldLimits, ...(next.queue as Partial<HoldLimits>) }),
     timing: Object.freeze({ ...defaultTiming, ...(next.timing as Partial<Timing>), ...options.timing })
   }

@@ -107,6 +107,21 @@ export class Peer {
     return this.#http?.url
   }
 
+  /** Returns the address at which the program is called over TCP, as `tcp://host:port`. Undefined if the peer has no listener. */
+  tcpUrl(): string | undefined {
+    return this.#parts.tcpListener?.url
+  }
+
+  /** Returns a warning for each listener that is public, also if the setting comes from an earlier start. */
+  warnings(): string[] {
+    return (['http', 'tcp'] as const)
+      .filter(name => this.#parts.config[name]?.public === true)
+      .map(
+        name =>
+          `With --${name}-public, anyone who reaches the port can call the service, and the service sees every caller as local (127.0.0.1). Make sure that it asks local callers for a password.`
+      )
+  }
+
   async #startParts(): Promise<void> {
     const parts = this.#parts
     const { config, seed, directory, log, overlay, engine, trust, admission, renewal, sync, bundles, rpc } = parts
@@ -152,6 +167,8 @@ export class Peer {
     if (config.bootstrap.length === 0 && overlay.knownPeers(1).length === 0) renewal?.caughtUp()
     await parts.tokens.start()
     this.#http = await parts.startHttp()
+    await parts.tcpListener?.start()
+    for (const warning of this.warnings()) log.warn(warning)
     await parts.server.start()
     await parts.metricsServer?.start()
     this.#assertNotStopped()
@@ -192,7 +209,7 @@ export class Peer {
     this.#stopping.abort()
     // Wait for `start` to finish, so that it cannot start more components. Any error from `start` goes to the caller of `start`.
     await this.#starting?.catch(() => undefined)
-    await Promise.all([parts.rpc.stop(), this.#http?.stop()])
+    await Promise.all([parts.rpc.stop(), this.#http?.stop(), parts.tcpListener?.stop()])
     parts.health.stop()
     parts.load.stop()
     await parts.stateRehearsals.stop()

@@ -16,10 +16,11 @@ interface Target {
 
 interface Request {
   readonly onCut: () => void
+  readonly onDrain: (() => void) | undefined
   isStream: boolean
 }
 
-/** Lets HTTP requests through to the running program, and queues them while the program is being replaced or restarted. */
+/** Lets HTTP requests and TCP connections through to the running program, and queues them while the program is being replaced or restarted. */
 export class ProgramGate {
   readonly #running = new Set<Request>()
   readonly #waiting = new Set<() => void>()
@@ -32,12 +33,13 @@ export class ProgramGate {
    * request again.
    *
    * @param onCut called if the program must stop before the lease is released
+   * @param onDrain called when the peer begins to wait for the lease, because the program is about to stop
    */
-  enter(revision: number, onCut: () => void): ProgramLease | 'wait' | undefined {
+  enter(revision: number | 'any', onCut: () => void, onDrain?: () => void): ProgramLease | 'wait' | undefined {
     const state = this.#state
     if (state === 'holding') return 'wait'
-    if (state?.revision !== revision) return undefined
-    const request = { onCut, isStream: false }
+    if (state === undefined || (revision !== 'any' && revision !== state.revision)) return undefined
+    const request = { onCut, onDrain, isStream: false }
     this.#running.add(request)
     return {
       port: state.port,
@@ -78,7 +80,10 @@ export class ProgramGate {
   /** Queues new requests and aborts streams. Gives other running requests `drainMs` to finish, and then aborts them too. */
   async drain(drainMs: number): Promise<void> {
     this.hold()
-    for (const request of this.#running) if (request.isStream) this.#cut(request)
+    for (const request of this.#running) {
+      if (request.isStream) this.#cut(request)
+      else request.onDrain?.()
+    }
     if (this.#running.size === 0) return
     const timer = setTimeout(() => {
       for (const request of this.#running) this.#cut(request)
