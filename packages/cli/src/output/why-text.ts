@@ -24,7 +24,15 @@ export function whyText(why: Why, output: Output, nowMs: number): Lines {
   }
   if (why.faults.length > 0)
     lines.push('', 'failures at this peer:', ...why.faults.map(each => `  ${faultLine(each, nowMs)}`))
-  return lines
+  return [...lines, ...outputLines(why, nowMs)]
+}
+
+function outputLines({ output }: Why, nowMs: number): readonly string[] {
+  if (output === undefined || output.lines.length === 0) return []
+  const { version, source, rehearsal, at, lines } = output
+  const age = durationWords(Math.max(0, nowMs - Date.parse(at)))
+  const heading = `the ${source} of v${version} failed${rehearsal ? ' in a rehearsal' : ''} ${age} ago; its last lines:`
+  return ['', heading, ...lines.map(line => `  ${line}`)]
 }
 
 function faultLine(

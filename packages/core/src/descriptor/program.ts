@@ -13,6 +13,7 @@ const command = z
   .max(100)
   .refine(([executable]) => executable !== '', 'the first word must name the executable')
 
+const readyForms = 'must be an HTTP path such as /healthz, the word port, or a command as a list of words'
 const timeLimitMs = z.int().min(1).max(3_600_000)
 
 /** The part of a class upgrade that describes a program. It is signed, so a peer runs only commands that the signers have seen. */
@@ -27,8 +28,8 @@ export const programSchema = z.strictObject({
     .refine(files => Object.keys(files).length > 0 && Object.keys(files).length <= 16, 'name 1 to 16 platforms'),
   /** The command that starts the program. */
   run: command,
-  /** The HTTP path that answers with a success status once the program can serve requests. */
-  ready: z.string().regex(/^\/[!-~]{0,500}$/, 'must be an HTTP path such as /healthz'),
+  /** The health check: an HTTP path that answers with a success status, `port` for an open port, or a command that exits with 0. */
+  ready: z.union([z.string().regex(/^(port|\/[!-~]{0,500})$/, readyForms), command], readyForms),
   /** The names of the configuration values that the program receives. */
   config: z.array(z.string().regex(/^[A-Za-z_]\w{0,127}$/, 'must be a name such as SMTP_URL')).max(100),
   /** The port of a program that always listens on the same port. */

@@ -72,6 +72,8 @@ export interface Timing {
    * mistaken for a blocked host.
    */
   readonly stallMs: number
+  /** A program that gives no answer for this long is restarted. The peer runs its `ready` check twelve times in this period. */
+  readonly programSilenceMs: number
   /** A host process that uses more memory than this, buffers included, is killed and restarted. */
   readonly memoryMiB: number
 }
@@ -92,6 +94,7 @@ export const defaultTiming: Timing = Object.freeze({
   transformMs: 30 * 60_000,
   heapMiB: 512,
   stallMs: 10_000,
+  programSilenceMs: 60_000,
   memoryMiB: 1536
 })
 

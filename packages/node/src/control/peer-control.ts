@@ -111,7 +111,9 @@ export class PeerController {
   why(peer: string | undefined, limit: number): Why {
     const { engine, faultRecord, admission } = this.#init
     const now = readNow()
-    return whyOf(engine.state, now, faultRecord.list(), admission.ownAdmission(), { peer, limit })
+    const why = whyOf(engine.state, now, faultRecord.list(), admission.ownAdmission(), { peer, limit })
+    const { output } = faultRecord
+    return why.self && output !== undefined && output.version >= engine.state.running ? { ...why, output } : why
   }
 
   /**

@@ -1,5 +1,6 @@
 import { setNewest } from '@instar/core'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
+import type { ProgramOutput } from '../control/schema/why.js'
 
 /** A failure of one method at one version, for `instar why`. Repeated failures of the same kind are counted. */
 export interface Fault {
@@ -21,6 +22,8 @@ const faultsMax = 50
 
 /** Records the failures since the peer started. The record survives restarts of the host process. */
 export class FaultRecord {
+  /** The last lines of the program or migration that failed last. */
+  output: ProgramOutput | undefined
   readonly #wallMs: () => number
   readonly #faults = new Map<string, Fault>()
 

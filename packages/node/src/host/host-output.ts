@@ -1,8 +1,10 @@
 import type { Readable } from 'node:stream'
+import { stripVTControlCharacters } from 'node:util'
 import type { Logger } from 'pino'
 
 const lineCharactersMax = 2000
 const lastBytesMax = 4096
+const lastLinesMax = 20
 
 /** Writes the output of a host to the log, line by line. The amount is limited, so that the service's code cannot fill the disk. */
 export class HostOutput {
@@ -10,6 +12,7 @@ export class HostOutput {
   readonly #now: () => number
   readonly #redact: (text: string) => string
   readonly #linesPerSecondMax: number
+  readonly #lastLines: string[] = []
   #last = ''
   #second = -1
   #lines = 0
@@ -34,6 +37,13 @@ export class HostOutput {
     return this.#redact(this.#last)
   }
 
+  /** Returns the last lines of both streams, without secrets and colours. */
+  lastLines(): string[] {
+    return this.#lastLines.map(line =>
+      this.#redact(stripVTControlCharacters(line)).trimEnd().slice(0, lineCharactersMax)
+    )
+  }
+
   #admit(): boolean {
     const at = Math.floor(this.#now() / 1000)
     if (at !== this.#second) {
@@ -50,6 +60,7 @@ export class HostOutput {
 
   #follow(stream: Readable, name: 'stdout' | 'stderr'): void {
     followLines(stream, line => {
+      if (line.trim() !== '' && this.#lastLines.push(line) > lastLinesMax) this.#lastLines.shift()
       if (line !== '' && this.#admit()) this.#log.info({ stream: name }, this.#redact(line).slice(0, lineCharactersMax))
     })
     if (name === 'stderr')

@@ -9,6 +9,8 @@ export interface ProcessExit {
   readonly program?: string
   readonly watch?: WatchReport
   readonly lastStderr: string
+  /** The last lines of both output streams. Set only for programs, which often print their errors to stdout. */
+  readonly lastLines?: readonly string[]
   readonly uptimeMs: number
 }
 
@@ -16,7 +18,9 @@ export interface ProcessExit {
 export function describeProcessExit(exit: ProcessExit): string {
   if (exit.program !== undefined) return exit.program
   const how = exit.signal ?? (exit.code === null ? 'it could not be started' : `exit code ${exit.code}`)
-  const message = exit.reported ?? lastLine(exit.lastStderr)
+  // After a signal, the last line of stdout is usually an ordinary log line.
+  const printed = exit.signal === null ? exit.lastLines?.at(-1) : undefined
+  const message = exit.reported ?? (lastLine(exit.lastStderr) || lastLine(printed ?? ''))
   return message === '' ? how : `${how}, ${message}`
 }
 

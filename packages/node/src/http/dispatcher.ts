@@ -168,6 +168,7 @@ export class Dispatcher {
       keeping: keyed && limits,
       onStream: () => lease.streaming(),
       onStatus: status => {
+        if (status !== undefined) lease.answered()
         const code = codeOf(status)
         rpc.countCall(caller, header, code ?? 'ok')
         health.answered(accounts, code, status)

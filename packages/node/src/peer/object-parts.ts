@@ -18,6 +18,7 @@ import { CallTally } from '../metrics/call-tally.js'
 import { PeerMetrics } from '../metrics/peer-metrics.js'
 import { Launcher } from '../program/process/launcher.js'
 import { ProgramRunner } from '../program/program-runner.js'
+import { Watchdog } from '../program/watchdog.js'
 import { CallerRecord } from '../rpc/caller-record.js'
 import { Rpc } from '../rpc/rpc.js'
 import { ScratchFolder } from '../store/scratch-folder.js'
@@ -72,7 +73,17 @@ function createHostParts(foundation: Foundation, { run }: NetworkParts) {
   const hostRecord = new HostRecord(paths.hosts, log)
   const launcher = new Launcher({ directory: paths.commands, log, limits: config.programLimits })
   const folderOf = (bundle: string): Promise<string> => bundles.programFolder(bundle)
-  const programs = new ProgramRunner({ launcher, folderOf, stateDirectory: paths.state, isRehearsal: false })
+  const watchdog = new Watchdog({
+    silenceMs: config.timing.programSilenceMs,
+    onChange: () => events.emit('statusChanged')
+  })
+  const programs = new ProgramRunner(
+    {
+      ...{ launcher, folderOf, stateDirectory: paths.state, isRehearsal: false },
+      onFailed: output => (faultRecord.output = { ...output, at: new Date(wallMs()).toISOString() })
+    },
+    watchdog
+  )
   const outgoing = new OutgoingCalls()
   const host = new HostManager({
     checkTables: (signal, restFactor) => stateTables.look(signal, restFactor),
@@ -132,7 +143,7 @@ function createHostParts(foundation: Foundation, { run }: NetworkParts) {
 
   return {
     ...{ bundles, exchange, modulePath, stateTables, stateSize, scratch },
-    ...{ health, faultRecord, hostRecord, launcher, programs, outgoing, host, spentHost }
+    ...{ health, faultRecord, hostRecord, launcher, programs, watchdog, outgoing, host, spentHost }
   }
 }
 

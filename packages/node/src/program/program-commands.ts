@@ -9,12 +9,13 @@ import {
   stateError,
   syncDirectory
 } from '@instar/simulator-runtime/host'
-import { describeProcessExit } from '../host/process-exit.js'
+import type { ProgramOutput } from '../control/schema/why.js'
+import { describeProcessExit, type ProcessExit } from '../host/process-exit.js'
 import { createRedaction } from '../service-config/redaction.js'
 import { toCommandLine } from './command-line.js'
 import type { Launcher } from './process/launcher.js'
 import type { RunningCommand } from './process/running-command.js'
-import { freePort, untilReady } from './readiness.js'
+import { freePort, untilReady, type ReadyCheck } from './readiness.js'
 
 /** Where and how the commands of programs run. */
 export interface ProgramPlace {
@@ -23,6 +24,8 @@ export interface ProgramPlace {
   readonly folderOf: (bundle: string) => Promise<string>
   readonly stateDirectory: string
   readonly isRehearsal: boolean
+  /** Receives the last lines of a program or migration that has failed. */
+  readonly onFailed?: (output: Omit<ProgramOutput, 'at'>) => void
 }
 
 /** One version of a program, with the operator's configuration values for it. */
@@ -37,6 +40,7 @@ export interface ProgramJob extends ProgramPlace {
 export interface ReadyProgram {
   readonly command: RunningCommand
   readonly port: number
+  readonly check: ReadyCheck
 }
 
 export const readyMsDefault = 60_000
@@ -54,21 +58,28 @@ export async function runProgram(job: ProgramJob, space: string): Promise<ReadyP
   const words = isRehearsal ? rehearsalCommandOf(program) : program.run
   if (words === undefined) return undefined
   const port = await freePort(isRehearsal ? undefined : program.port)
-  const command = await launch(job, words, await openDirectory(job.stateDirectory, space), port)
+  const data = await openDirectory(job.stateDirectory, space)
+  const command = await launch(job, words, data, port)
+  const check: ReadyCheck = { ready, port, launch: checkWords => launch(job, checkWords, data, port, 'check') }
   const over = new AbortController()
   const timer = setTimeout(() => over.abort('late'), readyMs)
   void command.exited.then(() => over.abort('ended'))
-  const answer = await untilReady(port, ready, AbortSignal.any([signal, over.signal]))
-  clearTimeout(timer)
-  if (answer === undefined) return { command, port }
+  const answer = await untilReady(check, AbortSignal.any([signal, over.signal]))
+    .finally(() => clearTimeout(timer))
+    .catch(async (thrown: unknown) => {
+      await command.kill()
+      throw thrown
+    })
+  if (answer === undefined) return { command, port, check }
   const exit = await command.kill()
   signal.throwIfAborted()
+  reportFailure(job, 'program', exit)
   const how = describeProcessExit(exit)
   const [what, detail] =
     over.signal.reason === 'late'
-      ? [`was not ready within ${readyMs} ms: GET ${ready} on port ${port} gave ${answer}`, { timeoutMs: readyMs }]
+      ? [`was not ready within ${readyMs} ms: ${answer}`, { timeoutMs: readyMs }]
       : [`ended before it was ready: ${how}`, { how }]
-  const code = mentionsFullDisk(exit.lastStderr) ? 'DiskFull' : 'HostFailed'
+  const code = mentionsFullDisk(exit) ? 'DiskFull' : 'HostFailed'
   throw new InstarError(code, `The program of version ${job.version} ${what}.`, { detail })
 }
 
@@ -95,7 +106,13 @@ export async function runMigration(
   }
 }
 
-async function untilSuccess({ signal, version }: ProgramJob, command: RunningCommand): Promise<void> {
+/** Keeps the last lines of a failed command for `instar why`. They stay at this peer, because they can contain private data. */
+export function reportFailure(job: ProgramJob, source: ProgramOutput['source'], { lastLines = [] }: ProcessExit): void {
+  job.onFailed?.({ version: job.version, source, rehearsal: job.isRehearsal, lines: [...lastLines] })
+}
+
+async function untilSuccess(job: ProgramJob, command: RunningCommand): Promise<void> {
+  const { signal, version } = job
   const kill = (): void => void command.kill()
   signal.addEventListener('abort', kill)
   if (signal.aborted) kill()
@@ -103,13 +120,20 @@ async function untilSuccess({ signal, version }: ProgramJob, command: RunningCom
   signal.removeEventListener('abort', kill)
   signal.throwIfAborted()
   if (exit.code === 0) return
+  reportFailure(job, 'migration', exit)
   throw new InstarError(
-    mentionsFullDisk(exit.lastStderr) ? 'DiskFull' : 'TransformFailed',
+    mentionsFullDisk(exit) ? 'DiskFull' : 'TransformFailed',
     `The migration of version ${version} failed: ${describeProcessExit(exit)}. The current files are unchanged.`
   )
 }
 
-async function launch(job: ProgramJob, words: readonly string[], data: string, port?: number): Promise<RunningCommand> {
+async function launch(
+  job: ProgramJob,
+  words: readonly string[],
+  data: string,
+  port?: number,
+  source?: 'check'
+): Promise<RunningCommand> {
   const { version, config, isRehearsal } = job
   const missing = job.program.config.find(name => config[name] === undefined)
   if (missing !== undefined)
@@ -118,7 +142,7 @@ async function launch(job: ProgramJob, words: readonly string[], data: string, p
     ...toCommandLine(words, { data: resolve(data), port, config, isRehearsal }),
     cwd: await job.folderOf(job.program.bundle),
     version,
-    source: isRehearsal ? 'rehearsal' : port === undefined ? 'migration' : 'program',
+    source: source ?? (isRehearsal ? 'rehearsal' : port === undefined ? 'migration' : 'program'),
     redact: createRedaction(config)
   })
 }
@@ -127,6 +151,6 @@ async function launch(job: ProgramJob, words: readonly string[], data: string, p
  * Detects a full disk from the usual error messages, because the exit code does not show it. A full disk must not be blamed on the new
  * version (§1).
  */
-function mentionsFullDisk(output: string): boolean {
-  return /no space left on device|disk is full|disk quota exceeded/i.test(output)
+function mentionsFullDisk({ lastStderr, lastLines = [] }: ProcessExit): boolean {
+  return /no space left on device|disk is full|disk quota exceeded/i.test([lastStderr, ...lastLines].join('\n'))
 }

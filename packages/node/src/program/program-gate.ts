@@ -4,6 +4,8 @@ export interface ProgramLease {
   readonly port: number
   /** Marks the request as an open-ended stream. When the program is replaced, the peer aborts streams instead of waiting for them. */
   streaming(): void
+  /** Tells the watchdog that the program has answered. */
+  answered(): void
   /** Ends the lease. Further calls have no effect. */
   release(): void
 }
@@ -26,6 +28,12 @@ export class ProgramGate {
   readonly #waiting = new Set<() => void>()
   #state: Target | 'holding' | undefined
   #onIdle: (() => void) | undefined
+  #answers = 0
+
+  /** How often programs have answered callers. */
+  get answers(): number {
+    return this.#answers
+  }
 
   /**
    * Returns a lease: permission to send one request directly to the running program. The program must implement the contract `revision`.
@@ -47,6 +55,7 @@ export class ProgramGate {
         request.isStream = true
         if (this.#state === 'holding') this.#cut(request)
       },
+      answered: () => this.#answers++,
       release: () => void this.#release(request)
     }
   }

@@ -14,6 +14,7 @@ const server = `require('node:http').createServer((_, response) =>
 const run = ['{node}', '-e', server, '{data}', '--name={NAME}', '{OTHER}']
 const start = { action: 'start', version: 1, space: 'old' } as const
 
+const onFailed = vi.fn()
 let folder: string
 let runner: ProgramRunner
 beforeEach(async () => {
@@ -23,6 +24,7 @@ beforeEach(async () => {
   const launcher = new Launcher({ directory: join(folder, 'commands'), log: pino({ level: 'silent' }) })
   runner = new ProgramRunner({
     launcher,
+    onFailed,
     folderOf: () => Promise.resolve(folder),
     stateDirectory: folder,
     isRehearsal: false
@@ -115,6 +117,41 @@ it('says why a program did not get ready', async () => {
   await expect(started(hostWith({ run: ['sh', '-c', 'echo bad flag >&2; exit 3'] }))).rejects.toThrow(
     'ended before it was ready: exit code 3, bad flag'
   )
+})
+
+it('keeps the last lines of a failed start, also from stdout, and hides secrets', async () => {
+  const host = hostWith({ run: ['sh', '-c', 'seq 30; echo "bad key $NAME"; exit 1'] })
+  await expect(started({ ...host, config: { NAME: 'a-long-secret' } })).rejects.toThrow('exit code 1, bad key')
+  const [{ lines }] = onFailed.mock.lastCall as [{ lines: string[] }]
+  expect(lines.join()).toMatch(/^12,13,.*,30,bad key (?!a-long-secret)/)
+})
+
+const askServer = ['{node}', '-e', 'fetch("http://127.0.0.1:{port}")']
+
+it.for([{ ready: '/' }, { ready: askServer }])('the check $ready notices a frozen program', async options => {
+  const { pid } = await started(hostWith(options))
+  expect(await runner.check(60_000)).toBeUndefined()
+  process.kill(pid, 'SIGSTOP')
+  expect(await runner.check(500)).toMatchObject({ isSilent: true })
+})
+
+it('waits for an open port', async () => {
+  await expect(started(hostWith({ ready: 'port', run: ['sleep', '600'], readyMs: 50 }))).rejects.toThrow(
+    'accepted no connection'
+  )
+  expect(await started(hostWith({ ready: 'port' }))).toHaveProperty('pid')
+})
+
+it('a `ready` command that fails is an answer, and a suspended program is not checked', async () => {
+  const host = hostWith({ ready: ['sh', '-c', '! cat {data}/complaint'] })
+  const { argv } = await started(host)
+  await writeFile(join(argv[0]!, 'complaint'), 'still loading')
+  expect(await runner.check(60_000)).toEqual({
+    words: 'its `ready` command failed with exit code 1, still loading',
+    isSilent: false
+  })
+  await runner.perform({ action: 'suspend' }, host)
+  await expect(runner.check()).rejects.toThrow('does not run now')
 })
 
 it('deletes the copy of a failed migration, and leaves the original unchanged', async () => {

@@ -4,13 +4,14 @@
 // The runner handles one request at a time. When a host exits, its unfinished request is aborted. The next host's request waits until all
 // processes of the aborted request have exited.
 
-import { InstarError, programsOfPlan, type HostPlan, type ProgramPlan } from '@instar/core'
+import { CallError, InstarError, programsOfPlan, type HostPlan, type ProgramPlan } from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type { ProgramRequest } from '@instar/simulator-runtime/host'
 import { describeProcessExit } from '../host/process-exit.js'
 import { configOf } from './command-line.js'
 import {
   readyMsDefault,
+  reportFailure,
   runMigration,
   runProgram,
   stopMsDefault,
@@ -19,6 +20,8 @@ import {
   type ReadyProgram
 } from './program-commands.js'
 import { ProgramGate } from './program-gate.js'
+import { checkMs, checkReady, type Unready } from './readiness.js'
+import type { Watchdog } from './watchdog.js'
 
 /** The host that sends a request. `signal` aborts when the host has ended. */
 export interface Requester {
@@ -39,9 +42,11 @@ interface Current extends ReadyProgram {
   readonly key: string
   readonly job: ProgramJob
   readonly drainMs: number
+  /** Aborts when the program has ended, or when a host has asked to stop it. */
+  readonly over: AbortController
   /** The host process that is serving calls through this program. */
   host?: ServingHost
-  /** Describes how the program ended, if it exited on its own. */
+  /** Describes how the program ended, if it exited on its own or the watchdog stopped it. */
   ending?: string
 }
 
@@ -51,10 +56,12 @@ export class ProgramRunner {
   readonly #place: ProgramPlace
   /** The bundle folders that `prepare` has verified. They are not verified again during a switch, which would keep calls waiting. */
   readonly #folders = new Map<string, string>()
+  readonly #watchdog: Watchdog | undefined
   #current: Current | undefined
   #queue: Promise<unknown> = Promise.resolve()
 
-  constructor(place: ProgramPlace) {
+  constructor(place: ProgramPlace, watchdog?: Watchdog) {
+    this.#watchdog = watchdog
     this.#place = place
   }
 
@@ -116,6 +123,20 @@ export class ProgramRunner {
     this.gate.open(isIntercepted ? undefined : { revision: object.revision, port: current.port })
   }
 
+  /**
+   * Runs the `ready` check of the running program. Returns undefined if the program is ready.
+   *
+   * @throws if the check says nothing about the program, for example because the peer has suspended or stopped it
+   */
+  async check(timeoutMs = checkMs): Promise<Unready | undefined> {
+    const current = this.#current
+    if (current !== undefined && isRunning(current)) {
+      const unready = await checkReady(current.check, timeoutMs, current.over.signal)
+      if (isRunning(current)) return unready
+    }
+    throw new CallError('Upgrading', { message: 'the program does not run now' })
+  }
+
   /** Stops the program, and waits until all its processes have exited. End the host processes before you call this. */
   async close(): Promise<void> {
     await this.#inTurn(() => this.#stop())
@@ -133,21 +154,41 @@ export class ProgramRunner {
     await this.#stop()
     const ready = await runProgram(job, space)
     if (ready === undefined) return undefined
-    const current: Current = { ...ready, key, job, drainMs: requester.plan.limits.drainMs }
+    const current: Current = { ...ready, key, job, drainMs: requester.plan.limits.drainMs, over: new AbortController() }
     this.#current = current
-    void ready.command.exited.then(exit => {
+    this.#supervise(current)
+    return ready.port
+  }
+
+  /** Ends the host when the program ends, so that both start again. The watchdog restarts a program by stopping it. */
+  #supervise(current: Current): void {
+    const { command, job, over } = current
+    const { version, program } = job
+    const restart = (cause: string): void => {
+      current.ending = cause
+      this.gate.hold()
+      void command.stop(program.stopMs ?? stopMsDefault)
+    }
+    const isReplicated = program.replicated === true
+    void this.#watchdog?.watch(
+      { version, isReplicated, restart, check: () => this.check(), answers: () => this.gate.answers },
+      over.signal
+    )
+    void command.exited.then(exit => {
+      over.abort()
       if (this.#current !== current) return
       this.gate.hold()
-      current.ending = `the program of version ${version} ended: ${describeProcessExit(exit)}`
+      reportFailure(job, 'program', exit)
+      current.ending ??= `the program of version ${version} ended: ${describeProcessExit(exit)}`
       current.host?.endWithProgram(current.ending)
     })
-    return ready.port
   }
 
   async #stop(): Promise<void> {
     const current = this.#current
     if (current === undefined) return
     this.#current = undefined
+    current.over.abort()
     current.command.resume()
     await this.gate.drain(current.drainMs)
     await current.command.stop(current.job.program.stopMs ?? stopMsDefault)
@@ -168,6 +209,10 @@ export class ProgramRunner {
     this.#queue = done.catch(() => undefined)
     return done
   }
+}
+
+function isRunning({ command, over }: Current): boolean {
+  return !command.isSuspended && !over.signal.aborted
 }
 
 function programOf({ object, steps, reverse = [] }: HostPlan, version: number): ProgramPlan | undefined {

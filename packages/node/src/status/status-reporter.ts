@@ -16,6 +16,7 @@ import type { PeerConfiguration } from '../peer/options.js'
 import type { Performer } from '../peer/perform.js'
 import type { StateRehearsals } from '../peer/state-rehearsals.js'
 import type { Launcher } from '../program/process/launcher.js'
+import type { Watchdog } from '../program/watchdog.js'
 import type { CallerRecord } from '../rpc/caller-record.js'
 import type { Rpc } from '../rpc/rpc.js'
 import { configProblems } from '../service-config/config-control.js'
@@ -42,6 +43,7 @@ export interface StatusReporterInit {
   readonly clocks: NeighbourClocks
   readonly host: HostManager
   readonly launcher: Launcher
+  readonly watchdog: Pick<Watchdog, 'problem'>
   readonly rpc: Rpc
   readonly performer: Performer
   readonly stateRehearsals: StateRehearsals
@@ -103,6 +105,7 @@ export class StatusReporter {
         init.renewal?.status().problem,
         clock === undefined ? undefined : clockProblem(clock),
         init.run.problem(),
+        init.watchdog.problem,
         ...outboxProblems(hostStats?.outbox),
         ...timerProblems(engine),
         ...configProblems(engine.state),

@@ -157,7 +157,10 @@ class Relay {
     }
     caller.pipe(program).pipe(caller)
     caller.on('data', () => (this.#quietSinceMs = Infinity))
-    program.on('data', () => (this.#quietSinceMs = performance.now()))
+    program.on('data', () => {
+      this.#quietSinceMs = performance.now()
+      lease.answered()
+    })
     // After an orderly end, the caller's last bytes must still reach the program.
     caller.on('close', () =>
       caller.readableEnded && program.readableEnded ? program.destroySoon() : program.destroy()

@@ -65,9 +65,12 @@ export function migrate(command: readonly string[]): Migration {
 
 function assertConsistent(
   name: string,
-  { run, config = [], port, rehearse = false, replicated }: ProgramOptions
+  { run, ready, config = [], port, rehearse = false, replicated }: ProgramOptions
 ): void {
-  for (const [placeholder, value = ''] of run.join(' ').matchAll(/(?<![$%{])\{([A-Z][A-Z0-9_]+)\}/g))
+  for (const [placeholder, value = ''] of [run, ready]
+    .flat()
+    .join(' ')
+    .matchAll(/(?<![$%{])\{([A-Z][A-Z0-9_]+)\}/g))
     if (!config.includes(value))
       throw new TypeError(`The command of the program ${name} uses ${placeholder}: add '${value}' to its \`config\`.`)
   if (replicated === true && rehearse !== false)

@@ -1,5 +1,5 @@
 /**
- * Describes a program that serves HTTP and keeps its state in a directory. Commands run without a shell, in the folder with the program's
+ * Describes a program that listens on a port and keeps its state in a directory. Commands run without a shell, in the folder with the program's
  * files. In a command, the peer replaces `{data}` by the directory, `{port}` by the port, `{node}` by its own Node.js, and `{NAME}` by a
  * value that `config` lists.
  */
@@ -8,8 +8,11 @@ export interface ProgramOptions {
   readonly files: string | Readonly<Record<string, string>>
   /** The command that starts the program. The program must stay in the foreground, and listen on `127.0.0.1:{port}`. */
   readonly run: readonly string[]
-  /** The path that answers GET with a 2xx status once the program can serve requests. */
-  readonly ready: string
+  /**
+   * The health check for the start, the trial and the watchdog. It is a path that answers GET with a 2xx status, or a command that exits
+   * with 0. `'port'` only checks that the port is open, and cannot detect a frozen program.
+   */
+  readonly ready: string | readonly string[]
   /** The names of the values that the operator must set with `instar config set`. The program also gets them as environment variables. */
   readonly config?: readonly string[]
   /** The port of a program that always listens on the same port. Default: the peer chooses a free port at each start. */

@@ -160,7 +160,7 @@ export class TestPlans {
 
 function programOf(definition: TestVersions[number] | undefined): Pick<ObjectPlan, 'program'> {
   const { program } = (definition?.instar === 'upgrade' ? definition.to : definition) ?? {}
-  return defined({ program: program && { bundle: '', run: [...program.run], ready: program.ready, config: [] } })
+  return defined({ program: program && { bundle: '', run: [...program.run], ready: 'port', config: [] } })
 }
 
 function ref(version: number): CodeRef {

@@ -94,6 +94,14 @@ const faultReasonSchema = z.object({
   caller: z.string().optional().describe('The last caller whose call crashed the host process, if known.')
 })
 
+const programOutputSchema = z.object({
+  version: z.int().min(1),
+  source: z.enum(['program', 'migration']),
+  rehearsal: z.boolean().describe('Whether the failure happened in a rehearsal.'),
+  at: z.iso.datetime(),
+  lines: z.array(z.string())
+})
+
 /** Explains the state of a peer and its versions (R18). An explanation of another peer is based only on that peer's announcements. */
 export const whySchema = z.object({
   peer: z.string(),
@@ -108,7 +116,10 @@ export const whySchema = z.object({
   versions: z.array(versionReasonSchema),
   faults: z
     .array(faultReasonSchema)
-    .describe('Failures of methods at this peer, the newest first. Empty for other peers.')
+    .describe('Failures of methods at this peer, the newest first. Empty for other peers.'),
+  output: programOutputSchema
+    .optional()
+    .describe('The last lines of the program or migration that failed last. Absent for other peers.')
 })
 
 export type GateName = (typeof gateNames)[number]
@@ -116,4 +127,5 @@ export type GateReason = z.infer<typeof gateReasonSchema>
 export type VersionReason = z.infer<typeof versionReasonSchema>
 export type FacadeReason = z.infer<typeof facadeReasonSchema>
 export type FaultReason = z.infer<typeof faultReasonSchema>
+export type ProgramOutput = z.infer<typeof programOutputSchema>
 export type Why = z.infer<typeof whySchema>

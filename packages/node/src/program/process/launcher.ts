@@ -27,9 +27,9 @@ export interface Command {
   readonly cwd: string
   /** The whole environment. The command inherits no variable from the peer. */
   readonly env: Readonly<Record<string, string | undefined>>
-  /** The version and the source appear in the log with each line of output. */
+  /** The version and the source appear in the log with each line of output. The output of a `check` is not logged. */
   readonly version: number
-  readonly source: 'program' | 'migration' | 'rehearsal'
+  readonly source: 'program' | 'migration' | 'rehearsal' | 'check'
   /** Removes secrets from the output. */
   readonly redact?: (text: string) => string
 }
@@ -122,7 +122,7 @@ export class Launcher {
     const tree = new ProcessTree(root, 'child')
     cgroups.limit(id, () => tree.members())
     this.#tolerate('record the process id', () => this.#record.started(root))
-    const log = this.#log.child({ version, source })
+    const log = this.#log.child({ version, source }, source === 'check' ? { level: 'silent' } : {})
     const output = new HostOutput(child, log, () => performance.now(), redact ?? (text => text), linesPerSecondMax)
     const onGone = (): string | undefined => {
       const isOutOfMemory = this.#tolerate('read the cgroup', () => cgroups.ranOutOfMemory(id)) === true

@@ -42,6 +42,8 @@ export class RunningCommand {
     if (this.#phase === 'running') {
       this.#phase = 'stopping'
       this.#signal('SIGTERM')
+      // A stopped process handles SIGTERM only after it continues. It can then still save its data.
+      this.#signal('SIGCONT')
     }
     const timer = setTimeout(() => void this.kill(), graceMs)
     return this.exited.finally(() => clearTimeout(timer))
@@ -61,6 +63,10 @@ export class RunningCommand {
     if (this.#phase !== 'running') return
     this.#suspension ??= addAbortListener(signal, () => this.resume())
     this.#signal('SIGSTOP')
+  }
+
+  get isSuspended(): boolean {
+    return this.#suspension !== undefined
   }
 
   resume(): void {
@@ -89,7 +95,13 @@ export class RunningCommand {
     await Promise.race([closed, delay(lastOutputMs, undefined, { ref: false })])
     child.stdout?.destroy()
     child.stderr?.destroy()
-    const exit = { code: child.exitCode, signal: child.signalCode, lastStderr: output.lastStderr(), uptimeMs }
+    const exit = {
+      code: child.exitCode,
+      signal: child.signalCode,
+      lastStderr: output.lastStderr(),
+      lastLines: output.lastLines(),
+      uptimeMs
+    }
     const reported = onGone()
     return reported === undefined ? exit : { ...exit, reported }
   }

@@ -1,0 +1,92 @@
+import { setTimeout as delay } from 'node:timers/promises'
+import { durationWords } from '@instar/core'
+import type { Unready } from './readiness.js'
+
+/** A running program, as the watchdog sees it. */
+export interface Watched {
+  readonly version: number
+  /** A cluster member is never restarted, because its cluster may be the reason why it does not answer. */
+  readonly isReplicated: boolean
+  /** Runs the `ready` check. Rejects if the peer could not check, which says nothing about the program. */
+  readonly check: () => Promise<Unready | undefined>
+  /** Returns how many answers the program has given to callers so far. */
+  readonly answers: () => number
+  readonly restart: (cause: string) => void
+}
+
+export interface WatchdogInit {
+  /** A program is restarted after this long without any answer. */
+  readonly silenceMs: number
+  /** Runs when `problem` has changed. */
+  readonly onChange: () => void
+}
+
+/** With the default `silenceMs`, the watchdog checks every five seconds. */
+const checksPerSilence = 12
+/** One missed check is not enough, because the peer itself may have been stalled. */
+const missesMin = 2
+/** Each restart doubles the allowed silence, up to this factor. */
+const backOffMax = 16
+/** The back-off ends after this many passed checks in a row. */
+const recoveredChecks = 120
+
+/** Repeats the `ready` check of the running program. Reports a program that is not ready, and restarts one that does not answer at all. */
+export class Watchdog {
+  readonly #init: WatchdogInit
+  #backOff = 1
+  #problem: string | undefined
+
+  constructor(init: WatchdogInit) {
+    this.#init = init
+  }
+
+  /** A sentence for the operator, while the program is not ready. */
+  get problem(): string | undefined {
+    return this.#problem
+  }
+
+  /** Watches one run of a program until `signal` aborts, or until the watchdog has asked for a restart. Never rejects. */
+  async watch(program: Watched, signal: AbortSignal): Promise<void> {
+    const { silenceMs } = this.#init
+    let [passes, misses, answers, answeredMs] = [0, 0, program.answers(), performance.now()]
+    signal.addEventListener('abort', () => this.#report(undefined))
+    for (;;) {
+      const unready = await delay(silenceMs / checksPerSilence, undefined, { signal })
+        .then(program.check)
+        .catch(() => 'unknown' as const)
+      if (signal.aborted) return
+      if (unready === 'unknown' || unready?.isSilent !== true || program.answers() > answers)
+        answeredMs = performance.now()
+      answers = program.answers()
+      if (unready === 'unknown') continue
+      if (unready === undefined) {
+        misses = 0
+        if (++passes >= recoveredChecks) this.#backOff = 1
+        this.#report(undefined)
+        continue
+      }
+      passes = 0
+      if (++misses < missesMin) continue
+      const allowedMs = silenceMs * this.#backOff
+      this.#report(problemWords(program, unready, allowedMs))
+      if (program.isReplicated || performance.now() - answeredMs < allowedMs) continue
+      this.#backOff = Math.min(2 * this.#backOff, backOffMax)
+      program.restart(`the program of version ${program.version} gave no answer for ${durationWords(allowedMs)}`)
+      return
+    }
+  }
+
+  #report(problem: string | undefined): void {
+    if (problem === this.#problem) return
+    this.#problem = problem
+    this.#init.onChange()
+  }
+}
+
+function problemWords({ version, isReplicated }: Watched, { words, isSilent }: Unready, allowedMs: number): string {
+  const what = `The program of version ${version} is not ready: ${words}.`
+  if (isReplicated) return `${what} The peer does not restart a replicated program: check its cluster.`
+  return isSilent
+    ? `${what} The peer restarts it after ${durationWords(allowedMs)} without any answer.`
+    : `${what} \`instar log\` shows its output.`
+}
