@@ -1,5 +1,6 @@
 // These tests check which data each rollback mode (`back`) keeps or loses after a failed trial (§8).
 
+import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, describe, expect, test } from 'vitest'
@@ -100,7 +101,7 @@ const signedWords = async (): Promise<string> => {
 describe.runIf(runsEverything)('a failed trial', () => {
   test('rolls back by a copy, and loses exactly the calls that it acknowledged, as the plan says', async () => {
     const { peer, at1, at2 } = await published('copy', '1h')
-    expect(await signedWords()).toContain('calls acknowledged during the trial are LOST')
+    expect(await signedWords()).toContain('calls acknowledged during the trial are UNDONE')
     await peer.until('is on trial', phaseOf(2, 'trial'))
     for (let i = 4; i <= 6; i++) expect(await at2.increment()).toBe(i)
     await halt(peer)
@@ -111,7 +112,7 @@ describe.runIf(runsEverything)('a failed trial', () => {
 
   test('rolls back by its reverse transform, and loses only what its author has declared', async () => {
     const { peer, at1, at2 } = await published('transform', '1h')
-    expect(await signedWords()).toContain('this LOSES: the name')
+    expect(await signedWords()).toContain('the service LOSES: the name')
     await peer.until('is on trial', phaseOf(2, 'trial'))
     expect(await at2.increment()).toBe(4)
     await at2.rename('lost')
@@ -119,6 +120,8 @@ describe.runIf(runsEverything)('a failed trial', () => {
     await peer.until('has rolled back', phaseOf(2, 'rolledBack'))
     expect(await at1.value()).toBe(4)
     expect(await at1.increment()).toBe(5)
+    const aside = async () => readFile((await peer.status()).setAside?.[0]?.path ?? '', 'utf8')
+    await expect.poll(aside, { timeout: 60_000 }).toContain(JSON.stringify({ key: 'name', value: '"lost"' }))
   })
 
   test('does not begin if the rollback fails on the state of this peer', async () => {

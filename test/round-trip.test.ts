@@ -51,7 +51,7 @@ describe('a directory class', () => {
     const difference = 'read("a") was "first", and is "#2 first" after the rollback'
     expect(await publish('v2-converting')).toEqual({ calls: 2, unchecked: ['has'], failures: [difference] })
     expect((await peer.control.status()).problems.join()).toContain(difference)
-    expect((await peer.control.why()).versions.at(-1)?.back).toContain('LOST')
+    expect((await peer.control.why()).versions.at(-1)?.back).toContain('SET ASIDE')
     await upgradeAndRollBack(async () => object.put('b', await object.read('a')))
     expect((await object.list()).names).toEqual(['a'])
     expect(await object.read('a')).toBe('first')

@@ -29,7 +29,7 @@ test('only twins and compatible upgrades without a transform can roll back exact
 test('signers and planners see what rolling back loses', () => {
   const words = (upgrade: ClassUpgrade): string => upgradeWords(upgrade, { old: 'version 1', new: 'version 2' }).back
   expect(words(classUpgrade(2, { back: 'transform', loses: `${loses}.` }))).toMatch(
-    /this LOSES: the colours that version 2 gave$/
+    /the service LOSES: the colours that version 2 gave$/
   )
-  expect(words(classUpgrade(2, { back: 'copy' }))).toContain('LOST')
+  expect(words(classUpgrade(2, { back: 'copy' }))).toContain('SET ASIDE')
 })

@@ -1,9 +1,9 @@
-import { mkdtemp, readdir, rm } from 'node:fs/promises'
+import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Level } from 'level'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
-import type { BuildProgress, SimulationFailed } from '../src/host/index.js'
+import { listSetAside, type BuildProgress, type SimulationFailed } from '../src/host/index.js'
 import type { Mapping } from '../src/index.js'
 import { createTestObject, type TestObject, type TestObjectInit } from '../src/testing/index.js'
 import { badges, badgesContract, colours, failing, holders, numbers, things, v1, v2, v3 } from './twins.js'
@@ -243,6 +243,20 @@ describe('a twin', () => {
 })
 
 describe('a twin that fails', () => {
+  it.each(['never', 'before the upgrade', 'on trial'])('is set aside only if it has had a command: %s', async when => {
+    await create([v1, v2()])
+    await at1().insert(1)
+    await object.introduce(2)
+    if (when === 'on trial') await object.upgrade(2)
+    if (when !== 'never') await at2().paint(1, 'red')
+    if (when === 'on trial') await object.rollBack(1)
+    await at1().insert(failing.v2)
+    await object.restart()
+    await vi.waitUntil(() => !object.host.stats().cleaning, 30_000)
+    const texts = listSetAside(join(directory, 'state-1')).map(({ path }) => readFile(path, 'utf8'))
+    expect(await Promise.all(texts)).toEqual(when === 'never' ? [] : [containing('red')])
+  })
+
   it('before the upgrade stops serving its version, and no call to the old version fails', async () => {
     await introduced()
     await at1().insert(failing.v2)

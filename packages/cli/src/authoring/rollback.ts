@@ -67,7 +67,7 @@ export function rollbackHint({ fields, reverse }: Pick<ClassChange, 'fields' | '
     fields.transform === 'none'
       ? 'callers wait while the state is copied'
       : 'the old state takes disk space until the commit'
-  return `The upgrade to ${fields.newClass} can NOT be rolled back. With --back copy, it can roll back to the old state, which loses all calls of the trial; ${price}. With --back none, this warning disappears.`
+  return `The upgrade to ${fields.newClass} can NOT be rolled back. With --back copy, it can roll back to the old state, which sets the writes of the trial aside; ${price}. With --back none, this warning disappears.`
 }
 
 /** The option `--irreversible`. It skips the confirmation prompts for signing and publishing an upgrade without a rollback (§8). */

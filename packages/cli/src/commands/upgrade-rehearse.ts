@@ -61,7 +61,7 @@ function roundTripLines({ calls, unchecked, failures }: NonNullable<RehearsalRep
   const verdict =
     failures.length === 0
       ? `exact: old → new → old on the copy changed no answer (calls compared: ${calls})`
-      : 'by copy, which LOSES the calls of the trial, because old → new → old on the copy failed:'
+      : 'by copy, which sets the writes of the trial aside, because old → new → old on the copy failed:'
   return [
     `  rolling back        ${verdict}`,
     ...failures.map(each => `                      ${each}`),

@@ -55,6 +55,7 @@ function peerLines(status: PeerStatus, output: Output): Lines {
     ...renewalLine(trust),
     `audit    line ${status.audit.seq}, head ${status.audit.hash.slice(0, 16)}`,
     ...programLimitsLines(status, output),
+    ...(status.setAside ?? []).map(setAsideLine),
     ...outboxLine(host, output),
     ...((host.timers ?? 0) === 0 ? [] : [`timers   ${host.timers} set`]),
     ...admissionLines(status, output)
@@ -214,4 +215,10 @@ export function colourPhase(phase: Phase, output: Output): string {
     return output.style('red', phase)
   if (isSwitching(phase) || phase === 'trial') return output.style('cyan', phase)
   return phase === 'committed' ? output.style('green', phase) : phase
+}
+
+function setAsideLine({ version, path, isComplete }: NonNullable<PeerStatus['setAside']>[number]): string {
+  return isComplete
+    ? `aside    data of version ${version} is kept in ${path}; delete it by hand when you no longer need it`
+    : `aside    data of version ${version} is being written to ${path}; if this line stays, free some disk space`
 }

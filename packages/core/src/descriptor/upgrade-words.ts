@@ -92,14 +92,15 @@ const roundTripWords =
 const replicatedWords =
   '; the old program must accept the current files, and peers do NOT test this for a replicated program'
 
-/** A twin's rollback keeps the old state, which is up to date, and deletes the new state. */
+/** A twin's rollback keeps the old state, which is up to date, and sets the new state aside. */
 function twinBackWords(names: { readonly old: string; readonly new: string }): string {
-  return `exact: ${names.old} keeps the effects of every acknowledged call; data that only ${names.new} can store is LOST`
+  return `exact: ${names.old} keeps the effects of every acknowledged call; data that only ${names.new} can store is SET ASIDE for the operator`
 }
 
 const backWords: Readonly<Record<ClassUpgrade['back'], string>> = {
   exact: 'exact: every acknowledged call and answer of both versions is kept',
-  transform: "by the author's reverse transform, and callers wait as long as that takes; this LOSES:",
-  copy: 'to the state before the upgrade; calls acknowledged during the trial are LOST',
+  transform:
+    "by the author's reverse transform, and callers wait as long as that takes; the trial's data is SET ASIDE for the operator, and the service LOSES:",
+  copy: 'to the state before the upgrade; calls acknowledged during the trial are UNDONE, and their data is SET ASIDE for the operator',
   none: 'NONE: a peer that has upgraded stays on the new version'
 }

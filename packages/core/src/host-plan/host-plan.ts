@@ -202,6 +202,11 @@ export interface StateMeta {
   readonly outgrown?: Readonly<Record<string, { readonly current: number; readonly chainId: string }>>
   /** The states of earlier versions that the operator can restore, oldest first. The peer's policy limits how long they are kept. */
   readonly kept?: readonly KeptState[]
+  /**
+   * The states with acknowledged writes that no other state has, each with the version that wrote them. When such a state goes out of use,
+   * the host sets it aside for the operator instead of deleting it.
+   */
+  readonly unique?: Readonly<Record<string, number>>
 }
 
 /** The stored state of one version. */

@@ -12,6 +12,7 @@ import {
   type PeerState,
   type Staying
 } from '@instar/core'
+import { listSetAside } from '@instar/simulator-runtime/host'
 import type { BundleStore } from '../bundles/bundle-store.js'
 import type { Garbage, GarbageReport } from '../control/control-types.js'
 import type { HostManager } from '../host/host-manager.js'
@@ -25,7 +26,7 @@ export interface GarbageCollectionInit {
   readonly cleaner: Pick<Cleaner, 'preview' | 'nextAsked'>
   readonly bundles: Pick<BundleStore, 'onDisk' | 'folderOf'>
   readonly host: Pick<HostManager, 'keepStates'>
-  readonly paths: Pick<DataPaths, 'root' | 'aside'>
+  readonly paths: Pick<DataPaths, 'root' | 'aside' | 'state'>
   readonly scratch: ScratchFolder
   readonly wallMs: () => number
   readonly monoMs: () => number
@@ -135,6 +136,11 @@ async function keptFiles({ paths, scratch }: GarbageCollectionInit): Promise<Gar
     void kept.push({ kind: 'file', name: relative(paths.root, path), bytes: await bytesAt(path), because })
   for (const path of await pathsIn(paths.aside, () => true))
     await add(path, '`instar peer reset` has moved it aside; delete it by hand if you do not need it any more')
+  for (const { path, version } of listSetAside(paths.state))
+    await add(
+      path,
+      `it has writes of version ${version} that were set aside; delete it by hand if you do not need it any more`
+    )
   for (const path of await pathsIn(scratch.directory, name => scratch.isInUse(name)))
     await add(path, 'a rehearsal uses it')
   return kept

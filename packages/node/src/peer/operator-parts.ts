@@ -20,6 +20,7 @@ export function createOperatorParts(foundation: Foundation, network: NetworkPart
   const reporter = new StatusReporter({
     ...parts,
     renewal: renewal === undefined || signer === undefined ? undefined : { signer, status: () => renewal.status() },
+    stateDirectory: paths.state,
     audit
   })
   events.on('stateChanged', () => reporter.changed())

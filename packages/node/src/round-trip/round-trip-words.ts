@@ -21,6 +21,6 @@ export function fallbackProblems(state: Readonly<PeerState>): string[] {
   return [...state.versions.values()].flatMap(progress => {
     const reason = ['waiting', 'trial'].includes(progress.phase) ? fallbackReason(state, progress) : undefined
     if (reason === undefined) return []
-    return `A rollback from version ${progress.version} restores a copy and loses the calls of the trial, because ${reason}.`
+    return `A rollback from version ${progress.version} restores a copy and sets the writes of the trial aside, because ${reason}.`
   })
 }

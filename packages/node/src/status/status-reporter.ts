@@ -1,4 +1,5 @@
 import { defined } from '@instar/core'
+import { listSetAside } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
 import type { AdmissionService } from '../admission/admission-service.js'
 import { admissionProblems, admissionStatus } from '../admission/admission-status.js'
@@ -49,6 +50,7 @@ export interface StatusReporterInit {
   readonly stateRehearsals: StateRehearsals
   readonly callers: CallerRecord
   readonly stateSize: StateSize
+  readonly stateDirectory: string
   readonly log: Logger
 }
 
@@ -97,6 +99,7 @@ export class StatusReporter {
         ...defined({ stateBytes, lastError: hostState.lastError })
       },
       programLimits: config.allowPrograms ? init.launcher.status() : undefined,
+      setAside: this.#setAside(),
       callsPerVersion: rpc.received.perVersion(),
       problems: [
         init.audit.problem,
@@ -119,6 +122,17 @@ export class StatusReporter {
       transform: this.#transform,
       rehearsal: init.stateRehearsals.underWay
     })
+  }
+
+  #setAside(): PeerStatus['setAside'] {
+    try {
+      const found = listSetAside(this.#init.stateDirectory)
+      return found.length === 0 ? undefined : found
+    } catch (error) {
+      // The operator needs the rest of the status most when the disk fails.
+      this.#init.log.warn({ err: error }, 'could not list the data that is set aside')
+      return undefined
+    }
   }
 
   subscribe(listener: (event: ControlEvent) => void): () => void {

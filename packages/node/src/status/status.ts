@@ -62,6 +62,7 @@ export interface StatusSources {
   readonly audit: AuditHead
   readonly host: Omit<HostStatus, 'plan' | 'restarts'>
   readonly programLimits?: PeerStatus['programLimits']
+  readonly setAside?: PeerStatus['setAside']
   readonly callsPerVersion: Readonly<Record<string, CallCounts>>
   readonly problems: readonly string[]
   readonly banned: readonly BannedPeer[]
@@ -109,7 +110,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources): PeerS
       .map(progress => versionStatus(state, progress, from, spread.get(progress.version))),
     needed,
     host: { ...from.host, plan: state.host.plan?.plan ?? 0, restarts: state.host.crashes },
-    ...defined({ programLimits: from.programLimits }),
+    ...defined({ programLimits: from.programLimits, setAside: from.setAside }),
     ...others,
     problems: [
       ...problemsOf(state, from),

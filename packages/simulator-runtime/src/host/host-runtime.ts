@@ -43,6 +43,7 @@ import type { Database } from './state/merged-entries.js'
 import type { OutboxControl } from './outbox/queued-call.js'
 import type { TimerControl } from './timers/timers.js'
 import { takenOver } from './twin/take-over.js'
+import { dueToSetAside } from './open/set-aside.js'
 
 /**
  * Runs the object and its simulation objects. It contains no sockets and no code for talking to the parent process. Call `load`, then
@@ -199,16 +200,14 @@ export class HostRuntime {
     if (serving === undefined) return undefined
     const { db, store, simulations, leftOvers } = serving
     await this.#lane.alone(async () => {
-      const { meta, className } = simulations
+      const { meta } = simulations
       const kept = meta.kept?.filter(each => stay === 'all' || stay.includes(each.generation))
       // Do not change the `meta` record while this host shuts down, because the next process is about to read it.
       if (this.#draining || kept === undefined || kept.length === meta.kept?.length) return
-      const layer = new Layer()
-      putMeta(layer, { className, meta: { ...meta, kept } })
-      await store.commitDurably(layer)
-      simulations.complete({ ...meta, kept })
+      await simulations.record({ ...meta, kept }, store)
       leftOvers.clean()
     })
+    if (!leftOvers.underWay && dueToSetAside(simulations.meta).length > 0) leftOvers.clean()
     return oldStates(db, this.#init.stateDirectory, simulations.meta)
   }
 

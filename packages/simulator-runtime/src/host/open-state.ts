@@ -9,6 +9,7 @@ import { Outbox } from './outbox/outbox.js'
 import { Store } from './state/store.js'
 import { Timers } from './timers/timers.js'
 import { TwinBuilds, type TwinBuildsInit } from './twin/twin-builds.js'
+import { unmarkUnique } from './open/set-aside.js'
 
 /** The open database of a host, and the parts that use it. */
 export interface OpenState extends Serving {
@@ -63,6 +64,7 @@ export async function createOpenState(
   const leftOvers = new LeftOvers({
     ...{ store, directory, log },
     meta: () => simulations.meta,
+    onSetAside: space => lane.alone(() => simulations.record(unmarkUnique(simulations.meta, space), store)),
     isBuilding: space => builds.isBuilding(space) || isPreparing(space)
   })
   const outbox = await Outbox.read({ ...init, store, limits, deadlines, meta: () => simulations.meta })

@@ -280,6 +280,18 @@ export const peerStatusSchema = z.object({
     .describe('Older versions that are still served, and which peers and callers need them (§14); ascending.'),
   host: hostStatusSchema,
   programLimits: programLimitsSchema.optional(),
+  setAside: z
+    .array(
+      z.object({
+        version,
+        path: z.string().describe('A folder with files, or a file with one JSON line for each entry of the state.'),
+        isComplete: z.boolean().describe('False while the file is being written, or waits for disk space.')
+      })
+    )
+    .optional()
+    .describe(
+      'Data of versions that were rolled back or unloaded. Only the operator deletes it. Absent if there is none.'
+    ),
   peerCounts: peerCountsSchema,
   peers: z
     .array(neighbourStatusSchema)

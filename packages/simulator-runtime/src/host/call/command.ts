@@ -236,6 +236,7 @@ export class Command implements LaneJob {
     const given = outcome instanceof CallError ? failures.filter(each => each.again) : failures
     const layer = outcome instanceof CallError || attempt === undefined ? new Layer() : attempt.written
     if (given.length > 0) simulations.adopt(simulations.without(given), layer)
+    if (!(outcome instanceof CallError)) simulations.noteCommand(this.#init.facade.revision, layer)
     turn?.keep(outcome, layer, store.nextBatch)
     this.#changeTimers(outcome, attempt?.timers, layer)
     const queued = attempt?.sends?.take(layer) ?? []

@@ -2,7 +2,9 @@ import { defined, type StateMeta } from '@instar/core'
 import type { SimulationFailed } from '../host-types.js'
 import type { LoadedCode } from '../open/load-code.js'
 import { putMeta } from '../open/meta.js'
-import type { Layer } from '../state/layer.js'
+import { markUnique } from '../open/set-aside.js'
+import { Layer } from '../state/layer.js'
+import type { Store } from '../state/store.js'
 import { chainOf, withDependents, type Chain } from './chain.js'
 import { revisionOf, type SimulationFailure } from './simulation-failure.js'
 
@@ -77,6 +79,27 @@ export class Simulations {
    */
   complete(meta: StateMeta): void {
     this.serve({ ...this.#served, meta })
+  }
+
+  /**
+   * Adds to a command's batch that newer versions, up to `revision`, now hold data of their own. Until a version gets such a command, its
+   * state can be built again from the object's state.
+   */
+  noteCommand(revision: number, layer: Layer): void {
+    if (revision <= this.#meta.revision) return
+    for (const [each, space] of Object.entries(this.#meta.spaces.future)) {
+      if (Number(each) > revision || this.#meta.unique?.[space] !== undefined) continue
+      this.#meta = markUnique(this.#meta, [space], Number(each))
+      putMeta(layer, { className: this.className, meta: this.#meta })
+    }
+  }
+
+  /** Stores a change of `meta` that does not affect the served versions. Call this while no command runs. */
+  async record(meta: StateMeta, store: Store): Promise<void> {
+    const layer = new Layer()
+    putMeta(layer, { className: this.className, meta })
+    await store.commitDurably(layer)
+    this.complete(meta)
   }
 
   /**

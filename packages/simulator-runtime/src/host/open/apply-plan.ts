@@ -11,12 +11,13 @@ import { initialState } from './initial-state.js'
 import { keep, keepObject, retainTwinStates } from './kept-states.js'
 import { markDirectory, readMeta, type StoredMeta } from './meta.js'
 import { dormantStates, futureBundlesOf, withoutStatesOfOtherCode } from './simulation-states.js'
-import { deleteOtherSpaces, prefixOf, spaceNamer, spacesOf } from './spaces.js'
+import { deleteOtherSpaces, listSpaces, prefixOf, spaceNamer, spacesOf } from './spaces.js'
 import { runReverseStep } from './reverse-step.js'
 import { undoneWork } from './undone-work.js'
 import { runUpgradeStep, write } from './upgrade-step.js'
 import type { ApplyPlanInit } from './apply-plan-init.js'
 import { underWay, savedStepProgress, withoutWalked } from './step-progress.js'
+import { markUnique } from './set-aside.js'
 
 /**
  * Changes the stored state to match the plan, which lists the versions that the host will serve. Returns the `meta` record that describes
@@ -109,7 +110,11 @@ async function rollBack(init: ApplyPlanInit, stored: StoredMeta): Promise<Stored
       }
     )
   }
-  const back: StateMeta = { ...meta, ...before, generation: meta.generation + 1 }
+  const back = markUnique(
+    { ...meta, ...before, generation: meta.generation + 1 },
+    listSpaces(meta.spaces),
+    meta.current
+  )
   await startProgram(init, back)
   const undone = await undoneAnswers(init.db, before.current)
   undone.absorb(await undoneWork(init.db, meta))

@@ -6,6 +6,7 @@ import { prefixRange } from '../state/view.js'
 import { BuildAccess } from '../build/build-access.js'
 import type { ApplyPlanInit } from './apply-plan-init.js'
 import { listSpaces, prefixOf, spaceNamer } from './spaces.js'
+import { markUnique, unmarkUnique } from './set-aside.js'
 
 /**
  * Copies every state that the new version would modify in place, so that a rollback can restore the unchanged data (§8). These include the
@@ -18,10 +19,13 @@ export async function copyStatesForRollback(
 ): Promise<StateMeta> {
   const kept = new Set(listSpaces(before))
   const name = spaceNamer(meta.generation, init.random)
+  let marked = meta
   const copied = async (space: string, role: 'object' | 'past' | 'future', revision: number): Promise<string> => {
     if (!kept.has(space)) return space
     const copy = name(role, revision)
     await copySpace(init, space, copy)
+    const writer = meta.unique?.[space]
+    if (writer !== undefined) marked = markUnique(unmarkUnique(marked, space), [copy], writer)
     return copy
   }
   const side = async (role: 'past' | 'future'): Promise<Record<string, string>> => {
@@ -31,7 +35,8 @@ export async function copyStatesForRollback(
     return spaces
   }
   const object = await copied(meta.spaces.object, 'object', meta.revision)
-  return { ...meta, spaces: { object, past: await side('past'), future: await side('future') } }
+  const spaces = { object, past: await side('past'), future: await side('future') }
+  return { ...marked, spaces }
 }
 
 async function copySpace({ db, directory, signal }: ApplyPlanInit, from: string, to: string): Promise<void> {

@@ -5,6 +5,7 @@ import type { HostLog } from '../host-types.js'
 import { Layer } from '../state/layer.js'
 import type { Store } from '../state/store.js'
 import { deleteOtherSpaces, spacesOf } from './spaces.js'
+import { dueToSetAside, setAside } from './set-aside.js'
 
 export interface LeftOversInit {
   readonly store: Store
@@ -13,6 +14,8 @@ export interface LeftOversInit {
   readonly meta: () => StateMeta
   /** Returns whether a state is still being built. Such a state must not be deleted, although `meta` does not list it yet. */
   readonly isBuilding: (space: string) => boolean
+  /** Removes a state from the `meta` record after its data has been set aside. */
+  readonly onSetAside: (space: string) => Promise<void>
   readonly log: HostLog
 }
 
@@ -46,6 +49,7 @@ export class LeftOvers {
   clean(): void {
     this.#runs++
     this.#done = this.#done
+      .then(() => this.#setAside())
       .then(() => this.#clean())
       .catch((error: unknown) =>
         this.#init.log.warn({ err: error }, 'old states could not be deleted; the next start tries again')
@@ -56,6 +60,22 @@ export class LeftOvers {
   async stop(): Promise<void> {
     this.#stopping.abort()
     await this.#done
+  }
+
+  async #setAside(): Promise<void> {
+    const { store, directory, meta, onSetAside, log } = this.#init
+    const { signal } = this.#stopping
+    for (const [space, version] of dueToSetAside(meta())) {
+      try {
+        if (signal.aborted || !(await store.tryCommit(new Layer()))) return
+        await setAside({ db: store.db, directory }, space, version, signal)
+        signal.throwIfAborted()
+        await onSetAside(space)
+      } catch (error) {
+        if (!signal.aborted)
+          log.warn({ err: error, version }, 'data could not be set aside; the next cleanup tries again')
+      }
+    }
   }
 
   async #clean(): Promise<void> {

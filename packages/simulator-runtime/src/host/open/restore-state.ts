@@ -1,4 +1,4 @@
-import { closing, InstarError, type StateMeta } from '@instar/core'
+import { closing, defined, InstarError, type StateMeta } from '@instar/core'
 import { undoneAnswers } from '../call/session-records.js'
 import { toOperations } from '../state/store.js'
 import { openDatabase } from './database.js'
@@ -40,7 +40,7 @@ export async function restoreState({
         'BadInput',
         `The state in ${directory} does not contain this old state any more. List the kept states again.`
       )
-    const { format, network, spaces, kept = [] } = stored.meta
+    const { format, network, spaces, unique, kept = [] } = stored.meta
     const rest = kept.filter(each => each !== chosen)
     const meta: StateMeta = {
       format,
@@ -51,7 +51,8 @@ export async function restoreState({
       generation: stored.meta.generation + 1,
       // Only the object's state is restored. The simulation objects have no states, so the peer serves no older versions.
       spaces: { object: chosen.spaces.object, past: {}, future: {} },
-      kept: rest
+      kept: rest,
+      ...defined({ unique })
     }
     // Mark all stored answers as undone, so that retries get an error. The restored state may lack the effects of those calls.
     const layer = await undoneAnswers(db, 0)

@@ -7,10 +7,11 @@ import { View } from '../state/view.js'
 import { initialState } from './initial-state.js'
 import type { ReverseCode } from './load-code.js'
 import type { StoredMeta } from './meta.js'
-import { notesPrefixOf, prefixOf, spaceNamer } from './spaces.js'
+import { listSpaces, notesPrefixOf, prefixOf, spaceNamer } from './spaces.js'
 import { write } from './upgrade-step.js'
 import type { ApplyPlanInit } from './apply-plan-init.js'
 import { entryByEntry, runTransform, statesOf, viewOf, type TransformWork } from './transform.js'
+import { markUnique } from './set-aside.js'
 
 /**
  * Rolls back one version (§8). The upgrade's reverse transform reads the new state and builds the old state separately. One synced batch
@@ -36,7 +37,8 @@ export async function runReverseStep(init: ApplyPlanInit, step: ReverseStep, sto
   const spaces = { ...meta.spaces, object: made, past: step.fromRevision === step.toRevision ? meta.spaces.past : past }
   const back = { ...meta, current: step.to, chainId: step.chainId, revision: step.toRevision, generation, spaces }
   await startProgram(init, back, meta)
-  const taken = await write(init, { className: init.plan.className, meta: back })
+  const left = listSpaces(meta.spaces).filter(space => !listSpaces(spaces).includes(space))
+  const taken = await write(init, { className: init.plan.className, meta: markUnique(back, left, step.from) })
   init.onProgress({ stage: 'transformed', to: step.to })
   return taken
 }

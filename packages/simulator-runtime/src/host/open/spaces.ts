@@ -41,10 +41,11 @@ export function undoSpaceOf({ spaces }: StateMeta): string {
 }
 
 export function spacesOf(meta: StateMeta): ReadonlySet<string> {
-  const { before, prepared, walked, kept = [] } = meta
+  const { before, prepared, walked, kept = [], unique = {} } = meta
   return new Set([
     ...listSpaces(meta.spaces),
     ...(before === undefined ? [] : [...listSpaces(before.spaces), undoSpaceOf(meta)]),
+    ...Object.keys(unique),
     ...kept.flatMap(each => listSpaces(each.spaces)),
     ...(prepared === undefined ? [] : [prepared.object, prepared.past]),
     ...(walked === undefined ? [] : spacesOf(walked.meta))

@@ -14,6 +14,7 @@ import { putMeta, type StoredMeta } from './meta.js'
 import { copyStatesForRollback } from './copy-for-rollback.js'
 import { notesPrefixOf, prefixOf, spaceNamer } from './spaces.js'
 import { entryByEntry, runTransform, whole, type TransformWork } from './transform.js'
+import { unmarkUnique } from './set-aside.js'
 
 /**
  * Runs one upgrade step, and stores its changes and a `meta` record in one batch. Returns the record that describes the new state.
@@ -73,11 +74,11 @@ async function built(
   if (work !== undefined && !isPrepared)
     await runTransform(init, step.to, `version ${step.to} of ${init.plan.className}`, work)
   const isSameContract = step.fromRevision === step.toRevision
-  const { [String(step.toRevision)]: _used, ...future } = meta.spaces.future
+  const { [String(step.toRevision)]: used, ...future } = meta.spaces.future
   // After a twin upgrade, the old version is still served from the old object's state.
   const past = code?.map === undefined ? made.past : meta.spaces.object
   return {
-    ...meta,
+    ...unmarkUnique(meta, used),
     current: step.to,
     chainId: step.chainId,
     revision: step.toRevision,

@@ -67,7 +67,7 @@ export async function copyState(init: CopyInit): Promise<CopiedState> {
     invariant(taken !== undefined, 'an open state always has a record')
     await copyEntries({ db: store.db, snapshot, copy, pace, progress }, taken.meta)
     // Remove the references to states that were not copied.
-    const { before: _before, prepared: _prepared, kept: _kept, walked: _walked, ...meta } = taken.meta
+    const { before: _before, prepared: _prepared, kept: _kept, walked: _walked, unique: _unique, ...meta } = taken.meta
     const record = new Layer()
     putMeta(record, { className: taken.className, meta })
     await copy.batch(toOperations(record), { sync: true })

@@ -1,4 +1,5 @@
 import type { ObjectPlan, StateMeta, UpgradeStep } from '@instar/core'
+import { markUnique, unmarkUnique } from '../open/set-aside.js'
 
 /**
  * Returns the `meta` record after a twin upgrade. Writing this record is the whole upgrade (§8). The new version's simulation object
@@ -9,7 +10,7 @@ export function upgraded(meta: StateMeta, step: UpgradeStep): StateMeta | undefi
   const { [String(step.toRevision)]: built, ...future } = meta.spaces.future
   if (built === undefined || meta.revision !== step.fromRevision) return undefined
   return {
-    ...meta,
+    ...unmarkUnique(meta, built),
     current: step.to,
     chainId: step.chainId,
     revision: step.toRevision,
@@ -34,7 +35,7 @@ export function rolledBack(meta: StateMeta, object: ObjectPlan): StateMeta | und
   if (kept === undefined || revision > meta.revision) return undefined
   const { [String(revision)]: _isTheObject, ...outgrown } = meta.outgrown ?? {}
   return {
-    ...meta,
+    ...markUnique(meta, [meta.spaces.object, ...Object.values(between)], meta.current),
     outgrown,
     current,
     chainId,
