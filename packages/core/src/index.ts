@@ -11,6 +11,7 @@ export {
   parseAnnouncement,
   repeatMsMax,
   repeatMsMin,
+  decisivePartOf,
   reportsFailure,
   type Announcement,
   type AnnouncementContent,
@@ -156,6 +157,7 @@ export {
   isStopped,
   isSwitching,
   isFailurePhase,
+  isInHost,
   occupiesLimit,
   phases,
   type Phase
@@ -171,8 +173,8 @@ export { deadlineOf, overdueVersions } from './gates/overdue.js'
 export { peerWaits, type PeerWait } from './gates/peer-waits.js'
 export { isJournalEntry, type JournalEntry, type OperatorCommand } from './journal/entries.js'
 export { floorOf } from './lifecycle/announce.js'
-export { isVouchedCaller } from './lifecycle/trial/evidence.js'
-export { leftOutWords } from './lifecycle/introduce/leave-out.js'
+export { isVouchedCaller } from './roster/vouched.js'
+export { alarmingFailures } from './gates/pause.js'
 export {
   guides,
   hasSyncedWithTrustedPeer,
@@ -193,8 +195,8 @@ export {
 export { effectivePolicy } from './lifecycle/policy/policy.js'
 export { crashLoopOf, crashLoopWords } from './lifecycle/host/supervise.js'
 export type { Effect } from './lifecycle/effect.js'
-export type { CallFigures, CallerFigures } from './lifecycle/trial/error-rate.js'
-export type { CausedBy, Fact, FoundState, Now, Outcome, ProbeOutcome, RehearsalOutcome } from './lifecycle/input.js'
+export type { CallFigures } from './lifecycle/trial/error-rate.js'
+export type { Fact, FailedCall, FoundState, Now, Outcome, ProbeOutcome, RehearsalOutcome } from './lifecycle/input.js'
 export { introduceOverMsDefault } from './lifecycle/introduce/ramp.js'
 export type { MachineFacts } from './lifecycle/introduce/machine.js'
 export { servedOldVersions, type Need } from './lifecycle/retire/retire.js'

@@ -10,6 +10,7 @@ import { gradual } from './strategies/gradual.js'
 import { manual } from './strategies/manual.js'
 import { minimizeStateLoss } from './strategies/minimize-state-loss.js'
 import { rolling } from './strategies/rolling.js'
+import { waves } from './strategies/waves.js'
 import { whenIdle } from './strategies/when-idle.js'
 import { window } from './strategies/window.js'
 
@@ -42,6 +43,8 @@ function functionOf(strategy: Strategy, answerOf: AnswerOf): ScheduleFunction {
   switch (strategy.type) {
     case 'eager':
       return eager()
+    case 'waves':
+      return waves()
     case 'rolling':
       return rolling(strategy)
     case 'at':

@@ -6,7 +6,7 @@ import type { Phase } from '@instar/core'
  * - `ready`: is waiting to upgrade
  * - `upgrading`: is upgrading or on trial
  * - `committed`: has finished the upgrade
- * - `failed`: reports that the version failed
+ * - `failed`: reports that the version failed, or has committed it and keeps crashing
  */
 export type Standing = 'behind' | 'ready' | 'upgrading' | 'committed' | 'failed'
 
@@ -37,6 +37,7 @@ const standings: Readonly<Record<Phase, Standing>> = {
 }
 
 /** Returns a peer's progress with the version being scheduled. */
-export function standingOf({ phase }: { readonly phase?: Phase }): Standing {
+export function standingOf({ phase, hasFailed }: { readonly phase?: Phase; readonly hasFailed?: true }): Standing {
+  if (phase === 'committed' && hasFailed === true) return 'failed'
   return phase === undefined ? 'behind' : standings[phase]
 }

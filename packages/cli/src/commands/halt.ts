@@ -28,7 +28,7 @@ export function addResume(program: Command): void {
   addOne(program, {
     order: 'resume',
     description:
-      'Allows a halted version again at every peer. To retry a version at a single peer, use instar upgrade resume.',
+      'Continues a roll-out that is halted, or paused after a failure. The peers at which the version has failed try it again, but no longer hold up the others. To retry a version at a single peer, use instar upgrade resume.',
     examples: ['instar resume 3 --reason "it was the disk" --keys ./keys']
   })
 }

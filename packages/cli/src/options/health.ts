@@ -20,15 +20,16 @@ const words: Readonly<Record<string, (text: string) => Words>> = {
 
 export const healthExample = 'wait:10s,errors:2%,min-calls:100,idle-commit:1h,probe:size/5s,timeout:6h,on-failure:back'
 
-/** Parses a health policy such as `wait:10s,errors:2%,probe:size/5s/1s/3,on-failure:hold`. @throws InvalidArgumentError */
+/** Parses `off`, or a health policy such as `wait:10s,errors:2%,probe:size/5s/1s/3,on-failure:hold`. @throws InvalidArgumentError */
 export function parseHealth(text: string): Health {
+  if (text === 'off') return { off: true }
   const policy: Words = {}
   for (const part of text.split(',')) {
     const [word = '', ...rest] = part.trim().split(':')
     const parse = words[word]
     if (parse === undefined || rest.length !== 1)
       throw new InvalidArgumentError(
-        `A health policy is a list of <field>:<value>, separated by commas. The fields are ${Object.keys(words).join(', ')}.`
+        `A health policy is "off", or a list of <field>:<value>, separated by commas. The fields are ${Object.keys(words).join(', ')}.`
       )
     Object.assign(policy, parse(rest[0] ?? ''))
   }

@@ -17,6 +17,7 @@ export type WrittenStrategy =
 
 /** The command-line syntax of each strategy. */
 const forms = {
+  waves: 'waves',
   eager: 'eager',
   manual: 'manual',
   at: 'at:<time>, for example at:2026-03-01T12:00:00Z or at:2h',
@@ -74,7 +75,7 @@ function parseSimple(text: string, nowMs: number): WrittenPart {
 
 /** Parses the parameters of a built-in strategy. Returns undefined if their syntax is wrong. */
 function strategyOf(type: BuiltIn['type'], value: string | undefined, nowMs: number): BuiltIn | undefined {
-  if (type === 'eager' || type === 'manual' || type === 'minimizeStateLoss')
+  if (type === 'waves' || type === 'eager' || type === 'manual' || type === 'minimizeStateLoss')
     return value === undefined ? { type } : undefined
   if (value === undefined) return undefined
   switch (type) {

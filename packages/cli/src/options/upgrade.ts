@@ -21,15 +21,15 @@ export function addUpgradeOptions(command: Command): Command {
     .addOption(
       new Option(
         '--schedule <strategy>',
-        'when peers upgrade: eager, manual, at:<time>, rolling:<peers at the same time>[:<group>], canary:1%,10%,50%:soak=1h, gradual:<duration>, window:<days and times>, bigFlip:<time>, afterClass:<class>, whenIdle:<calls per second>, minimizeStateLoss, or the path of your own scheduling function; combine them with "and" or "or"'
+        'when peers upgrade: waves (of 1, 2, 4, … peers), eager, manual, at:<time>, rolling:<peers at the same time>[:<group>], canary:1%,10%,50%:soak=1h, gradual:<duration>, window:<days and times>, bigFlip:<time>, afterClass:<class>, whenIdle:<calls per second>, minimizeStateLoss, or the path of your own scheduling function; combine them with "and" or "or"'
       )
         .argParser((text: string) => parseStrategy(text, io.now()))
-        .default({ type: 'rolling', maxUnavailable: 1 }, 'rolling:1')
+        .default({ type: 'waves' }, 'waves')
     )
     .addOption(
       new Option(
         '--deadline <time>',
-        'a duration or an ISO time after which peers upgrade regardless of the schedule; a manual schedule still needs approval'
+        'a duration or an ISO time after which peers upgrade regardless of the schedule; it replaces no manual approval, and ends no pause after a failure'
       )
         .argParser((text: string) => parseMoment(text, io.now()))
         .default(parseMoment('7d', io.now()), '7d')
@@ -47,7 +47,7 @@ export function addUpgradeOptions(command: Command): Command {
     )
     .option(
       '--health <policy>',
-      `the rules that decide whether a trial passes; overrides the health policy in the module; for example ${healthExample}`,
+      `the rules that decide whether a trial passes; overrides the health policy in the module; for example ${healthExample}; with "off", crashes and errors do not stop the version`,
       parseHealth
     )
     .duration(

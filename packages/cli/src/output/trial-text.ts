@@ -1,26 +1,21 @@
 import { durationWords } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
-import { shortPeer } from './peer-name.js'
 
 type Trial = NonNullable<PeerStatus['versions'][number]['trial']>
 
-export function trialSummary({ calls, errors, callers, answered, answeredMin }: Trial): string {
+export function trialSummary({ calls, errors, answered, answeredMin }: Trial): string {
   if (calls === 0) return 'no calls yet'
   const enough = answered >= answeredMin ? '' : ` (${answered} of ${answeredMin} required successes)`
-  return `${errors} errors in ${calls} calls of ${callers} ${callers === 1 ? 'caller' : 'callers'}${enough}`
+  return `${errors} errors in ${calls} calls${enough}`
 }
 
 /** Describes the results and the remaining time of a trial (§15). */
 export function trialLines(trial: Trial): readonly string[] {
-  const { before, crashes, probes, worst, remarks } = trial
+  const { before, crashes, probes, remarks } = trial
   const usual = before === undefined ? '' : `; ${before.errorPercent} % of ${before.calls} failed before the switch`
-  const crashed = crashes.byCallers + crashes.otherwise
   return [
     `trial so far: ${trialSummary(trial)}${usual}`,
-    ...worst.map(({ caller, calls, errors }) => `  ${shortPeer(caller)} had ${errors} errors in ${calls} calls`),
-    ...(crashed === 0
-      ? []
-      : [`the host crashed ${crashed} times, ${crashes.byCallers} of them during calls of a single caller`]),
+    ...(crashes === 0 ? [] : [`crashes so far: ${crashes}`]),
     ...(probes === undefined
       ? []
       : [`probe ${probes.method}: ${probes.answered} answered, ${probes.missedInARow} missed in a row`]),

@@ -40,16 +40,12 @@ const waitSchema = z.strictObject({
 const progressSchema = z.strictObject({
   version: versionNumber,
   phase: z.enum(phases),
-  /**
-   * Set if the failure may come from the peer's own data or from untrusted callers. Such a failure does not stop other peers from trying
-   * the version. In the phase `introducing`, it means that the twin's build is too slow for other peers to wait for. In the phase `trial`
-   * without `hasFailed`, it means that the commit is late, and that untrusted callers may be the cause.
-   */
-  isLocal: z.literal(true).optional(),
-  /** Set if the trial has failed, but the peer keeps running the version (§15). */
+  /** Set if the version has failed, but the peer still runs it: its trial has failed, or it is committed and keeps crashing. */
   hasFailed: z.literal(true).optional(),
   /** For a failure: the id of the newest signed resume order that the peer had applied before the version failed (§1). */
-  afterResume: z.string().max(80).optional()
+  afterResume: z.string().max(80).optional(),
+  /** For a failure: set if the version had already failed at the peer before a signed resume order. The failure then does not count. */
+  isExcused: z.literal(true).optional()
 })
 
 /** An announcement lists at most this many failures of superseded versions. */
@@ -88,6 +84,8 @@ const announcementSchema = z.strictObject({
         reason: z.string().max(300).optional(),
         /** Set if the host process keeps crashing on this version, and the version is not committed. See `announcesCrashLoop`. */
         keepsCrashing: z.literal(true).optional(),
+        /** Set if the peer cannot go on for a reason of its own, such as a hold or a full disk. Other peers do not wait for it. */
+        isBlocked: z.literal(true).optional(),
         /** The machine-readable reason why the upgrade is delayed. */
         wait: waitSchema.optional()
       })
@@ -123,9 +121,20 @@ export type AnnouncedProgress = Readonly<z.infer<typeof progressSchema>>
 /** A version number with a prefix of its chain id, the hash that identifies the version's history (R1). */
 export type VersionRef = Readonly<z.infer<typeof versionRef>>
 
-/** Whether a peer reports that a version has failed there. A held trial has failed too, although the version still runs. */
+/** Whether a peer reports that a version has failed there. The version may still run. */
 export function reportsFailure({ phase, hasFailed }: Pick<AnnouncedProgress, 'phase' | 'hasFailed'>): boolean {
-  return isFailurePhase(phase) || (phase === 'trial' && hasFailed === true)
+  return isFailurePhase(phase) || phase === 'rollingBack' || hasFailed === true
+}
+
+/** If failures have paused the upgrade at the announcing peer, returns the first of the failed peers. */
+export function pausedByOf({ wait }: Announcement['versions'][number]): string | undefined {
+  return wait?.kind === 'failures' ? wait.for?.[0] : undefined
+}
+
+/** Returns the part of an announced version on which decisions of other peers depend. The rest only explains. */
+export function decisivePartOf(progress: Announcement['versions'][number]): readonly unknown[] {
+  const { version, chainId, phase, hasFailed, afterResume, isExcused, isBlocked } = progress
+  return [version, chainId, phase, hasFailed, afterResume, isExcused, isBlocked, pausedByOf(progress)]
 }
 
 /** Reads an announcement. The caller must have verified its signature. Never throws. */

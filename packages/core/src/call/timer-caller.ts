@@ -12,10 +12,7 @@ export function isTimerCaller(caller: string): boolean {
   return caller.startsWith(prefix)
 }
 
-/**
- * Returns the caller that set a timer. Any other caller name is returned unchanged. Use this when counting callers, so that a caller and
- * its timers count as one.
- */
+/** Returns the caller that set a timer. Any other caller name is returned unchanged. */
 export function originalCaller(caller: string): string {
   return isTimerCaller(caller) ? caller.slice(prefix.length) : caller
 }

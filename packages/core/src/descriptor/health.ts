@@ -28,6 +28,8 @@ const probeSchema = z.strictObject({
 
 /** The rules for judging the trial of a class upgrade (§15). {@link healthPolicyOf} fills in absent fields. */
 export const healthSchema = z.strictObject({
+  /** If true, the version fails only if it cannot load, start or convert the state. All other fields are then ignored. Default: false. */
+  off: z.boolean().optional(),
   /** The warm-up period of a trial. Errors are ignored while caches fill and callers reconnect. Default: 0. */
   waitMs: milliseconds.optional(),
   /** How many times a peer retries the upgrade automatically after a rollback. Default: 0, so the peer waits for `resume` (§4). */
@@ -36,7 +38,7 @@ export const healthSchema = z.strictObject({
   retryAfterMs: milliseconds.optional(),
   /**
    * The trial fails if the version is not committed within this time. There is no timeout while the commit waits only because of expired
-   * trust metadata or local failures at other peers. If omitted or 0, there is no limit.
+   * trust metadata or failures at other peers. If omitted or 0, there is no limit.
    */
   timeoutMs: milliseconds.optional(),
   /**
@@ -49,7 +51,7 @@ export const healthSchema = z.strictObject({
    * `idleCommitMs` has passed. Default: 20.
    */
   minCalls: z.int().min(1).max(1_000_000).optional(),
-  /** The trial fails if the share of failed calls grows by more than this number of percentage points. Default: 5. */
+  /** The trial fails if the share of failed calls grows by this number of percentage points. Default: 5. */
   errorPercent: percent.optional(),
   /** After this time, a trial can commit with fewer than `minCalls` successful calls. Default: 0, so only `stableMs` must pass. */
   idleCommitMs: milliseconds.optional(),
@@ -75,6 +77,7 @@ export type HealthPolicy = Complete<Omit<WrittenHealth, 'probe'>> & {
 }
 
 const defaults: HealthPolicy = Object.freeze({
+  off: false,
   waitMs: 0,
   retry: 0,
   retryAfterMs: 10 * 60_000,
@@ -91,6 +94,7 @@ const probeDefaults = Object.freeze({ args: '[]', everyMs: 5000, timeoutMs: 2000
 /** Returns the health policy of a class upgrade, with defaults for absent fields. */
 export function healthPolicyOf(upgrade: { readonly health?: Health | undefined } | undefined): HealthPolicy {
   const { probe, ...given } = upgrade?.health ?? {}
+  if (given.off === true) return { ...defaults, off: true }
   return {
     ...defaults,
     ...defined(given),
@@ -112,11 +116,17 @@ export function healthWords(upgrade: {
 }): string {
   const policy = healthPolicyOf(upgrade)
   const { onFailure, minCalls, errorPercent, idleCommitMs, retry, retryAfterMs, timeoutMs, waitMs, probe } = policy
+  if (policy.off)
+    return `committed after ${durationWords(upgrade.stableMs)}; the health checks are OFF, so crashes and errors neither roll it back nor pause the roll-out`
   const end =
-    upgrade.back === 'none' ? 'it is reported' : onFailure === 'back' ? 'it rolls back' : 'its operator decides'
+    upgrade.back === 'none'
+      ? 'it keeps running and needs a person'
+      : onFailure === 'back'
+        ? 'it rolls back'
+        : 'its operator decides'
   const failed = [
-    `its error rate rises by ${errorPercent} % over at least ${minCalls} calls`,
-    'it crashes its host twice',
+    `its error rate rises by ${errorPercent} points (over at least ${minCalls} calls and 5 errors)`,
+    'it crashes twice',
     ...(probe === undefined ? [] : [`it misses ${probe.missesMax} probes (${probe.method}) in a row`]),
     ...(timeoutMs === 0 ? [] : [`it is not committed within ${durationWords(timeoutMs)}`])
   ]

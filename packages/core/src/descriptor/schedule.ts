@@ -18,6 +18,8 @@ const stageSchema = z.union([
 const simpleStrategySchema = z.discriminatedUnion('type', [
   /** Upgrade as soon as the trust, health and limit checks allow it. */
   z.strictObject({ type: z.literal('eager') }),
+  /** Upgrade in waves of 1, 2, 4, … peers, up to a quarter of the class. A wave starts when 80 % of the peers before it have committed. */
+  z.strictObject({ type: z.literal('waves') }),
   /** Peers upgrade in id order, at most `maxUnavailable` at a time. The limit applies to `group`, or by default to the whole class. */
   z.strictObject({
     type: z.literal('rolling'),
@@ -135,6 +137,7 @@ export function readsWholeClass(strategy: Strategy): boolean {
   if (strategy.type === 'firstThen' && 'peers' in strategy.peers) return true
   return partsOf(strategy).some(
     part =>
+      part.type === 'waves' ||
       (part.type === 'rolling' && part.group === undefined) ||
       (part.type === 'canary' && part.stages.some(stage => 'peers' in stage))
   )

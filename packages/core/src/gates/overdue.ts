@@ -2,6 +2,7 @@ import type { Now } from '../lifecycle/input.js'
 import { comparePhases } from '../lifecycle/phase.js'
 import type { PeerState, VersionProgress } from '../lifecycle/state.js'
 import { firstClosed } from './all-gates.js'
+import { isPaused } from './pause.js'
 import { lacksApproval, overdueFromMs, policyGate, scheduleOf } from './schedule-gate.js'
 
 /** A version whose deadline has passed, and the reason why this peer has not upgraded to it. */
@@ -47,6 +48,8 @@ export function deadlineOf(state: Readonly<PeerState>, progress: VersionProgress
   // Pass `goNow` to ignore the maintenance windows here. A closed window only postpones the upgrade, and does not prevent it.
   const policy = policyGate(state, { ...progress, goNow: true }, schedule, now)
   if (!policy.open) return { version, atMs, then: `nothing changes: ${policy.reason}`, needsApproval: false }
+  if (isPaused(state, progress, now))
+    return { version, atMs, then: 'nothing changes: only people end a pause after a failure', needsApproval: false }
   if (lacksApproval(state, progress, schedule))
     return {
       version,

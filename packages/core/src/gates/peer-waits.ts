@@ -41,7 +41,8 @@ function waitOf(state: Readonly<PeerState>, progress: VersionProgress, now: Now)
   }
   const schedule = phase === 'introduced' || phase === 'waiting' ? scheduleOf(state, version) : undefined
   const gate = schedule === undefined ? undefined : firstClosed(state, progress, now)
-  if (schedule === undefined || gate?.gate !== 'schedule') return { ahead: [], untilMs: () => now.wallMs }
+  if (schedule === undefined || gate?.gate !== 'schedule' || gate.cause.kind === 'failures')
+    return { ahead: [], untilMs: () => now.wallMs }
   const deadlineMs = overdueFromMs(state, schedule, version)
   // The timeout depends on the reason for the wait: the schedule's strategy (R15), or peers that do not serve the version yet (§1).
   const patienceMs = gate.rule === 'R15' ? unreachableAfterMs : introduceGraceMs

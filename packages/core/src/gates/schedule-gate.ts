@@ -2,6 +2,7 @@ import { defined } from '../defined.js'
 import { durationWords } from '../descriptor/duration-words.js'
 import { needsApproval, type Schedule } from '../descriptor/schedule.js'
 import { isServableBefore } from '../lifecycle/host/goal.js'
+import { refusedProgram } from '../lifecycle/host/programs.js'
 import type { Now } from '../lifecycle/input.js'
 import { isStopped, isFailurePhase } from '../lifecycle/phase.js'
 import { effectivePolicy } from '../lifecycle/policy/policy.js'
@@ -13,30 +14,48 @@ import { byId } from '../roster/tally.js'
 import { entryOf, upgradeAt } from '../version-log/version-log.js'
 import { closed, namePeers, open, type GateState } from './gate.js'
 import { isInWindow, nextOpeningMs } from './maintenance-window.js'
+import { isPausedBySchedule, mayBePaused } from './pause.js'
 import { placeOf } from './roll-out-position.js'
 
 /**
  * Whether the schedule lets this peer upgrade now (§1). The operator's policy always applies. Normally, all other peers must also serve the
  * version, and the strategy must allow the upgrade. Those two checks are skipped once the operator forces the upgrade (`goNow`) or the
- * deadline passes. The deadline does not replace the approval that a `manual` schedule needs.
+ * deadline passes. The deadline neither replaces the approval that a `manual` schedule needs, nor ends a pause after failures.
  */
 export function scheduleGate(state: PeerState, progress: VersionProgress, now: Now): GateState {
   const schedule = scheduleOf(state, progress.version)
   const policy = policyGate(state, progress, schedule, now)
+  if (schedule === undefined || mayBypassStrategy(state, progress, schedule, now)) return policy
+  // Report a pause before any other reason, because other peers must learn of it.
+  if (isPausedBySchedule(progress)) return strategyGate(state, progress, now)
   if (!policy.open) return policy
-  if (schedule === undefined || mayBypassStrategy(state, progress, schedule, now)) return open
   // After the deadline, this peer no longer waits for other peers. It still waits for an approval if the schedule is `manual`.
   const others = isPastDeadline(state, schedule, progress.version, now) ? open : othersServe(state, progress, now)
   return others.open ? strategyGate(state, progress, now) : others
 }
 
-/**
- * Whether the upgrade may bypass the schedule's strategy. It may if the operator forced it (`goNow`) or the deadline has passed (R16). The
- * `manual` strategy needs approval even after the deadline.
- */
+/** Whether the upgrade may bypass the schedule's strategy, because the operator has forced it or the deadline has passed (R16). */
 export function mayBypassStrategy(state: PeerState, progress: VersionProgress, schedule: Schedule, now: Now): boolean {
-  const goNow = progress.goNow || effectivePolicy(state).goNow
-  return goNow || (!lacksApproval(state, progress, schedule) && isPastDeadline(state, schedule, progress.version, now))
+  if (progress.goNow || progress.passesPause || effectivePolicy(state).goNow) return true
+  if (!isPastDeadline(state, schedule, progress.version, now)) return false
+  return !lacksApproval(state, progress, schedule) && !mayBePaused(state, progress, now)
+}
+
+/** Whether this peer cannot go on to a version for a reason of its own. The peer announces this, so that others do not wait for it. */
+export function isBlockedHere(state: PeerState, version: number, now: Now): boolean {
+  if (version <= state.running) return false
+  if ((refusedProgram(state)?.version ?? Infinity) <= version) return true
+  return [...state.versions.values()].some(each => {
+    if (each.version <= state.running || each.version > version || each.phase === 'superseded') return false
+    if (isFailurePhase(each.phase)) return each.version < version
+    if (each.lack !== undefined || each.neededConfig !== undefined || each.isBuildSlow) return true
+    // A peer on hold still serves the version, and other peers must wait for that.
+    if (each.version < version || (each.phase !== 'introduced' && each.phase !== 'waiting')) return false
+    const schedule = scheduleOf(state, version)
+    return (
+      schedule !== undefined && (!policyGate(state, each, schedule, now).open || lacksApproval(state, each, schedule))
+    )
+  })
 }
 
 /** Whether the schedule needs an approval that the operator of this peer has not given. */
@@ -98,7 +117,10 @@ export function scheduleOf(state: PeerState, version: number): Schedule | undefi
  */
 export function overdueFromMs(state: PeerState, schedule: Schedule, version: number): number {
   const place = placeOf(state.config.peer, entryOf(state.log, version).chainId)
-  return Date.parse(schedule.deadline) + Math.floor(place * schedule.deadlineSpreadMs)
+  // After a pause that has outlasted the deadline, the delays count from the signed resume.
+  const resumed = state.resumedHere.get(version)
+  const fromMs = Math.max(Date.parse(schedule.deadline), resumed?.isByOperator === false ? resumed.wallMs : 0)
+  return fromMs + Math.floor(place * schedule.deadlineSpreadMs)
 }
 
 /**
@@ -108,7 +130,7 @@ export function overdueFromMs(state: PeerState, schedule: Schedule, version: num
  * - peers that have been silent for `introduceGraceMs`;
  * - peers whose host process keeps crashing;
  * - peers at which the version has failed or is stopped;
- * - peers that announce a local problem with this or an earlier version, because one caller can cause such a problem (decision 103);
+ * - peers that announce that they are blocked (see `isBlockedHere`);
  * - late peers, if they are too small a share of their class to block an upgrade;
  * - peers that started more than `introduceGraceMs` after this peer became ready, because a large network always has a newcomer.
  */
@@ -134,9 +156,7 @@ export function othersServe(state: PeerState, { version, readyMs }: VersionProgr
 /** Whether a peer does not serve the version yet, but will probably do so soon. */
 function isOnItsWay({ announcement }: RosterEntry, version: number): boolean {
   if (announcement.floor >= version || serves(announcement, version) || announcesCrashLoop(announcement)) return false
-  const { versions, running } = announcement
-  if (versions.some(each => each.isLocal === true && each.version > running.version && each.version <= version))
-    return false
+  if (announcement.versions.some(each => each.version === version && each.isBlocked === true)) return false
   const phase = phaseAt(announcement, version)
   if (phase === undefined) return true
   // The other peer has unloaded this version's simulation object (§2c). That peer will serve the version only after its own upgrade.

@@ -29,7 +29,7 @@ interface CommonFacts {
   readonly running: number
   /** The phase of the version at the described peer. Absent if that peer has not announced a phase. */
   readonly phase?: Phase
-  /** Set if the peer's trial has failed, but the peer keeps running the version. */
+  /** Set if the version has failed at the peer, but still runs there. A committed version has failed if it keeps crashing. */
   readonly hasFailed?: true
   /**
    * The peer's position in the roll-out order, from 0 to 1, evenly distributed by a hash. The first reachable peer of each class gets
@@ -48,6 +48,8 @@ export interface SelfFacts extends CommonFacts {
   readonly stateBytes?: number
   /** The wall clock time at which this peer became ready to upgrade, plus the length of any pauses of the whole roll-out, such as halts. */
   readonly readyMs: number
+  /** The wall clock time since which only the schedule has kept this peer waiting. Absent while anything else does. */
+  readonly freeSinceMs?: number
 }
 
 /** The attributes of another peer that a schedule can read. */
@@ -64,8 +66,10 @@ export interface PeerFacts extends CommonFacts {
   readonly vouched: boolean
   /** Whether the other peer has kept this peer waiting for longer than a normal upgrade takes. */
   readonly overstays: boolean
-  /** Set if the peer's trial or rollback is late for a reason that untrusted callers can cause. */
-  readonly isDelayedByCallers?: true
+  /** Set if the peer cannot upgrade for a reason of its own, such as a hold or a full disk. */
+  readonly isBlocked?: true
+  /** If failures have paused the roll-out at the peer: the id of one of the failed peers. */
+  readonly pausedBy?: string
 }
 
 /** A set of other peers with identical attributes, summarised as one row with a count. */

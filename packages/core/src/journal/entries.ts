@@ -1,4 +1,4 @@
-import type { Before } from '../lifecycle/trial/error-rate.js'
+import type { CallFigures } from '../lifecycle/trial/error-rate.js'
 import type { PastFailure, Phase } from '../lifecycle/phase.js'
 import type { RehearsedState } from '../lifecycle/upgrade/rehearsed-state.js'
 import type { PolicyOverrides } from '../lifecycle/policy/local-policy.js'
@@ -20,7 +20,6 @@ export type JournalEntry =
    * - `cause` describes the last failure.
    * - `attempt` counts the failed attempts of the current transition.
    * - `readyMs` is when the peer became ready to upgrade.
-   * - `isLocal` marks a failure that does not stop other peers.
    * - `pastFailure` says how a superseded version had failed.
    * - `missedProbation` marks a version that counts as introduced, although its code was not in the host for a whole probation.
    */
@@ -32,7 +31,6 @@ export type JournalEntry =
       readonly cause?: string
       readonly attempt?: number
       readonly readyMs?: number
-      readonly isLocal?: true
       readonly pastFailure?: PastFailure
       readonly missedProbation?: true
     }
@@ -52,21 +50,15 @@ export type JournalEntry =
       readonly chainId: string
       readonly beganAtMs?: number
       readonly lastedMs?: number
-      /**
-       * `crashedBefore` is set if the host crashed repeatedly even before the upgrade. `missedBefore` is set if the old version already
-       * failed to answer the health probe.
-       */
-      readonly crashedBefore?: true
+      readonly crashes?: number
+      /** The crashes, missed probes and calls of the previous version; see `HealthSignals`. */
+      readonly crashesBefore?: number
       readonly missedBefore?: true
-      /** Set instead of `crashedBefore` if strangers may have caused those crashes. */
-      readonly strangersCrashedBefore?: true
-      readonly before?: Before
+      readonly before?: CallFigures
       /** Whether too many calls have failed during the trial, so that it must not be committed as idle. */
       readonly wasSuspect?: boolean
       /** Why the trial failed. Used if the peer keeps the failed version instead of rolling back. An empty string clears the failure. */
       readonly failure?: string
-      /** Set with `failure`, if there is evidence that the version has caused it. */
-      readonly isBlamed?: true
       /** Why the previous version cannot use the current state (§8). */
       readonly unreadable?: string
       /** An operator has approved the version. */
@@ -117,6 +109,8 @@ export type JournalEntry =
       readonly chainId: string
       readonly atMs: number
       readonly order?: string
+      /** Set if the version had failed at this peer before the signed order. */
+      readonly isExcused?: true
     }
 
 /**
@@ -124,11 +118,12 @@ export type JournalEntry =
  *
  * - `approve`: approves a manual upgrade, or lets a trial succeed.
  * - `goNow`: upgrades without waiting for the schedule.
+ * - `passPause`: upgrades although the version has failed at other peers. An `approve` during a pause implies this.
  * - `hold`: prevents the upgrade, even after the deadline.
  * - `resume`: ends a hold, clears a failure, and restarts a trial's health checks.
  * - `rollBack`: ends a trial with a rollback.
  */
-export type OperatorCommand = 'approve' | 'goNow' | 'hold' | 'resume' | 'rollBack'
+export type OperatorCommand = 'approve' | 'goNow' | 'passPause' | 'hold' | 'resume' | 'rollBack'
 
 /** Whether a value from a journal file has a type that this release knows. */
 export function isJournalEntry(value: unknown): value is JournalEntry {

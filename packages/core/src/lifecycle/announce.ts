@@ -9,6 +9,10 @@ import { isSameJson } from '../codec/json.js'
 import { chainIdPrefix, classAt, supersederOf, type Lineage } from '../version-log/version-log.js'
 import { divergedAt, rollbackTargetOf } from './versions/history.js'
 import { defined } from '../defined.js'
+import { isBlockedHere } from '../gates/schedule-gate.js'
+import type { Now } from './input.js'
+import { trialPolicy } from './trial/trial-policy.js'
+import { resumeMarksOf } from './versions/stops.js'
 import type { Phase } from './phase.js'
 import { servedRange } from './host/routes.js'
 import type { PeerState } from './state.js'
@@ -31,13 +35,13 @@ export function floorOf(state: PeerState): number {
 export function announce(turn: Turn): void {
   const { state } = turn
   if (state.lineage === undefined) return
-  const content = contentOf(state, state.lineage, turn.now.monoMs)
+  const content = contentOf(state, state.lineage, turn.now)
   if (isSameJson(content, state.announced)) return
   state.announced = content
   turn.effects.push({ effect: 'announce', content })
 }
 
-function contentOf(state: PeerState, lineage: Lineage, monoMs: number): AnnouncementContent {
+function contentOf(state: PeerState, lineage: Lineage, now: Now): AnnouncementContent {
   const { log } = state
   const served = servedRange(state)
   return {
@@ -48,7 +52,10 @@ function contentOf(state: PeerState, lineage: Lineage, monoMs: number): Announce
     running: { version: state.running, chainId: chainIdPrefix(log, state.running) ?? '' },
     floor: floorOf(state),
     ...defined({ served: served && ([...served] as [number, number]) }),
-    versions: [...supersededUpToFloor(state), ...withCrashLoop(state, monoMs, unsettled(state))].slice(0, versionsMax),
+    versions: [...supersededUpToFloor(state), ...withCrashLoop(state, now.monoMs, unsettled(state, now))].slice(
+      0,
+      versionsMax
+    ),
     ...pastFailuresOf(state),
     newest: Math.max(state.trusted.length, 1),
     instar: state.config.instar
@@ -94,7 +101,11 @@ function withCrashLoop(state: PeerState, monoMs: number, listed: Announcement['v
   // A version on trial must keep its phase. Other peers would take `committed` for a success, and start the next stage.
   if (listed.some(each => each.version === version))
     return listed.map(each => (each.version === version ? { ...each, reason, keepsCrashing: true } : each))
-  return [{ version, chainId: chainIdPrefix(state.log, version) ?? '', phase: 'committed', reason }, ...listed]
+  const failure = trialPolicy(state, version).off ? {} : { hasFailed: true as const, ...resumeMarksOf(state, version) }
+  return [
+    { version, chainId: chainIdPrefix(state.log, version) ?? '', phase: 'committed', reason, ...failure },
+    ...listed
+  ]
 }
 
 /**
@@ -124,7 +135,7 @@ function pastFailuresOf({ versions }: PeerState): Pick<AnnouncementContent, 'pas
   return { pastFailures: failures.sort((a, b) => a.version - b.version).slice(-pastFailuresMax) }
 }
 
-function unsettled(state: PeerState): Announcement['versions'] {
+function unsettled(state: PeerState, now: Now): Announcement['versions'] {
   const { walk } = state
   return (
     [...state.versions.values()]
@@ -133,15 +144,16 @@ function unsettled(state: PeerState): Announcement['versions'] {
       .filter(({ version }) => !(walk?.isBegun === true && version > walk.from && version < walk.to))
       .sort((a, b) => a.version - b.version)
       .slice(0, versionsMax)
-      .map(({ version, phase, reason, cause, wait, isLocal, trial }) => {
+      .map(({ version, phase, reason, cause, wait, trial }) => {
         const text = reason ?? cause
         const hasFailed = trial?.failure !== undefined || undefined
-        const afterResume = reportsFailure({ phase, hasFailed }) ? state.resumedHere.get(version)?.order : undefined
+        const isBlocked = isBlockedHere(state, version, now) || undefined
         return {
           version,
           chainId: chainIdPrefix(state.log, version) ?? '',
           phase,
-          ...defined({ reason: text?.slice(0, reasonCharactersMax), wait, isLocal, hasFailed, afterResume })
+          ...defined({ reason: text?.slice(0, reasonCharactersMax), wait, isBlocked, hasFailed }),
+          ...(reportsFailure({ phase, hasFailed }) && resumeMarksOf(state, version))
         }
       })
   )

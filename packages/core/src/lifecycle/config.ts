@@ -57,10 +57,7 @@ export interface Timing {
   /** The pause before the first retry. It doubles with each further failure, up to `retryMaxMs`. */
   readonly retryMinMs: number
   readonly retryMaxMs: number
-  /**
-   * The upgrade fails after this many failed attempts. To continue, the peer needs an operator's command, a signed `resume`, or a later
-   * version with a fix.
-   */
+  /** A version fails after this many attempts in which its process was killed from outside, as Linux does when memory runs out. */
   readonly upgradeAttemptsMax: number
   /** When a switch to a new host process begins, running calls get this much time to finish. */
   readonly drainMs: number
@@ -101,4 +98,13 @@ export const defaultTiming: Timing = Object.freeze({
 /** Returns the pause before the next attempt, after this many failures in a row. */
 export function backoffMs(timing: Timing, attempt: number): number {
   return Math.min(timing.retryMaxMs, timing.retryMinMs * 2 ** Math.min(attempt - 1, 20))
+}
+
+/** Whether a failed attempt to load or convert makes the version fail. The peer retries only if its machine may be at fault. */
+export function isFinalFailure(
+  { upgradeAttemptsMax }: Timing,
+  attempt: number,
+  { transient, wasKilled }: { readonly transient?: boolean; readonly wasKilled?: boolean }
+): boolean {
+  return transient !== true && (wasKilled !== true || attempt >= upgradeAttemptsMax)
 }

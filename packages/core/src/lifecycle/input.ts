@@ -25,21 +25,13 @@ export interface Now {
  */
 export type FoundState = VersionRef & { readonly walkedTo?: number }
 
-/**
- * The call that was running when the code failed. Absent if no call was running. The value is `unknown` if the call could not be
- * identified, or if the process was killed externally.
- */
-export type CausedBy =
-  | 'unknown'
-  | {
-      readonly caller: string
-      /** The contract revision at which the call was made. */
-      readonly revision: number
-      /** True if the caller was itself handling another call, so the original caller is unknown. */
-      readonly isForwarded?: boolean
-      /** True if another caller may be at fault, because the code ran out of time or memory that all callers share. */
-      readonly isUncertain?: boolean
-    }
+/** The call in which code has failed. Messages name its caller, but no verdict depends on the caller. */
+export interface FailedCall {
+  readonly caller: string
+  readonly method: string
+  /** The contract revision at which the call was made. */
+  readonly revision: number
+}
 
 /** An event that is fed into the core. The calling code must already have verified any data from other peers. */
 export type Fact =
@@ -115,9 +107,8 @@ export type Fact =
   /**
    * The running host exited unexpectedly.
    * - `suspect` is the contract revision whose code caused the exit, if known.
-   * - `crash` means that the process crashed, as opposed to being killed externally.
-   * - `mayBeByStrangers` means that the input of an untrusted caller may have reached the service, and so may be the real cause.
-   *   The peer then announces any failure of a version as local.
+   * - `crash` means that the process crashed, as opposed to being killed externally or ending on a full disk.
+   * - `by` is the call that was running, if there was one and it is known.
    */
   | {
       readonly fact: 'hostExited'
@@ -125,8 +116,7 @@ export type Fact =
       readonly cause: string
       readonly suspect?: number
       readonly crash?: true
-      readonly mayBeByStrangers?: boolean
-      readonly by?: CausedBy
+      readonly by?: FailedCall
     }
   /**
    * A simulation object of the running host failed (§7). The host has already removed it, or is waiting for a rollback. This event can
@@ -142,16 +132,16 @@ export type Fact =
       readonly revision: number
       readonly cause: string
       readonly transient?: boolean
-      readonly by?: CausedBy
+      readonly by?: FailedCall
     }
   /** The version on trial has written a state entry that the previous version would be unable to read after a rollback (§8). */
   | { readonly fact: 'unreadable'; readonly plan: number; readonly cause: string }
   /** A simulation object with its own complete state (a twin) has finished building that state, so its version can be served (§8). */
   | { readonly fact: 'simulationBuilt'; readonly plan: number; readonly revision: number }
   /**
-   * Call statistics for the object on trial (§15), sent about once a second while they change.
+   * Call statistics for a version that is not committed, sent about once a second while they change.
    *
-   * - `before` contains the statistics from before the upgrade, if they were measured.
+   * - `before` contains the statistics of the previous version, if they were measured.
    * - `round` increases when an operator restarts the health checks, so that stale statistics can be ignored.
    */
   | {
@@ -162,7 +152,10 @@ export type Fact =
       /** Successful calls since the trial began. */
       readonly answered: number
       readonly before?: CallFigures
+      readonly lastError?: FailedCall
     }
+  /** A call or probe has failed while the disk was full, and was not counted. */
+  | { readonly fact: 'machineFault' }
   | { readonly fact: 'switchStage'; readonly id: number; readonly stage: SwitchStage }
   /** The result of a rehearsal that an operator requested. It runs the transform on a copy of the state. */
   | { readonly fact: 'stateRehearsed'; readonly version: number; readonly outcome: RehearsalOutcome }
@@ -195,8 +188,8 @@ export type LoadOutcome =
       readonly transient: boolean
       /** A configuration value is missing or invalid. */
       readonly needsConfig?: boolean
-      /** The rehearsal ran out of time or was killed. A caller may have overloaded the machine, so the failure is local. */
-      readonly mayBeByOverload?: boolean
+      /** The process was killed from outside, so a retry may help. */
+      readonly wasKilled?: boolean
       /** If a multi-version upgrade failed: the version that caused the failure, if known. */
       readonly step?: number
     }
@@ -224,6 +217,8 @@ export type SwitchOutcome =
       readonly transient?: boolean
       /** A configuration value is missing or invalid. */
       readonly needsConfig?: boolean
+      /** The process was killed from outside, so a retry may help. */
+      readonly wasKilled?: boolean
       readonly stage: SwitchStage | undefined
       readonly restored: boolean
       readonly stateVersion: number | undefined
@@ -249,8 +244,6 @@ export type ProbeOutcome =
       readonly ok: false
       readonly code: CallErrorCode
       readonly cause: string
-      /** Set if other callers may have caused the miss, by keeping the service busy. */
-      readonly isUncertain?: true
     }
 
 /** An event with the time at which it arrived. */

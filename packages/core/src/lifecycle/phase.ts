@@ -34,7 +34,7 @@ export type Phase = (typeof phases)[number]
 /** How a version had failed at a peer before a repair superseded it. */
 export interface PastFailure {
   readonly phase: Phase
-  readonly isLocal?: true
+  readonly isExcused?: true
   /** The id of the newest signed resume order that the peer had applied before the failure. */
   readonly afterResume?: string
 }

@@ -1,3 +1,4 @@
+import { decisivePartOf } from '../announcement/announcement.js'
 import type { RosterEntry } from '../roster/entry.js'
 import { isSameJson } from '../codec/json.js'
 import type { Fact } from './input.js'
@@ -34,13 +35,7 @@ function readBySchedules(entry: RosterEntry | undefined): readonly unknown[] {
   // Schedules do not read announcements of peers that are not admitted.
   if (entry === undefined || entry.admission.by === 'nothing') return []
   const { class: className, groups, labels, running, floor, served, versions, pastFailures } = entry.announcement
-  const phases = versions.map(({ version, chainId, phase, isLocal, hasFailed }) => [
-    version,
-    chainId,
-    phase,
-    isLocal,
-    hasFailed
-  ])
+  const phases = versions.map(decisivePartOf)
   return [phases, pastFailures, className, groups, labels, running, floor, served, entry.admission]
 }
 

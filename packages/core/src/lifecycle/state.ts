@@ -4,7 +4,7 @@ import type { WaitCause } from '../gates/gate.js'
 import { Roster } from '../roster/roster.js'
 import type { Lineage, VersionLog } from '../version-log/version-log.js'
 import type { PeerConfig } from './config.js'
-import type { TrialWatch } from './trial/health.js'
+import type { HealthSignals, TrialWatch } from './trial/health.js'
 import { createHostState, type HostState } from './host/host-state.js'
 import type { PastFailure, Phase } from './phase.js'
 import type { RehearsedState } from './upgrade/rehearsed-state.js'
@@ -126,6 +126,9 @@ interface ResumedHere {
   readonly isByOperator: boolean
   /** Failures that other peers reported before this monotonic time no longer count against the version (§1). */
   readonly monoMs: number
+  readonly wallMs: number
+  /** Whether the version had failed here before a signed order. Further failures at this peer then pause no other peer. */
+  readonly isExcused: boolean
 }
 
 /** An upgrade through several versions in one switch (§14). */
@@ -152,11 +155,10 @@ export interface VersionProgress {
   readyMs: number | undefined
   /** How long the whole roll-out has been paused since `readyMs`, for example by a halt; see `countStandstill`. */
   standstill: { readonly endedMs: number; readonly sinceMonoMs: number | undefined } | undefined
-  /**
-   * Set if the last failure may come from this peer's own data or from untrusted callers. Such a failure does not stop other peers from
-   * trying the version (decision 103). Also set while the build of a twin is too slow for other peers to wait for.
-   */
-  isLocal: true | undefined
+  /** The wall clock time since which only the strategy has kept this peer from upgrading. */
+  freeSinceMs: number | undefined
+  /** Whether the build of this version's twin takes too long for other peers to wait for. */
+  isBuildSlow: boolean
   /** For a superseded version: how it had failed here. The peer keeps announcing this, for peers that do not know the repair yet. */
   pastFailure: PastFailure | undefined
   /** Why the version is still in its current phase, worded so that it can be embedded in a sentence (R18). */
@@ -173,6 +175,8 @@ export interface VersionProgress {
   approved: boolean
   held: boolean
   goNow: boolean
+  /** Whether the operator has approved the version while failures at other peers had paused its roll-out. */
+  passesPause: boolean
   /** The value of `rosterRevision` when the current evaluation of the schedule began. */
   evaluating: number
   /** The `counts` input of that evaluation. */
@@ -186,12 +190,10 @@ export interface VersionProgress {
   isSuspected: boolean
   /** Set if the code was not in the host for a whole probation. The peer introduces the version again once it can load the code. */
   missedProbation: true | undefined
-  /** The trusted callers whose calls made code of this version fail (§2c); see `isEvidence`. */
-  readonly witnesses: Set<string>
-  /** The trusted callers whose calls may have made code of this version fail; see `isLocalEvidence`. */
-  readonly possibleWitnesses: Set<string>
-  /** Set while the host runs without the version's simulation object, after a failure that proves nothing (§2c); see `leaveOut`. */
-  leftOut: LeftOut | undefined
+  /** What the peer has observed of this version's simulation object, from the time of its loading until the upgrade. */
+  probation: HealthSignals
+  /** Set while the host must run without the version's simulation object. `briefly` lasts until the host has dropped its stale state. */
+  leftOut: 'briefly' | 'untilUpgrade' | undefined
   /** This peer's progress in the staggered introduction of the version (§2b). Set once the version is ready to be introduced. */
   ramp: Ramp | undefined
   /** The resources that this machine lacked at the last check for the next step. */
@@ -200,8 +202,6 @@ export interface VersionProgress {
   neededConfig: string | undefined
   /** The monotonic time since which the version has been monitored: the start of its probation, or of its trial's `stableMs` period. */
   watchedMonoMs: number
-  /** How often the host has exited during the probation. */
-  probationRestarts: number
   rehearsal: StateRehearsal
   /** The evidence on which the trial is judged (§15). Set only during the trial. */
   trial: TrialWatch | undefined
@@ -211,17 +211,6 @@ export interface VersionProgress {
   retryTrialMonoMs: number | undefined
   /** The state of the health probe, a query that the peer calls regularly to check the version. */
   probe: ProbeState
-}
-
-/** Records that the host runs without the simulation object of a version, although the upgrade to that version continues. */
-export interface LeftOut {
-  readonly times: number
-  readonly cause: string
-  /**
-   * The monotonic time at which the host may reload the simulation object. Infinity means never: the peer then serves the version only
-   * after the upgrade. Undefined means that the simulation object has already been reloaded.
-   */
-  readonly untilMonoMs: number | undefined
 }
 
 interface ScheduleAnswer {
@@ -266,7 +255,7 @@ interface ProbeState {
   effect: number | undefined
   nextMonoMs: number
   /** How the running version has answered the probe. Undefined until the first of these probes has ended. */
-  before: 'answered' | 'missed' | 'unsupported' | 'unknown' | undefined
+  before: 'answered' | 'missed' | 'unknown' | undefined
 }
 
 /** A peer's progress in the staggered introduction of a version. */

@@ -14,6 +14,7 @@ import { hostExited } from './host/host-exited.js'
 import { introduceVersions, rehearsed } from './introduce/introduce.js'
 import type { Fact, Input, Outcome } from './input.js'
 import { applyOperatorOrder } from './policy/operator.js'
+import { judgeSimulations } from './introduce/probation.js'
 import { measured } from './introduce/preflight.js'
 import { countDowntime, noteUse } from './retire/unused-time.js'
 import { endRehearsals, stateRehearsed } from './upgrade/rehearse-state.js'
@@ -25,7 +26,7 @@ import { startBoot } from './start/start.js'
 import type { PeerState } from './state.js'
 import { applyStops, applyResumeOrders } from './versions/stops.js'
 import { driveProbes, probeAnswered } from './trial/probe.js'
-import { endTrials, recordUnreadableData, recordCallFigures } from './trial/trial.js'
+import { endTrials, recordUnreadableData, recordCallFigures, restartStablePeriod } from './trial/trial.js'
 import { resetCrashCounts, watchCrashLoop } from './host/supervise.js'
 import { walkRehearsed } from './upgrade/multi-version-upgrade.js'
 import { beginTurn, wakeAtMono, type Turn } from './turn.js'
@@ -86,12 +87,15 @@ function runRules(turn: Turn): void {
   maybeJoin(turn)
   if (turn.state.lineage === undefined || turn.state.damage !== undefined) return
   updateAndStop(turn)
+  judgeSimulations(turn)
   countStandstill(turn)
   const isWalking = catchUp(turn)
   if (!isWalking) {
     introduceVersions(turn)
     decideUpgrade(turn)
   }
+  // Judge the trial before a crashed host restarts, so that a version that has failed is not started once more.
+  if (turn.state.host.status === 'down') endTrials(turn)
   driveHost(turn)
   endTrials(turn)
   retireVersions(turn)
@@ -189,6 +193,8 @@ function applyFact(turn: Turn, fact: Fact): void {
       return simulationBuilt(turn, fact.plan, fact.revision)
     case 'health':
       return recordCallFigures(turn, fact)
+    case 'machineFault':
+      return restartStablePeriod(turn)
     case 'switchStage':
       return switchStage(turn, fact.id, fact.stage)
     case 'stateRehearsed': {

@@ -6,6 +6,7 @@ import type { Effect } from './effect.js'
 import type { Now } from './input.js'
 import { isIntroduced, occupiesLimit, type PastFailure, type Phase } from './phase.js'
 import type { PeerState, StateRehearsal, VersionProgress, Waited } from './state.js'
+import { createHealthSignals } from './trial/health.js'
 import { defined } from '../defined.js'
 
 /**
@@ -54,7 +55,8 @@ export function newProgress(version: number, phase: Phase, wallMs: number): Vers
     sinceWallMs: wallMs,
     readyMs: undefined,
     standstill: undefined,
-    isLocal: undefined,
+    freeSinceMs: undefined,
+    isBuildSlow: false,
     pastFailure: undefined,
     reason: undefined,
     wait: undefined,
@@ -65,6 +67,7 @@ export function newProgress(version: number, phase: Phase, wallMs: number): Vers
     approved: false,
     held: false,
     goNow: false,
+    passesPause: false,
     evaluating: 0,
     evaluatingCounts: [],
     schedule: undefined,
@@ -72,14 +75,12 @@ export function newProgress(version: number, phase: Phase, wallMs: number): Vers
     isRehearsed: false,
     isSuspected: false,
     missedProbation: undefined,
-    witnesses: new Set(),
-    possibleWitnesses: new Set(),
+    probation: createHealthSignals(),
     leftOut: undefined,
     ramp: undefined,
     lack: undefined,
     neededConfig: undefined,
     watchedMonoMs: 0,
-    probationRestarts: 0,
     rehearsal: newRehearsal(),
     trial: undefined,
     returns: 0,
@@ -109,7 +110,7 @@ export function setPhase(
   turn: Turn,
   version: number,
   phase: Phase,
-  why: { reason?: string; cause?: string; wait?: AnnouncedWait; isLocal?: boolean; pastFailure?: PastFailure } = {}
+  why: { reason?: string; cause?: string; wait?: AnnouncedWait; pastFailure?: PastFailure } = {}
 ): void {
   const progress = progressOf(turn.state, version)
   progress.reason = why.reason
@@ -120,12 +121,15 @@ export function setPhase(
   if (phase !== 'trial') progress.trial = undefined
   if (!isIntroduced(phase)) progress.missedProbation = undefined
   progress.isSuspected = false
-  progress.isLocal = why.isLocal === true || undefined
+  progress.isBuildSlow = false
   progress.pastFailure = why.pastFailure
   progress.neededConfig = undefined
   endWalk(turn.state, version, phase)
   progress.sinceWallMs = turn.now.wallMs
-  if (phase === 'known') progress.readyMs = progress.standstill = undefined
+  if (phase === 'known') {
+    progress.readyMs = progress.freeSinceMs = progress.standstill = undefined
+    progress.probation = createHealthSignals()
+  }
   if (phase === 'introduced') progress.readyMs ??= turn.now.wallMs
   if (transientPhases.has(phase)) return
   turn.entries.push({
@@ -137,7 +141,6 @@ export function setPhase(
       cause: why.cause,
       attempt: progress.attempt === 0 ? undefined : progress.attempt,
       readyMs: progress.readyMs,
-      isLocal: progress.isLocal,
       pastFailure: progress.pastFailure,
       missedProbation: progress.missedProbation
     })

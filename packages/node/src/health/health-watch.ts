@@ -1,25 +1,31 @@
 import {
   defined,
   classAt,
-  isTimerCaller,
-  originalCaller,
+  isInHost,
   trialPolicy,
   type CallErrorCode,
   type CallFigures,
   type Fact,
+  type FailedCall,
   type PeerState
 } from '@instar/core'
 import { isBuiltInMethod } from '@instar/simulator-runtime/codec'
 import type { HostCallHeader } from '../host/host-port.js'
-import { CallWindow, type CallerAccount } from './call-window.js'
+import { CallWindow } from './call-window.js'
 
 export interface HealthWatchInit {
   readonly state: () => Readonly<PeerState>
   readonly input: (fact: Fact) => void
-  /** Whether a caller is trusted. The calls of trusted callers are also counted on their own. */
-  readonly isVouched: (caller: string) => boolean
+  readonly isDiskFull: () => boolean
   /** Returns monotonic milliseconds. */
   readonly now: () => number
+}
+
+/** How a call has failed. `status` is the HTTP status of a program, and `elapsedMs` is how long the call has run. */
+export interface CallFailure {
+  readonly code: CallErrorCode
+  readonly status?: number | undefined
+  readonly elapsedMs?: number
 }
 
 interface Measured {
@@ -31,86 +37,73 @@ interface Measured {
 const reportEveryMs = 1000
 /** The delay before an error is reported, so that a burst of errors causes only one report. */
 const errorDelayMs = 100
+/** A call that misses its deadline counts as an error if it has run this long. A shorter deadline is the caller's own choice. */
+const hangMs = 5000
 
-/** The error codes that indicate a bug in the class (§15). `Failed` is excluded, because it is a normal answer defined by the contract. */
-const faults: ReadonlySet<CallErrorCode> = new Set(['OutOfContract', 'OutgoingCallInCommand'])
-
-/** The HTTP statuses with which a program, or a proxy inside it, says that it is overloaded. */
-export const overloadStatuses: ReadonlySet<number | undefined> = new Set([429, 502, 503, 504])
-
-/**
- * Counts successful and failed calls to the service. During the trial of a new version, reports the numbers to the core, which decides
- * whether the version is healthy (§15).
- */
+/** Counts successful and failed calls to the service. Reports the numbers of each uncommitted version to the core, which judges them. */
 export class HealthWatch {
   readonly #init: HealthWatchInit
-  readonly #window: CallWindow
-  /** Counts only the calls of trusted callers. In the main window, many strangers could push these callers out. */
-  readonly #trustedWindow: CallWindow
-  /** Counts only the direct calls of trusted callers. The input of a forwarded call or a timer may come from a stranger (decision 113). */
-  readonly #directWindow: CallWindow
-  /** The version that is being measured. Undefined before the first call of `changed`. */
+  /** Counts the calls to the running version and to older ones. */
+  #window: CallWindow
+  /** Counts the calls to each newer version that a simulation object serves. */
+  readonly #simulated = new Map<number, CallWindow>()
+  /** The running version. Undefined before the first call of `changed`. */
   #measured: Measured | undefined
   #before: CallFigures | undefined
   #revision = 0
   #countFromMs = 0
   #hasChanged = false
+  #hasExcused = false
   #soon: NodeJS.Timeout | undefined
   readonly #timer: NodeJS.Timeout
 
   constructor(init: HealthWatchInit) {
     this.#init = init
-    this.#window = new CallWindow(init.now)
-    this.#trustedWindow = new CallWindow(init.now)
-    this.#directWindow = new CallWindow(init.now)
+    this.#window = new CallWindow(init.now())
     this.#timer = setInterval(() => {
-      for (const window of this.#windows) window.rotate()
+      for (const window of [this.#window, ...this.#simulated.values()]) window.rotate(init.now())
       if (this.#hasChanged) this.#report()
     }, reportEveryMs).unref()
   }
 
-  /**
-   * Returns the caller's counters, or none if the call is not counted. Get the counters when the host receives the call, so that the
-   * answer is attributed to the version that handled it.
-   */
-  accountsOf(
-    header: Pick<HostCallHeader, 'revision' | 'method' | 'caller' | 'isProbe' | 'hops'>
-  ): readonly CallerAccount[] {
-    // Calls to newer versions are answered by simulation objects, so they say nothing about the health of the running version.
-    if (
-      header.revision > this.#revision ||
-      header.isProbe === true ||
-      isBuiltInMethod(header.method) ||
-      (this.#countFromMs > 0 && this.#init.now() < this.#countFromMs)
-    )
-      return []
-    const caller = originalCaller(header.caller)
-    const account = this.#window.accountOf(caller)
-    if (!this.#init.isVouched(caller)) return [account]
-    const trusted = this.#trustedWindow.accountOf(caller)
-    const isForwarded = (header.hops ?? 0) > 0 || isTimerCaller(header.caller)
-    return isForwarded ? [account, trusted] : [account, trusted, this.#directWindow.accountOf(caller)]
+  /** Returns the window that counts a call, if any. Ask when the call begins, so that its answer counts for the version that handled it. */
+  windowOf({
+    revision,
+    method,
+    isProbe
+  }: Pick<HostCallHeader, 'revision' | 'method' | 'isProbe'>): CallWindow | undefined {
+    if (isProbe === true || isBuiltInMethod(method)) return undefined
+    if (revision > this.#revision) return this.#simulated.get(revision)
+    return this.#countFromMs > 0 && this.#init.now() < this.#countFromMs ? undefined : this.#window
   }
 
-  /**
-   * Counts the answer to a call. `code` is the error code of a failed call. A program's HTTP `status` of 500 or above counts as an error,
-   * although the caller gets `Failed`.
-   */
-  answered(accounts: readonly CallerAccount[], code?: CallErrorCode, status = 0): void {
-    const isError = code !== undefined && (code !== 'Failed' || status >= 500)
-    if (accounts.length === 0 || (isError && !faults.has(code) && status < 500)) return
-    for (const account of accounts) {
-      account.calls++
-      if (isError) account.errors++
-      if (isError && overloadStatuses.has(status)) account.uncertain++
+  /** Counts the answer to a call. An error that the contract declares is a success, and a refused call is not counted. */
+  answered(window: CallWindow | undefined, call: FailedCall, failure?: CallFailure): void {
+    if (window === undefined) return
+    if (failure === undefined || !isFaultOfCode(failure)) {
+      if (failure === undefined || failure.code === 'Failed') window.countSuccess()
+    } else if (!this.excusesFailure()) {
+      window.countError(call)
+      this.#reportSoon(errorDelayMs)
     }
-    if (isError && this.#measured?.isTrial === true) this.#reportSoon(errorDelayMs)
     this.#hasChanged = true
+  }
+
+  /** Whether a full disk explains a failure that has just happened. If so, the failure must not count, and a trial lasts longer. */
+  excusesFailure(): boolean {
+    if (!this.#init.isDiskFull()) return false
+    this.#hasExcused = true
+    this.#reportSoon(errorDelayMs)
+    return true
   }
 
   changed(): void {
     const { lineage, log, running, versions } = this.#init.state()
     if (lineage === undefined) return
+    for (const { version, phase } of versions.values()) {
+      if (!isInHost(phase)) this.#simulated.delete(version)
+      else if (!this.#simulated.has(version)) this.#simulated.set(version, new CallWindow(this.#init.now()))
+    }
     const trial = versions.get(running)?.trial
     const next = { version: running, round: trial?.round ?? 0, isTrial: trial !== undefined }
     const measured = this.#measured
@@ -125,23 +118,25 @@ export class HealthWatch {
     clearTimeout(this.#soon)
   }
 
-  get #windows(): readonly CallWindow[] {
-    return [this.#window, this.#trustedWindow, this.#directWindow]
-  }
-
   #report(): void {
     clearTimeout(this.#soon)
     this.#soon = undefined
-    this.#hasChanged = false
-    if (this.#measured?.isTrial !== true) return
-    const { version, round } = this.#measured
-    const figures = this.#figures()
-    const answered = this.#window.answered()
-    this.#init.input({ fact: 'health', version, round, figures, answered, ...defined({ before: this.#before }) })
-  }
-
-  #figures(): CallFigures {
-    return { ...this.#window.figures(), trusted: this.#trustedWindow.figures(), direct: this.#directWindow.figures() }
+    if (this.#hasExcused) this.#init.input({ fact: 'machineFault' })
+    this.#hasChanged = this.#hasExcused = false
+    const send = (version: number, round: number, window: CallWindow, before: CallFigures | undefined): void => {
+      const { answered, lastError } = window
+      this.#init.input({
+        fact: 'health',
+        version,
+        round,
+        figures: window.figures(),
+        answered,
+        ...defined({ before, lastError })
+      })
+    }
+    for (const [version, window] of this.#simulated)
+      if (window.lastError !== undefined) send(version, 0, window, this.#window.figures())
+    if (this.#measured?.isTrial === true) send(this.#measured.version, this.#measured.round, this.#window, this.#before)
   }
 
   #reportSoon(ms: number): void {
@@ -151,12 +146,17 @@ export class HealthWatch {
   /** Starts counting calls for another version or trial attempt. After an upgrade, the old version's counts are kept for comparison. */
   #measure(next: Measured): void {
     const isSuccessor = this.#measured !== undefined && next.version > this.#measured.version
-    if (next.isTrial && isSuccessor) this.#before = this.#figures()
+    if (next.isTrial && isSuccessor) this.#before = this.#window.figures()
     else if (this.#measured?.version !== next.version) this.#before = undefined
     this.#measured = next
-    for (const window of this.#windows) window.clear()
+    this.#window = new CallWindow(this.#init.now())
     const { waitMs } = trialPolicy(this.#init.state(), next.version)
     this.#countFromMs = next.isTrial && waitMs > 0 ? this.#init.now() + waitMs : 0
     if (next.isTrial) this.#reportSoon(0)
   }
+}
+
+function isFaultOfCode({ code, status = 0, elapsedMs = 0 }: CallFailure): boolean {
+  if (code === 'DeadlineExceeded') return elapsedMs >= hangMs
+  return code === 'OutOfContract' || code === 'OutgoingCallInCommand' || status >= 500
 }

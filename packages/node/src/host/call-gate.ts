@@ -2,8 +2,6 @@ import { CallError, defined, toCallError } from '@instar/core'
 import type { Cancellation, Channel } from '@instar/rpc'
 import type { HealthWatch } from '../health/health-watch.js'
 import { CallQueue, type HoldLimits, type PendingCall } from './call-queue.js'
-import { CallerHistory, type CalledBy } from './caller-history.js'
-import type { InterruptedCall } from './host-ending.js'
 import type { HostCallHeader } from './host-port.js'
 
 export type HostChannel = Pick<Channel, 'request'>
@@ -24,10 +22,9 @@ export interface CallGateInit {
   readonly now: () => number
   /** Refused callers are asked to retry after this time. */
   readonly retryAfterMs: number
-  readonly isVouched?: ((caller: string) => boolean) | undefined
   readonly onFailed?: (header: HostCallHeader, error: CallError, elapsedMs: number) => void
   /** Counts the results and errors of each version. The peer uses these counts to judge a version's health (§15). */
-  readonly health?: Pick<HealthWatch, 'accountsOf' | 'answered'> | undefined
+  readonly health?: Pick<HealthWatch, 'windowOf' | 'answered'> | undefined
 }
 
 const sendsMax = 2
@@ -39,12 +36,11 @@ interface Waiting extends PendingCall {
 
 /** The unanswered calls of one host process that has exited. They wait here until the cause of the exit is known. */
 interface UnsettledCalls {
-  lastProbe?: HostCallHeader
   readonly interrupted: Array<{ readonly call: Waiting; readonly error: CallError }>
   /** Calls that timed out since the host last responded. The host may still be running them. */
   readonly overrun: HostCallHeader[]
   /** Why the host ended. Undefined until that is known. */
-  ending: { readonly didCrashHost: (call: InterruptedCall) => boolean; readonly cause: string } | undefined
+  ending: { readonly didCrashHost: (call: HostCallHeader) => boolean; readonly cause: string } | undefined
 }
 
 const overrunMax = 64
@@ -67,7 +63,6 @@ export class CallGate {
   readonly #queue: CallQueue
   #state: CallGate['state'] = 'down'
   #host: HostChannel | undefined
-  readonly #callers: CallerHistory<HostChannel>
   #order = 0
   #running = 0
   readonly #count = { total: 0, cut: 0, resent: 0, heldTotal: 0, refused: 0 }
@@ -75,7 +70,6 @@ export class CallGate {
 
   constructor(init: CallGateInit) {
     this.#init = init
-    this.#callers = new CallerHistory(init.isVouched)
     this.#queue = new CallQueue(init.limits, init.now, (call, why) => this.#expired(call, why))
   }
 
@@ -123,7 +117,7 @@ export class CallGate {
    * Decides the outcome of the calls that were running when `host` exited. Calls that caused the exit fail. Other calls are resent if
    * resending is safe.
    */
-  ended(host: HostChannel, didCrashHost: (call: InterruptedCall) => boolean, cause: string): void {
+  ended(host: HostChannel, didCrashHost: (call: HostCallHeader) => boolean, cause: string): void {
     const unsettled = this.#unsettledOf(host)
     unsettled.ending = { didCrashHost, cause }
     for (const { call, error } of unsettled.interrupted.splice(0)) this.#settle(call, host, error, unsettled.ending)
@@ -139,17 +133,6 @@ export class CallGate {
     for (const header of [...interrupted.map(({ call }) => call.header), ...overrun])
       each.set(`${header.revision} ${header.method} ${header.caller}`, header)
     return [...each.values()]
-  }
-
-  /** The least trusted kind of caller so far. */
-  get calledBy(): CalledBy {
-    return this.#callers.calledBy
-  }
-
-  /** Whether a call has the same caller and method as the probes that `host` has received. */
-  isLikeProbe(host: HostChannel, { caller, method }: Pick<HostCallHeader, 'caller' | 'method'>): boolean {
-    const { lastProbe } = this.#unsettledOf(host)
-    return lastProbe?.caller === caller && lastProbe.method === method
   }
 
   /** Refuses all calls from now on. The gate cannot be opened again. */
@@ -226,8 +209,6 @@ export class CallGate {
     this.#running++
     const sentAt = call.arrivedAt + delayMs
     const unsettled = this.#unsettledOf(to)
-    if (call.header.isProbe === true) unsettled.lastProbe = call.header
-    else this.#callers.add(call.header, to)
     if (call.sends++ > 0) this.#count.resent++
     // Copy the header only if it must change. Most calls are sent immediately and unchanged.
     const isRepeat = call.executed === 'unknown'
@@ -235,21 +216,22 @@ export class CallGate {
       delayMs < 1 && !isRepeat
         ? call.header
         : { ...call.header, remainingMs, ...defined({ isRepeat: isRepeat || undefined }) }
-    const accounts = health?.accountsOf(header) ?? []
+    const window = health?.windowOf(header)
     to.request(header, call.body, { signal: call.signal }).then(
       result => {
         this.#running--
         if (unsettled.overrun.length > 0) unsettled.overrun.length = 0
-        health?.answered(accounts)
+        health?.answered(window, header)
         call.resolve(result)
       },
       (thrown: unknown) => {
         this.#running--
         const error = toCallError(thrown)
+        const elapsedMs = now() - sentAt
         const { isStored, http } = error.detail
         // A stored error answers the repeat of a call, and that call was already counted.
-        if (isStored !== true) health?.answered(accounts, error.code, http?.status)
-        this.#failed(call, to, error, now() - sentAt)
+        if (isStored !== true) health?.answered(window, header, { code: error.code, status: http?.status, elapsedMs })
+        this.#failed(call, to, error, elapsedMs)
       }
     )
   }
@@ -276,7 +258,7 @@ export class CallGate {
   }
 
   #settle(call: Waiting, from: HostChannel, error: CallError, ending: NonNullable<UnsettledCalls['ending']>): void {
-    if (!ending.didCrashHost({ ...call.header, hasSharedHost: this.#callers.hasSharedHost(call.header, from) })) {
+    if (!ending.didCrashHost(call.header)) {
       this.#resendOrFail(call, from, error)
       return
     }

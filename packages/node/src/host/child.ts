@@ -105,8 +105,8 @@ async function open(signal: AbortSignal): Promise<StateMeta> {
 async function rehearseBuilds(opened: HostRuntime): Promise<void> {
   await opened.built()
   if (simulationFailed === undefined) return
-  const { machine, isLate = false, cause } = simulationFailed
-  throw new InstarError(machine ?? (isLate ? 'TransformTimeout' : 'TransformFailed'), `${cause}.`)
+  const { machine, cause } = simulationFailed
+  throw new InstarError(machine ?? 'TransformFailed', `${cause}.`)
 }
 
 /** Returns a runtime that has not opened a state yet. After a close or a failure, creates a new runtime from the modules already imported. */
@@ -141,7 +141,7 @@ const onCall: CallHandler = (header, body, { cancellation: signal }) => {
   // The peer sends calls only after this process has answered the `open` request.
   const serving = runtime
   if (serving === undefined) throw new InstarError('HostFailed', 'The host is not open.')
-  const served = { caller, revision, method, hops, session }
+  const served = { caller, revision, method }
   const answer = (): Promise<Uint8Array> =>
     isHttpCaller(caller)
       ? answerInEnvelope(body, (args, http) => serving.call({ ...request, args, http }))

@@ -50,7 +50,14 @@ export class FaultReporter {
   hostEnded({ blame, kind, cause, by }: HostEnding): void {
     if (kind === undefined || blame === undefined) return
     const { className, revision, role, method } = blame
-    const caller = by === undefined || by === 'unknown' ? undefined : by.caller
-    this.#report({ className, revision, role, method, kind: faultKinds[kind], cause, ...defined({ caller }) })
+    this.#report({
+      className,
+      revision,
+      role,
+      method,
+      kind: faultKinds[kind],
+      cause,
+      ...defined({ caller: by?.caller })
+    })
   }
 }

@@ -50,12 +50,14 @@ export interface HostManagerInit {
   readonly onBuilt?: (plan: HostPlan, revision: number) => void
   /** Reports which revisions (versions of the contract) have pending timers; see `HostRuntimeInit.onTimers`. */
   readonly onTimers?: (revisions: readonly number[]) => void
-  /** Whether a caller is trusted. Strangers cannot evict a trusted caller's sessions or get it banned. Default: false. */
+  /** Whether a caller is trusted. Strangers cannot evict a trusted caller's sessions. Default: false. */
   readonly isVouched?: (caller: string) => boolean
+  /** Whether committed code answers the calls at this contract revision; see `MethodBans`. Default: true. */
+  readonly isCommitted?: (revision: number) => boolean
   /** Returns an error if the peer currently refuses calls that can change the state (commands and flows). Queries are always answered. */
   readonly refuseCommands?: () => CallError | undefined
   readonly queue?: Partial<HoldLimits>
-  readonly health?: Pick<HealthWatch, 'accountsOf' | 'answered'>
+  readonly health?: Pick<HealthWatch, 'windowOf' | 'answered'>
   /** Callers are asked to retry after this time if no host is running. */
   readonly retryAfterMs?: number
   /** How long a process is allowed to take to open its state, not counting transforms. Default 30 s. */

@@ -85,7 +85,6 @@ export class HostManager implements HostPort {
       now,
       retryAfterMs: init.retryAfterMs ?? retryAfterMsDefault,
       health: init.health,
-      isVouched: init.isVouched,
       onFailed: (header, error, elapsedMs) =>
         this.#faults.callFailed(header, error, elapsedMs, this.#serving?.host.facades ?? [])
     })

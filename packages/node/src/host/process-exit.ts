@@ -17,6 +17,8 @@ export interface ProcessExit {
 /** Describes how the process exited, such as `exit code 1` or `SIGKILL`, followed by any error message. */
 export function describeProcessExit(exit: ProcessExit): string {
   if (exit.program !== undefined) return exit.program
+  if (exit.watch?.type === 'memory') return `it used more than ${exit.watch.limitMiB} MiB of memory`
+  if (exit.watch?.type === 'stalled') return `its event loop was blocked for ${exit.watch.silentMs} ms`
   const how = exit.signal ?? (exit.code === null ? 'it could not be started' : `exit code ${exit.code}`)
   // After a signal, the last line of stdout is usually an ordinary log line.
   const printed = exit.signal === null ? exit.lastLines?.at(-1) : undefined

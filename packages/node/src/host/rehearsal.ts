@@ -51,14 +51,6 @@ export async function rehearse(init: RehearsalInit): Promise<RehearsalResult> {
   }
 }
 
-/**
- * Whether an overloaded machine can explain a failed rehearsal: it ran out of time, or was killed as Linux does when memory runs out. One
- * caller can overload a machine, so such a failure must not stop other peers (decision 103).
- */
-export function mayBeByOverload({ code, detail: { timeoutMs, how } }: InstarError): boolean {
-  return code === 'TransformTimeout' || timeoutMs !== undefined || String(how).startsWith('SIGKILL')
-}
-
 async function rehearsePlan(init: RehearsalInit, plan: HostPlan, scratch: string): Promise<void> {
   const host = await startRehearsalHost({ ...init, plan }, scratch)
   try {

@@ -1,4 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
+import type { FailedCall } from '@instar/core'
 
 /** A method that was running when its host process ended. */
 export interface Running {
@@ -8,13 +9,7 @@ export interface Running {
 }
 
 /** A call that a host is answering. */
-export interface ServedCall {
-  readonly caller: string
-  readonly revision: number
-  readonly method: string
-  /** The number of other objects that the call has passed through. 0 for a direct call. */
-  readonly hops: number
-  readonly session?: string | undefined
+export interface ServedCall extends FailedCall {
   /** Set once the call has its answer. A timer that the call has started keeps its context, and may then work for other callers. */
   isAnswered?: true
 }

@@ -19,13 +19,12 @@ export interface StackSnapshot {
 /**
  * A report that a host process writes before it ends, as one line of JSON. The types are:
  *
- * - `stalled` and `memory`: the process exceeds a limit, and is about to be killed. `isMixed` means that the code did not work for the
- *   same caller during the whole stall.
+ * - `stalled` and `memory`: the process exceeds a limit, and is about to be killed.
  * - `seen`: memory use has grown past the heap limit, so V8 may end the process soon.
  * - `ending`: code running in the host is terminating the process.
  */
 export type WatchReport =
-  | (StackSnapshot & { readonly type: 'stalled'; readonly silentMs: number; readonly isMixed?: boolean })
+  | (StackSnapshot & { readonly type: 'stalled'; readonly silentMs: number })
   | (StackSnapshot & { readonly type: 'memory'; readonly usedMiB: number; readonly limitMiB: number })
   | (StackSnapshot & { readonly type: 'seen' })
   | (StackSnapshot & { readonly type: 'ending' })
@@ -73,11 +72,11 @@ const nameCharactersMax = 120
 export function parseReport(line: string): WatchReport | undefined {
   if (line.length > lineCharactersMax) return undefined
   const value = maybeParseJson(line)
-  const { type, frames, call, silentMs, isMixed, usedMiB, limitMiB } = (value ?? {}) as Record<string, unknown>
+  const { type, frames, call, silentMs, usedMiB, limitMiB } = (value ?? {}) as Record<string, unknown>
   const served = toServedCall(call)
   const snapshot = { frames: toFrames(frames), ...defined({ call: served }) }
   if (type === 'seen' || type === 'ending') return { type, ...snapshot }
-  if (type === 'stalled' && isCount(silentMs)) return { type, silentMs, isMixed: isMixed === true, ...snapshot }
+  if (type === 'stalled' && isCount(silentMs)) return { type, silentMs, ...snapshot }
   if (type === 'memory' && isCount(usedMiB) && isCount(limitMiB)) return { type, usedMiB, limitMiB, ...snapshot }
   return undefined
 }
@@ -85,14 +84,12 @@ export function parseReport(line: string): WatchReport | undefined {
 /** @returns undefined if the value is neither a call nor null */
 export function toServedCall(value: unknown): ServedCall | null | undefined {
   if (value === null) return null
-  const { caller, revision, method, hops, session, isAnswered } = (value ?? {}) as Record<string, unknown>
-  if (typeof caller !== 'string' || typeof method !== 'string' || !isCount(revision) || !isCount(hops)) return undefined
+  const { caller, revision, method, isAnswered } = (value ?? {}) as Record<string, unknown>
+  if (typeof caller !== 'string' || typeof method !== 'string' || !isCount(revision)) return undefined
   const call = {
     caller: caller.slice(0, nameCharactersMax),
     revision,
-    method: method.slice(0, nameCharactersMax),
-    hops,
-    ...(typeof session === 'string' && { session: session.slice(0, nameCharactersMax) })
+    method: method.slice(0, nameCharactersMax)
   }
   return isAnswered === true ? { ...call, isAnswered } : call
 }

@@ -30,7 +30,7 @@ const init = workerData as WatchInit
 const { shared, parent, stallMs, memoryMiB, heapMiB } = init
 
 /** How long to wait for the main thread to pause. Pausing is slow only if native code is running or the machine is busy. */
-const stackMs = { stalled: 5000, halfway: 2000, memory: 500 }
+const stackMs = { stalled: 5000, memory: 500 }
 /** The time limit for evaluating one expression in the paused thread. It is generous, because the machine may be busy. */
 const evaluationMs = 2000
 /** How much memory use must grow before the watchdog sends another memory warning (a `seen` report). */
@@ -42,8 +42,6 @@ let checkEveryMs = busyCheckMs
 let silentMs = 0
 let seenMiB = heapMiB - seenStepMiB
 let busy = false
-/** What the main thread was doing when half of `stallMs` had passed. */
-let halfway: StackSnapshot | undefined
 
 let timer = setInterval(check, checkEveryMs)
 parentPort?.on('message', (everyMs: number) => {
@@ -57,7 +55,7 @@ function check(): void {
   if (busy) return
   const usedMiB = ownMemory() / bytesPerMiB
   if (isSilent()) {
-    end(stackMs.stalled, stallReport)
+    end(stackMs.stalled, snapshot => ({ type: 'stalled', silentMs, ...snapshot }))
   } else if (usedMiB > memoryMiB) {
     end(stackMs.memory, snapshot => ({
       type: 'memory',
@@ -72,28 +70,7 @@ function check(): void {
       writeReport({ type: 'seen', ...snapshot })
       busy = false
     })
-  } else if (halfway === undefined && silentMs >= stallMs / 2) {
-    busy = true
-    takeSnapshot(stackMs.halfway, snapshot => {
-      halfway = snapshot
-      busy = false
-    })
   }
-}
-
-/**
- * A caller can end its slow call just before the limit. The last snapshot then shows whatever ran next, so it names the cause only if the
- * earlier snapshot shows the same caller.
- */
-function stallReport(last: StackSnapshot): WatchReport {
-  const stall = { type: 'stalled', silentMs } as const
-  if (halfway === undefined || sourceOf(halfway) === sourceOf(last)) return { ...stall, ...last }
-  return { ...stall, isMixed: true, ...(halfway.call ? halfway : last) }
-}
-
-/** Identifies whose work a snapshot shows. A peer passes on the input of many callers, so each of its sessions counts separately. */
-function sourceOf({ call }: StackSnapshot): string | null | undefined {
-  return call && (call.hops > 0 ? `${call.caller} ${call.session}` : call.caller)
 }
 
 function isSilent(): boolean {
@@ -102,7 +79,6 @@ function isSilent(): boolean {
   // Add up timer intervals instead of reading a clock. A clock keeps running while the machine is suspended, which would make the host look
   // blocked.
   silentMs = isServing && now === beats ? silentMs + checkEveryMs : 0
-  if (silentMs === 0) halfway = undefined
   beats = now
   return silentMs >= stallMs
 }

@@ -33,7 +33,7 @@ export interface DispatcherInit {
   readonly isProgram: () => boolean
   readonly programGate: Pick<ProgramGate, 'enter' | 'opened'>
   readonly rpc: Pick<Rpc, 'router' | 'countCall'>
-  readonly health: Pick<HealthWatch, 'accountsOf' | 'answered'>
+  readonly health: Pick<HealthWatch, 'windowOf' | 'answered'>
   readonly refuseCommands: () => CallError | undefined
   readonly keys: KeyStore
   /** Returns monotonic milliseconds. */
@@ -159,7 +159,9 @@ export class Dispatcher {
       rpc.countCall(caller, header, refusal.code)
       throw refusal
     }
-    const accounts = health.accountsOf({ revision: target.revision, method: header.method, caller })
+    // The name may reach other peers in a failure report, so it leaves out the request's path.
+    const call = { revision: target.revision, method: target.method?.name ?? head.verb, caller }
+    const window = health.windowOf(call)
     return new Pipe({
       exchange,
       agent: this.#agent,
@@ -171,7 +173,7 @@ export class Dispatcher {
         if (status !== undefined) lease.answered()
         const code = codeOf(status)
         rpc.countCall(caller, header, code ?? 'ok')
-        health.answered(accounts, code, status)
+        health.answered(window, call, code && { code })
       }
     })
   }

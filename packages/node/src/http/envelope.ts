@@ -12,6 +12,11 @@ export function httpCaller(token = '(local)'): string {
   return `${prefix}${token}`
 }
 
+/** Whether this name stands for all HTTP callers without a token. */
+export function isAnonymousCaller(caller: string): boolean {
+  return caller.startsWith(`${prefix}(`)
+}
+
 export function isHttpCaller(caller: string): boolean {
   return caller.startsWith(prefix)
 }

@@ -1,4 +1,5 @@
 import {
+  decisivePartOf,
   defined,
   epochMax,
   ignore,
@@ -207,6 +208,6 @@ function withoutExplanations(content: AnnouncementContent): AnnouncementContent 
 }
 
 function urgentPart({ running, floor, served, versions }: AnnouncementContent): string {
-  const phases = versions.map(each => [each.version, each.chainId, each.phase, each.hasFailed, each.isLocal])
+  const phases = versions.map(decisivePartOf)
   return JSON.stringify([running.version, running.chainId, floor, served, phases])
 }

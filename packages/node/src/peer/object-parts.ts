@@ -1,4 +1,4 @@
-import { defined, isVouchedCaller, type CodeRef } from '@instar/core'
+import { defined, floorOf, isVouchedCaller, type CodeRef } from '@instar/core'
 import { BundleExchange } from '../bundles/bundle-exchange.js'
 import { bundleSources } from '../bundles/bundle-sources.js'
 import { BundleStore } from '../bundles/bundle-store.js'
@@ -21,6 +21,7 @@ import { ProgramRunner } from '../program/program-runner.js'
 import { Watchdog } from '../program/watchdog.js'
 import { CallerRecord } from '../rpc/caller-record.js'
 import { Rpc } from '../rpc/rpc.js'
+import { isDiskFull } from '../store/free-space.js'
 import { ScratchFolder } from '../store/scratch-folder.js'
 import { TimerRunner } from '../timers/timer-runner.js'
 import { monoMs, readNow, wallMs } from '../clock.js'
@@ -66,7 +67,12 @@ function createHostParts(foundation: Foundation, { run }: NetworkParts) {
   const scratch = new ScratchFolder(paths.scratch)
 
   // The host process
-  const health = new HealthWatch({ state: () => engine.state, input, isVouched, now: monoMs })
+  const health = new HealthWatch({
+    state: () => engine.state,
+    input,
+    isDiskFull: () => isDiskFull(paths.state),
+    now: monoMs
+  })
   events.on('stateChanged', () => health.changed())
   const faultRecord = new FaultRecord(wallMs)
   events.on('fault', fault => faultRecord.add(fault))
@@ -96,13 +102,16 @@ function createHostParts(foundation: Foundation, { run }: NetworkParts) {
     outgoing: call => outgoing.send(call),
     log,
     now: monoMs,
-    onExit: ({ plan, ending: { cause, kind, blame, by, mayBeByStrangers } }) =>
+    onExit: ({ plan, ending: { cause, kind, blame, by } }) => {
+      const isCrash = kind !== undefined && !health.excusesFailure()
       input({
         fact: 'hostExited',
         plan: plan.plan,
         cause,
-        ...defined({ crash: kind && (true as const), suspect: blame?.revision, by, mayBeByStrangers })
-      }),
+        ...(isCrash && { crash: true, ...defined({ suspect: blame?.revision, by }) })
+      })
+    },
+    isCommitted: revision => floorOf(engine.state) === engine.state.running && revision <= engine.state.running,
     refuseCommands: () => run.refusal(),
     isVouched,
     onFault: fault => events.emit('fault', fault),
@@ -246,7 +255,10 @@ function createEffectParts(foundation: Foundation, { announcements }: NetworkPar
         record: hostRecord,
         locked: config.confineHosts
       }),
-    probe: probe => askProbe(host, overlay.peerId, probe, signal),
+    async probe(probe) {
+      const outcome = await askProbe(host, overlay.peerId, probe, signal)
+      return outcome.ok || !hostParts.health.excusesFailure() ? outcome : { ...outcome, code: 'Busy' }
+    },
     onStage: (version, detail) => events.emit('stage', version, detail),
     onPause: (version, pauseMs) => events.emit('pause', version, pauseMs)
   })

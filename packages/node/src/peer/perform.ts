@@ -19,7 +19,7 @@ import type { BundleExchange, FetchProgress } from '../bundles/bundle-exchange.j
 import type { BundleStore } from '../bundles/bundle-store.js'
 import type { Cleaner } from '../cleaning/cleaner.js'
 import type { HostManager } from '../host/host-manager.js'
-import { mayBeByOverload, type RehearsalResult } from '../host/rehearsal.js'
+import type { RehearsalResult } from '../host/rehearsal.js'
 import type { StageDetail } from '../host/switch-result.js'
 import type { Announcements } from '../overlay/announcements.js'
 import { evaluateSchedule } from '../schedule/evaluate-schedule.js'
@@ -168,7 +168,7 @@ export class Performer {
       return
     }
     const { error } = result
-    this.#done(id, { of: 'rehearse', ok: false, ...failureOf(error), mayBeByOverload: mayBeByOverload(error) })
+    this.#done(id, { of: 'rehearse', ok: false, ...failureOf(error) })
   }
 
   async #rehearseState(
@@ -239,6 +239,13 @@ const transient: ReadonlySet<ErrorCode> = new Set([
 
 /** Describes a failed rehearsal or switch for the core. */
 function failureOf(error: InstarError) {
-  const { code, message } = error
-  return { cause: message, transient: transient.has(code), needsConfig: code === 'ConfigNeeded', ...stepOf(error) }
+  const { code, message, detail } = error
+  const wasKilled = /^SIG(KILL|TERM)/.test(String(detail['how']))
+  return {
+    cause: message,
+    wasKilled,
+    transient: transient.has(code),
+    needsConfig: code === 'ConfigNeeded',
+    ...stepOf(error)
+  }
 }

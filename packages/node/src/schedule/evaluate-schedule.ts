@@ -43,7 +43,7 @@ export async function evaluateSchedule(
       }
     }
     const decision = evaluate(strategy, inputs, timeIn, code => answers.get(code) ?? unanswered)
-    return cause === undefined || decision.decision === 'upgrade'
+    return cause === undefined || decision.decision === 'upgrade' || decision.kind === 'failures'
       ? { of, ok: true, decision }
       : { of, ok: false, cause }
   } catch (thrown) {

@@ -1,5 +1,9 @@
 import {
+  alarmingFailures,
   deadlineOf,
+  firstOf,
+  namePeers,
+  supersederOf,
   firstClosed,
   healthGate,
   isFailurePhase,
@@ -10,7 +14,6 @@ import {
   type PeerState,
   type VersionProgress
 } from '@instar/core'
-import { revokeCommand } from './silent-peers.js'
 
 /** The status may start warning about a pending upgrade this long before the upgrade's deadline. */
 const warningMs = 86_400_000
@@ -20,7 +23,7 @@ export function heldBackProblems(state: Readonly<PeerState>, now: Now): string[]
   const versions = [...state.versions.values()]
   return [
     ...versions.flatMap(progress => stoppedByPeers(state, progress, now)),
-    ...versions.flatMap(progress => pausedByPeers(state, progress, now)),
+    ...state.log.slice(Math.max(0, state.running - 1)).flatMap(({ version }) => failedElsewhere(state, version, now)),
     ...versions.flatMap(progress => deadlineNear(state, progress, now)),
     ...overdueVersions(state, now).map(
       ({ version, sinceMs, reason }) =>
@@ -29,28 +32,22 @@ export function heldBackProblems(state: Readonly<PeerState>, now: Now): string[]
   ]
 }
 
-/** Reports a version that is blocked at this peer because it failed at too many other peers (§1). */
+/** Reports a version that is blocked at this peer because too many other peers have left it (§1). */
 function stoppedByPeers(state: Readonly<PeerState>, { version, phase }: VersionProgress, now: Now): string[] {
   const isPending = version > state.running ? !isFailurePhase(phase) && !isStopped(phase) : phase === 'trial'
   const gate = isPending ? healthGate(state, version, now) : undefined
-  if (gate === undefined || gate.open) return []
-  const problem = `Version ${version} is blocked at this peer: ${gate.reason}.`
-  // Do not suggest revoking peers whose failures may have been caused by untrusted callers. They may be an attacker's victims.
-  if (gate.cause.kind !== 'failures') return [problem]
-  return [`${problem} ${revokeCommand(version, [...gate.waitsFor])} excludes all of them.`]
+  if (gate === undefined || gate.open || gate.cause.kind === 'failures') return []
+  return [`Version ${version} is blocked at this peer: ${gate.reason}.`]
 }
 
-/**
- * Warns that the schedule has paused an upgrade because the version failed at a few other peers. So few failures do not block the upgrade
- * permanently: the pause ends at the deadline.
- */
-function pausedByPeers(state: Readonly<PeerState>, progress: VersionProgress, now: Now): string[] {
-  const { version, phase, schedule } = progress
-  if (phase !== 'waiting' || schedule?.cause.kind !== 'failures') return []
-  const deadline = deadlineOf(state, progress, now)
-  if (deadline === undefined || deadline.atMs <= now.wallMs || !healthGate(state, version, now).open) return []
+/** Reports a roll-out that has failed or is paused. Every peer reports it, even one that has committed the version. */
+function failedElsewhere(state: Readonly<PeerState>, version: number, now: Now): string[] {
+  const peers = supersederOf(state.log, version) === undefined ? alarmingFailures(state, version, now) : []
+  const [first] = firstOf(peers, 1)
+  if (first === undefined) return []
+  const reason = state.roster.get(first)?.announcement.versions.find(each => each.version === version)?.reason
   return [
-    `Version ${version} is paused here by its schedule (${schedule.reason}). At ${toIsoTime(deadline.atMs)}, ${deadline.then}. If the failures are real, \`instar halt ${version} --reason <text> --keys <dir>\` stops the version. If not, ${revokeCommand(version)} excludes these peers.`
+    `Version ${version} has failed at ${namePeers(peers)}: ${reason ?? 'no cause is known'}. Release a repair, run \`instar revert\`, or go on with \`instar resume ${version}\`.`
   ]
 }
 

@@ -15,7 +15,6 @@ import {
   waitsForUnknownVersion,
   isAlone,
   isSwitching,
-  leftOutWords,
   servedOldVersions,
   peerWaits,
   servedRange,
@@ -157,11 +156,7 @@ function versionStatus(
 
 /** Copies the report of a trial. The types of the control API need mutable arrays. */
 export function toTrialStatus(report: TrialReport): NonNullable<VersionStatus['trial']> {
-  return {
-    ...report,
-    worst: report.worst.map(({ caller, calls, errors }) => ({ caller, calls, errors })),
-    remarks: [...report.remarks]
-  }
+  return { ...report, remarks: [...report.remarks] }
 }
 
 function rehearsedShown({ atMs, stateVersion, ...rest }: RehearsedState): VersionStatus['rehearsed'] {
@@ -223,7 +218,9 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
   if (refused !== undefined) problems.push(refused.words)
   const loop = crashLoopOf(state, monoMs())
   if (loop !== undefined) {
-    const help = loop.staysDown ? ' `instar upgrade resume` starts it again.' : ''
+    const help = loop.staysDown
+      ? ' `instar upgrade resume` starts it again.'
+      : ' Release a repair, or run `instar revert`.'
     const phaseWords = state.versions.get(state.running)?.phase === 'trial' ? 'on trial' : 'committed'
     problems.push(`Version ${state.running} is ${phaseWords}, and ${crashLoopWords(loop)}.${help}`)
   } else if (host.status === 'down' && host.lastError !== undefined)
@@ -232,9 +229,9 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
     if (fetch.reason !== undefined) problems.push(`Bundle ${bundle.slice(0, 12)}… is not here yet: ${fetch.reason}`)
   }
   for (const { version, phase, cause, lack, trial, attempt, reason, leftOut } of state.versions.values()) {
-    if (version > state.running && leftOut?.untilMonoMs !== undefined)
+    if (version > state.running && leftOut === 'untilUpgrade')
       problems.push(
-        `Version ${version}: ${leftOutWords(leftOut, readNow())}. \`instar upgrade resume ${version}\` serves it again.`
+        `Version ${version} is not served here until the upgrade, because its simulation object keeps failing.`
       )
     if (phase === 'introduceFailed' || phase === 'failed' || phase === 'rolledBack') {
       problems.push(
@@ -244,7 +241,7 @@ function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
       problems.push(`Version ${version} cannot be rolled back here: ${reason ?? 'no cause is known'}.`)
     } else if (trial?.failure !== undefined) {
       problems.push(
-        `Version ${version} is on trial here and failed: ${trial.failure}. \`instar upgrade back ${version}\` rolls it back if that is possible; \`instar upgrade approve ${version}\` keeps it; a repair replaces it.`
+        `Version ${version} is on trial here and failed: ${trial.failure}. It needs a person: \`instar upgrade back ${version}\` rolls it back if that is possible; \`instar upgrade approve ${version}\` keeps it; a repair replaces it.`
       )
     } else if (lack !== undefined) {
       problems.push(`Version ${version} is blocked at this peer: ${lack.words}.`)

@@ -137,7 +137,7 @@ function reasonHere(state: Readonly<PeerState>, progress: VersionProgress, now: 
     ...defined({ deadline: deadline && { at: new Date(deadline.atMs).toISOString(), then: deadline.then } }),
     gates: gatesInForce(state, progress, now).map(gate => ({
       ...gateReason(gate.name, withAllPeers(state, progress, gate.state, now), progress, limit),
-      ...(gate.state.open || gate.name !== 'schedule'
+      ...(gate.state.open || (gate.name !== 'schedule' && gate.state.cause.kind !== 'failures')
         ? {}
         : waitChain(state, version, firstOf(gate.state.waitsFor, 1)[0], now)),
       ...endOfWait(state, version, gate.state, now)
@@ -178,7 +178,9 @@ function endOfWait(state: Readonly<PeerState>, version: number, gate: GateState,
   const peers = [...gate.waitsFor]
   if (peers.length === 0 || peers.includes(state.config.peer)) return {}
   if (gate.gate === 'health')
-    return gate.cause.kind === 'failures' ? { ends: `${revokeCommand(version, peers)} excludes all of them` } : {}
+    return gate.cause.kind === 'failures'
+      ? { ends: `if their reports are false, ${revokeCommand(version, peers)} excludes all of them` }
+      : {}
   const waits = peerWaits(state, now).filter(each => each.version === version)
   if (waits.length === 0) return {}
   const untilMs = Math.max(...waits.map(each => each.untilMs))

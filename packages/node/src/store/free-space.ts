@@ -1,3 +1,4 @@
+import { statfsSync } from 'node:fs'
 import { statfs } from 'node:fs/promises'
 import { InstarError } from '@instar/core'
 
@@ -66,6 +67,17 @@ export async function spareBytes(folder: string): Promise<number> {
 export async function freeBytes(folder: string): Promise<number> {
   const { bavail, bsize } = await statfs(folder)
   return bavail * bsize
+}
+
+/** Whether the disk of `folder` has less than 1 MiB left. False if that cannot be measured. */
+export function isDiskFull(folder: string): boolean {
+  try {
+    const { bavail, bsize } = statfsSync(folder)
+    return bavail * bsize < mebibyte
+  } catch {
+    // The folder may not exist yet.
+    return false
+  }
 }
 
 function mebibytes(bytes: number): string {

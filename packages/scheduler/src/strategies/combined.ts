@@ -60,7 +60,7 @@ function joined(waits: readonly Wait[], word: 'and' | 'or'): ScheduleDecision {
   const blockedBy = waits.flatMap(each => each.blockedBy ?? [])
   return {
     decision: 'wait',
-    kind: first.kind,
+    kind: (pause ?? first).kind,
     reason: waits.map(each => each.reason).join(`, ${word} `),
     waitsFor,
     ...defined({

@@ -8,9 +8,6 @@ import { standingOf } from '../standing.js'
 /** Peers that are stuck in their upgrade are ignored, unless they make up at least this share of the group. */
 const stuckShare = 0.05
 
-/** If callers delay the trials of more than this share of the group's live peers, the version is probably at fault. */
-const delayedShare = 1 / 3
-
 /**
  * Lets at most `maxUnavailable` members of a group upgrade at the same time, in the order of their peer ids. Each peer counts the members
  * that are upgrading or ahead of it in the queue, and upgrades when that count is below `maxUnavailable`.
@@ -18,8 +15,6 @@ const delayedShare = 1 / 3
  * - A peer that goes silent during its upgrade still counts as upgrading, not as failed (R18).
  * - A queued peer is skipped if it is unreachable or does not start in time.
  * - Peers that are stuck in their upgrade are ignored, unless they make up at least 5 % of the group.
- * - Up to a third of the live peers are ignored if only callers delay their trials or rollbacks. Otherwise one failed call could stop the
- *   roll-out.
  *
  * The limit relies on announcements, so it is not a safety guarantee (R17).
  */
@@ -38,13 +33,11 @@ export function rolling({
     const upgrading: PeerFacts[] = []
     const before: PeerFacts[] = []
     let count = 1
-    let liveCount = 1
     for (const each of inputs.members) {
       if (group !== undefined && !each.groups.includes(group)) continue
       const standing = standingOf(each)
       // Count only trusted peers, so that fake peers cannot inflate the group size.
       if (each.vouched) count++
-      if (each.vouched && each.reachable) liveCount++
       if (standing === 'upgrading') upgrading.push(each)
       else if (
         each.running < version &&
@@ -55,13 +48,8 @@ export function rolling({
       )
         before.push(each)
     }
-    const delayed = new Set(
-      upgrading.filter(each => each.overstays && each.reachable && each.isDelayedByCallers === true)
-    )
-    const counted =
-      delayed.size <= Math.max(1, delayedShare * liveCount) ? upgrading.filter(each => !delayed.has(each)) : upgrading
-    const inTime = counted.filter(each => !each.overstays)
-    const away = counted.length - inTime.length < stuckShare * count ? inTime : counted
+    const inTime = upgrading.filter(each => !each.overstays)
+    const away = upgrading.length - inTime.length < stuckShare * count ? inTime : upgrading
     const taken = away.length + before.length
     if (taken < maxUnavailable) return go(`rolling: ${taken} of ${maxUnavailable} places are taken`)
     // Put only the peers that may start now into `waitsFor`. Peers further back in the queue cannot start yet, so they must not time out.

@@ -1,4 +1,4 @@
-import type { CausedBy, CodeRef, ErrorCode, HostPlan, InstarError, StateMeta } from '@instar/core'
+import type { FailedCall, CodeRef, ErrorCode, HostPlan, InstarError, StateMeta } from '@instar/core'
 import type { ServedMethod } from '../codec/served-contract.js'
 import type { Method, MethodKind } from '../contract/contract.js'
 import type { HttpExchange } from './call/http-answer.js'
@@ -79,14 +79,12 @@ export interface SimulationFailed {
   /** A one-sentence description of the failure, including class, version and method. */
   readonly cause: string
   /** The call that caused the failure. Absent if there was no call, for example if the code failed while its state was built. */
-  readonly by?: CausedBy
+  readonly by?: FailedCall
   /**
    * Present if the disk or the machine failed while the state was built. In this case the code is not to blame, and the running object is
    * not affected.
    */
   readonly machine?: ErrorCode
-  /** True if the conversion of an entry took too long while the state was built. */
-  readonly isLate?: boolean
 }
 
 /** The part of pino's Logger that the runtime uses. */

@@ -24,7 +24,7 @@ import {
   type Lineage
 } from '../../version-log/version-log.js'
 import { rollbackTargetOf } from '../versions/history.js'
-import { isLeftOut } from '../introduce/leave-out.js'
+import { isLeftOut } from '../introduce/probation.js'
 import { isSwitching, occupiesLimit, type Phase } from '../phase.js'
 import type { Goal } from './host-state.js'
 import { codeOf } from './programs.js'

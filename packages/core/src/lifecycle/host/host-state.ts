@@ -56,13 +56,9 @@ export interface HostState {
   upMonoMs: number
   /** Crashes since the start of the peer. */
   crashes: number
-  /** The last few crashes that the object itself caused, oldest first. `caller` made the call that led to the crash, if known. */
-  objectCrashes: ReadonlyArray<{
-    readonly monoMs: number
-    readonly caller: string | undefined
-    readonly mayBeByStranger: boolean
-  }>
-  /** The number of crashes and failed starts in a row that neither unloading a version nor a rollback can end; see `CrashLoop`. */
+  /** The last few crashes of the running code, oldest first. */
+  objectCrashes: ReadonlyArray<{ readonly monoMs: number; readonly cause: string }>
+  /** The number of failed starts and of exits outside any call, in a row; see `isLooping`. */
   loopCrashes: number
   /** The cause of the last of these crashes. */
   loopCause: string | undefined

@@ -4,10 +4,10 @@ import { trustGate } from '../../gates/trust-gate.js'
 import type { HostPlan, SwitchStage } from '../../host-plan/host-plan.js'
 import { classAt } from '../../version-log/version-log.js'
 import { ensureBundle } from '../introduce/bundles.js'
-import { backoffMs, type Timing } from '../config.js'
+import { backoffMs, isFinalFailure, type Timing } from '../config.js'
 import { isBeingBuilt } from '../introduce/building.js'
 import { bundlesOf, isSameHost, planOf } from './goal.js'
-import { withdrawSuspect } from './host-exited.js'
+import { failIntroduction } from '../introduce/probation.js'
 import type { SwitchOutcome } from '../input.js'
 import { isStopped, isSwitching, type Phase } from '../phase.js'
 import { recordUpgradeTo, leave } from '../upgrade/record-upgrade.js'
@@ -15,7 +15,8 @@ import { stopOf } from '../versions/stop.js'
 import { needsRefusedProgram } from './programs.js'
 import { rehearsePendingAgain } from './service-config.js'
 import { countHostCrash, goalNow } from './supervise.js'
-import { failedOnTrial, recordUnreadableData, rollbackFailed } from '../trial/trial.js'
+import { crashesMax } from '../trial/health.js'
+import { failTrial, recordUnreadableData, rollbackFailed } from '../trial/trial.js'
 import type { Goal, SwitchPurpose } from './host-state.js'
 import type { PeerState } from '../state.js'
 import { nextEffectId, progressOf, setPhase, wakeAtMono, type Turn } from '../turn.js'
@@ -119,12 +120,11 @@ function reached(turn: Turn, goal: Goal): void {
     const { version, phase } = progress
     if (phase === 'introducing' && version <= goal.high && version > goal.object) {
       if (isBeingBuilt(state, version)) {
-        const slow = progress.isLocal === true ? '; this takes so long that other peers no longer wait for it' : ''
+        const slow = progress.isBuildSlow ? '; this takes so long that other peers no longer wait for it' : ''
         progress.reason = `its state is being built while the old version runs${slow}`
         continue
       }
       progress.watchedMonoMs = turn.now.monoMs
-      progress.probationRestarts = 0
       progress.attempt = 0
       setPhase(turn, version, 'probation')
     } else if (isSwitching(phase) && phase !== 'rollingBack' && version === goal.object) {
@@ -185,21 +185,18 @@ export function switched(turn: Turn, outcome: SwitchOutcome): void {
   if (switching.plan.configChanges !== host.configChanges) host.retryMonoMs = 0
 }
 
-/**
- * A failed switch is a local failure, which does not stop other peers (decision 103). The version has passed its rehearsal on an empty
- * state, so this peer's data may be the cause, and any caller can have written that data.
- */
+type SwitchFailure = Extract<SwitchOutcome, { ok: false }>
+
 function switchFailed(
   turn: Turn,
   switching: NonNullable<PeerState['host']['switching']>,
-  outcome: { cause: string; transient?: boolean; stateVersion: number | undefined; step?: number }
+  outcome: SwitchFailure
 ): void {
   const { state, now } = turn
   const { timing } = state.config
   const { host } = state
   const { purpose, version } = switching
   const isResourceShortage = outcome.transient === true && !switching.isCancelled
-  const isProgramStart = switching.plan.object.program !== undefined && switching.stage === 'opened'
   if (purpose === 'upgrade' && version !== undefined) {
     const moved =
       outcome.stateVersion === switching.plan.object.version &&
@@ -210,17 +207,12 @@ function switchFailed(
     else if (walk !== undefined && switching.isCancelled) abortWalk(turn, walk)
     else if (walk !== undefined) walkFailed(turn, walk, outcome.step)
     else if (switching.isCancelled) setPhase(turn, version, 'introduced')
-    else upgradeFailed(turn, version, outcome.cause, isResourceShortage)
+    else upgradeFailed(turn, version, outcome)
   } else if (switching.isCancelled) {
     // The phase needs no update here: the halt or failure that cancelled the switch has already set it.
   } else if (purpose === 'introduce' && version !== undefined && isComplete(turn, switching.plan)) {
-    // If the machine lacked resources, that must not count as a failure of the version (§1).
-    if (!isResourceShortage)
-      setPhase(turn, version, 'introduceFailed', {
-        cause: outcome.cause,
-        reason: outcome.cause,
-        isLocal: true
-      })
+    if (isFinalFailure(timing, ++progressOf(state, version).attempt, outcome))
+      failIntroduction(turn, version, outcome.cause)
   }
   // If the stored state is already at the old version, the rollback has succeeded. Only the host still needs to start.
   if (purpose === 'rollBack' && outcome.stateVersion !== switching.plan.object.version)
@@ -228,13 +220,20 @@ function switchFailed(
   if (host.status === 'down' || isResourceShortage || (purpose !== 'upgrade' && purpose !== 'introduce')) {
     host.failures++
     host.retryMonoMs = now.monoMs + backoffMs(timing, host.failures)
-    if (purpose === 'start' && !isResourceShortage) {
-      countHostCrash(turn, outcome.cause)
-      withdrawSuspect(turn, outcome.cause, true)
-      const progress = state.versions.get(state.running)
-      if (progress?.phase === 'trial' && isProgramStart) failedOnTrial(turn, progress, outcome.cause, 'unknown')
-    }
+    if (purpose === 'start' && !isResourceShortage) startFailed(turn, switching.plan, outcome)
   }
+}
+
+/** If the host fails to start twice, the newest uncommitted code in it has failed. This holds even if its health checks are off. */
+function startFailed(turn: Turn, plan: HostPlan, { cause, wasKilled }: SwitchFailure): void {
+  const { host, versions, running } = turn.state
+  const future = plan.future.at(-1)?.revision
+  if (future === undefined) countHostCrash(turn, cause)
+  const progress = versions.get(future ?? running)
+  if (progress === undefined || host.failures < crashesMax || wasKilled === true) return
+  if (future === undefined) return failTrial(turn, progress, `it does not start: ${cause}`)
+  failIntroduction(turn, future, cause)
+  progress.isSuspected = true
 }
 
 /** Whether all bundles of a plan are on the disk. If one is missing, a failed start must not be blamed on the version. */
@@ -246,22 +245,13 @@ function codeOf(state: PeerState, version: number): number {
   return state.lineage === undefined ? 0 : classAt(state.log, state.lineage, version).codeVersion
 }
 
-/**
- * Retries the upgrade after a pause, or marks the version as `failed` after too many attempts.
- *
- * @param isResourceShortage true if the machine lacked resources. Such failures increase the backoff, but never mark the version as `failed` (§1)
- */
-function upgradeFailed(turn: Turn, version: number, cause: string, isResourceShortage: boolean): void {
+/** Marks the version as `failed`, or retries the upgrade after a pause if the machine was at fault. */
+function upgradeFailed(turn: Turn, version: number, outcome: SwitchFailure): void {
+  const { cause } = outcome
   const { timing } = turn.state.config
   const progress = progressOf(turn.state, version)
-  progress.attempt++
-  if (progress.attempt >= timing.upgradeAttemptsMax && !isResourceShortage) {
-    return setPhase(turn, version, 'failed', {
-      cause,
-      isLocal: true,
-      reason: `${progress.attempt} attempts failed, the last one: ${cause}`
-    })
-  }
+  if (isFinalFailure(timing, ++progress.attempt, outcome))
+    return setPhase(turn, version, 'failed', { cause, reason: cause })
   const pauseMs = backoffMs(timing, progress.attempt)
   progress.retryMonoMs = turn.now.monoMs + pauseMs
   setPhase(turn, version, 'introduced', { cause })

@@ -1,6 +1,6 @@
 import { chainIdPrefix, classAt, supersederOf } from '../../version-log/version-log.js'
 import { divergedAt } from '../versions/history.js'
-import { isLeftOut } from '../introduce/leave-out.js'
+import { isLeftOut } from '../introduce/probation.js'
 import { isSkipped } from '../versions/skipped-versions.js'
 import { isKeptOut, keptOutReason } from '../versions/stop.js'
 import { comparePhases, isFailurePhase, occupiesLimit } from '../phase.js'

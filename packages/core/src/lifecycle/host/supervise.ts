@@ -3,15 +3,13 @@ import type { Goal } from './host-state.js'
 import { isSwitching } from '../phase.js'
 import { effectivePolicy } from '../policy/policy.js'
 import type { PeerState } from '../state.js'
+import { keepsCrashing } from '../trial/health.js'
 import { setPhase, wakeAtMono, type Turn } from '../turn.js'
 
-/** After this many crashes in a row, the peer reports a crash loop. */
+/** After this many failed starts or exits outside any call, the host counts as unable to stay up. */
 const loopFrom = 5
 
-/**
- * Describes a host that keeps crashing, while the peer has no new version to unload and cannot roll back. The running version is either
- * committed, or is held after a failed trial.
- */
+/** Describes a running version that keeps crashing. */
 export interface CrashLoop {
   readonly crashes: number
   readonly cause: string
@@ -29,7 +27,22 @@ export function watchCrashLoop(turn: Turn): void {
 }
 
 /** Returns the current crash loop of this peer, or undefined if its host does not keep crashing (R18). */
-export function crashLoopOf({ host, config }: Readonly<PeerState>, monoMs: number): CrashLoop | undefined {
+export function crashLoopOf(state: Readonly<PeerState>, monoMs: number): CrashLoop | undefined {
+  const recent = recentCrashes(state, monoMs)
+  const last = recent[keepsCrashing.times - 1]
+  return restartLoopOf(state, monoMs) ?? (last && { crashes: recent.length, cause: last.cause, staysDown: false })
+}
+
+export function recordObjectCrash({ state: { host }, now }: Turn, cause: string): void {
+  host.objectCrashes = [...host.objectCrashes, { monoMs: now.monoMs, cause }].slice(-keepsCrashing.times)
+}
+
+/** Returns the recent crashes of the running code, oldest first. At most `keepsCrashing.times` are kept. */
+export function recentCrashes({ host }: Readonly<PeerState>, monoMs: number): PeerState['host']['objectCrashes'] {
+  return host.objectCrashes.filter(each => each.monoMs >= monoMs - keepsCrashing.withinMs)
+}
+
+function restartLoopOf({ host, config }: Readonly<PeerState>, monoMs: number): CrashLoop | undefined {
   const { keptDown, loopCrashes: crashes, lastError } = host
   if (keptDown !== undefined) return { crashes: keptDown.crashes, cause: keptDown.cause, staysDown: true }
   if (crashes < loopFrom || lastCrashIsOver(host, config.timing.retryMaxMs, monoMs)) return undefined
@@ -37,12 +50,12 @@ export function crashLoopOf({ host, config }: Readonly<PeerState>, monoMs: numbe
 }
 
 /**
- * Whether the host is in a `CrashLoop`, so that only an upgrade can help. The peer then does not load a new version in advance, because the
+ * Whether the host cannot stay up, so that only an upgrade can help. The peer then does not load a new version in advance, because the
  * new version could be blamed for the crashes. The peer upgrades directly instead. That disturbs no caller, because the host answers no
  * calls anyway (decision 51).
  */
 export function isLooping({ state, now }: Turn): boolean {
-  return crashLoopOf(state, now.monoMs) !== undefined
+  return restartLoopOf(state, now.monoMs) !== undefined
 }
 
 /** Returns the versions that the host must serve now. During a crash loop, versions above the running one are left out. */
@@ -64,36 +77,28 @@ function lastCrashIsOver(host: PeerState['host'], runsWellAfterMs: number, monoM
 
 /**
  * Counts a crash or a failed start of the host towards the `restartLimit` of the local policy. At that limit, the host is no longer
- * restarted. A crash is ignored if uncommitted code may have caused it, because the peer can remove such code or roll back.
- *
- * @param suspect the contract revision whose code caused the crash, if known
- * @param mayBeByCaller whether a caller may have caused the crash, although it could not be traced to a call
+ * restarted. Nothing is counted during a trial, because the peer can roll back.
  */
-export function countHostCrash(turn: Turn, cause: string, suspect?: number, mayBeByCaller = false): void {
+export function countHostCrash(turn: Turn, cause: string): void {
   const { state, now } = turn
   const { host } = state
   if (!isObjectCommitted(state) && !isHeldOnTrial(state)) {
     host.loopCrashes = 0
     return
   }
-  if (suspect === undefined ? hasFuture(host) : suspect !== host.plan?.object.revision) return
   host.loopCrashes++
   host.loopCause = cause
-  if (host.loopCrashes >= loopFrom) releaseSuspects(turn, mayBeByCaller)
+  if (host.loopCrashes >= loopFrom) releaseSuspects(turn)
   const { restartLimit } = effectivePolicy(state)
   if (restartLimit === undefined || host.loopCrashes < restartLimit) return
   host.keptDown = { crashes: host.loopCrashes, cause, sinceWallMs: now.wallMs }
   turn.entries.push({ type: 'hostKeptDown', crashes: host.loopCrashes, cause, atMs: now.wallMs })
 }
 
-/**
- * Retries the versions that were unloaded because they seemed to crash the host. The host still crashes, so they were not the cause.
- * If a caller may have caused the crash, only local failures are retried. Otherwise that caller could open the health gates of other peers.
- */
-function releaseSuspects(turn: Turn, mayBeByCaller: boolean): void {
-  for (const { version, phase, isSuspected, isLocal } of turn.state.versions.values())
-    if (phase === 'introduceFailed' && isSuspected && (isLocal === true || !mayBeByCaller))
-      setPhase(turn, version, 'known')
+/** Retries the versions that were unloaded because they seemed to crash the host. The host still crashes, so they were not the cause. */
+function releaseSuspects(turn: Turn): void {
+  for (const { version, phase, isSuspected } of turn.state.versions.values())
+    if (phase === 'introduceFailed' && isSuspected) setPhase(turn, version, 'known')
 }
 
 function isObjectCommitted({ versions, running }: PeerState): boolean {
@@ -106,19 +111,12 @@ function isHeldOnTrial({ versions, running }: PeerState): boolean {
   return versions.get(running)?.trial?.failure !== undefined
 }
 
-/**
- * Whether the host also serves a version that is newer than its object. A crash without a known cause can then be the fault of the newer
- * version.
- */
-function hasFuture({ goal }: PeerState['host']): boolean {
-  return goal !== undefined && goal.high > goal.object
-}
-
 /** Resets the crash counts, so that the host restarts immediately. Called at an operator's request or when the running version changes. */
 export function resetCrashCounts(turn: Turn): void {
   const { host } = turn.state
   if (host.keptDown !== undefined) turn.entries.push({ type: 'hostReleased' })
   host.keptDown = undefined
+  host.objectCrashes = []
   host.loopCrashes = 0
   host.failures = 0
   host.retryMonoMs = 0

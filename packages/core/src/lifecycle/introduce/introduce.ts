@@ -5,17 +5,17 @@ import { loadingGates } from '../../gates/all-gates.js'
 import { supersederOf, upgradeAt } from '../../version-log/version-log.js'
 import { maybeMarkBuildAsSlow } from './building.js'
 import { ensureClass, ensureFunctions } from './bundles.js'
-import { backoffMs } from '../config.js'
+import { backoffMs, isFinalFailure } from '../config.js'
 import { isServableBefore, planBack, planOf } from '../host/goal.js'
 import { refusedProgram } from '../host/programs.js'
 import { rollbackTargetOf } from '../versions/history.js'
-import { isLeftOut, isLeftOutPermanently, leftOutWords, maybeServeAgain } from './leave-out.js'
+import { failIntroduction, isLeftOut, isLeftOutPermanently, maybeServeAgain } from './probation.js'
 import type { LoadOutcome } from '../input.js'
 import type { PreflightStep } from './machine.js'
 import { isSwitching } from '../phase.js'
 import { preflight } from './preflight.js'
 import { waitForTurn } from './ramp.js'
-import { isLooping } from '../host/supervise.js'
+import { isLooping, recentCrashes } from '../host/supervise.js'
 import { isStuckRollingBack } from '../trial/trial.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { nextEffectId, setPhase, wakeAtMono, type Turn } from '../turn.js'
@@ -90,6 +90,7 @@ function introduce(turn: Turn, progress: VersionProgress): void {
     if (!isClear(turn, progress, 'fetch')) return
     progress.isRehearsed = false
     progress.ramp = undefined
+    progress.probation.crashesBefore = recentCrashes(state, now.monoMs).length
     setPhase(turn, version, upgrade === undefined ? 'introducing' : 'fetching')
   }
   if (progress.phase === 'fetching' && upgrade !== undefined) {
@@ -117,13 +118,9 @@ function introduce(turn: Turn, progress: VersionProgress): void {
   }
   if (progress.phase === 'introducing') {
     maybeMarkBuildAsSlow(turn, progress)
-    const { leftOut } = progress
-    progress.reason =
-      isLeftOut(progress) && leftOut !== undefined
-        ? leftOutWords(leftOut, now)
-        : (closedGate(turn, version) ?? pauseOfHost(turn))
-    // Peers of other classes wait for this peer, even if the version leaves its class unchanged. A caller must not prolong that wait.
-    if (upgrade === undefined ? isBlockedByCallers(state, version) : skipsProbation(turn, version)) {
+    progress.reason = closedGate(turn, version) ?? pauseOfHost(turn)
+    // Peers of other classes wait for this peer, even if the version leaves its class unchanged.
+    if (upgrade === undefined ? isBlockedByFailure(state, version) : skipsProbation(turn, version)) {
       progress.missedProbation = true
       setPhase(turn, version, 'introduced')
     }
@@ -135,11 +132,11 @@ function introduce(turn: Turn, progress: VersionProgress): void {
 function skipsProbation(turn: Turn, version: number): boolean {
   const { state } = turn
   const isServable = state.lineage !== undefined && isServableBefore(state, state.lineage, version)
-  return !isServable || isLooping(turn) || isBlockedByCallers(state, version)
+  return !isServable || isLooping(turn) || isBlockedByFailure(state, version)
 }
 
-/** Whether a lasting failure that one caller can cause keeps this peer from serving the version. */
-function isBlockedByCallers(state: PeerState, version: number): boolean {
+/** Whether a lasting failure keeps this peer from serving the version. */
+function isBlockedByFailure(state: PeerState, version: number): boolean {
   return isStuckRollingBack(state) || isLeftOutPermanently(state, version)
 }
 
@@ -212,14 +209,13 @@ export function rehearsed(turn: Turn, progress: VersionProgress, outcome: LoadOu
     progress.isRehearsed = true
   } else if (outcome.needsConfig === true) {
     progress.neededConfig = outcome.cause
-  } else if (outcome.transient) {
+  } else if (!isFinalFailure(turn.state.config.timing, progress.attempt + 1, outcome)) {
     progress.attempt++
     progress.cause = outcome.cause
     progress.reason = `its rehearsal could not run: ${outcome.cause}; it is retried`
     progress.retryMonoMs = turn.now.monoMs + backoffMs(turn.state.config.timing, progress.attempt)
   } else {
-    const { cause, mayBeByOverload = false } = outcome
-    setPhase(turn, progress.version, 'introduceFailed', { cause, reason: cause, isLocal: mayBeByOverload })
+    failIntroduction(turn, progress.version, outcome.cause)
   }
 }
 
@@ -233,6 +229,9 @@ function watch(turn: Turn, progress: VersionProgress, probationMs: number): void
   const endsAt = progress.watchedMonoMs + probationMs
   if (isUnloaded(turn, progress.version)) progress.missedProbation = true
   progress.reason = `watching the new code for crashes for ${durationWords(probationMs)}`
+  const { probes, missedBefore } = progress.probation
+  // After a missed probe, the next probes decide.
+  if (probes.missed > 0 && !missedBefore && !progress.missedProbation) return
   if (turn.now.monoMs < endsAt) wakeAtMono(turn, endsAt)
   else if (turn.state.host.status === 'up') {
     // Discard any unanswered probe. From now on, the probe calls the running version, to get a baseline for judging the new version.

@@ -19,7 +19,7 @@ import { wakeAtMono, type Turn } from '../turn.js'
 //
 // - A peer that fails leaves the queue. Enough failures close the health gate, which stops the remaining peers.
 // - A peer that has already begun counts as a canary, whatever its position.
-// - A peer that has skipped the probation proves nothing, and keeps its place. A caller can cause the skip by crashing the service.
+// - A peer that has skipped the probation proves nothing, and keeps its place.
 // - A peer that is silent for `unreachableAfterMs` leaves the queue.
 // - Peers that never begin cannot block the queue, because the canary group doubles after each period (`introduceOverMs` plus the
 //   probation). So a thousand such peers delay the others by ten periods.

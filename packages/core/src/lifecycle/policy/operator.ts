@@ -1,5 +1,7 @@
+import { isPaused } from '../../gates/pause.js'
 import type { OperatorCommand } from '../../journal/entries.js'
 import { chainIdPrefix } from '../../version-log/version-log.js'
+import { isFailurePhase } from '../phase.js'
 import { holdAll } from './policy.js'
 import { stopOf } from '../versions/stop.js'
 import { recordResume } from '../versions/stops.js'
@@ -24,16 +26,18 @@ export function applyOperatorOrder(turn: Turn, word: OperatorCommand, version: n
   }
   const progress = state.versions.get(version)
   if (progress === undefined) return
+  // An approval passes only a pause that the operator can know of. An earlier approval does not.
+  if ((word === 'approve' || word === 'goNow') && isPaused(state, progress, turn.now))
+    applyOperatorOrder(turn, 'passPause', version)
+  const endsOnlyHold = progress.held && version > state.running && !isFailurePhase(progress.phase)
   // Discard the result of any running schedule evaluation, because it predates the operator's command.
   state.rosterRevision++
   state.schedulesRestMonoMs = -Infinity
   progress.schedule = undefined
   applyOrder(progress, word)
   if (word === 'approve') approveTrial(turn, progress)
-  // A failure that strangers may have caused stays local, even if the operator then rolls back (decision 103).
-  const isLocal = progress.trial?.failure !== undefined && !progress.trial.isBlamed
-  if (word === 'rollBack') rollBack(turn, version, 'an operator requested a rollback', isLocal)
-  if (word !== 'resume') return
+  if (word === 'rollBack') rollBack(turn, version, 'an operator requested a rollback')
+  if (word !== 'resume' || endsOnlyHold) return
   restartTrialChecks(turn, progress)
   progress.attempt = 0
   progress.retryMonoMs = 0
@@ -54,6 +58,7 @@ export function foldOrder({ versions }: PeerState, version: number, word: Operat
 function applyOrder(progress: VersionProgress, word: OperatorCommand): void {
   if (word === 'approve') progress.approved = true
   if (word === 'goNow') progress.goNow = true
+  if (word === 'passPause') progress.passesPause = true
   if (word === 'hold') progress.held = true
   if (word === 'resume') progress.held = false
 }

@@ -31,21 +31,20 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
     entries.push({ type: 'walk', from, version: to, chainId: chainId(to) })
   }
   // A resume resets the count of failed trials, so it must come before the entries that restore this count.
-  for (const [version, { order, isByOperator, monoMs }] of state.resumedHere) {
+  for (const [version, { order, isByOperator, isExcused, monoMs }] of state.resumedHere) {
     const atMs = now.wallMs - Math.max(0, now.monoMs - monoMs)
     const resumed = { type: 'resumed', version, chainId: chainId(version), atMs } as const
-    if (order !== undefined) entries.push({ ...resumed, order })
+    if (order !== undefined) entries.push({ ...resumed, order, ...(isExcused && { isExcused }) })
     if (isByOperator) entries.push(resumed)
   }
   for (const progress of state.versions.values()) {
-    const { version, phase, cause, attempt, readyMs, isLocal, missedProbation, approved, held, goNow, rehearsal } =
-      progress
+    const { version, phase, cause, attempt, readyMs, missedProbation, approved, held, goNow, rehearsal } = progress
     entries.push({
       type: 'phase',
       version,
       chainId: chainId(version),
       phase,
-      ...defined({ cause, attempt: attempt === 0 ? undefined : attempt, readyMs, isLocal, missedProbation }),
+      ...defined({ cause, attempt: attempt === 0 ? undefined : attempt, readyMs, missedProbation }),
       ...defined({ pastFailure: progress.pastFailure })
     })
     const of = { version, chainId: chainId(version) }
@@ -54,6 +53,7 @@ export function compactEntries(state: Readonly<PeerState>, now: Now): readonly J
     if (trial !== undefined) entries.push({ type: 'trial', ...of, ...trial })
     if (approved) entries.push({ type: 'operator', word: 'approve', ...of })
     if (goNow) entries.push({ type: 'operator', word: 'goNow', ...of })
+    if (progress.passesPause) entries.push({ type: 'operator', word: 'passPause', ...of })
     if (held) entries.push({ type: 'operator', word: 'hold', ...of })
   }
   const { keptDown } = state.host

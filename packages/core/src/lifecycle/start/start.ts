@@ -12,7 +12,8 @@ import { updateRanVersions } from '../versions/skipped-versions.js'
 import { isSwitching } from '../phase.js'
 import { replayUnusedTime } from '../retire/unused-time.js'
 import type { PeerState, VersionProgress } from '../state.js'
-import { foldResumed, foldTrial } from '../trial/trial-journal.js'
+import { foldResumed } from '../versions/stops.js'
+import { foldTrial } from '../trial/trial-journal.js'
 import { abortWalk, isWalkStopped, walkTo } from '../upgrade/multi-version-upgrade.js'
 import { endWalk, newProgress, newRehearsal, setPhase, type Turn } from '../turn.js'
 
@@ -110,7 +111,6 @@ function fold(state: PeerState, entry: JournalEntry, { wallMs, monoMs }: Now): v
       progress.cause = entry.cause
       progress.attempt = entry.attempt ?? 0
       progress.readyMs = entry.readyMs
-      progress.isLocal = entry.isLocal
       progress.pastFailure = entry.pastFailure
       progress.missedProbation = entry.missedProbation
       endWalk(state, entry.version, entry.phase)
@@ -146,12 +146,7 @@ function fold(state: PeerState, entry: JournalEntry, { wallMs, monoMs }: Now): v
       state.restoring = { version: entry.version, chainId: entry.chainId }
       break
     case 'resumed':
-      state.resumedHere.set(entry.version, {
-        order: entry.order ?? state.resumedHere.get(entry.version)?.order,
-        isByOperator: entry.order === undefined,
-        monoMs: monoMs - Math.max(0, wallMs - entry.atMs)
-      })
-      foldResumed(state, entry.version)
+      foldResumed(state, entry, { wallMs, monoMs })
       break
     case 'hostKeptDown':
       state.host.keptDown = { crashes: entry.crashes, cause: entry.cause, sinceWallMs: entry.atMs }

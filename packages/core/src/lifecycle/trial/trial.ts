@@ -4,11 +4,10 @@ import { healthPolicyOf } from '../../descriptor/health.js'
 import { healthGate } from '../../gates/health-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { upgradeAt } from '../../version-log/version-log.js'
-import { hasTrialEvidence, isByDirectCall, mayBeByStranger } from './evidence.js'
-import { isSuspect, noCalls, toBefore } from './error-rate.js'
-import { countCrash, judgeTrial, type TrialWatch } from './health.js'
+import { noCalls } from './error-rate.js'
+import { isSuspect, judgeHealth, keptCrashingBefore, missingEvidence, type TrialWatch } from './health.js'
 import { resetCrashCounts } from '../host/supervise.js'
-import type { CausedBy, Fact } from '../input.js'
+import type { Fact, FailedCall } from '../input.js'
 import { isSwitching } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { stopOf } from '../versions/stop.js'
@@ -36,13 +35,7 @@ export function endTrials(turn: Turn): void {
   const { unreadable } = trial
   progress.reason = unreadable === undefined ? missing : `it does not roll back by itself: ${unreadable}; ${missing}`
   rememberTrial(turn, progress, trial)
-  const policy = trialPolicy(state, progress.version)
-  const { timeoutMs, idleCommitMs, waitMs } = policy
-  // One caller can keep a trial from ending. Announce such a delay as local, so that it does not stop a rolling upgrade (decision 103).
-  const stableMs = upgradeAt(state.log, state.lineage, progress.version)?.stableMs ?? 0
-  const isLate = now.monoMs - trial.begunMonoMs > waitMs + stableMs + idleCommitMs
-  const isDelayed = isLate && state.host.status === 'up' && !hasTrialEvidence(turn, trial, policy)
-  progress.isLocal = (trial.failure === undefined ? isDelayed : !trial.isBlamed) || undefined
+  const { timeoutMs, idleCommitMs } = trialPolicy(state, progress.version)
   for (const atMs of [timeoutMs, idleCommitMs].map(ms => trial.begunMonoMs + ms))
     if (atMs > now.monoMs) wakeAtMono(turn, atMs)
 }
@@ -55,41 +48,34 @@ function missingForCommit(turn: Turn, progress: VersionProgress, watch: TrialWat
   const policy = healthPolicyOf(upgrade)
   const elapsedMs = now.monoMs - watch.begunMonoMs
   // A version that does not change the class cannot be unhealthy.
-  const judgement = upgrade === undefined ? ({ is: 'healthy' } as const) : judgeTrial(watch, policy, elapsedMs)
-  if (judgement.is === 'unhealthy') {
-    trialFailed(turn, progress, watch, judgement.cause)
-    if (progress.phase !== 'trial') return ''
-  }
+  const cause = upgrade === undefined || watch.approved ? undefined : judgeHealth(watch, policy)
+  if (cause !== undefined) failTrial(turn, progress, cause)
+  if (progress.phase !== 'trial') return ''
   // A failed trial must not end in a commit, even if no rollback exists. Other peers would take that commit for a success.
   if (watch.failure !== undefined && !rollsBackByItself(state, version, watch))
     return heldWords(state, version, watch.failure)
-  const missing = missingHere(turn, progress, (upgrade?.stableMs ?? 0) + policy.waitMs) ?? missingWords(judgement)
+  const evidence = upgrade && missingEvidence(watch, policy, elapsedMs)
+  const missing =
+    missingHere(turn, progress, (upgrade?.stableMs ?? 0) + policy.waitMs) ??
+    (evidence && `not committed yet: ${evidence}`)
   if (missing === undefined) return missingWithoutTimeout(turn, version)
-  const isByOne = watch.crashes.callers.size === 1 || (judgement.is === 'undecided' && judgement.byOne === true)
-  if (policy.timeoutMs === 0 || elapsedMs < policy.timeoutMs || watch.approved || isByOne) return missing
-  trialFailed(turn, progress, watch, `it could not be committed within ${durationWords(policy.timeoutMs)}: ${missing}`)
+  if (policy.timeoutMs === 0 || elapsedMs < policy.timeoutMs || watch.approved) return missing
+  failTrial(turn, progress, `it could not be committed within ${durationWords(policy.timeoutMs)}: ${missing}`)
   return progress.phase === 'trial' ? missing : ''
-}
-
-function missingWords(judgement: ReturnType<typeof judgeTrial>): string | undefined {
-  return judgement.is === 'undecided' ? `not committed yet: ${judgement.missing}` : undefined
 }
 
 function missingHere(turn: Turn, progress: VersionProgress, stableMs: number): string | undefined {
   const { state, now } = turn
   if (state.host.status !== 'up') return `host process is down: ${state.host.lastError ?? 'it is starting'}`
   const stableAt = progress.watchedMonoMs + stableMs
-  if (now.monoMs < stableAt) {
-    wakeAtMono(turn, stableAt)
-    return `its trial must last ${durationWords(stableMs)} before the commit`
-  }
-  const gate = healthGate(state, progress.version, now)
-  return gate.open || gate.cause.kind !== 'failures' ? undefined : `not committed yet: ${gate.reason}`
+  if (now.monoMs >= stableAt) return undefined
+  wakeAtMono(turn, stableAt)
+  return `its trial must last ${durationWords(stableMs)} before the commit`
 }
 
 /**
- * Returns an obstacle to the commit that need not be the version's fault: expired trust metadata, or local failures at other peers. These
- * waits have no timeout, so that an attack on other peers cannot make this peer roll back (decision 103).
+ * Returns an obstacle to the commit that lies outside this peer: expired trust metadata, or failures at other peers. These waits have no
+ * timeout, because no peer rolls back because of a report.
  */
 function missingWithoutTimeout({ state, now }: Turn, version: number): string | undefined {
   const gate = [healthGate(state, version, now), trustGate(state, version, now)].find(each => !each.open)
@@ -100,9 +86,10 @@ function missingWithoutTimeout({ state, now }: Turn, version: number): string | 
  * Handles a failed trial. The peer either rolls back, or keeps the new version and reports the failure. If the old version cannot read
  * the current state, the peer leaves the decision to the operator, because a rollback would make even more calls fail.
  */
-function trialFailed(turn: Turn, progress: VersionProgress, watch: TrialWatch, cause: string): void {
+export function failTrial(turn: Turn, progress: VersionProgress, cause: string): void {
   const { state } = turn
-  const { version } = progress
+  const { version, trial: watch } = progress
+  if (watch === undefined) return
   const policy = trialPolicy(state, version)
   if (rollsBackByItself(state, version, watch)) {
     progress.returns++
@@ -112,15 +99,12 @@ function trialFailed(turn: Turn, progress: VersionProgress, watch: TrialWatch, c
       returns: progress.returns,
       ...defined({ retryAtMs: mayRetry ? turn.now.wallMs + policy.retryAfterMs : undefined })
     })
-    rollBack(turn, version, cause, !hasTrialEvidence(turn, watch, policy))
+    rollBack(turn, version, cause)
     return
   }
-  // The held version keeps running, so evidence against it can still arrive.
-  const isBlamed = watch.isBlamed || hasTrialEvidence(turn, watch, policy)
-  if (watch.failure !== undefined && isBlamed === watch.isBlamed) return
+  if (watch.failure !== undefined) return
   watch.failure = progress.cause = cause
-  watch.isBlamed = isBlamed
-  note(turn, version, { failure: cause, ...defined({ isBlamed: isBlamed || undefined }) })
+  note(turn, version, { failure: cause })
 }
 
 function rollsBackByItself(state: PeerState, version: number, { unreadable }: TrialWatch): boolean {
@@ -131,11 +115,11 @@ function heldWords(state: PeerState, version: number, cause: string): string {
   const remedies = canRollBack(state, version)
     ? `\`instar upgrade back ${version}\` rolls it back, \`approve ${version}\` keeps it`
     : `it cannot be rolled back, so publish a repair; \`instar upgrade approve ${version}\` keeps it`
-  return `it is held on trial because it failed: ${cause}; ${remedies}, \`resume ${version}\` checks again`
+  return `it is held on trial because it failed: ${cause}; it needs a person: ${remedies}, \`resume ${version}\` checks again`
 }
 
 /** Starts to roll back from a trial if the upgrade allows it (§8). Otherwise the peer keeps the version and reports the failure. */
-export function rollBack(turn: Turn, version: number, cause: string, mayBeByStrangers = false): void {
+export function rollBack(turn: Turn, version: number, cause: string): void {
   const { state } = turn
   const progress = state.versions.get(version)
   if (progress?.phase !== 'trial' || version !== state.running || state.lineage === undefined) return
@@ -147,9 +131,9 @@ export function rollBack(turn: Turn, version: number, cause: string, mayBeByStra
     progress.reason = `the upgrade cannot be rolled back, so it runs until another version replaces it: ${cause}`
     return
   }
-  // A crash loop may keep the host down, and the rollback needs a host.
-  if (state.host.keptDown !== undefined || progress.trial?.failure !== undefined) resetCrashCounts(turn)
-  setPhase(turn, version, 'rollingBack', { cause, reason: cause, isLocal: mayBeByStrangers })
+  // The old version starts at once, even if crashes of the new one have delayed the next restart.
+  resetCrashCounts(turn)
+  setPhase(turn, version, 'rollingBack', { cause, reason: cause })
 }
 
 /**
@@ -191,35 +175,44 @@ export function recordUnreadableData(turn: Turn, plan: number, cause: string): v
   note(turn, running, { unreadable: cause })
 }
 
-/** Stores the latest call statistics. Also writes the pre-upgrade baseline to the journal, once per trial. */
+/** Stores the latest call statistics of a version. Also writes the baseline of a trial to the journal, once. */
 export function recordCallFigures(turn: Turn, fact: Extract<Fact, { fact: 'health' }>): void {
   const { state } = turn
+  const { figures, lastError, before = noCalls } = fact
   const progress = state.versions.get(fact.version)
-  const watch = progress?.trial
-  if (progress?.phase !== 'trial' || fact.version !== state.running || watch === undefined) return
+  if (progress === undefined) return
+  if (fact.version > state.running) Object.assign(progress.probation, { figures, lastError, before })
+  const watch = progress.trial
+  if (fact.version !== state.running || watch === undefined) return
   if (watch.before === undefined) {
     // A peer that was killed during its switch has lost the baseline. Assume no errors, because a rollback is safer than a blind commit.
-    watch.before = toBefore(fact.before ?? { ...noCalls, trusted: noCalls })
+    watch.before = before
     note(turn, fact.version, { before: watch.before })
   }
   if (fact.round !== watch.round) return
-  watch.figures = fact.figures
+  watch.figures = figures
+  watch.lastError = lastError
   watch.answered = fact.answered
   if (watch.wasSuspect || !isSuspect(watch, trialPolicy(state, fact.version))) return
   watch.wasSuspect = true
   note(turn, fact.version, { wasSuspect: true })
 }
 
-/**
- * Records that the object on trial crashed its host or failed to serve an older version (§15). The `stableMs` period restarts only if no
- * known caller triggered the failure. Otherwise a caller could delay the commit forever.
- */
-export function failedOnTrial(turn: Turn, progress: VersionProgress, cause: string, by: CausedBy | undefined): void {
-  const caller = by === 'unknown' ? undefined : by?.caller
-  if (caller === undefined) progress.watchedMonoMs = turn.now.monoMs
-  if (progress.trial === undefined || (progress.trial.strangersCrashedBefore && mayBeByStranger(turn, by))) return
-  countCrash(progress.trial, cause, caller, by !== undefined && !isByDirectCall(by))
-  if (by === undefined) progress.trial.crashes.isOutsideCalls = true
+/** Counts a crash against the version on trial, and starts its `stableMs` period again. Does nothing if the trial ignores crashes. */
+export function crashedOnTrial(turn: Turn, cause: string, call?: FailedCall): void {
+  const { state } = turn
+  const trial = state.versions.get(state.running)?.trial
+  if (trial === undefined || trial.approved || trial.failure !== undefined) return
+  if (keptCrashingBefore(trial) || trialPolicy(state, state.running).off) return
+  trial.lastCrash = { cause, call }
+  note(turn, state.running, { crashes: ++trial.crashes })
+  restartStablePeriod(turn)
+}
+
+/** Starts the `stableMs` period of a trial again. A fault of the machine does not count against the version, but proves nothing either. */
+export function restartStablePeriod({ state, now }: Turn): void {
+  const progress = state.versions.get(state.running)
+  if (progress?.phase === 'trial') progress.watchedMonoMs = now.monoMs
 }
 
 /** Restarts the trial's health checks after a `resume`. */
@@ -230,17 +223,13 @@ export function restartTrialChecks(turn: Turn, progress: VersionProgress): void 
   trial.figures = undefined
   trial.wasSuspect = false
   trial.answered = 0
-  trial.crashes.own = 0
-  trial.crashes.isOutsideCalls = false
-  trial.crashes.callers.clear()
-  trial.crashes.witnesses.clear()
+  trial.crashes = 0
   trial.probes.missed = 0
   trial.begunMonoMs = turn.now.monoMs
   trial.failure = undefined
-  trial.isBlamed = false
   progress.cause = undefined
   progress.watchedMonoMs = turn.now.monoMs
-  note(turn, version, { failure: '', lastedMs: 0, wasSuspect: false })
+  note(turn, version, { failure: '', lastedMs: 0, crashes: 0, wasSuspect: false })
 }
 
 export function approveTrial(turn: Turn, progress: VersionProgress): void {
@@ -248,7 +237,6 @@ export function approveTrial(turn: Turn, progress: VersionProgress): void {
   if (progress.phase !== 'trial' || trial === undefined) return
   trial.approved = true
   trial.failure = undefined
-  trial.isBlamed = false
   progress.cause = undefined
   note(turn, version, { approved: true, failure: '' })
 }

@@ -70,10 +70,10 @@ export function stepOf(place: number): number {
   return place === 0 ? 0 : (placeSteps.find(step => place < step) ?? 1)
 }
 
-/** Whether a peer announces that it keeps running a version whose trial has failed. */
+/** Whether a peer announces that it still runs a version that has failed. */
 export function isHeld({ versions }: Announcement, version: number): boolean {
   const progress = versions.find(each => each.version === version)
-  return progress?.phase === 'trial' && progress.hasFailed === true
+  return progress?.phase === 'rollingBack' || progress?.hasFailed === true
 }
 
 /** Returns the `PeerCount` rows, sorted by each row's lowest peer id. A peer at roll-out position 0 gets its own row. */

@@ -5,7 +5,7 @@ import { rollbackTargetOf } from '../versions/history.js'
 import { updateRanVersions } from '../versions/skipped-versions.js'
 import { lowestAfterRollback } from '../host/goal.js'
 import { retireBelow } from '../retire/retire.js'
-import { resetCrashCounts } from '../host/supervise.js'
+import { recentCrashes, resetCrashCounts } from '../host/supervise.js'
 import { inheritProbeBaseline } from '../trial/probe.js'
 import { beginTrial } from '../trial/trial-journal.js'
 import { startAgain, stopWork } from '../versions/start-again.js'
@@ -28,6 +28,7 @@ export function recordUpgradeTo(turn: Turn, version: number): void {
   state.running = version
   updateRanVersions(state)
   turn.entries.push({ type: 'running', version, chainId: chainIdPrefix(state.log, version) ?? '' })
+  const crashesBefore = recentCrashes(state, turn.now.monoMs).length
   // Crashes of the old code do not count against the new one.
   if (state.lineage !== undefined && upgradeAt(state.log, state.lineage, version) !== undefined) resetCrashCounts(turn)
   setPhase(turn, version, 'trial')
@@ -35,7 +36,7 @@ export function recordUpgradeTo(turn: Turn, version: number): void {
   if (progress !== undefined) {
     progress.watchedMonoMs = turn.now.monoMs
     progress.attempt = 0
-    beginTrial(turn, progress)
+    beginTrial(turn, progress, crashesBefore)
   }
 }
 
@@ -46,7 +47,7 @@ export function recordUpgradeTo(turn: Turn, version: number): void {
 export function leave(turn: Turn, version: number): void {
   const { state } = turn
   const progress = progressOf(state, version)
-  const { cause, isLocal } = progress
+  const { cause } = progress
   const { lineage } = state
   const missed = `it has missed the commands of the trial of version ${version}`
   if (lineage !== undefined) retireBelow(turn, lowestAfterRollback(state, lineage), missed)
@@ -54,7 +55,7 @@ export function leave(turn: Turn, version: number): void {
   state.running = rollbackTargetOf(state, version)
   updateRanVersions(state)
   turn.entries.push({ type: 'running', version: state.running, chainId: chainIdPrefix(state.log, state.running) ?? '' })
-  setPhase(turn, version, 'rolledBack', defined({ cause, reason: cause, isLocal }))
+  setPhase(turn, version, 'rolledBack', defined({ cause, reason: cause }))
   if (lineage === undefined) return
   reintroduceRepair(turn, version, lineage)
   if (upgradeAt(state.log, lineage, version)?.back === 'exact') keepWalkedVersions(turn, version, lineage)

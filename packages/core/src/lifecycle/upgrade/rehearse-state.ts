@@ -158,7 +158,7 @@ export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: R
     rehearsal.retryMonoMs = now.monoMs + backoffMs(state.config.timing, rehearsal.attempt)
   } else if (isDue(progress)) {
     const reason = `its rehearsal on a copy of the state failed: ${outcome.cause}`
-    setPhase(turn, version, 'failed', { cause: outcome.cause, reason, isLocal: true })
+    setPhase(turn, version, 'failed', { cause: outcome.cause, reason })
   }
 }
 

@@ -55,7 +55,7 @@ function selfFacts(state: Readonly<PeerState>, progress: VersionProgress, now: N
     phase,
     place: placeOf(config.peer, entryOf(log, version).chainId),
     callsPerSecond: state.callsPerSecond,
-    ...defined({ stateBytes: machine.facts?.stateBytes }),
+    ...defined({ stateBytes: machine.facts?.stateBytes, freeSinceMs: progress.freeSinceMs }),
     readyMs: (readyMs ?? now.wallMs) + Math.round(standstillMs(progress, now))
   }
 }

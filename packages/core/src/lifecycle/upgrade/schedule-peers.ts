@@ -1,8 +1,11 @@
+import { pausedByOf } from '../../announcement/announcement.js'
+import { defined } from '../../defined.js'
 import { isPlacedBefore } from '../../gates/roll-out-position.js'
 import type { PeerFacts, ScheduleInputs, SelfFacts } from '../../gates/schedule-inputs.js'
 import { countPeers } from '../../roster/count.js'
 import { rollOutPositionOf, type CountedPeer } from '../../roster/counted-peer.js'
 import { groupsOf, phaseAt } from '../../roster/entry.js'
+import { failuresOf } from '../../roster/failures.js'
 import { prefixLength, type SortedList } from '../../roster/sorted-list.js'
 import { byId, type RosterQuery } from '../../roster/tally.js'
 import { classNameAt, entryOf } from '../../version-log/version-log.js'
@@ -70,6 +73,12 @@ type Order = ReadonlyMap<string, SortedList<Placed>>
 const kinds = ['vouched', 'failed others', 'others'] as const
 type Kind = (typeof kinds)[number]
 
+/** A silent peer gives up its position only if it has not tried the version. */
+function keepsPlace({ isReachable, announcement }: CountedPeer, version: number): boolean {
+  const phase = phaseAt(announcement, version) ?? 'known'
+  return isReachable || occupiesLimit(phase) || isFailurePhase(phase)
+}
+
 function kindOf({ isVouched, announcement }: CountedPeer, version: number): Kind {
   if (isVouched) return 'vouched'
   return isFailurePhase(phaseAt(announcement, version) ?? 'known') || isHeld(announcement, version)
@@ -105,7 +114,7 @@ function overstaysIn(state: Readonly<PeerState>, version: number) {
 }
 
 interface Questions {
-  /** The reachable peers of each class, in the order of the roll-out. */
+  /** The peers of each class, in the order of the roll-out. */
   readonly order: (kind: Kind) => RosterQuery<Placed>
   readonly members: RosterQuery<PeerFacts>
   /** All peers that are not in the schedule's `members` input, grouped by their attributes. The map's keys are the attributes as JSON. */
@@ -120,14 +129,18 @@ function questionsOf(
   const { log } = state
   const overstays = overstaysIn(state, version)
   const { chainId } = entryOf(log, version)
-  const classOf = ({ lineage }: CountedPeer) => (lineage === undefined ? undefined : classNameAt(log, lineage, version))
+  const { parameter, isExcused } = failuresOf(state, version)
+  // A resume takes the failed peers out of the count, so schedules do not see them.
+  const classOf = (peer: CountedPeer) =>
+    peer.lineage === undefined || isExcused(peer) ? undefined : classNameAt(log, peer.lineage, version)
   const isMember = (peer: CountedPeer): boolean =>
     (isWholeClass || groupsOf(peer.entry).some(group => self.groups.includes(group))) && classOf(peer) === self.class
   return {
     order: kind => ({
       name: `order of ${kind}`,
       version,
-      keyOf: peer => (peer.isReachable && kindOf(peer, version) === kind ? classOf(peer) : undefined),
+      parameter,
+      keyOf: peer => (keepsPlace(peer, version) && kindOf(peer, version) === kind ? classOf(peer) : undefined),
       listing: {
         itemOf: peer => rollOutPositionOf(chainId, peer),
         isBefore: isPlacedBefore
@@ -144,18 +157,18 @@ function questionsOf(
           const endedMs = waited.endedMs.get(peer.announcement.peer) ?? 0
           const member = toMember(row, peer, overstays(phaseAt(peer.announcement, version), endedMs))
           if (isHeld(peer.announcement, version)) return { ...member, hasFailed: true }
-          const { isLocal } = peer.announcement.versions.find(each => each.version === version) ?? {}
-          const isDelayed = isLocal === true && (member.phase === 'trial' || member.phase === 'rollingBack')
-          return isDelayed ? { ...member, isDelayedByCallers: true } : member
+          const announced = peer.announcement.versions.find(each => each.version === version)
+          const [isBlocked, pausedBy] = [announced?.isBlocked, announced && pausedByOf(announced)]
+          return (isBlocked ?? pausedBy) === undefined ? member : { ...member, ...defined({ isBlocked, pausedBy }) }
         },
         isBefore: (a, b) => a.peer < b.peer,
         isVolatile: true
       }
     },
     rows: {
-      name: 'rows',
+      name: isWholeClass ? 'rows of other classes' : 'rows',
       version,
-      parameter: isWholeClass,
+      parameter,
       keyOf(peer) {
         const className = isMember(peer) ? undefined : classOf(peer)
         if (className === undefined) return undefined

@@ -1,5 +1,6 @@
 import { healthGate } from '../../gates/health-gate.js'
-import { othersServe } from '../../gates/schedule-gate.js'
+import { isPausedBySchedule } from '../../gates/pause.js'
+import { isBlockedHere, othersServe } from '../../gates/schedule-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { nextVersion } from '../host/goal.js'
 import type { Now } from '../input.js'
@@ -14,12 +15,15 @@ import type { Turn } from '../turn.js'
 export function countStandstill({ state, now }: Turn): void {
   const progress = state.versions.get(nextVersion(state) ?? 0)
   if (progress?.readyMs === undefined) return
-  const { version, schedule } = progress
-  const isMoving =
-    schedule?.cause.kind !== 'failures' &&
+  const { version } = progress
+  const isOpen =
     trustGate(state, version, now).open &&
     healthGate(state, version, now).open &&
     othersServe(state, progress, now).open
+  const isFree = isOpen && !isBlockedHere(state, version, now)
+  // A clock that is set back must not prolong the wait.
+  progress.freeSinceMs = isFree ? Math.min(progress.freeSinceMs ?? Infinity, now.wallMs) : undefined
+  const isMoving = isOpen && !isPausedBySchedule(progress)
   progress.standstill = { endedMs: standstillMs(progress, now), sinceMonoMs: isMoving ? undefined : now.monoMs }
 }
 

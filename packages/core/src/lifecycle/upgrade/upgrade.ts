@@ -188,7 +188,10 @@ export function scheduleEvaluated(turn: Turn, progress: VersionProgress, outcome
     progress.schedule = { decision, reason, ...times, ...peers, failuresCount: 0, rosterRevision, cause }
     // Waiting times are costly to track, and serve only to time out slow `members`. So skip them if the schedule has no `members` input.
     const isCounted =
-      waitsFor.length > 0 && canHaveMembers(turn.state, progress.version) && waitsOnlyForStrategy(turn, progress)
+      kind !== 'failures' &&
+      waitsFor.length > 0 &&
+      canHaveMembers(turn.state, progress.version) &&
+      waitsOnlyForStrategy(turn, progress)
     noteWaits(turn.state, progress.waited, isCounted ? waitsFor : [], monoMs)
   } else {
     // Pause the timeouts for other peers. The scheduling function is probably failing there too, so the delay is not their fault.
@@ -214,6 +217,7 @@ export function scheduleEvaluated(turn: Turn, progress: VersionProgress, outcome
  * queue. If those peers timed out meanwhile, all peers would upgrade at once when the obstacle is gone.
  */
 function waitsOnlyForStrategy({ state, now }: Turn, progress: VersionProgress): boolean {
+  if (progress.rehearsal.effect !== undefined) return false
   // A planned multi-version upgrade (`walk`) has already passed the other checks, so only the strategy can delay it.
   return state.walk !== undefined || firstClosed(state, progress, now)?.rule === 'R15'
 }

@@ -17,7 +17,5 @@ export function startAgain(turn: Turn, progress: VersionProgress): void {
   progress.cause = undefined
   progress.rehearsal = { ...newRehearsal(), effect: progress.rehearsal.effect }
   progress.retryTrialMonoMs = undefined
-  progress.witnesses.clear()
-  progress.possibleWitnesses.clear()
   setPhase(turn, progress.version, 'known')
 }

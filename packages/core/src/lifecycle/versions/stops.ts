@@ -1,12 +1,14 @@
 import { chainIdPrefix } from '../../version-log/version-log.js'
-import { endLeaveOut } from '../introduce/leave-out.js'
+import type { JournalEntry } from '../../journal/entries.js'
+import { crashLoopOf } from '../host/supervise.js'
+import type { Now } from '../input.js'
 import { conflictAt, divergedAt } from './history.js'
-import { isFailurePhase, isStopped, isSwitching, type Phase } from '../phase.js'
+import { isFailurePhase, isStopped, isSwitching, type PastFailure, type Phase } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { startAgain, stopWork } from './start-again.js'
 import { decisionWords, divergedWords, isKeptOut, stopOf, type Stop } from './stop.js'
 import { restartTrialChecks, rollBack } from '../trial/trial.js'
-import { newProgress, setPhase, type Turn } from '../turn.js'
+import { newProgress, newWaited, setPhase, type Turn } from '../turn.js'
 import { defined } from '../../defined.js'
 
 /** The phases after a failure. A version leaves them only when it is resumed (§4). A halt does not change them. */
@@ -30,7 +32,7 @@ function stopOrRelease(turn: Turn, progress: VersionProgress): void {
   const stop = stopOf(turn.state, version)
   // The root key holders have rejected the repair. The version has still failed here.
   if (pastFailure !== undefined && stop?.phase !== 'superseded')
-    return setPhase(turn, version, pastFailure.phase, defined({ cause, reason: cause, isLocal: pastFailure.isLocal }))
+    return setPhase(turn, version, pastFailure.phase, defined({ cause, reason: cause }))
   if (stop === undefined) {
     if (isStopped(phase)) startAgain(turn, progress)
     return
@@ -42,10 +44,14 @@ function stopOrRelease(turn: Turn, progress: VersionProgress): void {
   }
 }
 
-function failureToKeep({ resumedHere }: PeerState, { version, phase, cause, isLocal }: VersionProgress) {
-  if (!isFailurePhase(phase)) return {}
-  const afterResume = resumedHere.get(version)?.order
-  return defined({ cause, pastFailure: { phase, ...defined({ isLocal, afterResume }) } })
+function failureToKeep(state: PeerState, { version, phase, cause }: VersionProgress) {
+  return isFailurePhase(phase) ? defined({ cause, pastFailure: { phase, ...resumeMarksOf(state, version) } }) : {}
+}
+
+/** Returns the fields by which other peers know whether a resume order covers a failure at this peer. */
+export function resumeMarksOf({ resumedHere }: PeerState, version: number): Omit<PastFailure, 'phase'> {
+  const { order, isExcused } = resumedHere.get(version) ?? {}
+  return defined({ afterResume: order, isExcused: isExcused === true || undefined })
 }
 
 function appliesTo(state: PeerState, { version, phase }: VersionProgress, stop: Stop): boolean {
@@ -58,6 +64,8 @@ function appliesTo(state: PeerState, { version, phase }: VersionProgress, stop: 
   return stop.phase !== 'halted' || !isIntroduced || unloads
 }
 
+const haltedPrefix = 'it was halted: '
+
 /**
  * Rolls back from a trial if the version is halted or the root key holders have rejected it. During an unresolved fork, the trial continues
  * (R20).
@@ -69,7 +77,7 @@ function endTrial(turn: Turn): void {
   const at = conflictAt(state)
   const halt = state.halted.get(running)
   if (at !== undefined && at <= running) rollBack(turn, running, decisionWords(state, at))
-  else if (halt !== undefined) rollBack(turn, running, `it was halted: ${halt.reason}`)
+  else if (halt !== undefined) rollBack(turn, running, haltedPrefix + halt.reason)
 }
 
 /** Marks a committed version as `diverged` if the root key holders have rejected it. Clears the mark if they reverse their decision. */
@@ -97,25 +105,42 @@ export function applyResumeOrders(turn: Turn): void {
   }
 }
 
+/** Resumes a version at this peer. Without `order`, the peer's own operator has asked for it. */
 export function recordResume(turn: Turn, version: number, order?: string): void {
   const { state, now } = turn
+  const isExcused = (order !== undefined && hasFailedHere(turn, version)) || undefined
+  const chainId = chainIdPrefix(state.log, version) ?? ''
+  const entry = { type: 'resumed', version, chainId, atMs: now.wallMs, ...defined({ order, isExcused }) } as const
+  turn.entries.push(entry)
+  foldResumed(state, entry, now)
+  const progress = state.versions.get(version)
+  if (progress === undefined) return
+  // The failed peers leave the inputs of the schedule. New waiting times also make the roster list its members anew.
+  state.rosterRevision++
+  progress.waited = newWaited()
+  if (progress.trial?.failure !== undefined) restartTrialChecks(turn, progress)
+  if (version > state.running && givenUp.has(progress.phase)) startAgain(turn, progress)
+}
+
+/** Applies the journal entry of a resume to the state. */
+export function foldResumed(state: PeerState, entry: Extract<JournalEntry, { type: 'resumed' }>, now: Now): void {
+  const { version, order, atMs } = entry
+  const before = state.resumedHere.get(version)
   state.resumedHere.set(version, {
-    order: order ?? state.resumedHere.get(version)?.order,
+    order: order ?? before?.order,
     isByOperator: order === undefined,
-    monoMs: now.monoMs
-  })
-  turn.entries.push({
-    type: 'resumed',
-    version,
-    chainId: chainIdPrefix(state.log, version) ?? '',
-    atMs: now.wallMs,
-    ...defined({ order })
+    isExcused: entry.isExcused ?? before?.isExcused ?? false,
+    wallMs: atMs,
+    monoMs: now.monoMs - Math.max(0, now.wallMs - atMs)
   })
   const progress = state.versions.get(version)
-  if (progress !== undefined) {
-    progress.returns = 0
-    endLeaveOut(turn, progress)
-    if (progress.trial?.failure !== undefined) restartTrialChecks(turn, progress)
-  }
-  if (progress !== undefined && version > state.running && givenUp.has(progress.phase)) startAgain(turn, progress)
+  if (progress !== undefined) progress.returns = 0
+}
+
+function hasFailedHere({ state, now }: Turn, version: number): boolean {
+  if (version === state.running && crashLoopOf(state, now.monoMs) !== undefined) return true
+  const { phase = 'known', cause = '', trial } = state.versions.get(version) ?? {}
+  // A trial that a halt has ended has not shown anything about the version.
+  if (isFailurePhase(phase) || phase === 'rollingBack') return !cause.startsWith(haltedPrefix)
+  return trial?.failure !== undefined
 }

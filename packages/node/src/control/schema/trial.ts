@@ -8,24 +8,15 @@ export const trialReportSchema = z.object({
     'Calls that the object has answered in the trial, within the measured window. Refused calls do not count.'
   ),
   errors: count.describe('How many of these calls failed because of the object.'),
-  callers: count,
-  failingCallers: count,
-  worst: z
-    .array(z.object({ caller: z.string(), calls: count, errors: count }))
-    .describe('The callers with the most errors.'),
   answered: count.describe('Successful calls since the beginning of the trial.'),
   answeredMin: count.describe(
     'How many successful calls are needed for a commit. Without them, the version is committed only after `idleLeftMs`.'
   ),
   before: z
-    .object({ calls: count, callers: count, errorPercent: z.number() })
+    .object({ calls: count, errorPercent: z.number() })
     .optional()
     .describe('The same measurements from before the upgrade. Absent if there are none.'),
-  crashes: z
-    .object({ byCallers: count, otherwise: count })
-    .describe(
-      'How often the object crashed its host process. `byCallers` is the number of callers whose own call caused a crash.'
-    ),
+  crashes: count.describe('How often the version has crashed, stalled or run out of memory.'),
   probes: z.object({ method: z.string(), answered: count, missedInARow: count }).optional(),
   stableLeftMs: z.number().describe('How long the version must still run without problems.'),
   timeoutLeftMs: z

@@ -5,6 +5,8 @@ export function strategyWords(strategy: Strategy): string {
   switch (strategy.type) {
     case 'eager':
       return 'as soon as the safety checks pass'
+    case 'waves':
+      return 'in waves of 1, 2, 4, … peers; a failure at the first peer pauses all others'
     case 'at':
       return `from ${strategy.time}`
     case 'manual':

@@ -1,4 +1,3 @@
-import { defined } from '@instar/core'
 import type { HttpRoute } from '../../contract/route-url.js'
 import type { Configs } from '../config/configs.js'
 import { directoryOf } from '../directory/directories.js'
@@ -64,8 +63,6 @@ export class Scope implements RequestScope {
   #externalCalls: ExternalCalls | undefined
   #timers: StagedTimers | undefined
   #touchedFiles = false
-  /** True if a simulation object ran out of time. Other callers can cause this: they can occupy the host, a lock or a thread pool. */
-  #hasTimedOut = false
   #over: string | undefined
 
   constructor(init: Omit<ScopeInit, keyof ScopeRole>, role: ScopeRole) {
@@ -176,9 +173,7 @@ export class Scope implements RequestScope {
   /** Records that a simulation object has failed. If this request takes effect, the host stops serving that object's version. */
   addFailure(failure: SimulationFailure): void {
     const { caller, request } = this.#init
-    const { revision, hops = 0 } = request
-    const doubts = defined({ isForwarded: hops > 0 || undefined, isUncertain: this.#hasTimedOut || undefined })
-    this.failures.push({ ...failure, by: { caller, revision, ...doubts } })
+    this.failures.push({ ...failure, by: { caller, revision: request.revision, method: request.method } })
   }
 
   hasFailed(facade: FacadeCode): boolean {
@@ -196,10 +191,7 @@ export class Scope implements RequestScope {
     const { deadlines, simulationMsMax, remainingMs } = this.#init
     const shareMs = role === 'past' ? Infinity : Math.max(simulationMsMin, remainingMs() / 2)
     const allowedMs = Math.min(simulationMsMax, shareMs)
-    return deadlines.limitFairly(promise, allowedMs, () => {
-      this.#hasTimedOut = true
-      return new Error(`it took longer than ${Math.round(allowedMs)} ms`)
-    })
+    return deadlines.limitFairly(promise, allowedMs, () => new Error(`it took longer than ${Math.round(allowedMs)} ms`))
   }
 
   /**

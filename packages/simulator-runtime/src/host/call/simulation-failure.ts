@@ -1,4 +1,4 @@
-import { messageOf, type CausedBy } from '@instar/core'
+import { messageOf, type FailedCall } from '@instar/core'
 import { isCallError } from './failures.js'
 import { nameOf, type Facade, type FacadeCode } from './facade.js'
 
@@ -13,7 +13,7 @@ export interface SimulationFailure {
   readonly lacksEquivalent: boolean
   /** True if the request must run again without this simulation object. */
   readonly again: boolean
-  readonly by?: CausedBy
+  readonly by?: FailedCall
 }
 
 /** Thrown when a simulation object has failed and the request must run again without it. */

@@ -45,8 +45,7 @@ export class Simulations {
     this.#served = init
     this.#meta = init.meta
     this.#chain = chainOf(init.code, init.meta)
-    for (const [revision, { role, cause }] of this.#chain.withdrawn)
-      this.#init.onFailed({ revision, role, cause, by: 'unknown' })
+    for (const [revision, { role, cause }] of this.#chain.withdrawn) this.#init.onFailed({ revision, role, cause })
   }
 
   get chain(): Chain {
@@ -143,8 +142,8 @@ export class Simulations {
     for (const failure of failures) {
       const { facade, cause } = failure
       if (facade.role === 'object') continue
-      // If an old version's simulation object fails, report no particular caller, because the failure affects all callers of that version.
-      const by = facade.role === 'past' && !this.endsTrial(failure) ? 'unknown' : failure.by
+      // Name no call if the host has stopped serving an old version, because that affects all calls of the version.
+      const by = facade.role === 'past' && !this.endsTrial(failure) ? undefined : failure.by
       this.#init.onFailed({ revision: revisionOf(facade), role: facade.role, cause, ...defined({ by }) })
     }
   }

@@ -13,17 +13,8 @@ const causesMax = 8
  * on the version's code (§1).
  */
 export function machineFaultIn(error: unknown): Error | undefined {
-  return findCause(error, isMachineFault)
-}
-
-/** Whether an error's `cause` chain says that a conversion of the state ran out of time. An overloaded machine can cause that. */
-export function isCausedByTimeout(error: unknown): boolean {
-  return findCause(error, each => each instanceof InstarError && each.code === 'TransformTimeout') !== undefined
-}
-
-function findCause(error: unknown, matches: (cause: Error) => boolean): Error | undefined {
   let each = error
-  for (let i = 0; i < causesMax && each instanceof Error; i++, each = each.cause) if (matches(each)) return each
+  for (let i = 0; i < causesMax && each instanceof Error; i++, each = each.cause) if (isMachineFault(each)) return each
   return undefined
 }
 

@@ -6,7 +6,7 @@ import { nameOf, type FacadeCode } from '../call/facade.js'
 import type { SimulationFailed } from '../host-types.js'
 import { unbuildable } from '../open/database.js'
 import { initialState } from '../open/initial-state.js'
-import { isCausedByTimeout, machineFaultIn } from '../open/machine-fault.js'
+import { machineFaultIn } from '../open/machine-fault.js'
 import { putMeta } from '../open/meta.js'
 import { notesPrefixOf, prefixOf, spaceNamer } from '../open/spaces.js'
 import type { Layer } from '../state/layer.js'
@@ -88,11 +88,7 @@ export class TwinBuilds {
       cause: `${nameOf(twin)} ${why}`.slice(0, 500)
     })
     const fault = machineFaultIn(error)
-    if (fault === undefined)
-      return {
-        ...failed(`cannot be introduced: ${messageOf(error)}`),
-        ...(isCausedByTimeout(error) && { isLate: true })
-      }
+    if (fault === undefined) return failed(`cannot be introduced: ${messageOf(error)}`)
     const { code, message } = unbuildable(fault, this.#init.directory)
     return { ...failed(`cannot be introduced now: ${message}`), machine: code }
   }
