@@ -86,7 +86,7 @@ export {
   type ProgramPlan
 } from './descriptor/program.js'
 export { peerIdText } from './descriptor/fields.js'
-export { flawOfHealth, healthPolicyOf, type Health } from './descriptor/health.js'
+export { flawOfHealth, readyCheckMs, readyProbeMethod, healthPolicyOf, type Health } from './descriptor/health.js'
 export {
   functionsOf,
   partsOf,

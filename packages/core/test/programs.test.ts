@@ -40,6 +40,30 @@ function restart(peer: SimulatedPeer): void {
   passMinute(peer)
 }
 
+it.for([
+  ['fails a version that misses it', { replicated: false, unreadyFrom: 2, phase: 'rolledBack' }],
+  ['is ignored if the old version missed it too', { replicated: false, unreadyFrom: 1, phase: 'committed' }],
+  ['is no probe for a replicated program', { replicated: true, unreadyFrom: 2, phase: 'committed' }]
+] as const)('on trial, the `ready` check %s', ([, { replicated, unreadyFrom, phase }]) => {
+  const missed = { of: 'probe', ok: false, code: 'Failed', cause: 'no answer' } as const
+  const simulation = new Simulation({
+    peers: 1,
+    seed: 1,
+    config: () => onArm,
+    probe: (_, { version }) => (version >= unreadyFrom ? missed : undefined)
+  })
+  const peer = simulation.peers[0]!
+  peer.boot()
+  const upgradeTo = (version: number) => ({
+    ...program(version),
+    back: version === 1 || replicated ? ('none' as const) : ('copy' as const),
+    program: { ...program(version).program!, replicated }
+  })
+  for (const entry of versions(2, version => ({ classes: [upgradeTo(version)] }))) simulation.publish(entry.descriptor)
+  passMinute(peer)
+  expect(peer.state.versions.get(2)?.phase).toBe(phase)
+})
+
 describe('a peer that allows programs', () => {
   it('fetches and runs only the files of its own platform', () => {
     const peer = peerWith(() => onArm, program(1, ['any']), program(2, ['any', 'linux-arm64', 'linux-x64']))

@@ -3,6 +3,7 @@ import { maybeParseJson } from '../codec/json.js'
 import { defined } from '../defined.js'
 import { durationWords } from './duration-words.js'
 import { durationUpTo } from './fields.js'
+import type { Program } from './program.js'
 
 const milliseconds = durationUpTo(366)
 const percent = z.int().min(1).max(100)
@@ -55,7 +56,7 @@ export const healthSchema = z.strictObject({
   errorPercent: percent.optional(),
   /** After this time, a trial can commit with fewer than `minCalls` successful calls. Default: 0, so only `stableMs` must pass. */
   idleCommitMs: milliseconds.optional(),
-  /** The health probe. If omitted, the peer sends no probes. */
+  /** The health probe. If omitted, a program gets its `ready` check, and a class gets no probes. */
   probe: probeSchema.optional(),
   /**
    * The roll-out stops once this percentage of the peers that tried the version report a failure. At least two peers must report one (§1).
@@ -91,14 +92,27 @@ const defaults: HealthPolicy = Object.freeze({
 })
 const probeDefaults = Object.freeze({ args: '[]', everyMs: 5000, timeoutMs: 2000, missesMax: 3 })
 
+/** The `method` of the probe that runs a program's `ready` check instead of a query. The backticks set it apart from a query's name. */
+export const readyProbeMethod = '`ready`'
+/** The time limit for one `ready` check. A server may accept a connection, and never answer on it. */
+export const readyCheckMs = 5000
+const readyProbe = Object.freeze({ ...probeDefaults, method: readyProbeMethod, timeoutMs: readyCheckMs })
+
+interface JudgedUpgrade {
+  readonly health?: Health | undefined
+  readonly program?: Pick<Program, 'replicated'> | undefined
+}
+
 /** Returns the health policy of a class upgrade, with defaults for absent fields. */
-export function healthPolicyOf(upgrade: { readonly health?: Health | undefined } | undefined): HealthPolicy {
+export function healthPolicyOf(upgrade: JudgedUpgrade | undefined): HealthPolicy {
   const { probe, ...given } = upgrade?.health ?? {}
   if (given.off === true) return { ...defaults, off: true }
+  // A replicated program gets no default probe, because its cluster may be the reason why it is not ready.
+  const byDefault = upgrade?.program === undefined || upgrade.program.replicated === true ? undefined : readyProbe
   return {
     ...defaults,
     ...defined(given),
-    probe: probe === undefined ? undefined : { ...probeDefaults, ...(defined(probe) as Complete<typeof probe>) }
+    probe: probe === undefined ? byDefault : { ...probeDefaults, ...(defined(probe) as Complete<typeof probe>) }
   }
 }
 
@@ -109,11 +123,12 @@ export function flawOfHealth(value: unknown): string | undefined {
 }
 
 /** Describes a health policy for people, without a full stop. */
-export function healthWords(upgrade: {
-  readonly health?: Health | undefined
-  readonly stableMs: number
-  readonly back: string
-}): string {
+export function healthWords(
+  upgrade: JudgedUpgrade & {
+    readonly stableMs: number
+    readonly back: string
+  }
+): string {
   const policy = healthPolicyOf(upgrade)
   const { onFailure, minCalls, errorPercent, idleCommitMs, retry, retryAfterMs, timeoutMs, waitMs, probe } = policy
   if (policy.off)

@@ -1,6 +1,7 @@
 import { CallError, messageOf, unlessAborted, type Effect, type Json, type ProbeOutcome } from '@instar/core'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import type { HostPort } from '../host/host-port.js'
+import type { ProgramRunner } from '../program/program-runner.js'
 
 type Probe = Extract<Effect, { effect: 'probe' }>
 
@@ -31,6 +32,16 @@ export async function askProbe(
     return { of: 'probe', ok: true }
   } catch (thrown) {
     return failed(thrown)
+  }
+}
+
+/** Runs a program's `ready` check as a probe. A check that the peer could not run gives `Busy`, which is not a miss. Never throws. */
+export async function askReady(programs: Pick<ProgramRunner, 'check'>, { timeoutMs }: Probe): Promise<ProbeOutcome> {
+  try {
+    const unready = await programs.check(timeoutMs)
+    return unready === undefined ? { of: 'probe', ok: true } : failed(new Error(unready.words))
+  } catch (thrown) {
+    return failed(new CallError('Busy', { message: messageOf(thrown) }))
   }
 }
 

@@ -1,10 +1,10 @@
-import { defined, floorOf, isVouchedCaller, type CodeRef } from '@instar/core'
+import { defined, floorOf, isVouchedCaller, readyProbeMethod, type CodeRef } from '@instar/core'
 import { BundleExchange } from '../bundles/bundle-exchange.js'
 import { bundleSources } from '../bundles/bundle-sources.js'
 import { BundleStore } from '../bundles/bundle-store.js'
 import { Cleaner } from '../cleaning/cleaner.js'
 import { GarbageCollection } from '../cleaning/collect-garbage.js'
-import { askProbe } from '../health/ask-probe.js'
+import { askProbe, askReady } from '../health/ask-probe.js'
 import { HealthWatch } from '../health/health-watch.js'
 import { LoadWatch } from '../health/load-watch.js'
 import { HostManager } from '../host/host-manager.js'
@@ -256,7 +256,9 @@ function createEffectParts(foundation: Foundation, { announcements }: NetworkPar
         locked: config.confineHosts
       }),
     async probe(probe) {
-      const outcome = await askProbe(host, overlay.peerId, probe, signal)
+      const outcome = await (probe.method === readyProbeMethod
+        ? askReady(programs, probe)
+        : askProbe(host, overlay.peerId, probe, signal))
       return outcome.ok || !hostParts.health.excusesFailure() ? outcome : { ...outcome, code: 'Busy' }
     },
     onStage: (version, detail) => events.emit('stage', version, detail),

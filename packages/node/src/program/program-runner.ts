@@ -4,7 +4,7 @@
 // The runner handles one request at a time. When a host exits, its unfinished request is aborted. The next host's request waits until all
 // processes of the aborted request have exited.
 
-import { CallError, InstarError, programsOfPlan, type HostPlan, type ProgramPlan } from '@instar/core'
+import { CallError, InstarError, programsOfPlan, readyCheckMs, type HostPlan, type ProgramPlan } from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type { ProgramRequest } from '@instar/simulator-runtime/host'
 import { describeProcessExit } from '../host/process-exit.js'
@@ -20,7 +20,7 @@ import {
   type ReadyProgram
 } from './program-commands.js'
 import { ProgramGate } from './program-gate.js'
-import { checkMs, checkReady, type Unready } from './readiness.js'
+import { checkReady, type Unready } from './readiness.js'
 import type { Watchdog } from './watchdog.js'
 
 /** The host that sends a request. `signal` aborts when the host has ended. */
@@ -128,7 +128,7 @@ export class ProgramRunner {
    *
    * @throws if the check says nothing about the program, for example because the peer has suspended or stopped it
    */
-  async check(timeoutMs = checkMs): Promise<Unready | undefined> {
+  async check(timeoutMs = readyCheckMs): Promise<Unready | undefined> {
     const current = this.#current
     if (current !== undefined && isRunning(current)) {
       const unready = await checkReady(current.check, timeoutMs, current.over.signal)

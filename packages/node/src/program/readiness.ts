@@ -4,7 +4,7 @@ import { addAbortListener, once } from 'node:events'
 import { get, type IncomingMessage } from 'node:http'
 import { connect, createServer, type AddressInfo } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
-import { errorCodeOf, InstarError, messageOf, type ProgramPlan } from '@instar/core'
+import { errorCodeOf, InstarError, messageOf, readyCheckMs, type ProgramPlan } from '@instar/core'
 import { describeProcessExit } from '../host/process-exit.js'
 import type { RunningCommand } from './process/running-command.js'
 
@@ -23,8 +23,6 @@ export interface Unready {
 }
 
 const host = '127.0.0.1'
-/** The time limit for one check. A server may accept a connection while it starts, and never answer on it. */
-export const checkMs = 5000
 const machineFaults = new Set<unknown>(['EMFILE', 'ENFILE', 'ENOMEM', 'ENOBUFS', 'EADDRNOTAVAIL'])
 
 /**
@@ -77,7 +75,7 @@ export async function untilReady(check: ReadyCheck, signal: AbortSignal): Promis
   const begun = performance.now()
   let last: Unready | undefined
   do {
-    const unready = await checkReady(check, checkMs, signal)
+    const unready = await checkReady(check, readyCheckMs, signal)
     if (unready === undefined) return undefined
     // An answer explains more than the silence of a check that was cut short.
     if (last === undefined || !signal.aborted) last = unready
@@ -93,7 +91,7 @@ async function checkPath(port: number, path: string, signal: AbortSignal): Promi
   try {
     const [response] = (await once(request, 'response', { signal })) as [IncomingMessage]
     const { statusCode = 0 } = response.resume()
-    request.setTimeout(checkMs, () => request.destroy())
+    request.setTimeout(readyCheckMs, () => request.destroy())
     return statusCode < 300 ? undefined : { words: `GET ${path} gave the status ${statusCode}`, isSilent: false }
   } catch (thrown) {
     return silence(`GET ${path} on port ${port} gave no answer`, thrown)

@@ -1,6 +1,6 @@
 import type { CallErrorCode } from '../../call/call-error.js'
 import { classAt, upgradeAt } from '../../version-log/version-log.js'
-import { healthPolicyOf } from '../../descriptor/health.js'
+import { healthPolicyOf, readyProbeMethod } from '../../descriptor/health.js'
 import { nextVersion } from '../host/goal.js'
 import type { ProbeOutcome } from '../input.js'
 import type { PeerState, VersionProgress } from '../state.js'
@@ -53,8 +53,10 @@ function probed({ state }: Turn): VersionProgress | undefined {
   return isProbed ? next : undefined
 }
 
-function probesSimulation({ host }: PeerState, { version, phase, probe }: VersionProgress): boolean {
-  const isLoaded = host.plan?.future.some(({ revision }) => revision === version) === true
+function probesSimulation(state: PeerState, { version, phase, probe }: VersionProgress): boolean {
+  // A `ready` check always goes to the running program.
+  if (trialPolicy(state, version).probe?.method === readyProbeMethod) return false
+  const isLoaded = state.host.plan?.future.some(({ revision }) => revision === version) === true
   return phase === 'probation' && probe.before !== undefined && isLoaded
 }
 

@@ -131,7 +131,7 @@ function roundTripPlans(state: Readonly<PeerState>, plan: HostPlan, upgrade: Cla
     before,
     upgraded: { ...plan, rollback: { by: 'exact', object: before.object } },
     back: { ...before, rollBack: 'exact' },
-    ...defined({ probe: healthPolicyOf(upgrade).probe })
+    ...defined({ probe: upgrade.health?.probe && healthPolicyOf(upgrade).probe })
   }
 }
 
