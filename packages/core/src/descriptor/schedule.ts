@@ -77,7 +77,7 @@ const strategySchema = z.discriminatedUnion('type', [
   })
 ])
 
-/** Defines when peers upgrade: as the strategy allows, or at the latest after the deadline (R16). */
+/** Defines when peers upgrade: as the strategy allows, or after the deadline unless failures have paused the roll-out (R16). */
 export const scheduleSchema = z.strictObject({
   strategy: strategySchema,
   /** After this time, a peer upgrades even if the strategy says to wait. The trust, health and limit checks still apply (§1). */

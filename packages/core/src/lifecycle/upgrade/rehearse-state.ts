@@ -24,8 +24,7 @@ import { needsRoundTrip } from './round-trip.js'
 // P2), while the host keeps serving. The stored result stays valid until the state's version changes.
 //
 // - If the rehearsal succeeds, the peer announces how long the upgrade will pause calls.
-// - If the transform fails, the new version is `failed` until it is resumed (§4). The running version keeps serving (P2). The failure does
-//   not stop other peers, because a caller may have written the bad entry.
+// - If the transform fails, the new version is `failed` until it is resumed (§4). The running version keeps serving (P2).
 // - If the rehearsal could not run, for example because the disk was full, the peer reports the reason and retries later.
 //
 // Stopping a version also cancels its rehearsal (P1).
