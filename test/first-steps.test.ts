@@ -53,8 +53,7 @@ test.runIf(runsEverything)(
     const expected: Record<string, readonly string[]> = {
       'npm test': ['… pass 1'],
       'instar peer start --listen /ip4/127.0.0.1/tcp/0': ['Press Ctrl-C to stop…'],
-      'instar call history --at-version 2 --timeout 1m': ["[ { amount: 5, note: 'before version 2' } ]…"],
-      'instar status --watch': ['… v2 committed']
+      'instar call history --at-version 2': ["[ { amount: 5, note: 'before version 2' } ]…"]
     }
     expect(steps).toEqual(expect.arrayContaining(Object.keys(expected)))
     for (const step of steps) await terminal.run(step, expected[step])

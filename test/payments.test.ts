@@ -95,7 +95,7 @@ describe('a call that a command sends after its commit', () => {
     await expect
       .poll(() => readFile(join(receiver.dataDirectory, 'log'), 'utf8'), { timeout: 30_000 })
       .toContain('a bug of the patch')
-    await runInstar(['upgrade', 'back', '2', '--data', receiver.dataDirectory])
+    await runInstar(['upgrade', 'back', '2', '--yes', '--data', receiver.dataDirectory])
     await delivered(sender, 1)
     expect(await at(receiver).balance()).toBe(5)
   })
@@ -126,7 +126,7 @@ describe('a call that a command sends after its commit', () => {
       stable: '1h'
     })
     for (const peer of peers) await peer.until('runs version 2', ({ running }) => running.version === 2)
-    await runInstar(['upgrade', 'back', '2', '--data', receiver.dataDirectory])
+    await runInstar(['upgrade', 'back', '2', '--yes', '--data', receiver.dataDirectory])
     await receiver.until('serves only version 1', ({ served }) => served?.[1] === 1)
     await at(sender).pay(receiver.id, 5)
     await delivered(sender, 1)

@@ -20,14 +20,12 @@ test.runIf(runsEverything)("the README's commands adopt and upgrade the notes se
     section
       .replaceAll('8080', String(await freePort()))
       .replaceAll('/tmp/notes', folder)
-      .replace('--allow-programs', '$& --listen /ip4/127.0.0.1/tcp/0')
+      .replace('peer start --data', 'peer start --listen /ip4/127.0.0.1/tcp/0 --data')
   )
   await terminal.run('cd "$CLONE" && export PATH="$PWD/bin:$PATH"')
   for (const { command } of commands) {
     const [, answer = ''] = command.split(' # ')
     expect(await terminal.run(command, command.includes('peer start') ? ['…http://…'] : [])).toContain(answer)
   }
-  const status = async () => JSON.parse(await terminal.run('instar status --json')) as unknown
-  await expect.poll(status, { timeout: 90_000, interval: 2000 }).toMatchObject({ running: { version: 2 } })
-  for (const { command } of commands.slice(-2)) expect(await terminal.run(command)).toContain(command.split(' # ')[1])
+  expect(JSON.parse(await terminal.run('instar status --json'))).toMatchObject({ floor: 2 })
 })

@@ -60,7 +60,7 @@ class Chain {
       await peer.control.approve(running)
       await peer.until('commits', now => !isOnTrial(now))
     } else if (step === 'back' && isOnTrial(status)) {
-      await this.#instar('upgrade', 'back', `${running}`)
+      await this.#instar('upgrade', 'back', `${running}`, '--yes')
       await peer.until('rolls back', now => now.running.version < running)
     } else if (step === 'upgrade' && next !== undefined) {
       // Only a repair of the running version can start during its trial.

@@ -78,7 +78,9 @@ describe.runIf(runsEverything).each(languages)('the notes service in %s', langua
     await callers.round(2)
     // A peer that has rolled back no longer serves version 2.
     await callers.during(async () => {
-      expect(await runInstar(['upgrade', 'back', '2', '--data', peer.dataDirectory])).toMatchObject({ code: 0 })
+      expect(await runInstar(['upgrade', 'back', '2', '--yes', '--data', peer.dataDirectory])).toMatchObject({
+        code: 0
+      })
       await peer.until('runs version 1', status => status.running.version === 1 && isServing(status))
     }, [1])
     expect(callers.errors).toBe(0)

@@ -1,4 +1,4 @@
-export { buildBundle, type BuiltBundle } from './build-bundle.js'
+export { buildBundle, bundleOf, type BuiltBundle } from './build-bundle.js'
 export { buildScheduleBundle, scheduleEntryOf } from './build-schedule.js'
 export { buildSpecification } from './build-specification.js'
 export { readBundle, verifyBundle, writeBundle, type Bundle } from './bundle-files.js'

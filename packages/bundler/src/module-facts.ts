@@ -17,6 +17,8 @@ export interface ModuleFacts {
   readonly newClass: string
   /** The class that the upgrade replaces. Absent if the module defines a new class. */
   readonly oldClass?: string
+  /** The contract that the upgrade starts from. */
+  readonly oldContract?: ContractFacts
   readonly contract: ContractFacts
   readonly future?: SimulationModel
   readonly past?: SimulationModel
@@ -75,6 +77,7 @@ export function factsOf(exported: unknown): ModuleFacts {
     kind: 'upgrade',
     newClass: contract.name,
     oldClass: oldContract.name,
+    oldContract,
     contract,
     ...defined({
       program: programFacts(to, definition as Partial<UpgradeDefinition>),

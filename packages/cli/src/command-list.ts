@@ -19,6 +19,14 @@ export const commandList: Readonly<Record<string, Entry>> = {
       async () => (await import('./commands/network-policy.js')).addNetworkPolicy
     ]
   },
+  release: {
+    summary: 'build, sign and publish the next version, and follow its roll-out',
+    command: async () => (await import('./commands/release.js')).addRelease
+  },
+  revert: {
+    summary: 'take the newest release back at every peer',
+    command: async () => (await import('./commands/revert.js')).addRevert
+  },
   proposal: {
     summary: 'review, sign and publish proposals',
     subcommands: [

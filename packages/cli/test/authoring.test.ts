@@ -406,7 +406,7 @@ describe('patching a class', () => {
   it('fails if the peer lacks the code of the patched class', async () => {
     expect(await patch('./faster.ts')).toMatchObject({
       code: 1,
-      err: expect.stringMatching(/cannot be compared with counter at version 2/) as string
+      err: expect.stringMatching(/needs the code of counter at version 2/) as string
     })
     await cp(join(folder, 'out/bundles'), join(folder, 'one/bundles'), { recursive: true })
   })

@@ -225,7 +225,7 @@ describe('a wrong command line is explained in one sentence:', () => {
     [['policy', 'set', 'windows', 'mun 1-2'], /"mun 1-2" is not a valid value of windows\. Expected: one or more like/],
     [['policy', 'set', 'hold', 'maybe'], /is not a valid value of hold\. Expected: on \| off\./],
     [['status', '--timeout', '5'], /A duration has the form 500ms/],
-    [['network', 'create'], /required option '--class/],
+    [['network', 'create'], /either --class <module>, or --program/],
     [
       ['upgrade', 'build', 'x.ts', '--title', 't', '--schedule', 'rolling'],
       /The form is rolling:<peers at the same time>/

@@ -184,7 +184,7 @@ export {
 } from './lifecycle/versions/join.js'
 export { compactEntries } from './lifecycle/start/compact.js'
 export { divergedAt } from './lifecycle/versions/history.js'
-export { haltOrForkOf, divergedWords } from './lifecycle/versions/stop.js'
+export { haltOrForkOf, divergedWords, isLeftBehind } from './lifecycle/versions/stop.js'
 export { defaultTiming, type PeerConfig, type Timing } from './lifecycle/config.js'
 export {
   defaultPolicy,
@@ -249,3 +249,4 @@ export { previewCleanUp, whyNotCleaned, type Staying } from './lifecycle/retire/
 export type { OldState } from './lifecycle/retire/old-state.js'
 export { whyNotRestored } from './lifecycle/retire/old-states.js'
 export { refusedProgram } from './lifecycle/host/programs.js'
+export { isRevertible, lacksUpgrade, layoutOf } from './version-log/layout.js'

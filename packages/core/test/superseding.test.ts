@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
-import { routesOf, sha256Hex, type Descriptor, type Effect } from '../src/index.js'
+import { routesOf, sha256Hex, type ClassUpgrade, type Descriptor, type Effect } from '../src/index.js'
 import { classUpgrade, repair, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -90,5 +90,80 @@ describe('a version that supersedes another one', () => {
       ),
       { numRuns: propertyRuns(15) }
     )
+  })
+})
+
+describe('a repair without an upgrade from the superseded version', () => {
+  const reversible = { back: 'transform', loses: 'nothing' } as const
+
+  /** Brings the first peer to a place in version 2, keeps the second one below it, and returns the repair. */
+  function stage(place: Place, upgrade: Partial<ClassUpgrade>, fields: Partial<Descriptor> = {}) {
+    const simulation = new Simulation({ peers: 2, seed: 1 })
+    const log = versions(2, version => ({
+      classes: [classUpgrade(version, version === 2 ? { stableMs: place === 'trial' ? 60_000 : 0, ...upgrade } : {})]
+    }))
+    for (const peer of simulation.peers) {
+      peer.boot()
+      peer.learn(log[0]!.descriptor, 0)
+    }
+    simulation.run(() => simulation.peers.every(peer => peer.served() !== undefined))
+    const [peer, other] = simulation.peers as [SimulatedPeer, SimulatedPeer]
+    simulation.publish(log[1]!.descriptor)
+    simulation.run(() => other.state.log.length === 2)
+    other.input({ fact: 'operator', word: 'hold', version: 2 })
+    simulation.run(() => isAt(peer, place))
+    const whole = repair(log, 1)
+    return {
+      simulation,
+      peer,
+      other,
+      fixed: { ...whole, classes: whole.classes.slice(1), withoutUpgradeFrom: [2], ...fields }
+    }
+  }
+
+  it('rolls back a trial, and installs from the version before', () => {
+    const { simulation, peer, fixed } = stage('trial', { back: 'copy' })
+    simulation.publish(fixed)
+    simulation.run(() => peer.isCommittedAt(3))
+    expect(runsOf(peer).slice(-3)).toEqual([2, 1, 3])
+  })
+
+  it.each([
+    ['is no revert', reversible, {}],
+    ['reverts a version that has only a copy', { back: 'copy' }, { reverts: true }]
+  ] as const)('leaves a committed peer alone if it %s, and the other peers go on', (_, upgrade, fields) => {
+    const { simulation, peer, other, fixed } = stage('committed', upgrade, fields)
+    simulation.publish(fixed)
+    simulation.run(() => other.isCommittedAt(3))
+    expect([peer.state.running, phaseOf(peer, 2), phaseOf(peer, 3)]).toEqual([2, 'committed', 'halted'])
+    simulation.publish(repair(peer.state.log, 2))
+    simulation.run(() => peer.isCommittedAt(4))
+    expect(runsOf(peer).slice(-2)).toEqual([2, 4])
+  })
+
+  it('reverts a committed version only after the operator has ended a hold', () => {
+    const { simulation, peer, other, fixed } = stage('committed', reversible, { reverts: true })
+    peer.input({ fact: 'operator', word: 'hold' })
+    simulation.publish(fixed)
+    simulation.run(() => other.isCommittedAt(3))
+    expect(peer.state.running).toBe(2)
+    peer.input({ fact: 'operator', word: 'resume' })
+    simulation.run(() => peer.isCommittedAt(3))
+  })
+
+  it('reverts a committed version, wherever the peer is killed', () => {
+    for (let moment = 0, left = -1; left < 0; moment++) {
+      const { simulation, peer, fixed } = stage('committed', reversible, { reverts: true })
+      left = moment
+      peer.killAt = (_, { effect }) => {
+        if ((effect !== 'switchHost' && effect !== 'announce') || peer.state.running === 3 || left-- !== 0) return false
+        simulation.rebootLater(peer, 100)
+        return true
+      }
+      simulation.publish(fixed)
+      simulation.run(() => peer.isCommittedAt(3))
+      expect(peer.state.damage).toBeUndefined()
+      expect(routesOf(peer.state).entries[1]).toMatchObject({ state: 'superseded' })
+    }
   })
 })

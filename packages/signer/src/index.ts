@@ -23,7 +23,7 @@ export { encodeProposal, parseProposal } from './authoring/proposal-file.js'
 export type { DiscardedProposal, Proposal, ProposalKind, ProposalOf } from './authoring/proposal.js'
 export { numberOf, propose, rebaseProposal, type ProposeInit } from './authoring/propose.js'
 export { signProposal } from './authoring/sign.js'
-export { isComplete, signersOf } from './authoring/signatures.js'
+export { isComplete, quorumsOf, signersOf } from './authoring/signatures.js'
 export type { KeyProtection } from './keys/key-file.js'
 export {
   addKeys,

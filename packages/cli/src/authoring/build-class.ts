@@ -20,8 +20,22 @@ export interface BuiltClass {
  * @throws InstarError `BundleBuildFailed`, `BundleLoadFailed`
  */
 export async function buildClass(entry: string): Promise<BuiltClass> {
-  const { buildBundle, inspectModule, writeBundle } = await import('@instar/bundler')
-  const built = await buildBundle({ entry })
+  const { buildBundle } = await import('@instar/bundler')
+  return inspectClass(await buildBundle({ entry }), entry)
+}
+
+/** Returns only the class to which a module leads, so that the module can serve as a patch. */
+export function withoutUpgrade(module: BuiltClass): BuiltClass {
+  const { newClass, contract, state } = module.facts
+  const facts = { kind: 'class', newClass, contract, state, transform: 'none', compatible: false } as const
+  if (module.builtProgram === undefined) return { ...module, facts }
+  const { migrate: _migrate, reverse: _reverse, ...program } = module.builtProgram.program
+  return { ...module, facts, builtProgram: { ...module.builtProgram, program } }
+}
+
+/** Loads a bundle in a sandbox, and reads what it defines. @param entry the path of the bundle's source */
+export async function inspectClass(built: BuiltBundle, entry: string): Promise<BuiltClass> {
+  const { inspectModule, writeBundle } = await import('@instar/bundler')
   const folder = await mkdtemp(join(tmpdir(), 'instar-build-'))
   const path = join(folder, 'files', built.entry)
   try {

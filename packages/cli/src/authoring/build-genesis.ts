@@ -5,11 +5,11 @@ import { defined, encodeManifest, InstarError, type ClassUpgrade, type Descripto
 import { createFirstIdentity, instarVersion, storeProgramFiles, writeGenesisSeed } from '@instar/node/control'
 import type { AdmissionPolicy, NewProtection } from '@instar/signer'
 import { admissionLedgerFile, signCertificate } from './admission-keys.js'
-import { buildClass } from './build-class.js'
+import type { BuiltClass } from './build-class.js'
 import type { BuiltProgram } from './build-program.js'
 
 export interface GenesisInit {
-  readonly modules: ReadonlyArray<{ readonly name: string | undefined; readonly entry: string }>
+  readonly modules: ReadonlyArray<{ readonly name: string | undefined; readonly module: BuiltClass }>
   readonly name: string
   readonly durability: 'os' | 'disk'
   readonly policy: AdmissionPolicy
@@ -31,12 +31,12 @@ interface GenesisClass {
   readonly builtProgram: BuiltProgram | undefined
 }
 
-/** Builds and checks the classes of version 1. No files are written until the caller runs the returned `write` function. */
-export async function buildGenesis(init: GenesisInit): Promise<Genesis> {
+/** Checks the classes of version 1. No files are written until the caller runs the returned `write` function. */
+export function buildGenesis(init: GenesisInit): Genesis {
   const classes: GenesisClass[] = []
   const hints: string[] = []
-  for (const { name, entry } of init.modules) {
-    const { built, facts, builtProgram, hints: found } = await buildClass(entry)
+  for (const { name, module } of init.modules) {
+    const { built, facts, builtProgram, hints: found, source: entry } = module
     if (facts.kind !== 'class')
       throw new InstarError('BadInput', `${entry} defines an upgrade, but version 1 needs a class (defineClass).`)
     if (name !== undefined && name !== facts.newClass)

@@ -30,6 +30,20 @@ export async function buildProgram({ folders, ...commands }: ProgramFacts, modul
   return { program: { ...commands, files }, bundles: [...bundles.values()], hints: dataHints(commands.run, module) }
 }
 
+/** Replaces the files of a program that has one platform with a folder. @throws InstarError `BundleBuildFailed` */
+export async function buildProgramFolder(program: Program, folder: string): Promise<BuiltProgram> {
+  const { readProgramFiles } = await import('@instar/bundler')
+  const read = await readProgramFiles(folder)
+  for (const command of [program.run, program.ready, program.rehearse])
+    if (Array.isArray(command)) assertRunnable(command[0], read, 'The program')
+  const [platform = 'any'] = Object.keys(program.files)
+  return {
+    program: { ...program, files: { [platform]: read.bundle } },
+    bundles: [read],
+    hints: dataHints(program.run, folder)
+  }
+}
+
 /**
  * Returns a warning if the `run` command lacks the placeholder `{data}`. Without it, the program cannot find its data directory. This is
  * not an error, because some programs store nothing.

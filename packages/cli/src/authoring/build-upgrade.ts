@@ -1,10 +1,7 @@
 import {
   defined,
   appendVersion,
-  classAt,
   classesAt,
-  contractIdOf,
-  findLineage,
   InstarError,
   soakMsOf,
   type ClassUpgrade,
@@ -14,30 +11,27 @@ import {
   type VersionLog
 } from '@instar/core'
 import type { BuiltBundle, ProgramFiles } from '@instar/bundler'
-import { instarVersion } from '@instar/node/control'
+import { instarVersion, type PeerStatus } from '@instar/node/control'
 import type { Proposal } from '@instar/signer'
-import { buildClass, type BuiltClass } from './build-class.js'
+import { withoutUpgrade } from './build-class.js'
 import type { BuiltSchedule } from './build-schedule.js'
 import { changeOf, healthOf, patchOf, type ClassChange } from './class-change.js'
+import type { PublishedClasses } from './published-classes.js'
 import type { ReadTrust } from './read-trust.js'
-import type { RunningContract } from './running-contracts.js'
+import { assertNotBlocked, livePeersOf } from './roll-out.js'
 import { flawOfSchedule } from './schedule-flaws.js'
 import {
-  kindsOf,
-  modulesOf,
-  upgradesFromAllVersions,
-  supersededBy,
-  type BuiltStart,
+  assertNotOlderCode,
+  assignStarts,
+  startsWithoutUpgrade,
+  versionsAbove,
   type StartModule
 } from './superseding.js'
 import { rollbackHint, rollbackModeOf } from './rollback.js'
 import { twinHints } from './twin-hints.js'
+import { routelessBundle, routelessClass } from './program-folder.js'
 
 export interface UpgradeTerms {
-  readonly entries: readonly string[]
-  readonly trust: ReadTrust
-  /** The lowest version that a live peer serves. */
-  readonly lowestServed: number
   readonly title: string
   readonly notes: string
   readonly schedule: BuiltSchedule
@@ -58,22 +52,27 @@ export interface UpgradeTerms {
   readonly nowMs: number
 }
 
-interface Repair {
-  /** The lowest faulty version that this upgrade replaces. It also replaces all later published versions (§4). */
-  readonly supersedes?: number | undefined
-  /** Additional modules, for peers that run an older version than the newest one. */
-  readonly from?: readonly StartModule[] | undefined
+/** What the local peer knows about the network. */
+export interface NetworkView {
+  readonly trust: ReadTrust
+  readonly log: VersionLog
+  readonly status: PeerStatus
+  readonly published: PublishedClasses
 }
 
-export type UpgradeInit = UpgradeTerms &
-  Repair &
-  (
-    | { readonly kind: 'upgrade'; readonly compatible?: true | undefined }
-    | { readonly kind: 'patch'; readonly contractOf: (className: string) => Promise<RunningContract> }
-  )
+export interface UpgradeInit extends UpgradeTerms, NetworkView {
+  /** The command. `release` decides for each module whether it is a patch, and whether it keeps the contract. */
+  readonly kind: 'upgrade' | 'patch' | 'release' | 'revert'
+  readonly compatible?: true | undefined
+  readonly modules: readonly StartModule[]
+  /** The lowest version from which peers upgrade. The new version supersedes all later ones (§4). */
+  readonly lowest: number
+}
 
 export interface BuiltUpgrade {
   readonly descriptor: Descriptor
+  /** All versions, with the new one as the last. */
+  readonly log: VersionLog
   readonly proposal: Proposal
   readonly bundles: readonly BuiltBundle[]
   readonly programFiles: readonly ProgramFiles[]
@@ -83,32 +82,16 @@ export interface BuiltUpgrade {
 /** Builds the bundles, descriptor and proposal of the version after the peer's newest trusted version. Writes no files. */
 export async function buildUpgrade(init: UpgradeInit): Promise<BuiltUpgrade> {
   const { admissionOf, nextVersionFields, propose } = await import('@instar/signer')
-  const { trusted, upgrades } = init.trust
-  const log = upgrades.map(each => each.descriptor).reduce<VersionLog>(appendVersion, [])
-  const starts = modulesOf(init, log)
+  const { log, lowest, status } = init
+  const { trusted } = init.trust
   const { version } = nextVersionFields(trusted.state)
-  const lowest = version - 1 - supersededBy(init, version).length
-  const built: BuiltStart[] = []
-  const programFiles: ProgramFiles[] = []
-  for (const start of starts) {
-    const each = await buildClass(start.entry)
-    programFiles.push(...(each.builtProgram?.bundles ?? []))
-    const change =
-      init.kind === 'patch' && start.from === undefined
-        ? await patchOf(each, init.contractOf)
-        : changeOf(each, kindsOf(start), isCompatible(init, each), start.from)
-    const health = healthOf(each, change, init.health)
-    const hints = [...each.hints, ...change.hints]
-    const made = {
-      ...start,
-      built: each.built,
-      change: { ...change, hints, ...defined({ health }) }
-    }
-    built.push(made)
-    if (init.kind === 'patch' && start.from === undefined)
-      built.push(...patchedBelow(made, { log, lowest, named: starts }))
-  }
-  const classes = upgradesFromAllVersions(built, log, lowest)
+  const built = await assignStarts(init.modules, init, async (module, start) => {
+    const change = await changeAt(module, start, init)
+    const health = healthOf(module, change, init.health)
+    return { ...change, hints: [...module.hints, ...change.hints], ...defined({ health }) }
+  })
+  await assertOneContract(init.modules)
+  const missing = startsWithoutUpgrade(built, log, lowest)
   const descriptor: Descriptor = {
     format: 1,
     ...nextVersionFields(trusted.state),
@@ -116,13 +99,18 @@ export async function buildUpgrade(init: UpgradeInit): Promise<BuiltUpgrade> {
     notes: init.notes,
     createdAt: new Date(init.nowMs).toISOString(),
     runtime: `>=${instarVersion}`,
-    supersedes: supersededBy(init, version),
-    classes: classes.map(each => ({
-      ...defined({ from: each.from }),
-      ...classUpgradeOf(each.built, each.change, each.known, init)
+    supersedes: versionsAbove(log, lowest),
+    ...defined({
+      withoutUpgradeFrom: missing.length === 0 ? undefined : missing,
+      reverts: init.kind === 'revert' || undefined
+    }),
+    classes: built.map(({ start, module, change }) => ({
+      ...defined({ from: start === log.length ? undefined : start }),
+      ...classUpgradeOf(module.built, change, classesAt(log, start), init)
     }))
   }
   const extended = appendVersion(log, descriptor)
+  assertNotBlocked(extended, status)
   const around = {
     nowMs: init.nowMs,
     classes: [...classesAt(extended, version).keys()],
@@ -132,53 +120,103 @@ export async function buildUpgrade(init: UpgradeInit): Promise<BuiltUpgrade> {
     const flaw = flawOfSchedule(schedule, { ...around, stableMs })
     if (flaw !== undefined) throw new InstarError('BadInput', flaw)
   }
-  const code = [...built.map(each => each.built), ...init.schedule.bundles]
+  const code = [...built.map(each => each.module.built), ...init.schedule.bundles]
   const bundles = [...new Map(code.map(each => [each.bundle, each])).values()]
   const manifests = bundles.map(each => each.manifest)
   const proposal = propose('upgrade', { descriptor, manifests }, { trusted: trusted.state, nowMs: init.nowMs })
-  return {
-    descriptor,
-    proposal,
-    bundles,
-    programFiles,
-    hints: built
-      .flatMap(({ change }) => [
-        ...change.hints,
-        ...(init.back === undefined ? [rollbackHint(change)].filter(each => each !== undefined) : [])
-      ])
-      .concat(twinHints(extended, init.lowestServed), init.schedule.hints)
+  const files = init.modules.flatMap(each => each.builtProgram?.bundles ?? [])
+  const programFiles = [...new Map(files.map(each => [each.bundle, each])).values()]
+  const lowestServed = livePeersOf(status).reduce(
+    (low, each) => Math.min(low, each.served?.[0] ?? low),
+    status.running.version
+  )
+  const hints = [
+    ...built.flatMap(({ change }) => [...change.hints, init.back === undefined ? rollbackHint(change) : undefined]),
+    ...missing.map(
+      each =>
+        `No live peer runs version ${each}, so the new code gets the state of version ${lowest}, without the changes of version ${each}.`
+    ),
+    ...twinHints(extended, lowestServed),
+    ...init.schedule.hints
+  ].filter(each => each !== undefined)
+  return { descriptor, log: extended, proposal, bundles, programFiles, hints: [...new Set(hints)] }
+}
+
+/** All peers must serve the same contract at the new version, whichever version they come from. */
+async function assertOneContract(modules: readonly StartModule[]): Promise<void> {
+  const { compareContracts } = await import('@instar/bundler')
+  for (const module of modules) {
+    const first = modules.find(each => each.facts.newClass === module.facts.newClass) ?? module
+    const { difference } = compareContracts(first.facts.contract, module.facts.contract)
+    if (difference !== undefined)
+      throw new InstarError(
+        'BadInput',
+        `${module.source} must lead to the same contract as ${first.source}, but ${difference}.`
+      )
   }
 }
 
-/**
- * Whether to build the module as a compatible upgrade, which keeps the class's contract. With `--supersedes`, the `--compatible` flag
- * applies only to modules whose contract is unchanged.
- */
-function isCompatible(init: UpgradeInit, { facts }: BuiltClass): boolean {
-  if (init.kind === 'patch') return facts.compatible
-  return init.compatible === true && (init.supersedes === undefined || facts.compatible)
+/** Determines what a module changes for the peers that run version `start`. */
+async function changeAt(module: StartModule, start: number, init: UpgradeInit): Promise<ClassChange> {
+  const { kind, log, published } = init
+  const { facts } = module
+  const known = new Map([...classesAt(log, start)].map(([name, { state }]) => [name, state]))
+  const isNamed = module.from !== undefined
+  const isRepair = init.lowest < log.length
+  const patch = async (code: StartModule): Promise<ClassChange> => {
+    const change = await patchOf(code, { ...(await published.at(facts.newClass, start)).facts, version: start })
+    if (!isNamed) assertNotOlderCode(code, log, start)
+    return change
+  }
+  const isFirstContract =
+    facts.program !== undefined &&
+    classesAt(log, start).get(routelessClass)?.bundle === (await routelessBundle()).bundle &&
+    (known.size === 1 || (facts.oldClass ?? facts.newClass) === routelessClass)
+  // The first module of a program that began as a folder only describes routes that the program already has, and names the class.
+  if (isFirstContract) {
+    const compatible = facts.kind === 'class' || facts.compatible
+    return changeOf({ ...module, facts: { ...facts, oldClass: routelessClass, compatible } }, known, compatible)
+  }
+  if (kind === 'patch' && !isNamed) return patch(module)
+  if (facts.kind === 'class' && known.has(facts.newClass) && (kind !== 'upgrade' || isNamed)) return patch(module)
+  if ((kind === 'release' || isRepair) && (await isInstalled(module, start, init))) {
+    const change = await patch(withoutUpgrade(module))
+    const hint = `Version ${start} already has the contract to which ${module.source} leads. So its peers get only the class, as a patch: no transform runs, and the simulation objects stay as they are.`
+    return { ...change, hints: [hint, ...change.hints] }
+  }
+  // In a repair, `--compatible` applies only to the modules that keep their contract.
+  const isCompatible = init.compatible === true ? !isRepair || facts.compatible : kind !== 'upgrade' && facts.compatible
+  return changeOf(module, known, isCompatible, start === log.length ? undefined : start)
 }
 
 /**
- * Reuses a patch as the upgrade from each older version, down to `lowest`. Skips versions that have a different contract, and versions for
- * which the author gave a separate module.
+ * Whether version `start` already has the contract to which an upgrade leads, instead of the one from which it starts. False if the local
+ * peer lacks the code for the comparison.
+ *
+ * @throws InstarError BadInput if the version has neither contract
  */
-function patchedBelow(
-  patch: BuiltStart,
-  { log, lowest, named }: { log: VersionLog; lowest: number; named: readonly Pick<BuiltStart, 'from'>[] }
-): readonly BuiltStart[] {
-  const newest = log.length
-  const lineage = findLineage(log, patch.change.fields.newClass, newest)
-  if (lineage === undefined) return []
-  // Compare contract ids, because a repair can keep a contract and still have another revision number.
-  const contractAt = (version: number) =>
-    contractIdOf(log, { className: classAt(log, lineage, version).className, version })
-  const found: BuiltStart[] = []
-  for (let start = newest - 1; start >= Math.max(lowest, lineage.since); start--) {
-    if (named.some(each => each.from === start) || contractAt(start) !== contractAt(newest)) continue
-    found.push({ ...patch, from: start, known: classesAt(log, start), change: { ...patch.change, hints: [] } })
-  }
-  return found
+async function isInstalled(
+  { facts, source, from }: StartModule,
+  start: number,
+  { log, published }: UpgradeInit
+): Promise<boolean> {
+  const { compareContracts } = await import('@instar/bundler')
+  const { oldContract, contract } = facts
+  const name = [oldContract?.name, contract.name].find(each => classesAt(log, start).has(each ?? ''))
+  if (oldContract === undefined || name === undefined) return false
+  const running = await published.at(name, start).catch((thrown: unknown) => {
+    if (thrown instanceof InstarError && thrown.code === 'BundleUnavailable') return undefined
+    throw thrown
+  })
+  if (running === undefined) return false
+  const { difference } = compareContracts(running.facts.contract, oldContract)
+  if (difference === undefined) return false
+  if (compareContracts(running.facts.contract, contract).difference === undefined) return true
+  if (from !== undefined) return false
+  throw new InstarError(
+    'BadInput',
+    `${source} does not start from the contract of version ${start}: ${difference}. Correct its \`from\`, or add --from ${start}=<module> with an upgrade from version ${start}.`
+  )
 }
 
 function classUpgradeOf(

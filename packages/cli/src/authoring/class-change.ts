@@ -1,7 +1,6 @@
 import type { ModuleFacts } from '@instar/bundler'
 import { defined, InstarError, type ClassUpgrade, type Health, type StateKind } from '@instar/core'
 import type { BuiltClass } from './build-class.js'
-import type { RunningContract } from './running-contracts.js'
 
 /** The fields of a class upgrade that come from the author's code rather than from command-line options. */
 export interface ClassChange {
@@ -67,7 +66,7 @@ export function changeOf(
  */
 export async function patchOf(
   { facts, source, builtProgram }: BuiltClass,
-  contractOf: (className: string) => Promise<RunningContract>
+  before: ModuleFacts & { readonly version: number }
 ): Promise<ClassChange> {
   const { compareContracts } = await import('@instar/bundler')
   const { newClass, contract } = facts
@@ -76,7 +75,6 @@ export async function patchOf(
       'BadInput',
       `${source} defines an upgrade, but a patch needs only the new class (defineClass): build an upgrade with instar upgrade build.`
     )
-  const before = await contractOf(newClass)
   const { difference, uncompared } = compareContracts(before.contract, contract)
   if (difference !== undefined)
     throw new InstarError(
@@ -103,7 +101,7 @@ export async function patchOf(
       state: facts.state,
       ...defined({ program: builtProgram?.program })
     },
-    hints: [`${compared} ${vouched}`]
+    hints: count === 0 ? [] : [`${compared} ${vouched}`]
   }
 }
 

@@ -11,6 +11,7 @@ import { assertClock } from './assert-clock.js'
  * @throws Refused if the clock of this machine is wrong
  */
 export async function openKeystore(options: KeystoreOptions & { readonly keys: string }, io: Io): Promise<Keystore> {
+  if (options.keystore !== undefined) return options.keystore
   const { loadKeystore } = await import('@instar/signer')
   const keystore = await loadKeystore(resolve(io.cwd, options.keys), { passphrase: passphraseOf(options, io) })
   await assertClock(options, io)

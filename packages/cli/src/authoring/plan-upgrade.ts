@@ -8,6 +8,7 @@ import {
   findLineage,
   futureChain,
   InstarError,
+  lacksUpgrade,
   lowestServable,
   pastChain,
   startOf,
@@ -46,8 +47,8 @@ export interface PeerPlan {
   readonly peer: string
   readonly class: string
   readonly running: number
-  /** What the peer will do. `renumber` means that its class is unaffected, so only its version number changes. */
-  readonly will: 'upgrade' | 'renumber'
+  /** What the peer will do. `renumber` means that its class is unaffected, so only its version number changes. `revert` and `stay` mean that a repair has no upgrade for it. */
+  readonly will: 'upgrade' | 'renumber' | 'revert' | 'stay'
   /** Lowest and highest version that the peer serves before its upgrade. */
   readonly servesBefore: readonly [low: number, high: number]
   readonly servesAfter: readonly [low: number, high: number]
@@ -109,7 +110,7 @@ type Known = Pick<
   >
 }
 
-function planPeer(peer: Known, log: VersionLog, { version, runtime, supersedes }: Descriptor): PeerPlan {
+function planPeer(peer: Known, log: VersionLog, { version, runtime, supersedes, reverts }: Descriptor): PeerPlan {
   const found = findLineage(log, peer.class, peer.running)
   const lineage = found === undefined ? undefined : { ...found, ran: [peer.running] }
   const upgrade = lineage === undefined ? undefined : upgradeAt(log, lineage, version)
@@ -122,6 +123,10 @@ function planPeer(peer: Known, log: VersionLog, { version, runtime, supersedes }
   ]
   const { peer: id, class: className, running } = peer
   const place = { peer: id, class: className, running }
+  if (lineage !== undefined && lacksUpgrade(log, lineage, running, version)) {
+    const servesAfter = [low, reverts ? version : running] as const
+    return { ...place, will: reverts ? 'revert' : 'stay', servesBefore: [low, running], servesAfter, blockers }
+  }
   if (lineage === undefined || upgrade === undefined)
     return { ...place, will: 'renumber', servesBefore: [low, version], servesAfter: [low, version], blockers }
   const newer = [...first, version]

@@ -12,10 +12,10 @@ import { watchJoin } from '../output/watch-join.js'
 import { watchSpread } from '../output/watch-spread.js'
 import { maybeOnlineKeysOf } from './online-keys.js'
 import { openKeystore } from './open-keystore.js'
-import { readTrustState } from './read-trust.js'
+import { readAnyTrust, readTrustState } from './read-trust.js'
 import { submitDocuments } from './submit-documents.js'
 import { readTrustAfter } from './trust-after.js'
-import { uploadBundles } from './upload-bundles.js'
+import { newBundlesOf, uploadBundles } from './upload-bundles.js'
 import { askIfIrreversible, type IrreversibleOptions } from './rollback.js'
 
 export interface PublishOptions extends WriteOptions, KeystoreOptions, SpreadingOptions, IrreversibleOptions {
@@ -126,7 +126,8 @@ async function upload(
 ): Promise<void> {
   if (proposal.kind !== 'upgrade') return
   const folder = resolve(io.cwd, options.bundles ?? join(dirname(path), 'bundles'))
-  await uploadBundles(client, proposal.change.descriptor, folder, (id, uploaded) =>
+  const { log } = await readAnyTrust(client, io.now())
+  await uploadBundles(client, newBundlesOf(proposal.change.descriptor, log, folder), folder, (id, uploaded) =>
     io.result({ bundle: id, uploadedFiles: uploaded }, () =>
       uploaded === 0 ? `The peer already has bundle ${id.slice(0, 16)}.` : `Uploaded bundle ${id.slice(0, 16)}.`
     )

@@ -1,4 +1,4 @@
-import { InstarError, parseDescriptor, type Descriptor } from '@instar/core'
+import { appendVersion, InstarError, parseDescriptor, type Descriptor, type VersionLog } from '@instar/core'
 import type { TrustState } from '@instar/signer'
 import type { ControlClient } from '../control/control-client.js'
 
@@ -7,6 +7,7 @@ export interface ReadTrust {
   readonly network: string
   readonly trusted: { readonly state: TrustState; readonly freshUntilMs: number }
   readonly upgrades: readonly ReadUpgrade[]
+  readonly log: VersionLog
   readonly lines: readonly string[]
 }
 
@@ -49,5 +50,12 @@ export async function readAnyTrust(client: ControlClient, nowMs: number): Promis
     return { version, descriptor: descriptor.value, bytes: descriptorBytes, forked }
   })
   const { network } = state
-  return { network, trusted: { state, freshUntilMs: freshUntilMs(state) }, upgrades, lines: explainTrust(state, nowMs) }
+  const log = upgrades.map(each => each.descriptor).reduce<VersionLog>(appendVersion, [])
+  return {
+    network,
+    log,
+    trusted: { state, freshUntilMs: freshUntilMs(state) },
+    upgrades,
+    lines: explainTrust(state, nowMs)
+  }
 }

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
-import { bundlesOfUpgrade, defined, InstarError, type Descriptor } from '@instar/core'
+import { appendVersion, defined, InstarError, type Descriptor } from '@instar/core'
 import type { Keystore, Ledger, Proposal, Signer, TrustState } from '@instar/signer'
 import type { Io } from '../io.js'
 import type { WriteOptions } from '../options/common.js'
@@ -12,8 +12,11 @@ import { openKeystore } from './open-keystore.js'
 import { readProposal, writeProposal } from './proposal-file.js'
 import { readNewestTrust } from './publish-proposals.js'
 import { scheduleCodeOf } from './schedule-code.js'
-import { verifyNamedBundle } from './upload-bundles.js'
+import { newBundlesOf, verifyNamedBundle } from './upload-bundles.js'
 import { askIfIrreversible, type IrreversibleOptions } from './rollback.js'
+import { withPeer } from '../control/connect.js'
+import { readAnyTrust } from './read-trust.js'
+import { assertNotBlocked } from './roll-out.js'
 
 export interface SignProposalOptions extends WriteOptions, SigningOptions, IrreversibleOptions {
   readonly keys: string
@@ -45,7 +48,7 @@ export async function signProposalFile(file: string, options: SignProposalOption
       'KeyNotAuthorized',
       `${options.keys} contains no key that may sign this proposal (${proposal.kind}).`
     )
-  if (proposal.kind === 'upgrade') await assertBundles(proposal.change.descriptor, join(dirname(path), 'bundles'))
+  if (proposal.kind === 'upgrade') await assertInstallable(proposal.change.descriptor, path, options, io)
   const words = [...describeProposal(proposal, trusted), ...(await scheduleCodeOf(proposal, path))]
   io.line(words)
   io.line()
@@ -75,12 +78,35 @@ export async function signProposalFile(file: string, options: SignProposalOption
 }
 
 /**
- * Verifies the bundles stored beside the proposal. A missing bundle folder is not an error, because a signer may receive only the proposal
- * file.
+ * Checks that the upgrade is not blocked, and verifies the bundles beside the proposal. A missing bundle folder is not an error, because a
+ * signer may receive only the proposal file.
  */
-async function assertBundles({ classes }: Descriptor, folder: string): Promise<void> {
+async function assertInstallable(
+  descriptor: Descriptor,
+  path: string,
+  options: SignProposalOptions,
+  io: Io
+): Promise<void> {
+  const [{ log }, status] = await withPeer(options, io, client =>
+    Promise.all([readAnyTrust(client, io.now()), client.wholeStatus()])
+  )
+  // Signing itself refuses a descriptor that does not follow the newest version.
+  if (descriptor.version === log.length + 1 && descriptor.previous === log.at(-1)?.chainId)
+    assertNotBlocked(appendVersion(log, descriptor), status)
+  const folder = join(dirname(path), 'bundles')
   if (!existsSync(folder)) return
-  for (const id of new Set(classes.flatMap(bundlesOfUpgrade))) await verifyNamedBundle(id, join(folder, id))
+  for (const id of newBundlesOf(descriptor, log, folder)) await verifyNamedBundle(id, join(folder, id))
+}
+
+/** Says how many signatures a proposal still needs, and which keys can give them. */
+export async function missingSignatures(proposal: Proposal, trusted: TrustState): Promise<string> {
+  const { quorumsOf } = await import('@instar/signer')
+  return quorumsOf(proposal, trusted)
+    .map(({ keyIds, signed, threshold }) => {
+      const others = keyIds.filter(id => !signed.some(each => each.keyId === id)).map(id => id.slice(0, 8))
+      return `${threshold - signed.length} more signature(s) from the holders of the keys ${others.join(', ')}`
+    })
+    .join(', and ')
 }
 
 /** Returns the signers of a keystore that may sign this proposal. */

@@ -1,6 +1,7 @@
 import { defined, appendVersion, type ClassUpgrade, type VersionLog } from '@instar/core'
 import { describe, expect, it } from 'vitest'
-import { modulesOf, upgradesFromAllVersions, supersededBy, type BuiltStart } from './superseding.js'
+import type { ClassChange } from './class-change.js'
+import { assignStarts, lowestStartOf, startsWithoutUpgrade, type StartModule } from './superseding.js'
 
 const network = '0'.repeat(64)
 const at = '2030-01-01T00:00:00.000Z'
@@ -37,47 +38,56 @@ const log = [
   []
 )
 
-const init = (supersedes: number, from: ReadonlyArray<{ version: number; entry: string }> = []) =>
-  ({ entries: ['mend.ts'], supersedes, from }) as const
-const built = (name: string, starts: readonly (number | undefined)[]): BuiltStart[] =>
-  starts.map(from => ({
-    ...defined({ from }),
-    entry: 'mend.ts',
-    known: new Map(),
-    built: {} as BuiltStart['built'],
-    change: { fields: { oldClass: name, newClass: name } } as BuiltStart['change']
-  }))
+/** Assigns modules such as `Set` or `Set@2`, and returns each start with its module. */
+async function assign(lowest: number, sources: readonly string[], versions = log) {
+  const modules = sources.map(source => {
+    const [newClass, from] = source.split('@')
+    return { source, facts: { newClass }, from: from && Number(from) } as StartModule
+  })
+  const change = async ({ facts: { newClass } }: StartModule) =>
+    ({ fields: { oldClass: newClass, newClass } }) as ClassChange
+  const built = await assignStarts(modules, { log: versions, lowest }, change)
+  return {
+    starts: built.map(each => `${each.start} ${each.module.source}`),
+    missing: startsWithoutUpgrade(built, versions, lowest)
+  }
+}
 
-describe('a version that supersedes others', () => {
-  it('supersedes all versions down to the lowest', () => {
-    expect(supersededBy(init(2), 4)).toEqual([3, 2])
-    expect(supersededBy({}, 4)).toEqual([])
+function withFourth(upgrade: Partial<ClassUpgrade>, supersedes: number[] = []): VersionLog {
+  const { descriptor, chainId } = log[2]!
+  const classes = [{ ...upgradeOf('Set', 'Set', 'f'), compatible: true, transform: 'none' as const, ...upgrade }]
+  return appendVersion(log, { ...descriptor, version: 4, previous: chainId, supersedes, classes })
+}
+
+describe('a repair', () => {
+  it('also supersedes the versions that a superseded repair has superseded', () => {
+    expect(lowestStartOf(withFourth({}), 4)).toBe(3)
+    expect(lowestStartOf(withFourth({}, [3, 2]), 4)).toBe(1)
   })
 
-  it('has a module for each version that peers may run, built with the classes of that version', () => {
-    const modules = modulesOf(init(3, [{ version: 2, entry: 'from-2.ts' }]), log)
-    expect(modules.map(({ entry, from }) => [entry, from])).toEqual([
-      ['mend.ts', undefined],
-      ['from-2.ts', 2]
-    ])
-    expect(modules[1]?.known.get('Set')?.bundle).toBe('c'.repeat(64))
+  it.each([1, 4])('cannot supersede version %i of three', version => {
+    expect(() => lowestStartOf(log, version)).toThrow(`Version ${version} cannot be superseded`)
   })
 
-  it.each([
-    [init(1), 'version 1 can never be superseded'],
-    [init(4), 'Version 4 cannot be superseded'],
-    [init(3, [{ version: 1, entry: 'a' }]), 'No peer upgrades from version 1'],
-    [init(3, [{ version: 3, entry: 'a' }]), 'name its modules without --from'],
-    [{ ...init(3, [{ version: 2, entry: 'a' }]), supersedes: undefined }, 'works only together with --supersedes']
-  ])('is refused for the options %j, because "%s"', (options, message) => {
-    expect(() => modulesOf(options, log)).toThrow(message)
+  it('uses a module for the last good version, unless another module is named for it', async () => {
+    expect(await assign(2, ['Set'])).toEqual({ starts: ['2 Set'], missing: [3] })
+    expect(await assign(2, ['Set', 'Set@3'])).toEqual({ starts: ['3 Set@3', '2 Set'], missing: [] })
+    expect(await assign(2, ['Set', 'Set@2'])).toEqual({ starts: ['3 Set', '2 Set@2'], missing: [] })
+    await expect(assign(2, ['Set', 'Set@2', 'Set@3'])).rejects.toThrow('No peer would use Set')
   })
 
-  it('needs an upgrade from every version, and reuses a module if the class did not change', () => {
-    const starts = (all: readonly BuiltStart[]) => all.map(each => each.from)
-    expect(starts(upgradesFromAllVersions(built('Queue', [undefined]), log, 2))).toEqual([undefined, 2])
-    expect(() => upgradesFromAllVersions(built('Queue', [undefined]), log, 1)).toThrow('from version 1')
-    expect(() => upgradesFromAllVersions(built('Set', [undefined]), log, 2)).toThrow('--from 2=<module>')
-    expect(starts(upgradesFromAllVersions(built('Set', [undefined, 2]), log, 2))).toEqual([undefined, 2])
+  it('lacks an upgrade from a version that changed another class', async () => {
+    expect(await assign(2, ['Queue'])).toEqual({ starts: ['3 Queue', '2 Queue'], missing: [3] })
+  })
+
+  const program = { files: {}, run: ['a'], ready: '/', config: [] }
+  it.each<[Partial<ClassUpgrade>, number[]]>([
+    [{}, []],
+    [{ transform: 'whole' }, [4]],
+    [{ compatible: false }, [4]],
+    [{ program, back: 'exact' }, []],
+    [{ program, back: 'copy' }, [4]]
+  ])('reuses a module only on the same layout: after %j, it lacks the starts %j', async (upgrade, missing) => {
+    expect(await assign(3, ['Set'], withFourth(upgrade))).toMatchObject({ missing })
   })
 })

@@ -1,102 +1,112 @@
-import { classesAt, InstarError, type ClassUpgrade, type StateKind, type VersionLog } from '@instar/core'
-import type { BuiltBundle } from '@instar/bundler'
+import { classesAt, entryOf, InstarError, layoutOf, upgradePathTo, type VersionLog } from '@instar/core'
+import type { BuiltClass } from './build-class.js'
 import type { ClassChange } from './class-change.js'
 
-/** An upgrade module for peers that run an older version, from an option such as `--from 1=./from-one.ts`. */
-export interface StartModule {
-  readonly version: number
-  readonly entry: string
+// Peers can upgrade to a repair from several versions, its starts (§4). A module is written for the state of one start. It is reused only
+// for starts with the same layout, because the same contract says nothing about the stored data.
+
+/** A built module. `from` is the version that the author has named for it with `--from`. */
+export interface StartModule extends BuiltClass {
+  readonly from?: number | undefined
 }
 
-/** An upgrade module, the version that it upgrades from, and the classes of that version. */
-interface Start {
-  readonly entry: string
-  /** The version that this module upgrades from. If omitted, the module upgrades from the newest version. */
-  readonly from?: number
-  readonly known: ReadonlyMap<string, ClassUpgrade>
-}
-
-export interface BuiltStart extends Start {
-  readonly built: BuiltBundle
+/** The upgrade of one class from one start. */
+export interface BuiltStart {
+  readonly start: number
+  readonly module: StartModule
   readonly change: ClassChange
 }
 
-interface Superseding {
-  readonly entries: readonly string[]
-  readonly supersedes?: number | undefined
-  readonly from?: readonly StartModule[] | undefined
-}
-
-/** Returns the versions that the next version supersedes, the newest first. */
-export function supersededBy({ supersedes: lowest }: Pick<Superseding, 'supersedes'>, version: number): number[] {
-  return lowest === undefined ? [] : Array.from({ length: version - lowest }, (_, i) => version - 1 - i)
-}
-
 /**
- * Returns all modules to build, each with the version that it upgrades from.
+ * Returns the lowest start of the next version. A repair of a repair also supersedes the versions that the first repair superseded.
  *
- * @throws InstarError BadInput if a superseded version does not exist, or if a module's starting version is invalid
+ * @throws InstarError BadInput if the version cannot be superseded
  */
-export function modulesOf(init: Superseding, log: VersionLog): readonly Start[] {
-  const newest = log.length
-  const { supersedes, from: starts = [] } = init
-  if (supersedes !== undefined && (supersedes < 2 || supersedes > newest))
+export function lowestStartOf(log: VersionLog, supersedes: number | undefined): number {
+  if (supersedes === undefined) return log.length
+  if (supersedes < 2 || supersedes > log.length)
     throw new InstarError(
       'BadInput',
-      `Version ${supersedes} cannot be superseded: the network has the versions 1 to ${newest}, and version 1 can never be superseded.`
+      `Version ${supersedes} cannot be superseded: the network has the versions 1 to ${log.length}, and version 1 can never be superseded.`
     )
-  const wrong = starts.find(each => each.version < (supersedes ?? Infinity) - 1 || each.version >= newest)
-  if (wrong !== undefined) throw new InstarError('BadInput', wrongStart(wrong, supersedes, newest))
-  return [
-    ...init.entries.map(entry => ({ entry, known: classesAt(log, newest) })),
-    ...starts.map(({ entry, version }) => ({ entry, from: version, known: classesAt(log, version) }))
-  ]
+  let lowest = supersedes
+  for (let version = log.length; version >= lowest; version--)
+    lowest = Math.min(lowest, ...entryOf(log, version).descriptor.supersedes)
+  return lowest - 1
 }
 
-function wrongStart({ version }: StartModule, supersedes: number | undefined, newest: number): string {
-  if (supersedes === undefined)
-    return `--from ${version}=… works only together with --supersedes: add it, with the lowest version to supersede.`
-  return version === newest
-    ? `Version ${newest} is the newest one: name its modules without --from.`
-    : `No peer upgrades from version ${version}: with --supersedes ${supersedes}, peers start from the versions ${supersedes - 1} to ${newest}.`
+/** Returns the versions above `lowest`, the newest first. */
+export function versionsAbove(log: VersionLog, lowest: number): number[] {
+  return Array.from({ length: log.length - lowest }, (_, i) => log.length - i)
 }
 
 /**
- * Returns class upgrades for every version that peers may still run (§4). One module can cover several versions that have the same class.
+ * Gives each module its starts. A module without `--from` is for the lowest start. If another module covers that start, it is for the
+ * newest start that is left.
  *
- * @throws InstarError BadInput if one of these versions has no upgrade module
+ * @returns the upgrades, the newest start first
+ * @throws InstarError BadInput if a module has no start
  */
-export function upgradesFromAllVersions(
-  built: readonly BuiltStart[],
-  log: VersionLog,
-  lowest: number
-): readonly BuiltStart[] {
-  const all = [...built]
-  const newest = log.length
-  for (let start = newest - 1; start >= lowest && lowest < newest; start--) {
-    for (const newClass of new Set(built.map(each => each.change.fields.newClass))) {
-      if (all.some(each => each.from === start && each.change.fields.newClass === newClass)) continue
-      const same = all.find(each => each.change.fields.newClass === newClass && isSameAt(log, each, start))
-      if (same === undefined)
-        throw new InstarError(
-          'BadInput',
-          `Some peers may run version ${start}, and no module upgrades them to ${newClass}: add --from ${start}=<module> with an upgrade from version ${start}.`
-        )
-      all.push({ ...same, from: start })
-    }
+export async function assignStarts(
+  modules: readonly StartModule[],
+  { log, lowest }: { readonly log: VersionLog; readonly lowest: number },
+  changeAt: (module: StartModule, start: number) => Promise<ClassChange>
+): Promise<readonly BuiltStart[]> {
+  const starts = [lowest, ...versionsAbove(log, lowest)]
+  const own: BuiltStart[] = []
+  const cover = (newClass: string, start: number): BuiltStart | undefined => {
+    const found = own.filter(each => each.change.fields.newClass === newClass && fits(log, each, start))
+    return found.find(each => each.start === start) ?? found.at(-1)
   }
-  return all
+  for (const module of modules.toSorted((a, b) => (b.from ?? 0) - (a.from ?? 0))) {
+    const { newClass } = module.facts
+    const free = starts.filter(at => !own.some(each => each.start === at && each.change.fields.newClass === newClass))
+    const start = module.from ?? free.find(each => cover(newClass, each) === undefined) ?? free[0]
+    if (start !== undefined && free.includes(start)) own.push({ start, module, change: await changeAt(module, start) })
+    else if (!own.some(each => each.module.source === module.source))
+      throw new InstarError(
+        'BadInput',
+        `No peer would use ${module.source}, because another module upgrades to ${newClass} from the same version: leave one of them out.`
+      )
+  }
+  const names = [...new Set(own.map(each => each.change.fields.newClass))]
+  return starts
+    .toSorted((a, b) => b - a)
+    .flatMap(start => names.flatMap(name => cover(name, start) ?? []).map(each => ({ ...each, start })))
 }
 
-/** Whether the class to be replaced has the same code in version `start` as in the version that the module upgrades from. */
-function isSameAt(log: VersionLog, { from, change }: BuiltStart, start: number): boolean {
-  const { oldClass } = change.fields
-  if (oldClass === undefined) return !classesAt(log, start).has(change.fields.newClass)
-  const there = classesAt(log, from ?? log.length).get(oldClass)
-  const here = classesAt(log, start).get(oldClass)
-  return here !== undefined && here.bundle === there?.bundle && here.entry === there.entry
+function fits(log: VersionLog, { start, change: { fields } }: BuiltStart, other: number): boolean {
+  const name = fields.oldClass ?? fields.newClass
+  return layoutOf(log, name, other) === layoutOf(log, name, start)
 }
 
-export function kindsOf({ known }: Pick<Start, 'known'>): ReadonlyMap<string, StateKind> {
-  return new Map([...known].map(([name, { state }]) => [name, state]))
+/** Returns the superseded versions from which some class needs an upgrade and has none, the newest first. */
+export function startsWithoutUpgrade(built: readonly BuiltStart[], log: VersionLog, lowest: number): number[] {
+  const good = classesAt(log, lowest)
+  const classesCount = new Set(built.map(each => each.change.fields.newClass)).size
+  return versionsAbove(log, lowest).filter(start => {
+    const upgraded = built.filter(each => each.start === start).map(each => each.change.fields.oldClass)
+    const superseded = [...classesAt(log, start)].filter(([name, upgrade]) => upgrade !== good.get(name))
+    return upgraded.length < classesCount || superseded.some(([name]) => !upgraded.includes(name))
+  })
+}
+
+/** Refuses to run the code of an earlier version on a state whose layout has changed since. @throws InstarError BadInput */
+export function assertNotOlderCode(
+  { facts, built, builtProgram, source }: BuiltClass,
+  log: VersionLog,
+  start: number
+): void {
+  const { newClass } = facts
+  const bundles = Object.values(builtProgram?.program.files ?? { any: built.bundle })
+  const last = upgradePathTo(log, { since: 1, className: newClass }, start).findLast(version => {
+    const upgrade = classesAt(log, version).get(newClass)
+    const published = upgrade === undefined ? [] : Object.values(upgrade.program?.files ?? { any: upgrade.bundle })
+    return bundles.every(each => published.includes(each))
+  })
+  if (last === undefined || layoutOf(log, newClass, last) === layoutOf(log, newClass, start)) return
+  throw new InstarError(
+    'BadInput',
+    `${source} is the code of version ${last}, but the state of version ${start} may have another layout. Use instar revert, or write an upgrade with a transform. If this code does read the newer state, add --from ${start}=${source}.`
+  )
 }

@@ -1,17 +1,23 @@
-import { createReadStream } from 'node:fs'
+import { createReadStream, existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Bundle } from '@instar/bundler'
-import { bundlesOfUpgrade, InstarError, type Descriptor } from '@instar/core'
+import { bundlesOfUpgrade, InstarError, type Descriptor, type VersionLog } from '@instar/core'
 import type { ControlClient } from '../control/control-client.js'
+
+/** Returns the bundles of an upgrade that `folder` must contain. It may lack those of earlier versions, which peers fetch from each other. */
+export function newBundlesOf({ classes, version }: Descriptor, log: VersionLog, folder: string): readonly string[] {
+  const earlier = new Set(log.slice(0, version - 1).flatMap(each => each.descriptor.classes.flatMap(bundlesOfUpgrade)))
+  return [...new Set(classes.flatMap(bundlesOfUpgrade))].filter(id => !earlier.has(id) || existsSync(join(folder, id)))
+}
 
 /** Uploads the bundles of an upgrade to the local peer. It skips bundles and files that the peer already has. */
 export async function uploadBundles(
   client: ControlClient,
-  { classes }: Descriptor,
+  ids: readonly string[],
   folder: string,
   onBundle: (id: string, uploaded: number) => void
 ): Promise<void> {
-  for (const id of new Set(classes.flatMap(bundlesOfUpgrade))) {
+  for (const id of ids) {
     const uploaded = (await client.bundle(id)).complete ? 0 : await uploadBundle(client, id, join(folder, id))
     onBundle(id, uploaded)
   }

@@ -10,6 +10,7 @@ import { dataDirectoryOf } from '../options/data-directory.js'
 import { readProposal } from './proposal-file.js'
 import { readTrust } from './read-trust.js'
 import { readNamedBundle } from './upload-bundles.js'
+import { routelessBundle } from './program-folder.js'
 
 /** A proposed or published version, and a function that returns the folder of each of its bundles. */
 export interface NamedVersion {
@@ -65,7 +66,9 @@ export async function verifyBundles(
   for (const module of modules) sources.push({ module, built: await buildBundle({ entry: module }) })
   const compared = new Set<Source>()
   const verified: VerifiedClass[] = []
-  for (const upgrade of descriptor.classes) {
+  // Instar itself generates the module of a program that is released as a folder.
+  const generated = (await routelessBundle()).bundle
+  for (const upgrade of descriptor.classes.filter(each => each.bundle !== generated)) {
     const { newClass, bundle } = upgrade
     const source = sourceOf(upgrade, sources, descriptor.classes)
     if (source !== undefined) compared.add(source)

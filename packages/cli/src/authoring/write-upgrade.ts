@@ -1,22 +1,29 @@
 import { join, resolve } from 'node:path'
-import { bundleBytes, encodeDescriptor, encodeManifest, type Descriptor } from '@instar/core'
-import type { PeerStatus } from '@instar/node/control'
+import { bundleBytes, classesAt, encodeDescriptor, encodeManifest, InstarError, type Descriptor } from '@instar/core'
 import { withPeer } from '../control/connect.js'
 import type { Io } from '../io.js'
 import { dataDirectoryOf } from '../options/data-directory.js'
+import type { PeerOptions } from '../options/common.js'
+import { keysDirectoryOf } from '../options/keystore.js'
 import type { RepairOptions } from '../options/repair.js'
 import type { UpgradeOptions } from '../options/upgrade.js'
 import { buildSchedule } from './build-schedule.js'
-import { buildUpgrade, type BuiltUpgrade } from './build-upgrade.js'
+import { buildUpgrade, type BuiltUpgrade, type NetworkView, type UpgradeInit } from './build-upgrade.js'
 import { writeProposal } from './proposal-file.js'
 import { readTrust } from './read-trust.js'
-import { runningContracts } from './running-contracts.js'
+import { buildClass, type BuiltClass } from './build-class.js'
+import { assertOutside, buildFolder, isFolder, type ProgramSettings } from './program-folder.js'
+import { PublishedClasses } from './published-classes.js'
+import { badVersionsOf } from './roll-out.js'
+import { lowestStartOf, type StartModule } from './superseding.js'
 import { functionsIn } from './schedule-code.js'
 import { writeAtomically } from './write-atomically.js'
 
 export interface BuildOptions extends UpgradeOptions, RepairOptions {
   readonly title: string
   readonly compatible?: true
+  readonly keys?: string
+  readonly program?: ProgramSettings
 }
 
 /**
@@ -29,28 +36,10 @@ export async function writeUpgrade(
   options: BuildOptions,
   io: Io
 ): Promise<void> {
-  const { trust, lowestServed } = await withPeer(options, io, async client => ({
-    trust: await readTrust(client, io.now()),
-    lowestServed: lowestServedOf(await client.wholeStatus())
-  }))
-  const entries = modules.map(module => resolve(io.cwd, module))
-  const from = options.from?.map(each => ({ ...each, entry: resolve(io.cwd, each.entry) }))
-  const contractOf = runningContracts(trust, dataDirectoryOf(options, io))
-  const schedule = await buildSchedule(options.schedule, io)
-  const built = await buildUpgrade({
-    ...options,
-    kind,
-    schedule,
-    from,
-    contractOf,
-    entries,
-    trust,
-    lowestServed,
-    nowMs: io.now()
-  })
+  const built = await buildNext(kind, modules, await readNetwork(options, io), options, io)
   const out = resolve(io.cwd, options.out)
   const isDry = options.dryRun === true
-  if (!isDry) await writeAll(out, built)
+  if (!isDry) await writeBuilt(out, built)
   const { descriptor, hints } = built
   const functions = functionsIn(descriptor)
   const bundles = [...descriptor.classes, ...functions, ...built.programFiles].map(each => each.bundle)
@@ -65,9 +54,58 @@ export async function writeUpgrade(
   ])
 }
 
-function lowestServedOf({ served, running, peers }: PeerStatus): number {
-  const live = peers.filter(({ admitted, reachable }) => admitted && reachable)
-  return live.reduce((lowest, each) => Math.min(lowest, each.served?.[0] ?? lowest), served?.[0] ?? running.version)
+/** Reads the versions and the progress of all peers from the local peer. */
+export function readNetwork(options: PeerOptions, io: Io): Promise<NetworkView> {
+  return withPeer(options, io, async client => {
+    const trust = await readTrust(client, io.now())
+    const { log } = trust
+    const published = new PublishedClasses(log, dataDirectoryOf(options, io))
+    return { trust, log, published, status: await client.wholeStatus() }
+  })
+}
+
+/** Builds the next version from modules or a program's folder. By default, it supersedes a failed or halted version. Writes no files. */
+export async function buildNext(
+  kind: UpgradeInit['kind'],
+  paths: readonly string[],
+  view: NetworkView,
+  options: BuildOptions,
+  io: Io
+): Promise<BuiltUpgrade> {
+  const { log, status } = view
+  const { supersedes, from = [], program = {} } = options
+  const bad = supersedes === undefined ? badVersionsOf(log, status)[0] : undefined
+  const lowest = lowestStartOf(log, supersedes === 'none' ? undefined : (supersedes ?? bad?.version))
+  const privateFolders = [dataDirectoryOf(options, io), resolve(io.cwd, keysDirectoryOf(options, io))]
+  const modules: StartModule[] = []
+  for (const { entry, version } of [...paths.map(path => ({ entry: path, version: undefined })), ...from]) {
+    const start = version ?? lowest
+    if (start < lowest || start > log.length)
+      throw new InstarError(
+        'BadInput',
+        `No peer upgrades from version ${start}, because this release starts from ${lowest === log.length ? `version ${lowest}` : `the versions ${lowest} to ${log.length}`}: correct --from or --supersedes.`
+      )
+    const path = resolve(io.cwd, entry)
+    if (isFolder(path)) assertOutside(path, privateFolders)
+    else if (version === undefined && Object.keys(program).length > 0)
+      throw new InstarError('BadInput', `--ready and --config work only with a program's folder: set them in ${entry}.`)
+    const module = isFolder(path)
+      ? await buildFolder(path, program, await onlyProgram(view, lowest, entry))
+      : await buildClass(path)
+    modules.push({ ...module, from: version })
+  }
+  const schedule = await buildSchedule(options.schedule, io)
+  const built = await buildUpgrade({ ...options, ...view, kind, modules, lowest, schedule, nowMs: io.now() })
+  return bad === undefined ? built : { ...built, hints: [`${bad.cause}. This release supersedes it.`, ...built.hints] }
+}
+
+function onlyProgram({ log, published }: NetworkView, version: number, folder: string): Promise<BuiltClass> {
+  const [first, ...others] = [...classesAt(log, version).values()].filter(each => each.program !== undefined)
+  if (first !== undefined && others.length === 0) return published.at(first.newClass, version)
+  throw new InstarError(
+    'BadInput',
+    `${folder} is a folder, but the network has ${first === undefined ? 'no program' : 'several programs'}: name a module instead.`
+  )
 }
 
 function classWords(each: Descriptor['classes'][number]): string {
@@ -93,7 +131,11 @@ function programLines({ program }: Descriptor['classes'][number], { programFiles
   })
 }
 
-async function writeAll(out: string, { proposal, descriptor, bundles, programFiles }: BuiltUpgrade): Promise<void> {
+/** Writes the proposal, the descriptor and the bundles to a folder. */
+export async function writeBuilt(
+  out: string,
+  { proposal, descriptor, bundles, programFiles }: BuiltUpgrade
+): Promise<void> {
   const { writeBundle, writeProgramFiles } = await import('@instar/bundler')
   for (const { bundle, manifest, files } of bundles)
     await writeBundle(join(out, 'bundles', bundle), { manifestBytes: encodeManifest(manifest), files })

@@ -1,10 +1,10 @@
-import { readdir, rm } from 'node:fs/promises'
-import { resolve } from 'node:path'
+import { readdir, rm, writeFile } from 'node:fs/promises'
+import { join, resolve } from 'node:path'
 import { InstarError } from '@instar/core'
 import { isThere, stateFolderOf } from '@instar/node/control'
 import type { AdmissionPolicy } from '@instar/signer'
 import { Option } from 'commander'
-import { buildGenesis, type Genesis } from '../authoring/build-genesis.js'
+import { buildGenesis, type Genesis, type GenesisInit } from '../authoring/build-genesis.js'
 import type { Command } from '../command.js'
 import { adoptHelp, maybeAdopt, type AdoptOptions } from '../options/adopt.js'
 import { addDryRunOption, addJsonOption, type JsonOptions, type WriteOptions } from '../options/common.js'
@@ -17,9 +17,15 @@ import {
   type NewPassphraseOptions
 } from '../options/passphrase.js'
 import { openWords } from './network-policy.js'
+import { buildClass } from '../authoring/build-class.js'
+import { assertOutside, buildFolder } from '../authoring/program-folder.js'
+import type { Io } from '../io.js'
+import { keysDefaultHelp, keysDirectoryOf } from '../options/keystore.js'
+import { addProgramOptions, programSettingsOf, type ProgramOptions } from '../options/program.js'
 
-interface Options extends AdoptOptions, JsonOptions, WriteOptions, NewPassphraseOptions {
-  readonly class: readonly string[]
+interface Options extends AdoptOptions, JsonOptions, WriteOptions, NewPassphraseOptions, ProgramOptions {
+  readonly class?: readonly string[]
+  readonly program?: string
   readonly data?: string
   readonly keys: string
   readonly name: string
@@ -30,13 +36,19 @@ interface Options extends AdoptOptions, JsonOptions, WriteOptions, NewPassphrase
 export function addNetworkCreate(network: Command): void {
   const command = network
     .command('create')
+    .argument(
+      '[command...]',
+      'with --program, after --: the command that starts the program in its folder; the peer fills in {data} and {port}'
+    )
     .summary('create a new network')
     .description(
       'Creates the keys and the trust documents of a new network, builds the classes of version 1, and prepares the data directory of the first peer. Start that peer with instar peer start. The first peer is already admitted; admit other peers with a ticket or with instar admit. Keep the keys safe, because anyone who has them can publish upgrades for all peers. The keys are encrypted with a passphrase.'
     )
-    .requiredOption('--class <[name=]module>', 'the module that defines a class of version 1; may be repeated', collect)
+    .option('--class <[name=]module>', 'the module that defines a class of version 1; may be repeated', collect)
+    .option('--program <dir>', 'instead of --class: the folder of an existing program, which runs unchanged')
+  addProgramOptions(command, 'port')
     .option('--data <dir>', 'data directory of the first peer (default: $INSTAR_DATA, or .instar in this folder)')
-    .requiredOption('--keys <dir>', 'folder for the new private keys')
+    .option('--keys <dir>', `folder for the new private keys ${keysDefaultHelp}`)
     .option('--adopt <dir>', adoptHelp)
     .option('--name <text>', 'the title of version 1', 'Genesis')
     .option(
@@ -59,47 +71,77 @@ Example:
   $ instar network create --class IntSet=./int-set.ts --data ./one --keys ./keys
   $ instar peer start --data ./one
 
+A program that you already have:
+  $ instar network create --program ./gitea-1.25.4 --adopt /var/lib/gitea --ready /api/healthz -- ./gitea web --work-path {data} --port {port}
+
 In a script, where you cannot type a passphrase:
   $ instar network create --class ./int-set.ts --data ./one --keys ./keys --passphrase-file ./secret`
     )
-    .run(async (io, options: Options) => {
-      const directory = dataDirectoryOf(options, io)
-      if ((await isThere(directory)) && (await readdir(directory)).length > 0)
-        throw new InstarError('BadInput', `${directory} is not empty: name a new folder for the first peer.`)
-      const modules = options.class.map(text => parseClass(text, io.cwd))
-      // Ask for the passphrase before the slow build, so that the user learns at once if it is missing.
-      const protection = options.dryRun === true ? 'unencrypted' : await newProtectionOf(options, io)
-      const genesis = await buildGenesis({ ...options, modules, nowMs: io.now() })
-      for (const hint of genesis.hints) io.line(io.style('yellow', `Note: ${hint}`))
-      if (options.dryRun === true) {
-        const record = { dryRun: true, classes: genesis.classes, data: directory, keys: resolve(io.cwd, options.keys) }
-        io.result(record, () => `Would create a network with ${genesis.classes.join(', ')} in ${directory}.`)
-        return
-      }
-      const network = await maybeAdopt(options, directory, io)
-        .then(() => genesis.write(directory, resolve(io.cwd, options.keys), protection))
-        .catch(async (thrown: unknown) => {
-          // Remove the data that `--adopt` copied, because the next attempt needs an empty folder.
-          if (options.adopt !== undefined) await rm(stateFolderOf(directory), { recursive: true, force: true })
-          throw thrown
-        })
-      io.result({ network, classes: genesis.classes, data: directory, keys: resolve(io.cwd, options.keys) }, () => [
-        `Created the network ${network}.`,
-        `Its private keys are in ${options.keys}. Keep them safe: their holder decides which code all peers run.`,
-        ...(protection === 'unencrypted' ? [io.style('yellow', unencryptedWords)] : []),
-        ...(options.policy === 'open' ? [io.style('yellow', openWords)] : []),
-        'One stolen key is enough to control this network. Require several signers with instar network rotate: with 3 of 4 keys, one dishonest holder can do no harm.',
-        '',
-        ...nextCommands(options.data ?? directory, options, genesis)
-      ])
-    })
+    .run((io, run: readonly string[], options: Options) =>
+      create(run, { ...options, keys: keysDirectoryOf(options, io) }, io)
+    )
   addJsonOption(addDryRunOption(addNewPassphraseOptions(command)))
+}
+
+async function create(run: readonly string[], options: Options, io: Io): Promise<void> {
+  const isClass = options.class !== undefined && Object.keys(programSettingsOf(options, run)).length === 0
+  const isProgram = options.class === undefined && run.length > 0
+  if (!(options.program === undefined ? isClass : isProgram))
+    throw new InstarError(
+      'BadInput',
+      'Say what the network runs: either --class <module>, or --program <dir> with its options, followed by -- and its command.'
+    )
+  const directory = dataDirectoryOf(options, io)
+  if ((await isThere(directory)) && (await readdir(directory)).length > 0)
+    throw new InstarError('BadInput', `${directory} is not empty: name a new folder for the first peer.`)
+  // Ask for the passphrase before the slow build, so that the user learns at once if it is missing.
+  const protection = options.dryRun === true ? 'unencrypted' : await newProtectionOf(options, io)
+  const genesis = buildGenesis({ ...options, modules: await buildModules(run, options, io), nowMs: io.now() })
+  for (const hint of genesis.hints) io.line(io.style('yellow', `Note: ${hint}`))
+  if (options.dryRun === true) {
+    const record = { dryRun: true, classes: genesis.classes, data: directory, keys: resolve(io.cwd, options.keys) }
+    io.result(record, () => `Would create a network with ${genesis.classes.join(', ')} in ${directory}.`)
+    return
+  }
+  const network = await maybeAdopt(options, directory, io)
+    .then(() => genesis.write(directory, resolve(io.cwd, options.keys), protection))
+    .catch(async (thrown: unknown) => {
+      // Remove the data that `--adopt` copied, because the next attempt needs an empty folder.
+      if (options.adopt !== undefined) await rm(stateFolderOf(directory), { recursive: true, force: true })
+      throw thrown
+    })
+  // The operator of the first peer has typed the program's command, which is consent to run it.
+  if (options.program !== undefined)
+    await writeFile(join(directory, 'config.json'), '{ "allowPrograms": true }\n', { mode: 0o600 })
+  io.result({ network, classes: genesis.classes, data: directory, keys: resolve(io.cwd, options.keys) }, () => [
+    `Created the network ${network}.`,
+    `Its private keys are in ${options.keys}. Keep them safe: their holder decides which code all peers run.`,
+    ...(protection === 'unencrypted' ? [io.style('yellow', unencryptedWords)] : []),
+    ...(options.policy === 'open' ? [io.style('yellow', openWords)] : []),
+    'One stolen key is enough to control this network. Require several signers with instar network rotate: with 3 of 4 keys, one dishonest holder can do no harm.',
+    '',
+    ...nextCommands(options.data ?? directory, options, genesis)
+  ])
+}
+
+async function buildModules(run: readonly string[], options: Options, io: Io): Promise<GenesisInit['modules']> {
+  const settings = programSettingsOf(options, run)
+  if (options.program !== undefined) {
+    const folder = resolve(io.cwd, options.program)
+    const given = [options.keys, options.adopt ?? []].flat().map(each => resolve(io.cwd, each))
+    assertOutside(folder, [dataDirectoryOf(options, io), ...given])
+    return [{ name: undefined, module: await buildFolder(folder, settings) }]
+  }
+  const modules = []
+  for (const { name, entry } of (options.class ?? []).map(text => parseClass(text, io.cwd)))
+    modules.push({ name, module: await buildClass(entry) })
+  return modules
 }
 
 function nextCommands(at: string, { keys, policy }: Options, { classes, hasPrograms }: Genesis): readonly string[] {
   const allow = hasPrograms ? ' --allow-programs' : ''
   const named = classes.length === 1 ? [''] : classes.map(each => ` --class ${each}`)
-  const join = (of: string) =>
+  const joinCommand = (of: string) =>
     policy === 'open'
       ? `instar ticket --data ${at} | instar join -${of}`
       : `instar ticket --data ${at} --keys ${keys}${of} | instar join -`
@@ -107,7 +149,7 @@ function nextCommands(at: string, { keys, policy }: Options, { classes, hasProgr
     'Start its first peer:',
     `  instar peer start --data ${at}${named[0] ?? ''}${allow}`,
     'Then, in another terminal, the next one:',
-    ...named.map(of => `  ${join(of)} --data <another folder>${allow}`)
+    ...named.map(of => `  ${joinCommand(of)} --data <another folder>${allow}`)
   ]
 }
 

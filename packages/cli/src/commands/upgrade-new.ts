@@ -71,11 +71,8 @@ function nextSteps(folder: string): readonly string[] {
     '',
     'Upgrade it from a second terminal, in the same folder:',
     '  instar call add 5',
-    '  instar upgrade build counter-with-history.ts --title History --introduce-over 0s --probation 1s --stable 1s',
     '  instar upgrade check counter.ts counter-with-history.ts --histories 20',
-    '  instar proposal sign upgrade/proposal.json --keys keys',
-    '  instar proposal publish upgrade/proposal.json --keys keys',
-    '  instar call history --at-version 2 --timeout 1m',
-    '  instar status --watch'
+    '  instar release counter-with-history.ts --keys keys --introduce-over 0s --probation 1s --stable 1s',
+    '  instar call history --at-version 2'
   ]
 }

@@ -9,7 +9,7 @@ export function addUpgradePatch(upgrade: Command): void {
     .argument('<modules...>', 'the modules with the new code (defineClass), one for each patched class')
     .summary('build an upgrade that changes only code')
     .description(
-      'Use this for bug fixes. A patch changes the code of a class, but not its contract or state format. So you need no simulation objects and no transform. The command refuses a module if its contract differs from the contract of the newest version. With --supersedes, the patch replaces bad versions. In that case, the peers may be running different versions. The patch can upgrade every version that has the same contract as the patch. For each version with a different contract, pass an upgrade module with --from.'
+      'Use this for bug fixes. A patch changes the code of a class, but not its contract or state format. So you need no simulation objects and no transform. The command refuses a module if its contract differs from the contract of the newest version. If a version has failed or is halted, the patch supersedes it, and is written for the version before. The patch then also upgrades the superseded versions whose state has the same layout. For other versions that peers still run, pass a module with --from.'
     )
     .option('--title <text>', 'the title that operators see', 'Patch')
   addRepairOptions(command)

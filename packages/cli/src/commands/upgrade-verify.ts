@@ -12,7 +12,7 @@ export function addUpgradeVerify(upgrade: Command): void {
   const command = upgrade
     .command('verify')
     .argument('<version>', 'a proposal.json, or the number of a published version')
-    .argument('<modules...>', 'the source modules of the version: first its classes, then its scheduling functions')
+    .argument('[modules...]', 'the source modules of the version: first its classes, then its scheduling functions')
     .option(
       '--files <dir>',
       'for an external program: the folder with your own build of the program; repeat for each platform',
@@ -29,6 +29,7 @@ Examples:
   $ instar upgrade verify upgrade/proposal.json ./color-set.ts
   $ instar upgrade verify upgrade/proposal.json ./color-set.ts ./europe-first.ts
   $ instar upgrade verify upgrade/proposal.json ./v2.ts --files dist/x64 --files dist/arm64
+  $ instar upgrade verify upgrade/proposal.json --files ./gitea-1.25.5
   $ instar upgrade verify 1 ./int-set.ts --data ./one
 
 Exit code 0: all bundles match the source. 1: at least one differs.`

@@ -1,3 +1,5 @@
+import type { Keystore } from '@instar/signer'
+import type { Io } from '../io.js'
 import type { Command } from '../command.js'
 import type { PeerOptions } from './common.js'
 import { addPassphraseOption, type PassphraseOptions } from './passphrase.js'
@@ -5,6 +7,15 @@ import { addPassphraseOption, type PassphraseOptions } from './passphrase.js'
 /** Options of a command that signs documents. Such a command needs a running peer. */
 export interface KeystoreOptions extends PeerOptions, PassphraseOptions {
   readonly trustClock?: true
+  /** The keystore of `--keys`, if an earlier step of the command has opened it. */
+  readonly keystore?: Keystore
+}
+
+export const keysDefaultHelp = '(default: $INSTAR_KEYS, or .instar-keys in this folder)'
+
+/** Returns the folder of the keys as the user would type it, for the commands that have a default. */
+export function keysDirectoryOf(options: { readonly keys?: string }, io: Io): string {
+  return options.keys ?? io.env['INSTAR_KEYS'] ?? '.instar-keys'
 }
 
 export function addKeystoreOptions(command: Command): Command {

@@ -8,8 +8,7 @@ import { healthExample, parseHealth } from './health.js'
 import { needsExample, parseNeeds } from './needs.js'
 import { parseStrategy, type WrittenStrategy } from './schedule.js'
 
-export interface UpgradeOptions
-  extends PeerOptions, WriteOptions, Omit<UpgradeTerms, 'entries' | 'trust' | 'title' | 'schedule' | 'nowMs'> {
+export interface UpgradeOptions extends PeerOptions, WriteOptions, Omit<UpgradeTerms, 'title' | 'schedule' | 'nowMs'> {
   readonly schedule: WrittenStrategy
   readonly out: string
 }

@@ -6,13 +6,20 @@ import { toSizeWords } from './size-words.js'
 import { peerRowsMax } from './status-text.js'
 
 export function planText(plan: UpgradePlan, output: Output): Lines {
-  const { version, title, classes, peers, stateBytes, blockers } = plan
+  const { version, title, classes, peers } = plan
   const affected = peers.filter(each => each.will === 'upgrade').length
-  const shown = [...peers].sort((a, b) => b.blockers.length - a.blockers.length).slice(0, peerRowsMax)
   return [
     `Version ${version}, ${title}: ${affected} of ${peers.length} known peers would upgrade. The others only update their version number.`,
     ...classes.map(each => ['', ...classLines(each)]),
     '',
+    peerPlanText(plan, output)
+  ]
+}
+
+/** Returns the part of a plan that says what each peer will do, and what delays it. */
+export function peerPlanText({ peers, stateBytes, blockers }: UpgradePlan, output: Output): Lines {
+  const shown = [...peers].sort((a, b) => b.blockers.length - a.blockers.length).slice(0, peerRowsMax)
+  return [
     output.table(
       ['PEER', 'CLASS', 'RUNS', 'WILL', 'SERVES BEFORE', 'AFTER', 'DELAYED BY'],
       shown.map(each => peerRow(each))

@@ -103,6 +103,10 @@ const descriptorSchema = z.strictObject({
   runtime: z.string().regex(runtimePattern),
   /** The bad versions that this version replaces, in descending order (§4). They must be the versions immediately before it. */
   supersedes: z.array(versionNumber).max(64),
+  /** The superseded versions from which some class has no upgrade. A peer that has committed such a version stays there (§4). */
+  withoutUpgradeFrom: z.array(versionNumber).min(1).max(64).optional(),
+  /** Set by `instar revert`. A peer without an upgrade then rolls back even a committed version, by its reverse transform or its twin. */
+  reverts: z.literal(true).optional(),
   classes: z.array(classUpgradeSchema).min(1).max(64)
 })
 

@@ -2,6 +2,7 @@
 interface Starting {
   readonly version: number
   readonly supersedes: readonly number[]
+  readonly withoutUpgradeFrom?: readonly number[] | undefined
   readonly classes: ReadonlyArray<{
     readonly from?: number | undefined
     readonly oldClass?: string | undefined
@@ -24,9 +25,11 @@ export function startsOf({ version, supersedes }: Pick<Starting, 'version' | 'su
 
 /**
  * Checks that each class has exactly one upgrade from each possible starting version (§4). If the class did not exist at a starting
- * version, that upgrade has no `oldClass`.
+ * version, that upgrade has no `oldClass`. Upgrades may be missing only from the versions in `withoutUpgradeFrom`.
  */
-export function flawOfStarts({ version, supersedes, classes }: Starting): string | undefined {
+export function flawOfStarts({ version, supersedes, withoutUpgradeFrom = [], classes }: Starting): string | undefined {
+  if (withoutUpgradeFrom.some(each => !supersedes.includes(each)))
+    return '`withoutUpgradeFrom` may list only superseded versions'
   const starts = startsOf({ version, supersedes })
   if (classes.some(each => each.from === version - 1))
     return `a class upgrade from version ${version - 1} must not contain \`from\`: that is the default`
@@ -40,7 +43,9 @@ export function flawOfStarts({ version, supersedes, classes }: Starting): string
   }
   for (const { newClass } of classes) {
     const missing = starts.find(
-      start => !classes.some(each => each.newClass === newClass && startOf(each, version) === start)
+      start =>
+        !withoutUpgradeFrom.includes(start) &&
+        !classes.some(each => each.newClass === newClass && startOf(each, version) === start)
     )
     if (missing !== undefined)
       return `it supersedes version ${version - starts.length + 1}, and the class ${newClass} cannot be reached from version ${missing}`

@@ -70,6 +70,8 @@ export interface ObjectPlan extends CallingCode {
 
 /** The code of one simulation object. */
 export interface SimulationPlan extends CallingCode {
+  /** The name of an old program. It replaces the name in the module, which differs if the program had no contract at that version. */
+  readonly className?: string
   /** The version in which the contract that this simulation object serves first appeared. */
   readonly revision: number
   readonly model: SimulationModel

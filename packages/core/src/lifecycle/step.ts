@@ -116,8 +116,8 @@ function updateAndStop(turn: Turn): void {
   followTrusted(turn)
   learnVersions(turn)
   applyResumeOrders(turn)
-  applyStops(turn)
   updateRanVersions(turn.state)
+  applyStops(turn)
   endRehearsals(turn)
 }
 

@@ -8,7 +8,10 @@ import { entryOf, findLineage, upgradeAt, type VersionLog } from './version-log.
  *
  * @param log the versions before the descriptor
  */
-export function flawInHistory(log: VersionLog, { version, supersedes, classes }: Descriptor): string | undefined {
+export function flawInHistory(
+  log: VersionLog,
+  { version, supersedes, withoutUpgradeFrom = [], classes }: Descriptor
+): string | undefined {
   const lowest = supersedes.at(-1)
   if (lowest === undefined) return undefined
   for (const superseded of supersedes) {
@@ -17,6 +20,7 @@ export function flawInHistory(log: VersionLog, { version, supersedes, classes }:
       return `version ${superseded} supersedes version ${stepped}, so version ${version} has to supersede it too: lower versions have no other path`
   }
   for (const start of startsOf({ version, supersedes })) {
+    if (withoutUpgradeFrom.includes(start)) continue
     for (const touched of supersedes.filter(each => each <= start)) {
       for (const { newClass } of entryOf(log, touched).descriptor.classes) {
         const now = nameAt(log, newClass, touched, start)

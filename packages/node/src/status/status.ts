@@ -108,7 +108,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources): PeerS
       .sort((a, b) => a.version - b.version)
       .map(progress => versionStatus(state, progress, from, spread.get(progress.version))),
     needed,
-    host: { ...from.host, plan: state.host.plan?.plan ?? 0, restarts: state.host.crashes },
+    host: { ...from.host, plan: state.host.plan?.plan ?? 0, restarts: state.host.crashes, ...crashLoopStatus(state) },
     ...defined({ programLimits: from.programLimits, setAside: from.setAside }),
     ...others,
     problems: [
@@ -204,6 +204,11 @@ function buildingShown(build: BuildProgress | undefined): VersionStatus['progres
     ...{ stage: 'building', done, bytes },
     ...defined({ share, leftMs })
   }
+}
+
+function crashLoopStatus(state: Readonly<PeerState>): Pick<HostStatus, 'crashLoop'> {
+  const loop = crashLoopOf(state, monoMs())
+  return defined({ crashLoop: loop && crashLoopWords(loop) })
 }
 
 function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {

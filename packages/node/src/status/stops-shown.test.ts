@@ -56,11 +56,9 @@ test.each<[string, ReadonlyArray<readonly number[]>, string[]]>([
   expect(stopProblems(state, { forks: [], forkSides: [], halts: [], decisions: [] })).toEqual(problems)
 })
 
-test('a peer that runs a later version does not claim to run a halted one', () => {
+test('a halt is no problem once a repair has replaced the version', () => {
   const state = stateWith(historyOf([], [], [2]))
   state.running = 3
   const halt = { version: 2, unload: false, reason: 'a bug', at: '2026-01-01T00:00:00.000Z', signedBy: [] }
-  expect(stopProblems(state, { forks: [], forkSides: [], halts: [halt], decisions: [] })).toEqual([
-    expect.stringMatching(/a bug\. This peer runs a later version\.$/)
-  ])
+  expect(stopProblems(state, { forks: [], forkSides: [], halts: [halt], decisions: [] })).toEqual([])
 })

@@ -1,4 +1,4 @@
-import { divergedAt, divergedWords, flawInHistory, type PeerState } from '@instar/core'
+import { divergedAt, divergedWords, flawInHistory, isLeftBehind, supersederOf, type PeerState } from '@instar/core'
 import { decisionsOf, forksOf, haltsOf, type TrustState } from '@instar/signer'
 import type { TrustStatus } from '../control/schema/status.js'
 
@@ -29,8 +29,11 @@ export function stopProblems(state: Readonly<PeerState>, stops: Stops): string[]
   return [
     ...(diverged === undefined ? [] : [`This peer is diverged: ${divergedWords(state, diverged)}.`]),
     ...flawedRepairs(state),
+    ...missingUpgrades(state),
     ...stops.forks.map(version => forkProblem(version, stops)),
-    ...stops.halts.map(halt => haltProblem(state, halt))
+    ...stops.halts
+      .filter(({ version }) => version === state.running || supersederOf(state.log, version) === undefined)
+      .map(halt => haltProblem(state, halt))
   ]
 }
 
@@ -47,6 +50,16 @@ function flawedRepairs({ log }: Readonly<PeerState>): string[] {
           `Version ${version} does not give every peer a valid upgrade path: ${flaw}. Its authors have to publish another one that supersedes it.`
         ]
   })
+}
+
+function missingUpgrades(state: Readonly<PeerState>): string[] {
+  const { log, running } = state
+  return log
+    .filter(({ version }) => isLeftBehind(state, version) && supersederOf(log, version) === undefined)
+    .map(
+      ({ version }) =>
+        `Version ${version} has no upgrade from version ${running}, which runs here. If this peer cannot roll back, ask the authors for a release with \`--supersedes ${running} --from ${running}=<module>\`.`
+    )
 }
 
 function forkProblem(version: number, { forkSides }: Stops): string {

@@ -10,6 +10,8 @@ import {
   gatesInForce,
   InstarError,
   isFailurePhase,
+  isStopped,
+  supersederOf,
   peerWaits,
   exclusionReason,
   refusedProgram,
@@ -80,7 +82,7 @@ function facadesHere({ host, log, lineage, running }: Readonly<PeerState>): Faca
 function rollback(
   state: Readonly<PeerState>,
   progress: VersionProgress
-): Pick<VersionReason, 'back' | 'judged'> | undefined {
+): Pick<VersionReason, 'back' | 'backLosesWrites' | 'judged'> | undefined {
   const { version, phase } = progress
   if (state.lineage === undefined || phase === 'committed' || phase === 'retired') return undefined
   const upgrade = upgradeAt(state.log, state.lineage, version)
@@ -88,7 +90,11 @@ function rollback(
   const fallback = fallbackReason(state, progress)
   const here = fallback === undefined ? upgrade : { ...upgrade, back: 'copy' as const }
   const words = upgradeWords(here, { old: `version ${version - 1}`, new: `version ${version}` })
-  return { back: fallback === undefined ? words.back : `${words.back}, because ${fallback}`, judged: words.health }
+  return {
+    back: fallback === undefined ? words.back : `${words.back}, because ${fallback}`,
+    backLosesWrites: here.back === 'exact' ? !here.compatible : here.back !== 'none',
+    judged: words.health
+  }
 }
 
 function toReason({ className, revision, role, method, kind, count, lastWallMs, cause, caller }: Fault): FaultReason {
@@ -133,7 +139,7 @@ function reasonHere(state: Readonly<PeerState>, progress: VersionProgress, now: 
     phase,
     ...back,
     ...defined({ trial: trial && toTrialStatus(trial) }),
-    summary: progress.reason ?? progress.cause ?? `It is ${phase}.`,
+    summary: blockedWords(state, progress) ?? progress.reason ?? progress.cause ?? `It is ${phase}.`,
     ...defined({ deadline: deadline && { at: new Date(deadline.atMs).toISOString(), then: deadline.then } }),
     gates: gatesInForce(state, progress, now).map(gate => ({
       ...gateReason(gate.name, withAllPeers(state, progress, gate.state, now), progress, limit),
@@ -143,6 +149,23 @@ function reasonHere(state: Readonly<PeerState>, progress: VersionProgress, now: 
       ...endOfWait(state, version, gate.state, now)
     }))
   }
+}
+
+/** Peers install versions in order (R4). Returns which earlier version keeps this one from being installed, if there is one. */
+function blockedWords(state: Readonly<PeerState>, { version, phase, reason }: VersionProgress): string | undefined {
+  if (version <= state.running || isStopped(phase) || isFailurePhase(phase)) return undefined
+  for (let earlier = state.running; earlier < version; earlier++) {
+    const progress = state.versions.get(earlier)
+    if (progress === undefined || progress.phase === 'committed' || supersederOf(state.log, earlier) !== undefined)
+      continue
+    const hasFailed =
+      isFailurePhase(progress.phase) || progress.phase === 'withdrawn' || progress.trial?.failure !== undefined
+    if (hasFailed || state.halted.has(earlier))
+      return `It is blocked by version ${earlier}, which ${hasFailed ? 'has failed here' : 'is halted'}. The authors can supersede both with \`instar release\`, or try again with \`instar resume ${earlier}\`.`
+    if (earlier > state.running && reason === undefined && state.walk === undefined)
+      return `Version ${earlier} comes first (${progress.reason ?? progress.phase}).`
+  }
+  return undefined
 }
 
 /** Replaces the sample of peers in a schedule's decision by all of these peers, so that one `instar revoke --blocking` excludes them. */

@@ -23,27 +23,12 @@ export interface Migration {
  */
 export function defineProgram<C extends Contract>(contract: C, options: ProgramOptions): ClassDefinition<C> {
   assertConsistent(contract.name, options)
-  class Program {
-    constructor(readonly ctx: object) {}
-  }
-  for (const [name, { http }] of Object.entries(contract.methods)) {
-    if (http === undefined)
-      throw new TypeError(
-        `The method ${name} of the program ${contract.name} is not a route: define it with get, post, put, patch or del.`
-      )
-    Object.defineProperty(Program.prototype, name, {
-      writable: true,
-      value(this: Program, argument: unknown) {
-        return (this.ctx as ProgramContext).callProgram(http, argument)
-      }
-    })
-  }
   const { files, config = [] } = options
   return {
     instar: 'class',
     format: 1,
     contract,
-    implementation: Program,
+    implementation: programClass(contract),
     directory: {},
     program: { ...options, files: typeof files === 'string' ? { any: files } : files, config },
     config: requiring(config),
@@ -81,7 +66,28 @@ function assertConsistent(
     )
 }
 
-function requiring(names: readonly string[]): StandardSchemaV1 {
+/** Returns a class whose methods send their routes to the running program. @throws TypeError if a method is not a route */
+export function programClass(contract: Contract): ClassDefinition['implementation'] {
+  class Program {
+    constructor(readonly ctx: object) {}
+  }
+  for (const [name, { http }] of Object.entries(contract.methods)) {
+    if (http === undefined)
+      throw new TypeError(
+        `The method ${name} of the program ${contract.name} is not a route: define it with get, post, put, patch or del.`
+      )
+    Object.defineProperty(Program.prototype, name, {
+      writable: true,
+      value(this: Program, argument: unknown) {
+        return (this.ctx as ProgramContext).callProgram(http, argument)
+      }
+    })
+  }
+  return Program
+}
+
+/** Returns a validator of the configuration that demands these values. */
+export function requiring(names: readonly string[]): StandardSchemaV1 {
   const validate = (values: unknown): StandardSchemaV1.Result<unknown> => {
     const entries = names.map(name => [name, (values as ConfigValues)[name]] as const)
     const issues = entries.flatMap(([name, value]) => (value === undefined ? { message: 'not set', path: [name] } : []))

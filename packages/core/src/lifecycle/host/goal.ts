@@ -217,7 +217,10 @@ function rollbackTo(state: PeerState, lineage: Lineage, { codeVersion, upgrade }
 function pastPlans(state: PeerState, lineage: Lineage, goal: Goal): SimulationPlan[] {
   return pastChain(state.log, lineage, goal.object, goal.low).found.map(({ version, upgrade }) => {
     const { revision } = classAt(state.log, lineage, versionBefore(state.log, lineage, version))
-    return simulationPlan(state, revision, upgrade.past, upgrade)
+    return {
+      ...simulationPlan(state, revision, upgrade.past, upgrade),
+      ...defined({ className: upgrade.program && upgrade.oldClass })
+    }
   })
 }
 

@@ -2,6 +2,7 @@ import { supersederOf } from '../../version-log/version-log.js'
 import { conflictAt } from './history.js'
 import { effectivePolicy } from '../policy/policy.js'
 import type { PeerState } from '../state.js'
+import { lacksUpgrade } from '../../version-log/layout.js'
 
 /** The reason why this peer must stop working on a version, such as a halt or a fork. It applies even if all upgrade checks pass. */
 export interface Stop {
@@ -18,7 +19,13 @@ export function stopOf(state: Readonly<PeerState>, version: number): Stop | unde
   const by = supersederOf(state.log, version)
   if (by !== undefined) return { phase: 'superseded', rule: '§4', reason: `version ${by} supersedes it` }
   if (isKeptOut(state, version)) return { phase: 'halted', rule: '§1', reason: keptOutReason }
-  return haltOrForkOf(state, version)
+  if (!isLeftBehind(state, version)) return haltOrForkOf(state, version)
+  return { phase: 'halted', rule: '§4', reason: `it has no upgrade from version ${state.running}, which runs here` }
+}
+
+/** Whether a repair has no upgrade from the version that this peer runs (§4). */
+export function isLeftBehind({ log, lineage, running }: Readonly<PeerState>, repair: number): boolean {
+  return lineage !== undefined && repair <= log.length && lacksUpgrade(log, lineage, running, repair)
 }
 
 /** The message shown if the operator's `keepOut` policy forbids loading a version's code. */

@@ -6,10 +6,11 @@ import { conflictAt, divergedAt } from './history.js'
 import { isFailurePhase, isStopped, isSwitching, type PastFailure, type Phase } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { startAgain, stopWork } from './start-again.js'
-import { decisionWords, divergedWords, isKeptOut, stopOf, type Stop } from './stop.js'
+import { decisionWords, divergedWords, isKeptOut, isLeftBehind, stopOf, type Stop } from './stop.js'
 import { restartTrialChecks, rollBack } from '../trial/trial.js'
 import { newProgress, newWaited, setPhase, type Turn } from '../turn.js'
 import { defined } from '../../defined.js'
+import { maybeRollBackForRepair } from './revert.js'
 
 /** The phases after a failure. A version leaves them only when it is resumed (§4). A halt does not change them. */
 const givenUp: ReadonlySet<Phase> = new Set<Phase>(['introduceFailed', 'failed', 'rolledBack', 'withdrawn'])
@@ -24,6 +25,7 @@ export function applyStops(turn: Turn): void {
     if (progress.version > state.running && !isSwitching(progress.phase)) stopOrRelease(turn, progress)
   }
   endTrial(turn)
+  maybeRollBackForRepair(turn)
   markDiverged(turn)
 }
 
@@ -60,7 +62,8 @@ function appliesTo(state: PeerState, { version, phase }: VersionProgress, stop: 
   // A halt without `unload` lets the peer keep serving a version that it has already loaded. The upgrade still cannot begin, because the
   // halt closes the trust gate.
   const isIntroduced = phase === 'introduced' || phase === 'waiting'
-  const unloads = state.halted.get(version)?.unload === true || isKeptOut(state, version)
+  const unloads =
+    state.halted.get(version)?.unload === true || isKeptOut(state, version) || isLeftBehind(state, version)
   return stop.phase !== 'halted' || !isIntroduced || unloads
 }
 

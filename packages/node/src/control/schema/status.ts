@@ -143,6 +143,7 @@ const hostStatusSchema = z.object({
     .optional()
     .describe('Calls to other peers that commands of the object have queued (§9), since the start of the host.'),
   timers: count.optional().describe('The number of timers that the object has set.'),
+  crashLoop: z.string().optional().describe('Present while the running version keeps crashing: how often, and why.'),
   lastError: z.string().optional()
 })
 

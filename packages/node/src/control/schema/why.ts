@@ -56,6 +56,7 @@ const versionReasonSchema = z.object({
   trial: trialReportSchema
     .optional()
     .describe('Present while the version is on trial (§15). `judged` describes the criteria.'),
+  backLosesWrites: z.boolean().optional().describe('Whether the old version would lack some writes after a rollback.'),
   judged: z.string().optional().describe('When the trial succeeds, and when it fails. Absent if `back` is absent.'),
   back: z
     .string()

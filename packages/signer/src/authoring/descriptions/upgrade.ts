@@ -25,6 +25,7 @@ export function describeUpgrade(trusted: TrustState, change: UpgradeChange, body
     `version ${descriptor.version} "${descriptor.title}" of network ${trusted.network.slice(0, 8)}`,
     `created ${descriptor.createdAt}, for Instar ${descriptor.runtime}`,
     ...(descriptor.supersedes.length === 0 ? [] : [describeSuperseding(descriptor)]),
+    ...(descriptor.withoutUpgradeFrom ?? []).map(start => describeMissingStart(start, descriptor)),
     ...descriptor.classes.flatMap(each => describeClass(each, change)),
     ...(descriptor.notes === '' ? [] : [`notes: ${descriptor.notes}`]),
     ...describeVersions(
@@ -79,6 +80,12 @@ function costs(upgrade: ClassUpgrade, { version }: Descriptor): readonly string[
 function describeSuperseding({ version, supersedes }: Descriptor): string {
   const list = supersedes.toReversed().join(', ')
   return `REPAIRS ${supersedes.length === 1 ? 'version' : 'versions'} ${list}: no peer upgrades to ${supersedes.length === 1 ? 'it' : 'them'} any more; peers that run one upgrade from it to version ${version}, and all others skip ${supersedes.length === 1 ? 'it' : 'them'}`
+}
+
+function describeMissingStart(start: number, { reverts }: Descriptor): string {
+  return reverts
+    ? `REVERTS version ${start}: peers that have committed it roll back at once, by its reverse transform or its twin, and LOSE what such a rollback loses`
+    : `has NO upgrade from version ${start}: a peer that has committed it stays there until a later repair has one`
 }
 
 function describeStart(upgrade: ClassUpgrade, { version, supersedes }: Descriptor): string {

@@ -1,12 +1,14 @@
-import type { HostPlan, SimulationPlan } from '@instar/core'
+import type { HostPlan, ObjectPlan, SimulationPlan } from '@instar/core'
 import type { Contract } from '../../contract/contract.js'
 import type { SimulationDefinition } from '../../definition/define-upgrade.js'
 import type { FacadeCode, FacadeMethod, ShadowMethod, ShadowCode } from '../call/facade.js'
 import { classOf, upgradeOf, type Definition } from './definition.js'
+import { programClass, requiring } from '../../definition/define-program.js'
+import type { ClassDefinition } from '../../definition/define-class.js'
 
 /** Returns the code of the plan's object. @throws TypeError if the class does not fit the plan or its contract */
 export function objectCode(definition: Definition, plan: HostPlan): FacadeCode {
-  const code = classOf(definition)
+  const code = plannedClass(definition, plan.object)
   if (code.contract.name !== plan.className) {
     throw new TypeError(
       `the class is called ${plan.className} in the descriptor, but ${code.contract.name} in the code`
@@ -25,10 +27,23 @@ export function objectCode(definition: Definition, plan: HostPlan): FacadeCode {
   return { ...facade, directory: code.directory }
 }
 
+/** Returns the class of a module. A program's configuration comes from the plan, because a folder is released without a new module. */
+export function plannedClass(definition: Definition, { program }: ObjectPlan): ClassDefinition {
+  return program === undefined ? classOf(definition) : { ...classOf(definition), config: requiring(program.config) }
+}
+
+/** Gives a program without a contract the routes from which the next upgrade starts, so that its translator can call them. */
+export function withRoutesOf(next: Definition, object: FacadeCode): FacadeCode {
+  const { from } = upgradeOf(next)
+  const code = { model: 'direct', disallow: {}, implementation: programClass(from) } as const
+  const { methods, implementation } = facadeCode(from, code, object)
+  return { ...object, methods, implementation }
+}
+
 /** Returns the code of a simulation object. @throws TypeError if it does not fit the plan, its contract or its delegate */
 export function simulationCode(
   definition: Definition,
-  { revision, model, contractIds }: SimulationPlan,
+  { revision, model, contractIds, className }: SimulationPlan,
   role: 'past' | 'future',
   delegate: FacadeCode
 ): FacadeCode {
@@ -41,7 +56,7 @@ export function simulationCode(
   assertServes(delegate, delegateContract)
   const place = { revision, version: revision, contractIds, role, model, interceptorRevision: undefined }
   const config = code.config ?? upgrade.to.config
-  const facade = { ...facadeCode(serves, code, place), config }
+  const facade = { ...facadeCode(serves, code, place), config, className: className ?? serves.name }
   if (model === 'direct') return facade
   if (model === 'shadowed') return { ...facade, delegateShadows: shadowsOf(code, delegateContract) }
   if (model === 'twin') {

@@ -5,8 +5,8 @@ import type { EntriesTransform } from '../../definition/entries.js'
 import type { ReverseDefinition } from '../../definition/reverse.js'
 import type { Mapping } from '../../definition/twin.js'
 import type { FacadeCode } from '../call/facade.js'
-import { classOf, mappingOf, reverseOf, toDefinition, upgradeOf, type Definition } from './definition.js'
-import { objectCode, simulationCode } from './facade-code.js'
+import { mappingOf, reverseOf, toDefinition, upgradeOf, type Definition } from './definition.js'
+import { objectCode, plannedClass, simulationCode, withRoutesOf } from './facade-code.js'
 import { machineFaultIn } from './machine-fault.js'
 import { failedAt } from './failed-step.js'
 
@@ -55,9 +55,12 @@ export async function loadCode(plan: HostPlan, load: (ref: CodeRef) => Promise<u
   const read = <T>(ref: CodeRef, name: string, take: (definition: Definition) => T): Promise<T> =>
     readModule(ref, name, take, load)
 
-  const object = await read(plan.object, `${plan.className} version ${plan.object.version}`, definition =>
+  let object = await read(plan.object, `${plan.className} version ${plan.object.version}`, definition =>
     objectCode(definition, plan)
   )
+  const [next] = plan.future
+  if (plan.object.program !== undefined && object.methods.size === 0 && next !== undefined)
+    object = await read(next, `The upgrade to version ${next.revision}`, definition => withRoutesOf(definition, object))
   const past: FacadeCode[] = []
   for (const each of plan.past) {
     const name = `The past simulation object of version ${each.revision}`
@@ -77,7 +80,9 @@ export async function loadCode(plan: HostPlan, load: (ref: CodeRef) => Promise<u
   let old: LoadedCode['old']
   if (plan.rollback?.by === 'exact') {
     const before = plan.rollback.object
-    const { contract, config, readEntry } = await read(before, `${plan.className} version ${before.version}`, classOf)
+    const { contract, config, readEntry } = await read(before, `${plan.className} version ${before.version}`, each =>
+      plannedClass(each, before)
+    )
     if (before.revision === plan.object.revision) readByOld = readEntry
     old = { className: contract.name, version: before.version, config }
   }
@@ -159,7 +164,7 @@ function stepCode(definition: Definition, step: UpgradeStep): StepCode {
   // This upgrade is a patch: the contract stays the same, and the new class uses the old state unchanged.
   if (definition.instar === 'class' && step.transform === 'none' && step.fromRevision === step.toRevision)
     return { ...carriedOver, className: definition.contract.name, ownsFiles: definition.directory !== undefined }
-  const { transform, entries, to, past, verify } = upgradeOf(definition)
+  const { transform, entries, map, to, past, verify } = upgradeOf(definition)
   const code: StepCode = {
     ...carriedOver,
     className: to.contract.name,
@@ -169,8 +174,11 @@ function stepCode(definition: Definition, step: UpgradeStep): StepCode {
     verify
   }
   switch (step.transform) {
-    case 'none':
-      return code
+    case 'none': {
+      // A patch can reuse the module of an earlier upgrade. Its `verify` belongs to that upgrade's transform, which does not run now.
+      const isReused = (transform ?? entries ?? map) !== undefined
+      return isReused ? { ...code, verify: undefined } : code
+    }
     case 'mapping':
       return { ...code, map: mappingOf(definition) }
     case 'whole':

@@ -1,0 +1,63 @@
+import { realpathSync, statSync } from 'node:fs'
+import { sep } from 'node:path'
+import type { BuiltBundle } from '@instar/bundler'
+import { flawOfProgram, InstarError, type Program } from '@instar/core'
+import { inspectClass, type BuiltClass } from './build-class.js'
+import { buildProgramFolder } from './build-program.js'
+
+// A program needs no module of its author. Version 1 gets a generated module without routes, so the peer passes every request on. A later
+// folder takes the module and the settings of the version that it replaces.
+
+/** The settings of a program that the command line can give. */
+export type ProgramSettings = Partial<Pick<Program, 'run' | 'ready' | 'config'>>
+
+/** Whether a path names a program's folder rather than a module. */
+export function isFolder(path: string): boolean {
+  return statSync(path, { throwIfNoEntry: false })?.isDirectory() === true
+}
+
+/** The name of the class in the generated module. */
+export const routelessClass = 'Program'
+
+/** Returns the generated module. Its bundle id is the same in all networks. */
+export async function routelessBundle(): Promise<BuiltBundle> {
+  const { bundleOf } = await import('@instar/bundler')
+  const code = `export default { instar: 'class', format: 1, contract: { name: '${routelessClass}', methods: {} }, implementation: class {}, directory: {} }\n`
+  return bundleOf('program.mjs', new TextEncoder().encode(code))
+}
+
+/**
+ * Builds a class from a program's folder.
+ *
+ * @param previous the class that the folder replaces. Absent for version 1
+ * @throws InstarError `BadInput`, `BundleBuildFailed`
+ */
+export async function buildFolder(folder: string, given: ProgramSettings, previous?: BuiltClass): Promise<BuiltClass> {
+  const defaults = { run: [], ready: 'port', config: [], files: { any: '0'.repeat(64) } } satisfies Program
+  const program: Program = { ...defaults, ...previous?.builtProgram?.program, ...given }
+  const flaw = flawOfProgram(program) ?? flawOfFolder(program)
+  if (flaw !== undefined) throw new InstarError('BadInput', `The program in ${folder} cannot be built: ${flaw}.`)
+  const builtProgram = await buildProgramFolder(program, folder)
+  const { built, facts } = previous ?? (await inspectClass(await routelessBundle(), folder))
+  return { built, facts, builtProgram, source: folder, hints: builtProgram.hints }
+}
+
+function flawOfFolder({ files, run, ready, config }: Program): string | undefined {
+  const platforms = Object.keys(files)
+  if (platforms.length > 1)
+    return `it needs one folder for each of ${platforms.join(', ')}, so release a module that lists them (defineProgram)`
+  const names = [run, ready].flat().flatMap(word => word.match(/(?<=(?<![$%{])\{)[A-Z][A-Z0-9_]+(?=\})/g) ?? [])
+  const missing = names.find(name => !config.includes(name))
+  return missing === undefined ? undefined : `its command uses {${missing}}, so add --config ${missing}`
+}
+
+/** Checks that a program's folder contains none of these private folders, because a bundle is public. @throws InstarError BadInput */
+export function assertOutside(folder: string, privateFolders: readonly string[]): void {
+  const real = (path: string): string => (isFolder(path) ? realpathSync(path) : path) + sep
+  const inside = privateFolders.find(each => real(each).startsWith(real(folder)))
+  if (inside === undefined) return
+  throw new InstarError(
+    'BadInput',
+    `All files in ${folder} would be published, including ${inside}: keep keys and data outside the program's folder.`
+  )
+}

@@ -1,0 +1,161 @@
+import { rm } from 'node:fs/promises'
+import type { LocalPeer } from '@instar/local-network'
+import { expect, test } from 'vitest'
+import { intSetModule, twinModule } from './fixtures/modules.js'
+import { Author, http, quickly } from './fixtures/releases.js'
+
+const timeout = 240_000
+
+/** A total with one contract and two layouts: it is stored under the key `a` or `b`. */
+const total = `
+import { command, defineClass, defineContract, defineUpgrade, query } from '@instar/simulator-runtime'
+import * as z from 'zod'
+const contract = defineContract('Total', { add: command(z.tuple([z.int()]), z.int()), read: query(z.tuple([]), z.string()) })
+export const total = (key, name, onRead) => defineClass(contract, class {
+  constructor(ctx) { this.state = ctx.state }
+  async add(amount) {
+    const sum = ((await this.state.get(key)) ?? 0) + amount
+    await this.state.put(key, sum)
+    return sum
+  }
+  async read() {
+    onRead?.()
+    return name + ' ' + ((await this.state.get(key)) ?? 0)
+  }
+})
+export const move = more => defineUpgrade({
+  from: contract,
+  to: total('b', 'moved'),
+  transform: async ({ oldState, newState }) => newState.put('b', (await oldState.get('a')) ?? 0),
+  verify: async ({ oldState, newState }) => {
+    if (((await oldState.get('a')) ?? 0) !== (await newState.get('b'))) throw new Error('the total differs')
+  },
+  ...more
+})`
+const module = (code: string): string => `import { move, total } from './total.ts'\nexport default ${code}`
+const files = {
+  'total.ts': total,
+  'first.ts': module(`total('a', 'first')`),
+  'fixed.ts': module(`total('a', 'fixed')`),
+  'crashes.ts': module(`total('a', 'crashes', () => setTimeout(() => process.exit(1), 20))`),
+  'move.ts': module('move()'),
+  'moved-patch.ts': module(`total('b', 'patched')`),
+  'move-throws.ts': module(`move({ transform() { throw new Error('no luck') } })`),
+  'move-back.ts': module(
+    `move({ to: total('a', 'first'), verify: undefined, transform: async ({ oldState, newState }) => newState.put('a', (await oldState.get('b')) ?? 0) })`
+  ),
+  'reversible.ts': module(
+    `move({ reverse: { loses: 'Nothing.', transform: async ({ oldState, newState }) => oldState.put('a', await newState.get('b')) } })`
+  )
+}
+
+async function startTotals(count: number) {
+  const author = await Author.with(files)
+  const peers = await author.start('--class first.ts', count)
+  for (const peer of peers) {
+    await peer.until('serves', ({ served }) => served !== undefined)
+    expect(await http(peer, '/add', [150])).toBe(150)
+  }
+  return { author, peers, read: () => Promise.all(peers.map(peer => http(peer, '/read'))) }
+}
+
+const reach = (peer: LocalPeer, version: number, phase: string) =>
+  peer.until(phase, ({ versions }) => versions.some(each => each.version === version && each.phase === phase))
+
+test('a failed release names the peer and its error, and the next release supersedes it', { timeout }, async () => {
+  const { author, read } = await startTotals(2)
+  expect(await author.fail(1, `release move-throws.ts --back copy ${quickly}`)).toMatch(
+    /Version 2 failed at peer …\w+: .*no luck.*instar release.*instar revert/
+  )
+  expect(await author.fail(2, `release fixed.ts --supersedes none ${quickly}`)).toContain('would wait behind it')
+
+  expect(await author.succeed(`release move.ts --back copy ${quickly}`)).toContain('REPAIRS version 2')
+  expect(await read()).toEqual(['moved 150', 'moved 150'])
+  await author.succeed(`release moved-patch.ts ${quickly}`)
+  expect(await read()).toEqual(['patched 150', 'patched 150'])
+
+  // The previous code is the module of an upgrade. Its transform and its `verify` must not run again.
+  await rm(author.path('total.ts'))
+  await author.succeed(`revert ${quickly}`)
+  expect(await read()).toEqual(['moved 150', 'moved 150'])
+  await author.succeed('status --check')
+  expect(await author.fail(2, `revert ${quickly}`)).toContain('already a revert')
+})
+
+test('no command runs old code on a newer layout with the same contract', { timeout }, async () => {
+  const { author, read } = await startTotals(1)
+  await author.succeed(`release move.ts --back copy ${quickly}`)
+  for (const command of ['upgrade patch', 'release --yes']) {
+    expect(await author.fail(2, `${command} first.ts`)).toContain('is the code of version 1')
+    expect(await author.fail(2, `${command} fixed.ts --supersedes 2`)).toMatch(/another layout.*--from 2=/)
+  }
+  expect(await author.fail(1, `revert ${quickly}`)).toMatch(/keep version 2.*Write an upgrade.*--from 2=/)
+  expect(await read()).toEqual(['moved 150'])
+
+  await author.succeed(`release first.ts --from 2=move-back.ts --back copy ${quickly}`)
+  expect(await read()).toEqual(['first 150'])
+})
+
+test(
+  'a revert keeps later writes by the reverse transform, even if the old version is retired',
+  { timeout },
+  async () => {
+    const { author, peers, read } = await startTotals(2)
+    await author.succeed(`release reversible.ts --retire-after 0s ${quickly}`)
+    await peers[0].until('has retired version 1', ({ served }) => served?.[0] === 2)
+    await http(peers[0], '/add', [7])
+    await author.succeed('gc')
+    await author.succeed(`revert ${quickly}`)
+    expect(await read()).toEqual(['first 157', 'first 150'])
+  }
+)
+
+test(
+  'a revert keeps later writes by the twin, and callers of the old version are still served',
+  { timeout },
+  async () => {
+    const author = await Author.with({})
+    const [peer] = await author.start(`--class ${intSetModule(1)}`, 1)
+    await author.succeed(`release ${twinModule} ${quickly}`)
+    await author.succeed('call insertColor 7 blue --at-version 2')
+    await author.succeed(`revert ${quickly}`)
+    expect(await peer.status()).toMatchObject({ class: 'IntSet', running: { version: 3 } })
+    for (const version of [1, 3]) expect(await http(peer, '/contains', [7], version)).toBe(true)
+  }
+)
+
+test('a rollback by hand asks before it loses writes, and blocks the versions behind it', { timeout }, async () => {
+  const { author, peers, read } = await startTotals(1)
+  await author.succeed(`release move.ts --back copy ${quickly} --stable 1h --no-wait`)
+  await reach(peers[0], 2, 'trial')
+  await author.succeed(`release moved-patch.ts ${quickly} --no-wait`)
+  await author.succeed('upgrade patch moved-patch.ts')
+
+  expect(await author.fail(2, 'upgrade back 2')).toMatch(/does not keep all writes.*--yes/)
+  await author.fail(4, 'upgrade back 2', 'n')
+  expect(await read()).toEqual(['moved 150'])
+  await author.succeed('upgrade back 2', 'y')
+  await reach(peers[0], 2, 'rolledBack')
+
+  expect(await author.succeed('why')).toContain('It is blocked by version 2, which has failed here')
+  expect(await author.fail(2, 'proposal sign upgrade/proposal.json --keys keys --yes')).toContain(
+    'would wait behind it'
+  )
+  expect(await author.succeed(`release fixed.ts ${quickly} --stable 1h --no-wait`)).toContain('REPAIRS versions 2, 3')
+  await reach(peers[0], 4, 'trial')
+  expect(await author.succeed('revert --yes')).toContain('the halt is enough')
+  expect(await read()).toEqual(['first 150'])
+})
+
+test('a release that lacks signatures leaves a proposal, and says who must sign', { timeout }, async () => {
+  const { author, peers } = await startTotals(1)
+  await author.succeed('keys create --role halt --keys other --no-passphrase')
+  await author.fail(4, 'release fixed.ts', 'n')
+  expect(await author.fail(1, `release fixed.ts --keys other ${quickly}`)).toMatch(
+    /1 more signature.* keys [0-9a-f]{8}/
+  )
+  expect(await peers[0].status()).toMatchObject({ newest: 1 })
+  await author.succeed('proposal sign upgrade/proposal.json --keys keys --yes')
+  await author.succeed('proposal publish upgrade/proposal.json --keys keys')
+  await reach(peers[0], 2, 'committed')
+})
