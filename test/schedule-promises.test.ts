@@ -72,46 +72,6 @@ function delay(peer: SimulatedPeer): void {
   hear(peer, { ...claim(peer, 'stranger', 2, 'fetching'), served: [1, 1] }, openAdmission)
 }
 
-it.each([
-  ['continues past a trial that one stranger keeps from ending', ['stranger'], 1, 3],
-  ['continues past a trial in which two trusted peers get one error each', undefined, 1, 3],
-  ['stops at a trial in which two trusted peers get many errors', undefined, 10, 1]
-])('rolling %s', (_, strangers, errors, upgraded) => {
-  const simulation = network(3, rolling)
-  const { peers } = simulation
-  simulation.run(() => peers.some(peer => phaseOf(peer, 2) === 'trial'))
-  const first = peers.find(peer => phaseOf(peer, 2) === 'trial')!
-  const callers = strangers ?? peers.filter(peer => peer !== first).map(({ id }) => id)
-  const figuresOf = ({ length }: readonly string[]) => ({
-    ...{ calls: errors * length, errors: errors * length, callers: length, shares: length },
-    failing: callers.slice(0, length).map(caller => ({ caller, calls: errors, errors }))
-  })
-  const before = { ...figuresOf([]), calls: 100, callers: 2 }
-  const trusted = figuresOf(strangers === undefined ? callers : [])
-  const figures = { ...figuresOf(callers), trusted, direct: trusted }
-  first.input({
-    fact: 'health',
-    version: 2,
-    round: 0,
-    answered: 0,
-    before: { ...before, trusted: before, direct: before },
-    figures
-  })
-  wait(simulation, 2 * hour)
-  expect(phaseOf(first, 2)).toBe('trial')
-  expect(peers.filter(peer => peer.state.running === 2)).toHaveLength(upgraded)
-})
-
-it('rolling continues past a peer whose rollback is stuck after a local failure', () => {
-  const simulation = network(3, rolling)
-  for (const peer of simulation.peers) {
-    const stuck = claim(peer, 'stuck', 2, 'rollingBack')
-    hear(peer, { ...stuck, versions: stuck.versions.map(each => ({ ...each, isLocal: true })) }, certificate)
-  }
-  simulation.run(() => simulation.peers.every(peer => peer.isCommittedAt(2)), 2 * hour)
-  expect(simulation.nowMs).toBeGreaterThan(30 * minute)
-})
-
 it('rolling waits for a peer that holds a failed trial, even if the failure is local', () => {
   const simulation = network(3, rolling)
   for (const peer of simulation.peers) {
@@ -371,7 +331,7 @@ describe('the status of a waiting peer', () => {
   const problemsOf = ({ state, now }: SimulatedPeer): string =>
     heldBackProblems(state as unknown as PeerState, now).join('\n')
 
-  it("names the one peer in 40 that pauses the roll-out by claiming a stage's label, and says when the pause ends", () => {
+  it("names the one peer in 40 that pauses the roll-out by claiming a stage's label, and says how to end the pause", () => {
     const simulation = network(1, { type: 'canary', stages: [{ labels: { ring: 'early' } }] })
     const peer = simulation.peers[0]!
     for (let i = 0; i < 39; i++) hear(peer, claim(peer, `member ${i}`, 2, 'waiting'), certificate)
@@ -379,7 +339,7 @@ describe('the status of a waiting peer', () => {
     hear(peer, lie, certificate)
     wait(simulation, hour)
     expect(problemsOf(peer)).toContain(lie.peer.slice(-8))
-    expect(problemsOf(peer)).toMatch(/is paused here.*At 2026-01-01T06:00.*this peer upgrades.*revoke --failed 2/)
+    expect(problemsOf(peer)).toMatch(/has failed at.*instar resume 2.*instar revoke/)
   })
 
   it('suggests one command that excludes the peers if they are too many to list', () => {

@@ -15,9 +15,10 @@ function crashHost(simulation: Simulation, peer: SimulatedPeer, suspect: number 
 }
 
 describe('code that crashes its host', () => {
-  it('is not introduced again after one crash, if it is a future simulation object (P2)', () => {
+  it('is not introduced again after two crashes, if it is a future simulation object (P2)', () => {
     const [simulation, peer] = onePeer(3, undefined, true)
     simulation.run(() => phaseOf(peer, 3) === 'introduced')
+    crashHost(simulation, peer, 2)
     crashHost(simulation, peer, 2)
     expect(phaseOf(peer, 2)).toBe('introduceFailed')
     expect(peer.state.host.plan!.future).toEqual([])
@@ -25,25 +26,25 @@ describe('code that crashes its host', () => {
   })
 
   it.each([undefined, 2])(
-    'is not introduced again after one crash while its twin is built (suspected revision: %s) (P2)',
+    'is not introduced again after two crashes while its twin is built (suspected revision: %s) (P2)',
     suspect => {
       const [simulation, peer] = onePeer(2, version => (version === 1 ? {} : twin))
       simulation.run(() => peer.state.host.building.size > 0)
+      crashHost(simulation, peer, suspect)
       crashHost(simulation, peer, suspect)
       expect(phaseOf(peer, 2)).toBe('introduceFailed')
       expect(peer.served()).toEqual([1, 1])
     }
   )
 
-  it.each(['unknown', { caller: 'stranger', revision: 1, isUncertain: true }] as const)(
-    'ends the build of a twin at this peer only, if no call has certainly caused the crash: %j',
-    by => {
-      const [simulation, peer] = onePeer(2, version => (version === 1 ? {} : twin))
-      simulation.run(() => peer.state.host.building.size > 0)
-      peer.input({ fact: 'hostExited', plan: peer.state.host.plan!.plan, cause: 'out of memory', crash: true, by })
-      expect(peer.state.versions.get(2)).toMatchObject({ phase: 'introduceFailed', isLocal: true })
-    }
-  )
+  it('is left out until the upgrade after two crashes, if it is a future simulation object whose health checks are off', () => {
+    const [simulation, peer] = onePeer(2, () => ({ health: { off: true } }), true)
+    simulation.run(() => phaseOf(peer, 2) === 'probation')
+    for (let times = 0; times < 2; times++) crashHost(simulation, peer, 2)
+    expect(peer.state.host.plan!.future).toEqual([])
+    peer.input({ fact: 'operator', word: 'resume' })
+    simulation.run(() => peer.isCommittedAt(2))
+  })
 
   it('does not stop the build of a twin, if it is the running object', () => {
     const [simulation, peer] = onePeer(2, version => (version === 1 ? {} : twin))
@@ -69,17 +70,17 @@ describe('code that crashes its host', () => {
     expect(peer.state.running).toBe(1)
   })
 
-  it('ends the trial after one crash, if it is a past simulation object', () => {
+  it('ends the trial after two crashes, if it is a past simulation object', () => {
     const [simulation, peer] = onePeer(2, () => ({ back: 'copy' }))
     simulation.run(() => phaseOf(peer, 2) === 'trial')
-    crashHost(simulation, peer, 1)
+    for (let times = 0; times < 2; times++) crashHost(simulation, peer, 1)
     simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
   })
 
-  it('is retired after two crashes in a row, if it is a past simulation object after commit', () => {
+  it('is retired after two crashes, if it is a past simulation object after commit', () => {
     const [simulation, peer] = onePeer(2, () => ({ retirement: { quietMs: 1_000_000 } }))
     simulation.run(() => phaseOf(peer, 2) === 'committed')
-    for (const suspect of [2, 1, 2, 1]) crashHost(simulation, peer, suspect)
+    for (const suspect of [2, 2, 1]) crashHost(simulation, peer, suspect)
     expect(peer.served()).toEqual([1, 2])
     crashHost(simulation, peer, 1)
     expect(peer.served()).toEqual([2, 2])

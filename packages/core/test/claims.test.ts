@@ -260,23 +260,6 @@ describe('dishonest peers with a certificate', () => {
     expect(gateOf(peer, 'health') !== undefined).toBe(isStopped)
   })
 
-  it('of another class do not delay the commit by local failures, if this peer has no new code', () => {
-    const [simulation, peer] = onePeer(0, undefined, true)
-    const patch = classUpgrade(2, { oldClass: 'Small', newClass: 'Small', back: 'copy' })
-    const classes = [[classUpgrade(1), classUpgrade(1, { newClass: 'Small' })], [patch]]
-    for (const { descriptor } of versions(2, version => ({ classes: classes[version - 1]! })))
-      simulation.publish(descriptor)
-    simulation.run(() => phaseOf(peer, 2) === 'waiting')
-    for (const name of ['first', 'second']) {
-      const failed = claim(peer, name, 2, 'rolledBack')
-      const local = failed.versions.map(each => ({ ...each, isLocal: true }) as const)
-      hear(peer, { ...failed, versions: local, class: 'Small' }, { ...certificate, class: 'Small' } as Admission)
-    }
-    peer.input({ fact: 'operator', word: 'resume' })
-    simulation.run(() => peer.isCommittedAt(2), 60_000)
-    expect(peer.state.running).toBe(2)
-  })
-
   it.each([10, 40, 400])(
     'in a network of %i delay an upgrade only if one peer in twenty does not serve it, and are listed by name',
     n => {

@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
 import type { Effect, HostPlan } from '../src/index.js'
 import { twinUpgrade, versions } from './descriptors.js'
+import { crashHost } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
 const rebootMs = 30
@@ -194,7 +195,7 @@ describe('a faulty version', () => {
     peer.boot()
     for (const { descriptor } of versions(2)) simulation.publish(descriptor)
     simulation.run(() => peer.state.versions.get(2)?.phase === 'probation')
-    peer.input({ fact: 'hostExited', plan: peer.state.host.plan!.plan, cause: 'exit code 1' })
+    for (let times = 0; times < 2; times++) crashHost(peer)
     expect(peer.served(), 'at once, before the next host runs').toEqual([1, 1])
     simulation.run(() => peer.state.host.status === 'up')
     expect(peer.state.versions.get(2)?.phase).toBe('introduceFailed')
@@ -269,7 +270,7 @@ describe('the health gate', () => {
     for (const peer of [a, b]) {
       peer.learn(log[1]!.descriptor, 1)
       simulation.run(() => peer.state.versions.get(2)?.phase === 'probation')
-      peer.input({ fact: 'hostExited', plan: peer.state.host.plan!.plan, cause: 'exit code 1' })
+      for (let times = 0; times < 2; times++) crashHost(peer)
     }
     simulation.run(
       () =>

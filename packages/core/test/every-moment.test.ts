@@ -123,7 +123,7 @@ const journeys: Readonly<Record<string, Journey>> = {
   'a host that dies on its probation': {
     log: twoVersions,
     meanwhile: whenever('probation', peer =>
-      peer.input({ fact: 'hostExited', plan: peer.state.host.plan?.plan ?? 0, cause: 'exit code 7' })
+      peer.input({ fact: 'hostExited', plan: peer.state.host.plan?.plan ?? 0, cause: 'exit code 7', crash: true })
     ),
     isOver: isIn('introduceFailed'),
     mend: resume,
@@ -177,8 +177,7 @@ function go(
   const simulation = new Simulation({
     peers: 1,
     seed: 7,
-    ...(journey.faults === undefined ? {} : { faults: journey.faults(() => world) }),
-    timing: { upgradeAttemptsMax: 2 }
+    ...(journey.faults === undefined ? {} : { faults: journey.faults(() => world) })
   })
   const peer = simulation.peers[0]!
   const world: World = { simulation, peer, isBroken: true }

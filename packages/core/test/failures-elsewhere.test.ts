@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { classUpgrade, versions } from './descriptors.js'
-import { phaseOf } from './one-peer.js'
+import { crashHost, phaseOf } from './one-peer.js'
 import { Simulation } from './simulation.js'
 
 it('a version that failed at two peers is stopped at the others, and one that failed at a single peer is not (§1)', () => {
@@ -13,8 +13,9 @@ it('a version that failed at two peers is stopped at the others, and one that fa
   const log = versions(2, version => ({ classes: [classUpgrade(version)] }))
   for (const { descriptor } of log) simulation.publish(descriptor)
   simulation.run(() => simulation.peers.every(peer => phaseOf(peer, 2) === 'waiting'))
-  const fail = (peer = first): void =>
-    peer?.input({ fact: 'simulationFailed', plan: peer.state.host.plan!.plan, revision: 2, cause: 'it threw' })
+  const fail = (peer = first!): void => {
+    for (let times = 0; times < 2; times++) crashHost(peer, 2)
+  }
   const hears = (peer = first, of = first): boolean =>
     peer?.state.roster.get(of?.id ?? '')?.announcement.versions[0]?.phase === 'introduceFailed'
   fail()

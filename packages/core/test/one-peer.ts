@@ -1,4 +1,4 @@
-import type { ClassUpgrade } from '../src/index.js'
+import { defined, type ClassUpgrade } from '../src/index.js'
 import { classUpgrade, versions } from './descriptors.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
@@ -24,4 +24,11 @@ export function onePeer(
 
 export function phaseOf(peer: SimulatedPeer, version: number): string | undefined {
   return peer.state.versions.get(version)?.phase
+}
+
+/** Waits until the host process serves, and reports that it has crashed. @param suspect the contract revision whose code crashed */
+export function crashHost(peer: SimulatedPeer, suspect?: number): void {
+  peer.simulation.run(() => peer.state.host.status === 'up' && peer.state.host.switching === undefined)
+  const { plan } = peer.state.host.plan!
+  peer.input({ fact: 'hostExited', plan, cause: 'it was ended by SIGSEGV', crash: true, ...defined({ suspect }) })
 }

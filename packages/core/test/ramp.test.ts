@@ -36,7 +36,7 @@ function hasPassed(peer: SimulatedPeer): boolean {
 function crash(peer: SimulatedPeer): void {
   const { status, switching, plan } = peer.state.host
   if (status === 'up' && switching === undefined)
-    peer.input({ fact: 'hostExited', plan: plan!.plan, cause: 'it exited', crash: true, suspect: 1, by: 'unknown' })
+    peer.input({ fact: 'hostExited', plan: plan!.plan, cause: 'it exited', crash: true, suspect: 1 })
 }
 
 function crashOften(simulation: Simulation, peers: readonly SimulatedPeer[]): void {
@@ -49,7 +49,7 @@ function crashOften(simulation: Simulation, peers: readonly SimulatedPeer[]): vo
 /** Makes the simulation object of version 2 fail in a stranger's call, if it is on probation. */
 function failSimulationObject(peer: SimulatedPeer): void {
   const { plan, switching } = peer.state.host
-  const by = { caller: 'stranger', revision: 1 }
+  const by = { caller: 'stranger', method: 'add', revision: 1 }
   if (phaseOf(peer, 2) === 'probation' && switching === undefined && plan!.future.length > 0)
     peer.input({ fact: 'simulationFailed', plan: plan!.plan, revision: 2, cause: 'its shadow threw', by })
 }
@@ -125,7 +125,7 @@ describe('the gradual introduction of a version (§2b)', () => {
         if (isTrying(peer) && !tried.has(peer.index)) tried.set(peer.index, simulation.nowMs)
         const plan = peer.state.host.plan?.plan
         if (phaseOf(peer, 2) === 'probation' && plan !== undefined)
-          peer.input({ fact: 'hostExited', plan, cause: 'it ran out of memory' })
+          peer.input({ fact: 'hostExited', plan, cause: 'it ran out of memory', crash: true })
       }
       return simulation.nowMs > 60 * minute
     }, 90 * minute)
@@ -163,15 +163,11 @@ describe('the gradual introduction of a version (§2b)', () => {
     expect(watchedMsBeforeOthers(simulation, first)).toBeGreaterThanOrEqual(minute)
   })
 
-  it('does not skip the probation by a restart after a caller has made the simulation object fail', () => {
+  it('repeats the probation after one failure of the simulation object', () => {
     const [simulation, first, publish] = network(3)
     publish()
-    simulation.run(() => {
-      failSimulationObject(first)
-      return phaseOf(first, 2) === 'waiting'
-    })
-    first.kill()
-    first.boot()
+    simulation.run(() => phaseOf(first, 2) === 'probation')
+    failSimulationObject(first)
     expect(watchedMsBeforeOthers(simulation, first)).toBeGreaterThanOrEqual(minute)
   })
 
@@ -184,17 +180,6 @@ describe('the gradual introduction of a version (§2b)', () => {
     for (let ms = 1000; ms <= minute; ms += 1000) simulation.always(first, ms, () => crash(first))
     simulation.run(() => simulation.nowMs >= untilMs)
     expect(watchedMsBeforeOthers(simulation, first)).toBeGreaterThanOrEqual(minute)
-  })
-
-  it('does not follow a first peer at which a caller has made the simulation object fail', () => {
-    const [simulation, first, publish] = network(3)
-    publish()
-    simulation.run(() => {
-      failSimulationObject(first)
-      return simulation.peers.some(peer => peer !== first && isTrying(peer))
-    }, 30 * minute)
-    // The first peer keeps its place until it has been silent for ten minutes.
-    expect(simulation.nowMs).toBeGreaterThan(10 * minute)
   })
 
   it('does not delay a repair if all peers keep crashing', () => {

@@ -1,3 +1,4 @@
+import { occupiesLimit } from '../src/lifecycle/phase.js'
 // A naive reference implementation that scans the whole roster for each query about other peers. Tests compare the cached results against
 // it.
 
@@ -77,9 +78,7 @@ export function failures(
     if (!isChanged) continue
     const failed = admitted.filter(
       ({ announcement, troubleMonoMs }) =>
-        ((isFailurePhase(phaseAt(announcement, version) ?? 'known') ||
-          announcement.versions.some(each => each.version === version && each.phase === 'trial' && each.hasFailed)) &&
-          troubleMonoMs.get(version)! > resumedMonoMs) ||
+        (isFailed(announcement, version) && troubleMonoMs.get(version)! > resumedMonoMs) ||
         (withAhead &&
           !announcement.versions.some(({ phase }) => phase === 'diverged') &&
           (phaseAt(announcement, version) === 'superseded' || announcement.running.version > state.log.length))
@@ -167,7 +166,9 @@ export function schedulePeers(
 ) {
   const others = peersAt(state, progress.version, now).flatMap(entry => factsOf(state, progress, entry, now) ?? [])
   const vouched = others.filter(each => each.vouched)
-  const vouchedOrFailed = others.filter(each => each.vouched || isFailurePhase(each.phase ?? 'known'))
+  const vouchedOrFailed = others.filter(
+    each => each.vouched || each.hasFailed === true || isFailurePhase(each.phase ?? 'known')
+  )
   const first = new Set([
     ...firstOfEachClass(self, others),
     ...[vouched, vouchedOrFailed].flatMap(some => firstOfEachClass(self, some)).filter(each => each !== self)
@@ -185,7 +186,11 @@ export function schedulePeers(
 function firstOfEachClass(self: SelfFacts, others: readonly PeerFacts[]): Array<PeerFacts | SelfFacts> {
   const first = new Map<string, PeerFacts | SelfFacts>([[self.class, self]])
   for (const each of others)
-    if (each.reachable && each.place < (first.get(each.class)?.place ?? 1)) first.set(each.class, each)
+    if (
+      (each.reachable || occupiesLimit(each.phase ?? 'known') || isFailurePhase(each.phase ?? 'known')) &&
+      each.place < (first.get(each.class)?.place ?? 1)
+    )
+      first.set(each.class, each)
   return [...first.values()]
 }
 
@@ -201,6 +206,9 @@ function factsOf(
   const lineage = findLineage(log, announcement.class, running.version)
   const className = lineage === undefined ? undefined : classNameAt(log, lineage, version)
   if (className === undefined) return undefined
+  const isResumed = entry.troubleMonoMs.get(version)! <= (state.resumedHere.get(version)?.monoMs ?? -Infinity)
+  const isChanged = () => classes(state, version, now).some(each => each.isChanged && each.admitted.includes(entry))
+  if (isFailed(announcement, version) && isResumed && isChanged()) return undefined
   const phase = phaseAt(announcement, version, committedOf(state, entry))
   const progress = announcement.versions.find(each => each.version === version)
   return {
@@ -209,7 +217,7 @@ function factsOf(
     groups: groupsOf(entry),
     labels,
     running: running.version,
-    ...defined({ phase, hasFailed: progress?.phase === 'trial' ? progress.hasFailed : undefined }),
+    ...defined({ phase, hasFailed: progress?.phase === 'rollingBack' || progress?.hasFailed }),
     place: placeOf(peer, entryOf(log, version).chainId),
     load,
     reachable: isReachable(entry, now.monoMs, config.timing.unreachableAfterMs),
@@ -240,4 +248,13 @@ function committedOf(state: PeerState, entry: RosterEntry): number {
   const { floor, running, versions } = entry.announcement
   if (Math.max(floor, running.version) > state.log.length || floor >= differsFrom(state, entry.announcement)) return 0
   return versions.some(each => each.version === floor && each.phase === 'superseded') ? floor - 1 : floor
+}
+
+function isFailed(announcement: RosterEntry['announcement'], version: number): boolean {
+  const phase = phaseAt(announcement, version) ?? 'known'
+  return (
+    isFailurePhase(phase) ||
+    phase === 'rollingBack' ||
+    announcement.versions.some(each => each.version === version && each.hasFailed)
+  )
 }

@@ -11,9 +11,14 @@ const futures = (peer: SimulatedPeer): number[] => peer.state.host.plan?.future.
 const pasts = (peer: SimulatedPeer): number[] => peer.state.host.plan!.past.map(each => each.revision)
 
 describe('a simulation object that fails', () => {
-  it('before the upgrade cancels the introduction of its version and later ones, and the peer announces this (P2)', () => {
+  it('twice before the upgrade cancels the introduction of its version and later ones, and the peer announces this (P2)', () => {
     const [simulation, peer] = onePeer(3, undefined, true)
     simulation.run(() => futures(peer).length === 2 && phaseOf(peer, 3) === 'introduced')
+    // The host may report one failure twice. After the first failure, the peer loads the simulation object again.
+    for (let times = 0; times < 2; times++)
+      peer.input({ fact: 'simulationFailed', plan: planOf(peer), revision: 2, cause })
+    expect(peer.served()).toEqual([1, 1])
+    simulation.run(() => peer.served()?.[1] === 3)
     peer.input({ fact: 'simulationFailed', plan: planOf(peer), revision: 2, cause })
     expect(phaseOf(peer, 2)).toBe('introduceFailed')
     simulation.run(() => peer.state.host.switching === undefined)
@@ -21,7 +26,7 @@ describe('a simulation object that fails', () => {
     expect(peer.served()).toEqual([1, 1])
     expect(peer.announced?.versions.find(each => each.version === 2)).toMatchObject({
       phase: 'introduceFailed',
-      reason: cause
+      reason: `it crashed 2 times: ${cause}`
     })
     // When the operator resumes the version, the peer rebuilds the simulation object's state from scratch.
     peer.input({ fact: 'operator', word: 'resume', version: 2 })

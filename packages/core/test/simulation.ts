@@ -94,7 +94,16 @@ export interface SimulationOptions {
     readonly switch?: (
       plan: HostPlan,
       attempt: number
-    ) => { cause: string; stage: SwitchStage; restored?: boolean; moved?: boolean; transient?: boolean } | undefined
+    ) =>
+      | {
+          cause: string
+          stage: SwitchStage
+          restored?: boolean
+          moved?: boolean
+          transient?: boolean
+          wasKilled?: boolean
+        }
+      | undefined
   }
   /** Returns the result of a health probe. By default, every probe succeeds. */
   readonly probe?: (
@@ -544,6 +553,7 @@ export class SimulatedPeer {
         ok: false,
         cause,
         transient,
+        wasKilled: fault?.wasKilled === true,
         stage,
         restored,
         stateVersion: this.disk.meta?.current

@@ -244,9 +244,7 @@ it.each([false, true])(
       for (const name of ['first', 'second'])
         hear(peer, { ...claim(peer, name, 2, 'rolledBack', ++seq), versions }, certificate)
     }
-    failAndReport()
     failing.trust(resume)
-    simulation.run(() => phaseOf(failing, 2) === 'trial')
     failAndReport()
     peer.trust(resume)
     expect(isOpen()).toBe(false)

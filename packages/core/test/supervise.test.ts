@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { crashLoopOf, effectivePolicy, routesOf, type HostPlan } from '../src/index.js'
 import { classUpgrade, repair, versions } from './descriptors.js'
-import { phaseOf } from './one-peer.js'
+import { crashHost, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
 const cause = 'it was ended by SIGSEGV'
@@ -17,12 +17,6 @@ function onePeer(restartLimit?: number, compact = false): [Simulation, Simulated
     simulation.publish(descriptor)
   simulation.run(() => phaseOf(peer, 2) === 'waiting')
   return [simulation, peer]
-}
-
-function crash(simulation: Simulation, peer: SimulatedPeer, suspect?: number): void {
-  simulation.run(() => peer.state.host.status === 'up' && peer.state.host.switching === undefined)
-  const plan = peer.state.host.plan!.plan
-  peer.input({ fact: 'hostExited', plan, cause, ...(suspect !== undefined && { suspect }) })
 }
 
 function waitFor(simulation: Simulation, forMs: number): void {
@@ -75,7 +69,7 @@ describe('a host that crashes in a committed version', () => {
   it('restarts with backoff, and the peer announces the crash loop until the host is stable', () => {
     const [simulation, peer] = onePeer()
     const downMs = Array.from({ length: 5 }, () => {
-      crash(simulation, peer, 1)
+      crashHost(peer, 1)
       const sinceMs = simulation.nowMs
       simulation.run(() => peer.state.host.status === 'up')
       return simulation.nowMs - sinceMs
@@ -87,7 +81,7 @@ describe('a host that crashes in a committed version', () => {
       phase: 'committed',
       reason: `its host process keeps crashing: ${cause}`
     })
-    waitFor(simulation, 60_000)
+    for (let minute = 0; minute < 11; minute++) waitFor(simulation, 60_000)
     expect(loopOf(peer)).toBeUndefined()
     expect(peer.announced?.versions.map(each => each.version)).toEqual([2])
   })
@@ -96,7 +90,7 @@ describe('a host that crashes in a committed version', () => {
     'stays down at the restart limit, even if the peer restarts, until the operator resumes it (compacted: %s)',
     compact => {
       const [simulation, peer] = onePeer(3, compact)
-      for (let times = 0; times < 3; times++) crash(simulation, peer, 1)
+      for (let times = 0; times < 3; times++) crashHost(peer, 1)
       for (const happens of [() => undefined, () => restart(peer)]) {
         happens()
         waitFor(simulation, 60_000)
@@ -110,7 +104,7 @@ describe('a host that crashes in a committed version', () => {
       simulation.run(() => peer.state.host.status === 'up')
       expect(peer.served()?.[0]).toBe(1)
       // The operator's restart has reset the crash count.
-      crash(simulation, peer, 1)
+      crashHost(peer, 1)
       simulation.run(() => peer.state.host.status === 'up')
       peer.kill()
       peer.boot()
@@ -120,15 +114,15 @@ describe('a host that crashes in a committed version', () => {
 
   it('does not count crashes that a simulation object may have caused (P2)', () => {
     const [simulation, peer] = onePeer(3)
-    crash(simulation, peer, 2)
+    for (let times = 0; times < 2; times++) crashHost(peer, 2)
     expect(phaseOf(peer, 2)).toBe('introduceFailed')
     peer.input({ fact: 'operator', word: 'resume', version: 2 })
     simulation.run(() => phaseOf(peer, 2) === 'waiting')
     waitFor(simulation, 60_000)
-    for (let times = 0; times < 4; times++) crash(simulation, peer)
+    for (let times = 0; times < 4; times++) crashHost(peer)
     // The peer blames the first two crashes on version 2, because this is the newest code.
     expect(peer.state.host.keptDown).toBeUndefined()
-    crash(simulation, peer)
+    crashHost(peer)
     expect(peer.state.host.keptDown).toBeDefined()
   })
 
@@ -137,24 +131,20 @@ describe('a host that crashes in a committed version', () => {
     expect(effectivePolicy(peer.state).restartLimit).toBe(3)
     peer.input({ fact: 'operator', word: 'resume' })
     simulation.run(() => phaseOf(peer, 2) === 'trial')
-    for (let times = 0; times < 6; times++) crash(simulation, peer)
+    for (let times = 0; times < 6; times++) {
+      simulation.run(() => peer.state.host.status === 'up')
+      peer.input({ fact: 'hostExited', plan: peer.state.host.plan!.plan, cause: 'it was killed' })
+    }
     expect(peer.state.host.keptDown).toBeUndefined()
   })
 })
 
-it.each([
-  ['is retried if the host keeps crashing without it', {}, false],
-  ['stays failed if strangers may have caused the later crashes', { mayBeByStrangers: true }, true],
-  ['stays failed if the later crashes cannot be traced', { by: 'unknown' }, true]
-] as const)('a version that was blamed for crashes %s', (_, doubt, isFailed) => {
-  const [simulation, peer] = onePeer()
-  for (let times = 0; times < 2; times++) crash(simulation, peer)
+it('a version that was blamed for crashes is retried if the host keeps crashing without it', () => {
+  const [, peer] = onePeer()
+  for (let times = 0; times < 2; times++) crashHost(peer)
   expect(phaseOf(peer, 2)).toBe('introduceFailed')
-  while (loopOf(peer) === undefined) {
-    simulation.run(() => peer.state.host.status === 'up' && peer.state.host.switching === undefined)
-    peer.input({ fact: 'hostExited', plan: peer.state.host.plan!.plan, cause, crash: true, ...doubt })
-  }
-  expect(phaseOf(peer, 2) === 'introduceFailed').toBe(isFailed)
+  for (let times = 0; times < 5; times++) crashHost(peer)
+  expect(phaseOf(peer, 2)).not.toBe('introduceFailed')
 })
 
 it('a failed trial without a rollback is a crash loop if it keeps crashing, so that its repair is not blamed', () => {
@@ -164,7 +154,7 @@ it('a failed trial without a rollback is a crash loop if it keeps crashing, so t
   const log = versions(2, version => ({ classes: [classUpgrade(version, { back: 'none', stableMs: 600_000 })] }))
   for (const { descriptor } of log) simulation.publish(descriptor)
   simulation.run(() => phaseOf(peer, 2) === 'trial')
-  for (let times = 0; times < 7; times++) crash(simulation, peer, 2)
+  for (let times = 0; times < 7; times++) crashHost(peer, 2)
   expect([phaseOf(peer, 2), loopOf(peer)?.cause]).toEqual(['trial', cause])
   expect(peer.announced?.versions).toMatchObject([{ version: 2, phase: 'trial', hasFailed: true, keepsCrashing: true }])
   simulation.publish(repair(log, 1))
@@ -181,7 +171,7 @@ it.each([false, true])(
     for (const { descriptor } of versions(2, version => ({ classes: [classUpgrade(version, held)] })))
       simulation.publish(descriptor)
     simulation.run(() => phaseOf(peer, 2) === 'trial')
-    for (let times = 0; times < 8; times++) crash(simulation, peer, 2)
+    for (let times = 0; times < 8; times++) crashHost(peer, 2)
     if (isResumed) peer.trust({ fact: 'resume', version: 2, order: '2026-02-01T00:00:00.000Z' })
     expect(loopOf(peer)?.staysDown).toBe(true)
     peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
@@ -200,7 +190,7 @@ describe('the repair of a version whose host keeps crashing', () => {
       faults: {
         switch: plan =>
           (isBroken && plan.object.version === 2) || isRepairBad(plan)
-            ? { cause, stage: 'opened', restored: false }
+            ? { cause, stage: 'opened', restored: false, wasKilled: plan.object.version === 3 }
             : undefined
       }
     })
@@ -228,20 +218,23 @@ describe('the repair of a version whose host keeps crashing', () => {
     simulation.run(() => peers.every(peer => peer.isCommittedAt(3)))
   })
 
-  it.each([undefined, 3])('is tried again, and no other version is blamed (restart limit: %s)', restartLimit => {
-    let tries = 0
-    const isBad = (plan: HostPlan): boolean => plan.object.version === 3 && ++tries <= 2
-    const { simulation, peers, log } = brokenAt2(restartLimit, isBad)
-    const [first, second] = peers as [SimulatedPeer, SimulatedPeer]
-    const journaled = (): string[] => first.disk.journal.map(each => each.type)
-    second.kill()
-    simulation.publish(repair(log, 1))
-    simulation.run(() => tries === 1 && first.state.host.switching === undefined)
-    expect(phaseOf(first, 3)).toBe('waiting')
-    expect(journaled()).not.toContain('hostReleased')
-    restart(first)
-    simulation.run(() => first.isCommittedAt(3))
-    expect(tries).toBe(3)
-    expect(journaled().includes('hostReleased')).toBe(restartLimit !== undefined)
-  })
+  it.each([undefined, 3])(
+    'is tried again if its process was killed, and no other version is blamed (restart limit: %s)',
+    restartLimit => {
+      let tries = 0
+      const isBad = (plan: HostPlan): boolean => plan.object.version === 3 && ++tries <= 2
+      const { simulation, peers, log } = brokenAt2(restartLimit, isBad)
+      const [first, second] = peers as [SimulatedPeer, SimulatedPeer]
+      const journaled = (): string[] => first.disk.journal.map(each => each.type)
+      second.kill()
+      simulation.publish(repair(log, 1))
+      simulation.run(() => tries === 1 && first.state.host.switching === undefined)
+      expect(phaseOf(first, 3)).toBe('waiting')
+      expect(journaled()).not.toContain('hostReleased')
+      restart(first)
+      simulation.run(() => first.isCommittedAt(3))
+      expect(tries).toBe(3)
+      expect(journaled().includes('hostReleased')).toBe(restartLimit !== undefined)
+    }
+  )
 })

@@ -7,22 +7,14 @@ import {
   type Effect,
   type Outcome
 } from '../src/index.js'
+import { certificate, claim, hear } from './claims.js'
 import { classUpgrade, repair, versions } from './descriptors.js'
-import { onePeer, phaseOf } from './one-peer.js'
+import { crashHost, onePeer, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
-const none: CallFigures = { calls: 0, errors: 0, callers: 0, shares: 0, failing: [] }
-const usual: CallFigures = { ...none, calls: 1000, callers: 3 }
-/** Statistics for three callers, each with an error rate of 30 %. */
-const bad: CallFigures = {
-  calls: 90,
-  errors: 27,
-  callers: 3,
-  shares: 0.9,
-  failing: ['a', 'b', 'c'].map(caller => ({ caller, calls: 30, errors: 9 }))
-}
-/** Statistics for three callers, only one of which gets errors. */
-const hostile: CallFigures = { ...bad, errors: 30, shares: 1, failing: [{ caller: 'a', calls: 30, errors: 30 }] }
+const none: CallFigures = { calls: 0, errors: 0 }
+const usual: CallFigures = { calls: 1000, errors: 0 }
+const bad: CallFigures = { calls: 90, errors: 27 }
 
 function reportCalls(peer: SimulatedPeer, figures: CallFigures, before: CallFigures | null = usual): void {
   const { running, versions } = peer.state
@@ -73,12 +65,6 @@ describe('a version that fails on trial', () => {
     })
     peer.input({ fact: 'operator', word: 'resume', version: 2 })
     simulation.run(() => peer.isSettledAt(2))
-  })
-
-  it('is committed if only one caller has errors', () => {
-    const [simulation, peer] = onTrial()
-    reportCalls(peer, hostile)
-    simulation.run(() => phaseOf(peer, 2) === 'committed')
   })
 
   it('is put on hold if its policy says so, until the operator approves it, rolls it back, or resumes it', () => {
@@ -141,11 +127,10 @@ describe('a version that fails on trial', () => {
 
   it('is not committed as idle after a restart if its few calls had failed', () => {
     const [simulation, peer] = onTrial({ stableMs: 60_000 })
-    const failing = ['a', 'b'].map(caller => ({ caller, calls: 4, errors: 4 }))
-    reportCalls(peer, { calls: 8, errors: 8, callers: 2, shares: 2, failing })
+    reportCalls(peer, { calls: 8, errors: 8 })
     restart(peer)
     reportCalls(peer, none, null)
-    later(simulation, 7_200_000)
+    later(simulation, 500_000)
     expect(phaseOf(peer, 2)).toBe('trial')
     reportCalls(peer, usual, null)
     simulation.run(() => phaseOf(peer, 2) === 'committed')
@@ -290,37 +275,54 @@ describe('the number and duration of trials', () => {
   })
 })
 
-describe('after three strangers have crashed the previous version', () => {
-  it.each([
-    ['strangers', 'committed', ['x', 'y', 'z']],
-    ['unknown causes', 'rolledBack', [undefined, undefined]]
-  ] as const)('a trial that is crashed by %s is %s, even after a restart', (_, end, callers) => {
-    const simulation = new Simulation({ peers: 1, seed: 1 })
+it.each([
+  [0, 'rolledBack'],
+  [3, 'committed']
+])('after %i crashes of the previous version, a trial that crashes before and after a restart is %s', (times, end) => {
+  const [simulation, peer] = onePeer(2, () => ({ back: 'copy', stableMs: 60_000 }), true, true)
+  simulation.run(() => phaseOf(peer, 2) === 'waiting')
+  for (let time = 0; time < times; time++) crashHost(peer, 1)
+  peer.input({ fact: 'operator', word: 'resume' })
+  simulation.run(() => phaseOf(peer, 2) === 'trial')
+  crashHost(peer, 2)
+  restart(peer)
+  restart(peer)
+  crashHost(peer, 2)
+  later(simulation, 120_000)
+  expect(phaseOf(peer, 2)).toBe(end)
+})
+
+it('failures at other peers delay the commit, but never roll a trial back', () => {
+  const [simulation, peer] = onTrial({ health: { timeoutMs: 30_000 } })
+  for (const name of ['first', 'second']) hear(peer, claim(peer, name, 2, 'rolledBack'), certificate)
+  later(simulation, 120_000)
+  expect(phaseOf(peer, 2)).toBe('trial')
+  peer.input({ fact: 'operator', word: 'approve', version: 2 })
+  expect(phaseOf(peer, 2)).toBe('committed')
+})
+
+describe('the same judge unloads a simulation object', () => {
+  it('whose calls fail', () => {
+    const [simulation, peer] = onePeer(2, undefined, true)
+    simulation.run(() => phaseOf(peer, 2) === 'waiting')
+    peer.input({ fact: 'health', version: 2, round: 0, figures: bad, answered: 63, before: usual })
+    expect([phaseOf(peer, 2), peer.served()]).toEqual(['introduceFailed', [1, 1]])
+  })
+
+  it('that misses three probes', () => {
+    const missed = { of: 'probe', ok: false, code: 'OutOfContract', cause: 'it threw' } as const
+    const simulation = new Simulation({
+      peers: 1,
+      seed: 1,
+      probe: (_, { version }) => (version === 2 ? missed : undefined)
+    })
     const peer = simulation.peers[0]!
-    const crash = (suspect: number, caller: string | undefined): void => {
-      simulation.run(() => peer.state.host.status === 'up' && peer.state.host.switching === undefined)
-      const by = caller === undefined ? {} : { by: { caller, revision: suspect } }
-      peer.input({
-        fact: 'hostExited',
-        plan: peer.state.host.plan!.plan,
-        cause: 'it exited',
-        crash: true,
-        suspect,
-        ...by
-      })
-    }
+    const probed = { probationMs: 6000, health: { probe: { method: 'size' } } }
     peer.boot()
-    const log = versions(2, version => ({
-      classes: [classUpgrade(version, version === 1 ? {} : { back: 'copy', stableMs: 60_000 })]
-    }))
-    simulation.publish(log[0]!.descriptor)
-    for (const caller of ['a', 'b', 'c']) crash(1, caller)
-    simulation.publish(log[1]!.descriptor)
-    simulation.run(() => phaseOf(peer, 2) === 'trial')
-    restart(peer)
-    for (const caller of callers) crash(2, caller)
-    later(simulation, 120_000)
-    expect(phaseOf(peer, 2)).toBe(end)
+    for (const { descriptor } of versions(2, version => ({ classes: [classUpgrade(version, probed)] })))
+      simulation.publish(descriptor)
+    simulation.run(() => phaseOf(peer, 2) === 'introduceFailed')
+    expect(peer.announced!.versions[0]?.reason).toBe('it missed 3 probes of size in a row: it threw')
   })
 })
 
@@ -394,52 +396,11 @@ describe('a probe', () => {
     expect(phaseOf(peer, 3)).toBe('committed')
   })
 
-  it('that is missed only once does not blame the version for the errors of strangers', () => {
-    const [simulation, peer] = world(({ version }) => (version === 2 ? missed : undefined))
-    simulation.run(() => peer.state.versions.get(2)?.trial?.probes.missed === 1)
-    reportCalls(peer, bad)
-    simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
-    expect(peer.announced!.versions[0]?.isLocal).toBe(true)
-  })
-
-  it('that is late twice and then fails does not blame the version', () => {
-    const late: Outcome = { of: 'probe', ok: false, code: 'DeadlineExceeded', cause: 'too late', isUncertain: true }
-    let outcome: ReturnType<Answer> = late
-    const [simulation, peer] = world(({ version }) => (version === 2 ? outcome : undefined))
-    simulation.run(() => peer.state.versions.get(2)?.trial?.probes.missed === 2)
-    outcome = missed
-    simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
-    expect(peer.announced!.versions[0]?.isLocal).toBe(true)
-  })
-
-  it('that finds the host busy between its misses does not blame the version', () => {
-    const busy: Outcome = { of: 'probe', ok: false, code: 'Busy', cause: 'busy' }
-    let count = 0
-    const [simulation, peer] = world(({ version }) => (version !== 2 ? undefined : count++ % 2 === 0 ? missed : busy))
-    simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
-    expect(peer.announced!.versions[0]?.isLocal).toBe(true)
-  })
-
-  it('that was only late before the switch still applies to the new version', () => {
-    const late: Outcome = { of: 'probe', ok: false, code: 'DeadlineExceeded', cause: 'too late', isUncertain: true }
-    const [simulation, peer] = world(({ version }) => (version === 2 ? missed : late))
-    simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
-    // The previous version may have failed the probe too, so this peer does not stop the others.
-    expect(peer.announced!.versions[0]?.isLocal).toBe(true)
-  })
-
-  it('that the previous version missed is still ignored after a late one', () => {
-    const late: Outcome = { of: 'probe', ok: false, code: 'DeadlineExceeded', cause: 'too late', isUncertain: true }
-    let times = 0
-    const [simulation, peer] = world(({ version }) => (version === 1 && ++times > 1 ? late : missed))
-    simulation.run(() => phaseOf(peer, 2) === 'committed')
-  })
-
   it('that the previous version does not support still applies to the new version', () => {
     const unknown: Outcome = { of: 'probe', ok: false, code: 'UnknownMethod', cause: 'no such method' }
     const [simulation, peer] = world(({ version }) => (version === 2 ? missed : unknown))
     simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
-    expect(peer.announced!.versions[0]?.isLocal).toBeUndefined()
+    expect(peer.state.running).toBe(1)
   })
 
   it('that finds no running host does not count as missed', () => {

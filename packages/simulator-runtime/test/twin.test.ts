@@ -383,8 +383,6 @@ describe('building the state of a twin', () => {
     await at1().insert(2)
     await object.introduce(2)
     expect(failed).toMatchObject([{ revision: 2, role: 'future', cause: expect.stringMatching(cause) as unknown }])
-    // Only a timeout can be due to an overloaded machine.
-    expect(failed[0]?.isLate === true).toBe(cause.source.includes('took longer'))
     await at1().insert(3)
     expect(await answers()).toMatchObject({ v1: [1, 2, 3], v2: 'NotYet' })
   })

@@ -152,7 +152,7 @@ export function healthWords(
   return [
     `committed after ${durationWords(upgrade.stableMs)} without a crash${calls}`,
     `if ${failed.join(', or ')}, ${end}`,
-    ...(waitMs === 0 ? [] : [`the first ${durationWords(waitMs)} do not count`]),
+    ...(waitMs === 0 ? [] : [`errors in the first ${durationWords(waitMs)} do not count`]),
     ...(retry === 0 ? [] : [`retried automatically up to ${retry} times, ${durationWords(retryAfterMs)} later`])
   ].join('; ')
 }

@@ -1,5 +1,4 @@
 import { CallError, type Effect } from '@instar/core'
-import { contractMethod } from '@instar/simulator-runtime/codec'
 import { expect, it } from 'vitest'
 import type { HostPort } from '../host/host-port.js'
 import { askProbe } from './ask-probe.js'
@@ -19,31 +18,12 @@ function hostThat(answers: (method: string) => boolean): Pick<HostPort, 'call' |
 
 const ask = (host: Pick<HostPort, 'call' | 'serving'>) => askProbe(host, 'me', probe, new AbortController().signal)
 
-it('reports a timeout if the object does not answer, but its host does', async () => {
+it('reports a timeout if the object does not answer', async () => {
   expect(await ask(hostThat(() => true))).toMatchObject({ ok: true })
-  expect(await ask(hostThat(method => method === contractMethod))).toMatchObject({ code: 'DeadlineExceeded' })
+  expect(await ask(hostThat(() => false))).toMatchObject({ code: 'DeadlineExceeded' })
 })
 
-it('reports `Busy` if the host does not answer either', async () => {
-  expect(await ask(hostThat(() => false))).toMatchObject({ ok: false, code: 'Busy' })
-})
-
-it('reports `Busy` if another call blocks the host after the probe has begun', async () => {
-  let calls = 0
-  expect(await ask(hostThat(() => ++calls === 1))).toMatchObject({ ok: false, code: 'Busy' })
-})
-
-it('marks a miss as uncertain if other callers may have kept the service busy', async () => {
-  const answering = (status: number) => ({
-    serving: true,
-    call: () => Promise.reject(new CallError('Failed', { message: '', http: { status, headers: [] } }))
-  })
-  expect(await ask(hostThat(method => method === contractMethod))).toHaveProperty('isUncertain', true)
-  for (const status of [502, 503]) expect(await ask(answering(status))).toHaveProperty('isUncertain', true)
-  expect(await ask(answering(500))).not.toHaveProperty('isUncertain')
-})
-
-it('reports a failed probe even if the host is busy', async () => {
+it('reports a failed probe', async () => {
   const failing = {
     ...hostThat(() => false),
     call: () => Promise.reject(new CallError('OutOfContract', { message: '' }))

@@ -1,19 +1,17 @@
 import {
-  toTimerCaller,
   appendVersion,
   createPeerState,
   defaultTiming,
   findLineage,
-  type CallErrorCode,
   type ClassUpgrade,
   type Descriptor,
   type Fact,
   type PeerState,
   type VersionProgress
 } from '@instar/core'
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
+import { afterEach, beforeEach, expect, it, vi } from 'vitest'
 import type { HostCallHeader } from '../host/host-port.js'
-import { HealthWatch } from './health-watch.js'
+import { HealthWatch, type CallFailure } from './health-watch.js'
 
 const network = 'ab'.repeat(32)
 
@@ -67,19 +65,22 @@ function stateOfNetwork(): PeerState {
   return state
 }
 
-type Health = Extract<Fact, { fact: 'health' }>
+const call = { revision: 1, method: 'add', caller: 'ada' }
+const threw = { code: 'OutOfContract' } as const
 
 let state: PeerState
-let reports: Health[]
+let facts: Fact[]
+let isDiskFull: boolean
 let watch: HealthWatch
 beforeEach(() => {
   vi.useFakeTimers()
   state = stateOfNetwork()
-  reports = []
+  facts = []
+  isDiskFull = false
   watch = new HealthWatch({
     state: () => state,
-    input: fact => void reports.push(fact as Health),
-    isVouched: caller => caller.startsWith('trusted'),
+    input: fact => facts.push(fact),
+    isDiskFull: () => isDiskFull,
     now: () => Date.now()
   })
   watch.changed()
@@ -89,144 +90,71 @@ afterEach(() => {
   vi.useRealTimers()
 })
 
-function runs(version: number, trial: { round: number } | undefined): void {
+function answer(failure?: CallFailure, over: Partial<HostCallHeader> = {}): void {
+  watch.answered(watch.windowOf({ ...call, ...over }), { ...call, ...over }, failure)
+}
+
+function beginTrial(version: number, round = 0): void {
   state.running = version
-  state.versions.set(version, { version, phase: 'trial', trial } as unknown as VersionProgress)
+  state.versions.set(version, { version, phase: 'trial', trial: { round } } as VersionProgress)
   watch.changed()
 }
 
-const headerOf = (change: Partial<HostCallHeader>): HostCallHeader => ({
-  version: 1,
-  revision: 1,
-  className: 'Counter',
-  method: 'add',
-  seq: 0,
-  doneBelow: 0,
-  remainingMs: 1000,
-  caller: 'a',
-  ...change
-})
-
-function call(change: Partial<HostCallHeader> = {}, code?: CallErrorCode): void {
-  watch.answered(watch.accountsOf(headerOf(change)), code)
+function lastReport(): Fact | undefined {
+  vi.advanceTimersByTime(1000)
+  return facts.at(-1)
 }
 
-describe('watching the health of a trial', () => {
-  it('counts trusted callers on their own too, however many strangers call', () => {
-    call({ caller: 'trusted' })
-    runs(2, { round: 0 })
-    call({ caller: 'trusted' }, 'OutOfContract')
-    for (let i = 0; i < 1000; i++) call({ caller: `stranger ${i}` })
-    vi.advanceTimersByTime(100)
-    expect(reports.at(-1)).toMatchObject({
-      before: { trusted: { calls: 1, errors: 0 } },
-      figures: { calls: 1001, trusted: { calls: 1, failing: [{ caller: 'trusted', errors: 1 }] } }
-    })
-  })
+it('reports a trial with the calls of the old version, and with the last failed call', () => {
+  answer()
+  answer(threw)
+  expect(lastReport()).toBeUndefined()
+  const begunBefore = watch.windowOf(call)
+  beginTrial(2)
+  watch.answered(begunBefore, call)
+  answer(threw)
+  const before = { calls: 2, errors: 1 }
+  expect(lastReport()).toMatchObject({ version: 2, figures: { calls: 1, errors: 1 }, before, lastError: call })
+  beginTrial(2, 1)
+  expect(lastReport()).toMatchObject({ round: 1, figures: { calls: 0 }, before })
+})
 
-  it('counts forwarded calls and timers of a trusted caller, but not as direct calls', () => {
-    const calls = [{ caller: 'trusted' }, { caller: 'trusted', hops: 1 }, { caller: toTimerCaller('trusted') }, {}]
-    for (const each of calls) call(each)
-    runs(2, { round: 0 })
-    for (const each of calls) call(each, 'OutOfContract')
-    vi.advanceTimersByTime(100)
-    const counts = { calls: 4, trusted: { calls: 3 }, direct: { calls: 1 } }
-    expect(reports.at(-1)).toMatchObject({ before: counts, figures: counts })
-  })
+it.each<[CallFailure, number, number]>([
+  [threw, 1, 1],
+  [{ code: 'Failed' }, 1, 0],
+  [{ code: 'Failed', status: 503 }, 1, 1],
+  [{ code: 'InvalidInput' }, 0, 0],
+  [{ code: 'Disallowed' }, 0, 0],
+  [{ code: 'DeadlineExceeded', elapsedMs: 100 }, 0, 0],
+  [{ code: 'DeadlineExceeded', elapsedMs: 10_000 }, 1, 1]
+])('counts %j as %i calls and %i errors', (failure, calls, errors) => {
+  beginTrial(2)
+  answer(failure)
+  expect(lastReport()).toMatchObject({ figures: { calls, errors } })
+})
 
-  it('does not count built-in methods, because they run no code of the version', () => {
-    runs(2, { round: 0 })
-    for (const method of ['$open', '$contract']) call({ method })
-    vi.advanceTimersByTime(1000)
-    expect(reports.at(-1)).toMatchObject({ answered: 0, figures: { calls: 0 } })
-  })
+it('counts neither probes, nor built-in methods, nor errors on a full disk', () => {
+  beginTrial(2)
+  answer(threw, { isProbe: true })
+  answer(undefined, { method: '$contract' })
+  isDiskFull = true
+  answer(threw)
+  expect(lastReport()).toMatchObject({ figures: { calls: 0 } })
+  expect(facts).toContainEqual({ fact: 'machineFault' })
+})
 
-  it('reports the call statistics of the old version, and then those of the new one', () => {
-    for (let i = 0; i < 9; i++) call()
-    call({}, 'OutOfContract')
-    runs(2, { round: 0 })
-    vi.advanceTimersByTime(0)
-    expect(reports).toMatchObject([{ version: 2, figures: { calls: 0 }, before: { calls: 10, errors: 1 } }])
-    call({ revision: 2 })
-    call({ revision: 1, caller: 'b' }, 'OutOfContract')
-    vi.advanceTimersByTime(100)
-    expect(reports[1]).toMatchObject({
-      round: 0,
-      answered: 1,
-      figures: { calls: 2, errors: 1, callers: 2, failing: [{ caller: 'b', calls: 1, errors: 1 }] },
-      before: { calls: 10 }
-    })
-    vi.advanceTimersByTime(60_000)
-    expect(reports).toHaveLength(2)
-  })
+it('compares the calls of a simulation object with those of the running version', () => {
+  state.versions.set(2, { version: 2, phase: 'waiting' } as VersionProgress)
+  watch.changed()
+  answer()
+  answer(threw, { revision: 2 })
+  expect(lastReport()).toMatchObject({ version: 2, figures: { calls: 1, errors: 1 }, before: { calls: 1, errors: 0 } })
+})
 
-  it('reports nothing while no version is on trial', () => {
-    call({}, 'OutOfContract')
-    vi.advanceTimersByTime(60_000)
-    expect(reports).toEqual([])
-  })
-
-  it('counts errors of the class, and only calls that the class has answered (§15)', () => {
-    runs(2, { round: 0 })
-    const answered: CallErrorCode[] = ['OutOfContract', 'OutgoingCallInCommand', 'Failed']
-    const nothing: CallErrorCode[] = ['InvalidInput', 'Disallowed', 'NotAdmitted', 'DeadlineExceeded', 'UnknownMethod']
-    for (const code of [...answered, ...nothing, 'Upgrading', 'Busy'] as CallErrorCode[]) call({}, code)
-    vi.advanceTimersByTime(1000)
-    expect(reports.at(-1)).toMatchObject({ answered: 1, figures: { calls: 3, errors: 2 } })
-  })
-
-  it.each([
-    [500, 0],
-    [502, 1],
-    [503, 1],
-    [504, 1]
-  ])("counts a program's status %i as an error, and %i times as an overload", (status, uncertain) => {
-    runs(2, { round: 0 })
-    watch.answered(watch.accountsOf(headerOf({})), 'Failed', status)
-    vi.advanceTimersByTime(1000)
-    expect(reports.at(-1)?.figures.failing).toEqual([{ caller: 'a', calls: 1, errors: 1, uncertain }])
-  })
-
-  it('does not count probes and calls to simulation objects of newer versions', () => {
-    runs(2, { round: 0 })
-    expect(watch.accountsOf(headerOf({ revision: 2, isProbe: true }))).toEqual([])
-    expect(watch.accountsOf(headerOf({ revision: 3 }))).toEqual([])
-    expect(watch.accountsOf(headerOf({ revision: 2 }))).toHaveLength(1)
-  })
-
-  it('counts an answer for the version that received the call', () => {
-    const accounts = watch.accountsOf(headerOf({}))
-    runs(2, { round: 0 })
-    watch.answered(accounts, 'OutOfContract')
-    vi.advanceTimersByTime(1000)
-    expect(reports.at(-1)).toMatchObject({ figures: { calls: 0, errors: 0 } })
-  })
-
-  it("starts from zero in each trial round, and keeps the old version's statistics until a restart", () => {
-    call()
-    runs(2, { round: 0 })
-    call({}, 'OutOfContract')
-    runs(2, { round: 1 })
-    vi.advanceTimersByTime(1000)
-    expect(reports.at(-1)).toMatchObject({ round: 1, figures: { calls: 0 }, before: { calls: 1 } })
-    watch.stop()
-    watch = new HealthWatch({
-      isVouched: () => false,
-      state: () => state,
-      input: fact => void reports.push(fact as Health),
-      now: () => Date.now()
-    })
-    watch.changed()
-    vi.advanceTimersByTime(1000)
-    expect(reports.at(-1)).not.toHaveProperty('before')
-  })
-
-  it("starts counting only after the policy's waiting time", () => {
-    runs(3, { round: 0 })
-    call({}, 'OutOfContract')
-    vi.advanceTimersByTime(5000)
-    call()
-    vi.advanceTimersByTime(1000)
-    expect(reports.at(-1)).toMatchObject({ figures: { calls: 1, errors: 0 } })
-  })
+it("starts counting only after the policy's waiting time", () => {
+  beginTrial(3)
+  answer(threw)
+  vi.advanceTimersByTime(5000)
+  answer()
+  expect(lastReport()).toMatchObject({ figures: { calls: 1, errors: 0 } })
 })

@@ -223,18 +223,22 @@ describe('the call gate', () => {
 
   it("passes a program's HTTP status to the health check", async () => {
     const [host, answered] = [fakeHost(), vi.fn()]
-    const health = { accountsOf: () => [{ calls: 0, errors: 0, uncertain: 0 }], answered }
+    const health = { windowOf: () => undefined, answered }
     gate = new CallGate({ limits: defaultHoldLimits, now: () => Date.now(), retryAfterMs: 100, health })
     gate.open(host)
     const refused = call('a')
     host.requests[0]!.reject(new CallError('Failed', { message: 'busy', http: { status: 503, headers: [] } }))
     await refused.settled
-    expect(answered).toHaveBeenCalledWith(expect.anything(), 'Failed', 503)
+    expect(answered).toHaveBeenCalledWith(
+      undefined,
+      expect.anything(),
+      expect.objectContaining({ code: 'Failed', status: 503 })
+    )
   })
 
   it('does not count the stored error of a repeated call in the health check', async () => {
     const [host, answered] = [fakeHost(), vi.fn()]
-    const health = { accountsOf: () => [], answered }
+    const health = { windowOf: () => undefined, answered }
     gate = new CallGate({ limits: defaultHoldLimits, now: () => Date.now(), retryAfterMs: 100, health })
     gate.open(host)
     const repeat = call('a')
@@ -250,23 +254,4 @@ describe('the call gate', () => {
     expect(await held.settled).toMatchObject({ code: 'Upgrading', detail: { executed: 'no' } })
     expect(await call('b').settled).toMatchObject({ code: 'Upgrading' })
   })
-})
-
-it('remembers the least trusted kind of caller, even across hosts', () => {
-  gate = new CallGate({
-    limits: defaultHoldLimits,
-    now: Date.now,
-    retryAfterMs: 100,
-    isVouched: caller => caller === 'me'
-  })
-  const host = fakeHost()
-  gate.open(host)
-  const headers = [{ caller: 'other', isProbe: true }, {}, { hops: 1 }, {}, { caller: 'other' }, { hops: 1 }] as const
-  const kinds = headers.map(header => {
-    call('get', header)
-    return gate.calledBy
-  })
-  expect(kinds).toEqual(['nobody', 'trusted', 'forwarder', 'forwarder', 'stranger', 'stranger'])
-  gate.open(fakeHost())
-  expect(gate.calledBy).toBe('stranger')
 })

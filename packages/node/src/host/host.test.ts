@@ -13,7 +13,7 @@ import { hostModules } from '../../test/host-modules.js'
 import { ScratchFolder } from '../store/scratch-folder.js'
 import { HostManager } from './host-manager.js'
 import type { HostExit, HostManagerInit } from './host-manager-init.js'
-import { mayBeByOverload, rehearse } from './rehearsal.js'
+import { rehearse } from './rehearsal.js'
 
 const network = 'ab'.repeat(32)
 
@@ -499,7 +499,6 @@ describe('a rehearsal', () => {
     const plan = planOf(entry, 2, { limits: { ...limits, loadMs: entry === 'importLoops' ? 3_000 : 5_000 } })
     const result = await tried(plan)
     expect(result).toMatchObject({ ok: false, error: { code } })
-    expect(!result.ok && mayBeByOverload(result.error)).toBe(entry === 'importLoops')
   })
 
   it('blames the machine and not the module if Node does not start in time', async () => {

@@ -14,6 +14,7 @@ import {
   type PeerState,
   type VersionProgress
 } from '@instar/core'
+import { revokeCommand } from './silent-peers.js'
 
 /** The status may start warning about a pending upgrade this long before the upgrade's deadline. */
 const warningMs = 86_400_000
@@ -47,7 +48,7 @@ function failedElsewhere(state: Readonly<PeerState>, version: number, now: Now):
   if (first === undefined) return []
   const reason = state.roster.get(first)?.announcement.versions.find(each => each.version === version)?.reason
   return [
-    `Version ${version} has failed at ${namePeers(peers)}: ${reason ?? 'no cause is known'}. Release a repair, run \`instar revert\`, or go on with \`instar resume ${version}\`.`
+    `Version ${version} has failed at ${namePeers(peers)}: ${reason ?? 'no cause is known'}. Release a repair, run \`instar revert\`, or go on with \`instar resume ${version}\`. If the reports are false, ${revokeCommand(version, [...peers])} excludes all of them.`
   ]
 }
 

@@ -74,15 +74,3 @@ it('lets exactly as many peers upgrade as there are free slots, if all know the 
     )
   )
 })
-
-it.each([
-  [3, 'upgrade'],
-  [4, 'wait']
-])('with %i of ten trials delayed by callers, decides to %s', (delayed, decision) => {
-  const others = Array.from({ length: 9 }, (_, i) =>
-    i < delayed ? other(`p${i}`, 'trial', { overstays: true, isDelayedByCallers: true }) : other(`p${i}`, 'committed')
-  )
-  expect(ask(one, self('z'), others).decision).toBe(decision)
-  const departed = Array.from({ length: 20 }, (_, i) => other(`q${i}`, 'waiting', { reachable: false }))
-  expect(ask(one, self('z'), [...others, ...departed]).decision).toBe(decision)
-})

@@ -1,0 +1,381 @@
+// These tests run the real core and the default schedule on ten peers, in simulated time. They check the rules of docs/health.md.
+// `bad-releases.test.ts` repeats the most important cases with real peers.
+import { reportsFailure, timeIn, type ClassUpgrade, type PeerFacts, type PeerState, type Phase } from '@instar/core'
+import { evaluate } from '@instar/scheduler'
+import { describe, expect, it } from 'vitest'
+import { placeOf } from '../packages/core/src/gates/roll-out-position.js'
+import { certificate, claim, hear } from '../packages/core/test/claims.js'
+import { classUpgrade, repair, versions } from '../packages/core/test/descriptors.js'
+import { phaseOf } from '../packages/core/test/one-peer.js'
+import { Simulation, type SimulatedPeer, type SimulationOptions } from '../packages/core/test/simulation.js'
+import { heldBackProblems } from '../packages/node/src/status/held-back.js'
+import { whyOf } from '../packages/node/src/status/why.js'
+import { ask, other, self } from '../packages/scheduler/test/facts.js'
+import { waves } from '../packages/scheduler/src/strategies/waves.js'
+
+const seed = 1
+const minute = 60_000
+const hour = 60 * minute
+const pastDeadline = 30 * minute
+const call = { caller: 'http:(local)', method: 'add', revision: 1 }
+const resume = { fact: 'resume', version: 2, order: '2026-01-01T00:30:00.000Z' } as const
+/** A patch whose deadline passes after 25 minutes. */
+const patch = {
+  ...({ compatible: true, future: undefined, past: undefined, transform: 'none', back: 'exact' } as const),
+  stableMs: minute,
+  schedule: { strategy: { type: 'waves' }, deadline: '2026-01-01T00:25:00.000Z', deadlineSpreadMs: minute }
+} satisfies Partial<ClassUpgrade>
+
+/** Ten peers that have just learned of version 2. */
+class RollOut {
+  readonly simulation: Simulation
+  /** The peers in the order of the roll-out. */
+  readonly line: readonly [SimulatedPeer, SimulatedPeer, SimulatedPeer, ...SimulatedPeer[]]
+  /** What the callers of a peer do every five seconds, while the peer runs a new version. */
+  traffic: (peer: SimulatedPeer) => void = peer => this.answer(peer, 0)
+
+  constructor(over: Partial<ClassUpgrade> = {}, options: Partial<SimulationOptions> = {}) {
+    const simulation = new Simulation({
+      peers: 10,
+      seed,
+      // Simulated peers do not repeat their announcements, so they would soon look silent.
+      timing: { unreachableAfterMs: 24 * hour, lookEveryMs: 5 * minute },
+      evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, timeIn),
+      ...options
+    })
+    const { peers } = simulation
+    const [first, second] = versions(2, version => ({
+      classes: [classUpgrade(version, version === 1 ? {} : { ...patch, ...over })]
+    }))
+    for (const peer of peers) peer.boot()
+    simulation.publish(first!.descriptor)
+    simulation.run(() =>
+      peers.every(peer => peer.state.host.status === 'up' && peer.state.roster.size === peers.length - 1)
+    )
+    for (const peer of peers) peer.learn(second!.descriptor, 0)
+    simulation.run(() => peers.every(peer => peer.state.log.length === 2))
+    this.simulation = simulation
+    const line = peers.toSorted((a, b) => placeOf(a.id, second!.chainId) - placeOf(b.id, second!.chainId))
+    this.line = line as unknown as RollOut['line']
+  }
+
+  /** The peers that have ever run version 2, as their places in the line. */
+  get ran(): number[] {
+    return this.placesWhere(peer => peer.disk.journal.some(each => each.type === 'running' && each.version === 2))
+  }
+
+  committed(version = 2): number {
+    return this.line.filter(peer => peer.state.running === version && phaseOf(peer, version) === 'committed').length
+  }
+
+  placesWhere(matches: (peer: SimulatedPeer) => boolean): number[] {
+    return this.line.flatMap((peer, place) => (matches(peer) ? [place] : []))
+  }
+
+  pass(ms: number): void {
+    const { simulation, line } = this
+    for (let leftMs = ms; leftMs > 0; leftMs -= 5000) {
+      let isDue = false
+      simulation.always(line[0], 5000, () => (isDue = true))
+      simulation.run(() => isDue)
+      for (const peer of line) {
+        const { running, host } = peer.state
+        if (running > 1 && host.status === 'up' && host.switching === undefined) this.traffic(peer)
+      }
+    }
+  }
+
+  /** Reports 25 more calls to a trial. Each fails with this chance in percent. */
+  answer(peer: SimulatedPeer, percent: number, percentBefore = 0): void {
+    const version = peer.state.running
+    const trial = peer.state.versions.get(version)?.trial
+    if (trial === undefined) return
+    const errorsAmong = (length: number, chance: number) =>
+      Array.from({ length }).filter(() => this.simulation.random(100) < chance).length
+    const { calls = 0, errors = 0 } = trial.figures ?? {}
+    const figures = { calls: calls + 25, errors: errors + errorsAmong(25, percent) }
+    const before = { calls: 300, errors: errorsAmong(300, percentBefore) }
+    const answered = figures.calls - figures.errors
+    peer.input({ fact: 'health', version, round: trial.round, figures, answered, before, lastError: call })
+  }
+
+  /** Supersedes version 2. */
+  repair(over: Partial<ClassUpgrade> = {}): void {
+    this.simulation.publish(repair(this.line[0].state.log, 1, () => ({ ...patch, ...over })))
+  }
+}
+
+function crash(peer: SimulatedPeer): void {
+  const { plan, object } = peer.state.host.plan!
+  peer.input({ fact: 'hostExited', plan, cause: 'it exited', crash: true, suspect: object.revision, by: call })
+}
+
+/** The core's sources and its build declare the same type twice. */
+const stateOf = (peer: SimulatedPeer) => peer.state as unknown as PeerState
+const problemsAt = (peer: SimulatedPeer) => heldBackProblems(stateOf(peer), peer.now).join(' ')
+
+function expectStoppedAtFirstPeer(rollOut: RollOut, cause: RegExp): void {
+  rollOut.pass(pastDeadline)
+  expect(rollOut.ran).toEqual([0])
+  expect(rollOut.placesWhere(peer => peer.state.running !== 1)).toEqual([])
+  for (const peer of rollOut.line.slice(1)) expect(problemsAt(peer)).toMatch(cause)
+}
+
+describe(`a good version (seed ${seed})`, () => {
+  it.each([true, false])('is committed in waves of 1, 2, 2, 2, 2 and 1 peers (with traffic: %s)', hasTraffic => {
+    const rollOut = new RollOut()
+    if (!hasTraffic) rollOut.traffic = () => undefined
+    rollOut.pass(minute / 2)
+    const counts = Array.from({ length: 6 }, () => {
+      rollOut.pass(minute)
+      return rollOut.committed()
+    })
+    expect(counts).toEqual([1, 3, 5, 7, 9, 10])
+    expect(rollOut.line.map(problemsAt).join('')).toBe('')
+  })
+
+  it.each([2, 10, 30, 80])('is committed if %i in a hundred calls fail, as before', percent => {
+    const rollOut = new RollOut()
+    rollOut.traffic = peer => rollOut.answer(peer, percent, percent)
+    rollOut.pass(10 * minute)
+    expect(rollOut.committed()).toBe(10)
+  })
+
+  it.each<[string, (peer: SimulatedPeer) => void]>([
+    ['its peer is killed', peer => peer.boot()],
+    [
+      'its host is killed',
+      peer => peer.input({ fact: 'hostExited', plan: peer.state.host.plan!.plan, cause: 'SIGKILL' })
+    ],
+    ['the disk is full', peer => peer.input({ fact: 'machineFault' })]
+  ])('neither fails nor commits while %s again and again', (_, fault) => {
+    const rollOut = new RollOut()
+    rollOut.traffic = fault
+    rollOut.pass(2 * minute)
+    expect([rollOut.committed(), rollOut.line[0].announced!.versions.some(reportsFailure)]).toEqual([0, false])
+    rollOut.traffic = () => undefined
+    rollOut.pass(10 * minute)
+    expect(rollOut.committed()).toBe(10)
+  })
+
+  it.each(['silent', 'on hold', 'out of disk space'])('passes a first peer that is %s', kind => {
+    const full = new Set<SimulatedPeer>()
+    const rollOut = new RollOut({}, { faults: { machine: peer => (full.has(peer) ? { freeDiskBytes: 0 } : {}) } })
+    const [first] = rollOut.line
+    if (kind === 'silent') first.kill()
+    else if (kind === 'on hold') first.input({ fact: 'operator', word: 'hold' })
+    else full.add(first)
+    rollOut.pass((kind === 'silent' ? 17 : 7) * minute)
+    expect([rollOut.committed(), first.state.running]).toEqual([9, 1])
+  })
+})
+
+describe('a bad version runs at one peer only, even after its deadline,', () => {
+  it('if it throws on three in ten calls of its only caller', () => {
+    const rollOut = new RollOut()
+    rollOut.traffic = peer => rollOut.answer(peer, 30)
+    expectStoppedAtFirstPeer(rollOut, /% of its calls failed/)
+  })
+
+  it('if calls crash it, and the old version serves at once after the second crash', () => {
+    const rollOut = new RollOut()
+    const [first] = rollOut.line
+    rollOut.traffic = crash
+    rollOut.pass(10_000)
+    rollOut.simulation.run(() => first.state.running === 1 && first.state.host.status === 'up', 200)
+    expectStoppedAtFirstPeer(rollOut, /it crashed 2 times/)
+  })
+
+  it.each(['OutOfContract', 'DeadlineExceeded'] as const)('if it has no traffic, and its probe ends with %s', code => {
+    const rollOut = new RollOut(
+      { health: { probe: { method: 'size', everyMs: minute } } },
+      { probe: (_, { version }) => (version === 2 ? { of: 'probe', ok: false, code, cause: code } : undefined) }
+    )
+    rollOut.traffic = () => undefined
+    expectStoppedAtFirstPeer(rollOut, /missed 3 probes/)
+  })
+
+  it('if its operator rolls it back', () => {
+    const rollOut = new RollOut()
+    rollOut.traffic = peer => peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
+    expectStoppedAtFirstPeer(rollOut, /an operator requested a rollback/)
+  })
+
+  it('if the holds of all peers end at the same moment', () => {
+    const rollOut = new RollOut()
+    rollOut.traffic = crash
+    for (const word of ['hold', 'resume'] as const) {
+      for (const peer of rollOut.line) peer.input({ fact: 'operator', word })
+      rollOut.pass(12 * minute)
+    }
+    expectStoppedAtFirstPeer(rollOut, /crashed/)
+  })
+
+  it('if the first peer was away, and returns after the second has failed', () => {
+    const rollOut = new RollOut()
+    rollOut.traffic = crash
+    rollOut.line[0].kill()
+    rollOut.pass(pastDeadline)
+    rollOut.line[0].boot()
+    rollOut.pass(15 * minute)
+    expect(rollOut.ran).toEqual([1])
+  })
+
+  it('if the other peers restart during the pause', () => {
+    const rollOut = new RollOut()
+    rollOut.traffic = crash
+    rollOut.pass(pastDeadline)
+    for (const peer of rollOut.line) peer.boot()
+    expectStoppedAtFirstPeer(rollOut, /crashed/)
+  })
+})
+
+it('a version that cannot start interrupts the old one once, at one peer', () => {
+  let stops = 0
+  const fault = { cause: 'it exited', stage: 'opened' } as const
+  const rollOut = new RollOut(
+    {},
+    { faults: { switch: plan => (plan.object.version === 2 && ++stops > 0 ? fault : undefined) } }
+  )
+  rollOut.pass(pastDeadline)
+  expect([stops, rollOut.ran, rollOut.placesWhere(peer => peer.state.host.status !== 'up')]).toEqual([1, [], []])
+})
+
+describe('a pause', () => {
+  function paused(over?: Partial<ClassUpgrade>): RollOut {
+    const rollOut = new RollOut(over)
+    rollOut.traffic = peer => rollOut.answer(peer, peer === rollOut.line[0] ? 100 : 0)
+    rollOut.pass(pastDeadline)
+    expect(rollOut.ran).toEqual([0])
+    return rollOut
+  }
+
+  it('is explained with the peer, the method and the caller', () => {
+    const [first, , third] = paused().line
+    const { versions } = whyOf(stateOf(third), third.now, [], certificate, { peer: undefined, limit: 3 })
+    expect(versions.at(-1)?.gates.at(-1)?.chain).toMatchObject([
+      { peer: first.id, reason: expect.stringContaining('in add called by http:(local)') as string }
+    ])
+  })
+
+  it.each(['exact', 'none'] as const)(
+    'ends with a resume, although the first peer fails again (rollback: %s)',
+    back => {
+      const rollOut = paused({ back })
+      for (const peer of rollOut.line) peer.trust(resume)
+      rollOut.pass(10 * minute)
+      expect([rollOut.committed(), problemsAt(rollOut.line[1])]).toEqual([9, ''])
+    }
+  )
+
+  it('begins again if the version fails at the next peer too', () => {
+    const rollOut = new RollOut()
+    rollOut.traffic = crash
+    rollOut.pass(minute)
+    for (const peer of rollOut.line) peer.trust(resume)
+    rollOut.pass(pastDeadline)
+    expect(rollOut.ran).toEqual([0, 1])
+  })
+
+  it('ends at one peer with an approval, but not with an earlier approval or the end of a hold', () => {
+    const rollOut = new RollOut()
+    const [first, second, third] = rollOut.line
+    rollOut.traffic = peer => rollOut.answer(peer, peer === first ? 100 : 0)
+    for (const word of ['approve', 'hold'] as const) second.input({ fact: 'operator', word, version: 2 })
+    rollOut.pass(minute)
+    second.input({ fact: 'operator', word: 'resume', version: 2 })
+    third.input({ fact: 'operator', word: 'approve', version: 2 })
+    rollOut.pass(15 * minute)
+    expect([rollOut.ran, rollOut.committed()]).toEqual([[0, 2], 1])
+    expect(problemsAt(third)).toContain('Version 2 has failed')
+  })
+
+  it('that a stranger keeps causing ends with a version whose health checks are off', () => {
+    const rollOut = new RollOut()
+    rollOut.traffic = peer => {
+      rollOut.answer(peer, 50)
+      if (peer.state.host.switching === undefined) crash(peer)
+    }
+    rollOut.pass(minute)
+    rollOut.repair({ health: { off: true } })
+    rollOut.pass(10 * minute)
+    expect([rollOut.ran, rollOut.committed(3)]).toEqual([[0], 10])
+  })
+
+  it('begins when committed peers keep crashing, and ends with a repair', () => {
+    const rollOut = new RollOut()
+    rollOut.traffic = peer => peer.isCommittedAt(2) && crash(peer)
+    rollOut.pass(30 * minute)
+    expect(rollOut.ran).toEqual([0, 1, 2])
+    for (const peer of rollOut.line) expect(problemsAt(peer)).toContain('keeps crashing')
+    rollOut.repair()
+    rollOut.pass(10 * minute)
+    expect([rollOut.committed(3), rollOut.line.map(problemsAt).join('')]).toEqual([10, ''])
+  })
+})
+
+describe.each<Phase>(['committed', 'trial', 'rolledBack'])('the false claim `%s`', phase => {
+  it.each([1, 2, 5, 9])('of the peer in place %i changes nothing about the first wave', place => {
+    const rollOut = new RollOut()
+    const liar = rollOut.line[place]!
+    liar.kill()
+    for (const peer of rollOut.line) hear(peer, { ...claim(peer, '', 2, phase, 1000), peer: liar.id }, certificate)
+    rollOut.pass(50_000)
+    expect(rollOut.ran).toEqual([0])
+    rollOut.pass(10 * minute)
+    if (place >= 5) expect(rollOut.committed()).toBe(9)
+  })
+
+  it('of 1,000 peers that are not admitted has no effect', () => {
+    const rollOut = new RollOut()
+    const lies = Array.from({ length: 1000 }, (_, i) => claim(rollOut.line[0], `liar ${i}`, 2, phase))
+    for (const peer of rollOut.line)
+      for (const lie of lies) hear(peer, lie, { by: 'nothing', reason: 'no certificate' })
+    rollOut.pass(50_000)
+    expect(rollOut.ran).toEqual([0])
+    rollOut.pass(6 * minute)
+    expect([rollOut.committed(), rollOut.line.map(problemsAt).join('')]).toEqual([10, ''])
+  })
+})
+
+describe('among 1,000 peers', () => {
+  /** Returns the sizes of the waves. Each peer runs only the schedule, because a thousand cores would exchange millions of messages. */
+  function sizesOfWaves(end: Phase): number[] {
+    let peers: PeerFacts[] = Array.from({ length: 1000 }, (_, i) =>
+      other(`${1000 + i}`, 'waiting', { place: placeOf(`${i}`, '') })
+    )
+    const mayGo = ({ peer, place, phase }: PeerFacts): boolean =>
+      phase === 'waiting' &&
+      ask(
+        waves(),
+        self(peer, { place, freeSinceMs: 0 }),
+        peers.filter(each => each.peer !== peer)
+      ).decision === 'upgrade'
+    const sizes = []
+    for (let wave = peers.filter(mayGo); wave.length > 0; wave = peers.filter(mayGo)) {
+      sizes.push(wave.length)
+      peers = peers.map(each => (wave.includes(each) ? { ...each, phase: end } : each))
+    }
+    return sizes
+  }
+
+  it('a good version takes eleven waves', () => {
+    expect(sizesOfWaves('committed')).toEqual([1, 2, 4, 8, 16, 32, 64, 128, 250, 250, 245])
+  })
+
+  it('a bad version runs at one peer', () => {
+    expect(sizesOfWaves('rolledBack')).toEqual([1])
+  })
+
+  it('the failure of that one peer is a problem at the others', () => {
+    const rollOut = new RollOut()
+    const [first] = rollOut.line
+    const placeAt = (peer: string) => placeOf(peer, first.state.log[1]!.chainId)
+    const others = Array.from({ length: 2000 }, (_, i) => claim(first, `other ${i}`, 2, 'waiting'))
+    for (const each of others.filter(({ peer }) => placeAt(peer) > placeAt(first.id)).slice(0, 990))
+      for (const peer of rollOut.line) hear(peer, each, certificate)
+    rollOut.traffic = peer => rollOut.answer(peer, 30)
+    expect(first.state.roster.size).toBe(999)
+    expectStoppedAtFirstPeer(rollOut, /% of its calls failed/)
+  })
+})
