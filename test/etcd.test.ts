@@ -23,7 +23,7 @@ async function approve(peer: LocalPeer, version: number): Promise<void> {
   await peer.until(`runs version ${version}`, ({ running }) => running.version === version)
 }
 
-const directoriesOf = (peer: LocalPeer) => readdir(join(peer.dataDirectory, 'state/files'))
+const directoriesOf = (peer: LocalPeer) => readdir(join(peer.dataDirectory, 'state/occupant'))
 
 describe.runIf(runsEverything)(
   'three members of etcd, with a client that reads and writes',

@@ -22,7 +22,7 @@ async function adoptNotes(link?: string): Promise<string> {
     INSERT INTO notes VALUES (1, 'adopted', 1)`)
   db.close()
   if (link !== undefined) await symlink('notes.db', join(adopt, link))
-  network = await createLocalNetwork({ classes: [exampleModule('notes/v1')], directory, adopt })
+  network = await createLocalNetwork({ classes: [exampleModule('notes/v1')], directory, adopt, copy: true })
   return adopt
 }
 
@@ -101,8 +101,10 @@ test.runIf(runsEverything)(
     await peer.control.approve(2)
     await peer.until('runs version 2', status => status.running.version === 2)
     const afterKill = async () => {
-      killNow(await processesOf(peer, '.object.2/'))
-      return (await peer.status()).problems.join()
+      const running = await processesOf(peer, 'notes.mjs')
+      const { versions, problems } = await peer.status()
+      if (versions.at(-1)?.phase === 'trial') killNow(running)
+      return problems.join()
     }
     await expect.poll(afterKill, { timeout: 60_000 }).toMatch(/rolledBack.*program of version 2 ended/)
     await isServing()

@@ -80,7 +80,7 @@ describe.runIf(runsEverything)('a program', () => {
     ['harmless', /^$/, ['a', 'b']],
     ['converting', /^read\({"name":"a"}\) was "first", and is "#2 first"/, ['a']],
     ['marking', /^version 1 does not start again after version 2: .*newer format/, ['a']],
-    ['unrehearsed', /^a rehearsal may not start the program of version 2/, ['a']]
+    ['unrehearsed', /^the author does not allow a second instance/, ['a']]
   ])(
     'rolls back from the %s release to files that it can read, also after kill -9',
     async (release, failure, names) => {

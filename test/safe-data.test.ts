@@ -1,19 +1,27 @@
 // These tests follow a service's data through upgrades and rollbacks, with real peers and HTTP callers.
 
-import { readFile, rm } from 'node:fs/promises'
+import { spawnSync } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
-import { afterEach, expect, test } from 'vitest'
+import { afterEach, expect, onTestFinished, test, vi } from 'vitest'
 import { fixtureModule } from './fixtures/modules.js'
 
 let network: LocalNetwork
 let peer: LocalPeer
 afterEach(() => network.stop())
 
+const canIsolate = spawnSync('bwrap', ['--ro-bind', '/', '/', '--unshare-net', 'true']).status === 0
+if (!canIsolate) console.warn('Tests of isolated rehearsals are skipped: bubblewrap does not work here.')
+
 const patience = { timeout: 60_000 }
 
-async function start(kind: string): Promise<void> {
-  network = await createLocalNetwork({ classes: [fixtureModule(`diary/${kind}-first`)] })
+async function start(kind: string, place: { directory?: string; adopt?: string } = {}): Promise<void> {
+  network = await createLocalNetwork({ ...place, classes: [fixtureModule(`diary/${kind}-first`)] })
   peer = network.addPeer('one')
   await peer.start({ words: ['--allow-programs', '--http', '0'] })
   await serves()
@@ -64,5 +72,102 @@ test.each(['managed', 'files', 'program'])(
     for (const path of paths) await rm(path, { recursive: true })
     expect(await pathsAside()).toEqual([])
     expect(await read()).toBe('old ')
+  }
+)
+
+/** Starts the program on an existing folder whose data names its own path. Returns that folder. */
+async function adoptDiary(files: Record<string, string> = {}): Promise<string> {
+  const directory = await mkdtemp(join(tmpdir(), 'instar-'))
+  onTestFinished(() => rm(directory, { recursive: true, force: true }))
+  const adopt = join(directory, 'existing')
+  await mkdir(adopt)
+  for (const [name, text] of Object.entries({ home: adopt, text: 'old ', ...files }))
+    await writeFile(join(adopt, name), text)
+  await start('program', { directory, adopt })
+  return adopt
+}
+
+function release(name: string, options: Partial<Parameters<LocalNetwork['upgrade']>[1]> = {}) {
+  const modules = [fixtureModule(`diary/program-${name}`)]
+  return network.upgrade(peer, { command: 'patch', modules, schedule: 'manual', stable: '1h', ...options })
+}
+
+const rehearsed = () => peer.until('has rehearsed', ({ versions }) => versions.at(-1)?.rehearsed !== undefined)
+const plan = () => instar('upgrade', 'plan', join(network.directory, 'upgrade-1/proposal.json'))
+
+test.runIf(canIsolate)(
+  'adopted data stays at its path through an upgrade and gc, and rehearsals do not touch it',
+  async () => {
+    const folder = await adoptDiary()
+    await release('fragile', { stable: '0s' })
+    expect((await rehearsed()).warnings).toBeUndefined()
+    expect(await readdir(folder)).not.toContain('fragile.index')
+    await peer.control.approve(2)
+    await reaches('committed')
+    await add('new')
+    await release('broken')
+    await reaches('failed')
+    expect(await readdir(folder)).not.toContain('broken.index')
+    await instar('policy', 'set', 'old-states', '0s', '1GiB')
+    expect(await instar('gc')).toMatch(/Deleted.*\n +state of version 1/)
+    await peer.kill()
+    await peer.start()
+    await serves()
+    expect([await read(), await readFile(join(folder, 'text'), 'utf8')]).toEqual(['old new', 'old new'])
+  }
+)
+
+test.runIf(canIsolate)(
+  'a rehearsal skips a program whose running release needs the network too, and plan says so',
+  async () => {
+    let requests = 0
+    const upstream = createServer((_, response) => response.end(String(++requests))).listen(0, '127.0.0.1')
+    onTestFinished(() => void upstream.close())
+    await once(upstream, 'listening')
+    await adoptDiary({ upstream: `http://127.0.0.1:${(upstream.address() as AddressInfo).port}` })
+    await release('fragile')
+    await rehearsed()
+    expect(await plan()).toContain('version 1 does not start in isolation either')
+    expect(requests).toBe(1)
+    await peer.control.approve(2)
+    await reaches('trial')
+  }
+)
+
+test('without bubblewrap, a broken release first starts in the real upgrade, which undoes its changes', async () => {
+  vi.stubEnv('PATH', '/nonexistent')
+  const folder = await adoptDiary().finally(() => vi.unstubAllEnvs())
+  expect(await instar('status')).toContain('Rehearsals at this peer skip the program')
+  await release('broken')
+  await rehearsed()
+  expect(await plan()).toContain('(`bwrap`) is not installed')
+  await peer.control.approve(2)
+  await peer.until('has tried', ({ problems }) => problems.join().includes('ended before it was ready'))
+  await peer.control.hold(2)
+  expect(await read()).toBe('old ')
+  await expect.poll(() => readdir(folder), patience).toEqual(['.instar-peer', 'first.index', 'home', 'text'])
+})
+
+test.runIf(canIsolate)(
+  'after an exact rollback, a second attempt gets a warning, and the snapshot can be restored',
+  async () => {
+    const folder = await adoptDiary()
+    await release('fragile', { back: 'exact' })
+    await rehearsed()
+    await peer.control.approve(2)
+    await reaches('trial')
+    await add('new')
+    await peer.control.rollBack(2)
+    await reaches('rolledBack')
+    expect(await read()).toBe('old new')
+    await instar('policy', 'set', 'highest-version', '1')
+    for (const text of [await plan(), await instar('upgrade', 'resume', '2')])
+      expect(text).toContain('including the new fragile.index')
+    await peer.stop()
+    await instar('peer', 'restore', '1', '--yes')
+    await peer.start()
+    expect((await serves()).warnings?.join() ?? '').not.toContain('exact rollback')
+    expect(await read()).toBe('old ')
+    expect(await readdir(folder)).not.toContain('fragile.index')
   }
 )

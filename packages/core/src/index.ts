@@ -81,6 +81,7 @@ export { durationWords } from './descriptor/duration-words.js'
 export {
   flawOfProgram,
   flawOfReplicated,
+  keepsSnapshot,
   rehearsalCommandOf,
   type Program,
   type ProgramPlan

@@ -13,6 +13,8 @@ export interface LocalNetworkInit {
   readonly directory?: string
   /** A folder with existing data for the first peer. */
   readonly adopt?: string
+  /** Gives the first peer a copy of `adopt`, instead of the folder itself. */
+  readonly copy?: boolean
   readonly durability?: 'os' | 'disk'
   /** The admission policy. With the default, `certificate`, every peer of this network gets a certificate. */
   readonly policy?: 'open' | 'certificate'
@@ -63,9 +65,9 @@ const upgradeOptions = [
 
 export async function createLocalNetwork(init: LocalNetworkInit): Promise<LocalNetwork> {
   const network = new LocalNetwork(init.directory ?? (await mkdtemp(join(tmpdir(), 'instar-'))))
-  const { durability = 'os', policy = 'certificate', adopt, classes } = init
+  const { durability = 'os', policy = 'certificate', adopt, copy, classes } = init
   const data = join(network.directory, 'peer-1')
-  const given = toOptions({ data, keys: network.keysDirectory, durability, policy, adopt, class: classes })
+  const given = toOptions({ data, keys: network.keysDirectory, durability, policy, adopt, copy, class: classes })
   await instar(['network', 'create', '--no-passphrase', ...given])
   return network
 }

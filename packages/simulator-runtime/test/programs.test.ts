@@ -1,5 +1,5 @@
 import { once } from 'node:events'
-import { mkdir, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises'
+import { mkdir, mkdtemp, open as openFile, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { createServer, type RequestListener } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
@@ -100,7 +100,6 @@ describe('a program', () => {
 
   it('is refused with advice if its options contradict each other, or if a tool cannot run it', async () => {
     expect(() => defineProgram(v1, { ...options, run: ['./serve', '{KEY}'] })).toThrow("add 'KEY' to its `config`")
-    expect(() => defineProgram(v1, { ...options, port: 80, rehearse: true })).toThrow('cannot run twice')
     expect(() => defineProgram(v1, { ...options, replicated: true, rehearse: true })).toThrow('join the real cluster')
     await expect(open({ versions: [first] })).rejects.toThrow('pass `programPort`')
     await expect(checkUpgrade({ versions: [first, second] })).rejects.toThrow('the check starts no programs')
@@ -117,7 +116,8 @@ describe('adopting a folder', () => {
   }
   const versions = [defineClass(contract, Reader, { state: 'directory' })] as const
   const existing = (name = '') => join(directory, 'existing', name)
-  const adopt = (version = 1, source = existing()) => adoptDirectory(source, join(directory, 'state-1'), version)
+  const adopt = (version = 1, source = existing()) =>
+    adoptDirectory(source, join(directory, 'state-1'), { version, copies: true })
   beforeEach(async () => {
     await mkdir(existing())
     await writeFile(existing('data'), 'adopted')
@@ -133,6 +133,26 @@ describe('adopting a folder', () => {
     await object.close()
     await expect(adopt()).rejects.toThrow('has a state already')
   })
+
+  it('does not copy data that names its own path, even across two chunks of a binary file', async () => {
+    await writeFile(existing('settings'), '\0'.repeat(65_530) + existing('repositories'))
+    await expect(adopt()).rejects.toThrow(/settings contains the folder's path.*leave out --copy/)
+  })
+
+  it.runIf(process.platform === 'linux')(
+    'uses a folder in place, unless a process or another peer uses it',
+    async () => {
+      const inPlace = (state: string) =>
+        adoptDirectory(existing(), join(directory, state), { version: 1, copies: false })
+      const file = await openFile(existing('data'))
+      await expect(inPlace('state-1').finally(() => file.close())).rejects.toThrow('stop the service first')
+      await inPlace('state-1')
+      await inPlace('state-1')
+      await expect(inPlace('other')).rejects.toThrow('state-1 uses it')
+      await writeFile(existing('data'), 'changed')
+      expect(await (await open({ versions })).at(1, contract).read()).toBe('changed')
+    }
+  )
 
   it('refuses a missing folder, a file, a folder that contains the peer, and a link that points outside the folder', async () => {
     await expect(adopt(1, existing('missing'))).rejects.toThrow('does not exist')

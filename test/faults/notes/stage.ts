@@ -47,7 +47,7 @@ export async function adoptNotes(language: string) {
   db.exec(`CREATE TABLE notes (id INTEGER PRIMARY KEY, text TEXT NOT NULL, done INTEGER NOT NULL DEFAULT 0);
     INSERT INTO notes VALUES (1, 'adopted', 1)`)
   db.close()
-  const network = await createLocalNetwork({ classes: [join(source, 'v1.ts')], directory, adopt })
+  const network = await createLocalNetwork({ classes: [join(source, 'v1.ts')], directory, adopt, copy: true })
   const peer = network.addPeer('peer')
   const timing = { retryMinMs: 200, retryMaxMs: 1000, transformMs: 8000 }
   await peer.start({ words: ['--allow-programs', '--http', '0'], timing })

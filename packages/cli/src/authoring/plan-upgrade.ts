@@ -8,6 +8,7 @@ import {
   findLineage,
   futureChain,
   InstarError,
+  keepsSnapshot,
   lacksUpgrade,
   lowestServable,
   pastChain,
@@ -31,6 +32,8 @@ export interface UpgradePlan {
   /** Size of the local peer's state, if known. An upgrade that builds a second state needs about this much extra disk space. */
   readonly stateBytes?: number
   readonly blockers: readonly string[]
+  /** The risks of an upgrade at the local peer. They do not stop the upgrade. */
+  readonly warnings?: readonly string[]
 }
 
 export interface ClassPlan extends UpgradeWords {
@@ -87,7 +90,7 @@ export function planUpgrade(
       })
     })),
     peers: (status.joined ? [self, ...others] : others).map(each => planPeer(each, log, descriptor)),
-    ...defined({ stateBytes: status.host.stateBytes }),
+    ...defined({ stateBytes: status.host.stateBytes, warnings: status.warnings }),
     blockers: blockersOfAll(status)
   }
 }
@@ -155,7 +158,9 @@ function blockersOfAll({ trust, problems }: PeerStatus): readonly string[] {
   return [...forks, ...(trust.fresh ? [] : ['the trust documents are stale, so no upgrade starts']), ...problems]
 }
 
-function diskWords({ transform, back }: ClassUpgrade): string {
+function diskWords(upgrade: ClassUpgrade): string {
+  const { transform, back } = upgrade
+  if (transform === 'none' && keepsSnapshot(upgrade)) return 'a snapshot of the files, which is kept as an old state'
   const words: Readonly<Record<ClassUpgrade['transform'], string>> = {
     none: back === 'copy' ? 'a copy of the state until the commit' : 'nothing',
     whole: `a second state until the ${back === 'none' ? 'switch' : 'commit'}`,

@@ -1,7 +1,7 @@
 import { defined, InstarError, parseTicket, type Labels } from '@instar/core'
 import type { Command } from '../command.js'
 import type { Io } from '../io.js'
-import { adoptHelp, maybeAdopt, type AdoptOptions } from '../options/adopt.js'
+import { adoptHelp, copyHelp, maybeAdopt, type AdoptOptions } from '../options/adopt.js'
 import { addJsonOption, type JsonOptions } from '../options/common.js'
 import { dataDirectoryOf } from '../options/data-directory.js'
 import { addListenerOptions, listenersOf, type ListenerOptions } from '../options/listeners.js'
@@ -35,6 +35,7 @@ export function addJoin(program: Command): void {
       'the class that the peer runs (default: the class in the invitation, or the only class of the network)'
     )
     .option('--adopt <dir>', adoptHelp)
+    .option('--copy', copyHelp)
     .option(
       '--adopt-version <number>',
       'with --adopt: the version that wrote the imported data (default: 1)',

@@ -6,7 +6,7 @@ import type { AdmissionPolicy } from '@instar/signer'
 import { Option } from 'commander'
 import { buildGenesis, type Genesis, type GenesisInit } from '../authoring/build-genesis.js'
 import type { Command } from '../command.js'
-import { adoptHelp, maybeAdopt, type AdoptOptions } from '../options/adopt.js'
+import { adoptHelp, copyHelp, maybeAdopt, type AdoptOptions } from '../options/adopt.js'
 import { addDryRunOption, addJsonOption, type JsonOptions, type WriteOptions } from '../options/common.js'
 import { dataDirectoryOf } from '../options/data-directory.js'
 import { collect } from '../options/numbers.js'
@@ -50,6 +50,7 @@ export function addNetworkCreate(network: Command): void {
     .option('--data <dir>', 'data directory of the first peer (default: $INSTAR_DATA, or .instar in this folder)')
     .option('--keys <dir>', `folder for the new private keys ${keysDefaultHelp}`)
     .option('--adopt <dir>', adoptHelp)
+    .option('--copy', copyHelp)
     .option('--name <text>', 'the title of version 1', 'Genesis')
     .option(
       '--durability <kind>',

@@ -72,6 +72,12 @@ function roundTripLines({ calls, unchecked, failures }: NonNullable<RehearsalRep
 function reportText(report: RehearsalReport): Lines {
   const { version, entries, files, bytesBefore, bytesAfter, diskBytes, transformMs, pauseMs, elapsedMs, unread } =
     report
+  if (report.skipped !== undefined)
+    return [
+      `The upgrade to v${version} was NOT tested, because ${report.skipped}.`,
+      `  calls will wait     about ${durationWords(Math.max(1, pauseMs))}, plus the migration and the start of the program`,
+      `  needed on disk      ${toSizeWords(diskBytes)} in addition`
+    ]
   const filesWords = files === 0 ? '' : ` and ${files} files`
   return [
     `The upgrade to v${version} works on a copy of the state of v${report.stateVersion}${report.runs > 1 ? `: ${report.runs} runs had the same result` : ''}.`,

@@ -1,5 +1,6 @@
 import type { Needs } from '@instar/core'
 import { InvalidArgumentError } from 'commander'
+import { parseDuration } from './duration.js'
 
 export const needsExample = 'disk=4GiB,memory=512MiB,node=24.1,platform=linux-x64+linux-arm64'
 
@@ -12,6 +13,7 @@ export function parseNeeds(text: string): Needs {
     const [, name = '', value = ''] = /^([a-z]+)=(.+)$/.exec(word) ?? []
     if (name === 'disk') needs.diskBytes = parseSize(value)
     else if (name === 'memory') needs.memoryMiB = Math.ceil(parseSize(value) / 1024 ** 2)
+    else if (name === 'pause') needs.pauseMs = parseDuration(value)
     else if (name === 'node' && /^\d{1,5}(\.\d{1,5}){0,2}$/.test(value)) needs.node = `>=${value}`
     else if (name === 'platform' && /^[a-z0-9]+-[a-z0-9]+(\+[a-z0-9]+-[a-z0-9]+)*$/.test(value))
       needs.platforms = value.split('+')

@@ -56,7 +56,7 @@ export function addUpgradeOptions(command: Command): Command {
     )
     .option(
       '--needs <requirements>',
-      `what a machine must have for this upgrade; for example ${needsExample}`,
+      `what a machine must have for this upgrade; for example ${needsExample}. Add pause=5m to allow a pause that is longer than callers can wait`,
       parseNeeds
     )
     .duration('--retire-after <duration>', 'stop serving the old version once it has been unused for this long', '1d')

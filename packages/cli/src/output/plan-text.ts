@@ -26,6 +26,7 @@ export function peerPlanText({ peers, stateBytes, blockers }: UpgradePlan, outpu
     ),
     ...(peers.length > shown.length ? [`and ${peers.length - shown.length} more: list all with --json`] : []),
     ...(stateBytes === undefined ? [] : ['', `The state of this peer now has ${toSizeWords(stateBytes)}.`]),
+    ...(plan.warnings ?? []).map(each => `Warning: ${each}`),
     ...(blockers.length === 0 ? [] : ['', ...blockers.map(each => output.style('red', `! ${each}`))])
   ]
 }

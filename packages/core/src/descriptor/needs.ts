@@ -14,6 +14,8 @@ export const needsSchema = z.strictObject({
     .min(0)
     .max(1024 * 1024)
     .optional(),
+  /** The longest pause of calls that the author allows. Set it only if the upgrade takes longer than a peer can hold calls. */
+  pauseMs: z.int().min(0).optional(),
   /** The supported platforms in Node's notation, for example `linux-x64`. If omitted, every platform is supported. */
   platforms: z
     .array(z.string().regex(/^[a-z0-9]{1,20}-[a-z0-9]{1,20}$/))

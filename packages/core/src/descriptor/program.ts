@@ -36,7 +36,7 @@ export const programSchema = z.strictObject({
   port: z.int().min(1).max(65535).optional(),
   /**
    * Whether the dry run before an upgrade (the rehearsal) starts the program. A command instead of `true` is used to start the program in
-   * the rehearsal. By default, the rehearsal starts only programs that have neither `config` nor `port`.
+   * the rehearsal. Default: true.
    */
   rehearse: z.union([z.boolean(), command]).optional(),
   /** Whether the program is a member of a cluster. Such a program never runs on a copy of its directory (decision 110). */
@@ -45,9 +45,9 @@ export const programSchema = z.strictObject({
   stopMs: timeLimitMs.optional(),
   /** How long the program may take to become ready. */
   readyMs: timeLimitMs.optional(),
-  /** The command that converts a copy of the previous version's directory. */
+  /** The command that converts the previous version's directory. */
   migrate: command.optional(),
-  /** The command that converts a copy of this version's directory back to the previous version's format. */
+  /** The command that converts this version's directory back to the previous version's format. */
   reverse: command.optional()
 })
 
@@ -69,20 +69,17 @@ export function flawOfProgram(program: unknown): string | undefined {
 }
 
 /**
- * Returns the command that starts a program in the dry run before an upgrade, or undefined if the program must not be started. A program
- * with `config` starts only if the author has set `rehearse`, because a second instance with the same configuration could disturb the real
- * one. Replicated programs never start.
+ * Returns the command that starts a program in the dry run before an upgrade, or undefined if the program must not be started.
+ * Replicated programs never start.
  */
 export function rehearsalCommandOf({
   rehearse,
   run,
-  config,
-  port,
   replicated
 }: Omit<Program, 'files'>): readonly string[] | undefined {
   if (replicated === true) return undefined
   if (typeof rehearse === 'object') return rehearse
-  return port === undefined && (rehearse ?? config.length === 0) ? run : undefined
+  return rehearse === false ? undefined : run
 }
 
 /**
@@ -99,4 +96,19 @@ export function flawOfReplicated(upgrade: {
   return upgrade.back === 'exact' || upgrade.back === 'none'
     ? undefined
     : 'a replicated program must never return to older files, so choose the rollback mode exact or none'
+}
+
+/** Whether an upgrade keeps a snapshot of the service's files even if it has no transform. */
+export function keepsSnapshot({
+  program,
+  state,
+  back
+}: {
+  readonly program?: Program | undefined
+  readonly state: string
+  readonly back: string
+}): boolean {
+  return program === undefined
+    ? state === 'directory' && (back === 'copy' || back === 'exact')
+    : program.replicated !== true
 }

@@ -1,6 +1,7 @@
 import type { SimulationModel } from '../host-plan/host-plan.js'
 import type { ClassUpgrade } from './descriptor.js'
 import { healthWords } from './health.js'
+import { keepsSnapshot } from './program.js'
 
 /** Describes a class upgrade to callers and operators. Each field is one sentence without a full stop. */
 export interface UpgradeWords {
@@ -40,7 +41,7 @@ export function upgradeWords(
 ): UpgradeWords {
   const { compatible, future, past, transform, back, loses } = upgrade
   const isReplicated = upgrade.program?.replicated === true
-  const isCopied = upgrade.program !== undefined && !isReplicated && transform === 'none' && back !== 'exact'
+  const isCopied = transform === 'none' && keepsSnapshot(upgrade)
   const condition =
     back === 'exact' && upgrade.state === 'directory' ? (isReplicated ? replicatedWords : roundTripWords) : ''
   const rollback = back === 'exact' && !compatible ? twinBackWords(names) : backWords[back]
@@ -50,7 +51,7 @@ export function upgradeWords(
   return {
     before: compatible ? same : simulated(future, names.new, 'its callers wait until the peer has upgraded'),
     after: compatible ? same : simulated(past, names.old, 'a peer that has upgraded refuses its callers'),
-    state: `${isCopied ? 'copied during the upgrade, and callers wait as long as that takes' : transformWords[transform]}; ${stateWords(upgrade)}`,
+    state: `${isCopied ? 'stays in place; a snapshot is taken while the old version serves, so callers wait only for the last changes' : transformWords[transform]}; ${stateWords(upgrade)}`,
     back: loses === undefined ? rollback + condition : `${rollback} ${loses.replace(/\.\s*$/, '')}`,
     health: healthWords(upgrade)
   }

@@ -3,7 +3,7 @@ import { comparePhases } from '../lifecycle/phase.js'
 import type { PeerState, VersionProgress } from '../lifecycle/state.js'
 import { firstClosed } from './all-gates.js'
 import { isPaused } from './pause.js'
-import { lacksApproval, overdueFromMs, policyGate, scheduleOf } from './schedule-gate.js'
+import { downtimeGate, lacksApproval, overdueFromMs, policyGate, scheduleOf } from './schedule-gate.js'
 
 /** A version whose deadline has passed, and the reason why this peer has not upgraded to it. */
 export interface Overdue {
@@ -50,7 +50,7 @@ export function deadlineOf(state: Readonly<PeerState>, progress: VersionProgress
   if (!policy.open) return { version, atMs, then: `nothing changes: ${policy.reason}`, needsApproval: false }
   if (isPaused(state, progress, now))
     return { version, atMs, then: 'nothing changes: only people end a pause after a failure', needsApproval: false }
-  if (lacksApproval(state, progress, schedule))
+  if (lacksApproval(state, progress, schedule) || !downtimeGate(state, progress).open)
     return {
       version,
       atMs,

@@ -24,7 +24,8 @@ import { placeOf } from './roll-out-position.js'
  */
 export function scheduleGate(state: PeerState, progress: VersionProgress, now: Now): GateState {
   const schedule = scheduleOf(state, progress.version)
-  const policy = policyGate(state, progress, schedule, now)
+  const own = policyGate(state, progress, schedule, now)
+  const policy = own.open ? downtimeGate(state, progress) : own
   if (schedule === undefined || mayBypassStrategy(state, progress, schedule, now)) return policy
   // Report a pause before any other reason, because other peers must learn of it.
   if (isPausedBySchedule(progress)) return strategyGate(state, progress, now)
@@ -98,6 +99,20 @@ export function policyGate(
     kind: 'time',
     ...defined({ untilMs: opensMs })
   })
+}
+
+/**
+ * Blocks an upgrade whose rehearsal predicts a longer pause than callers can wait. The author or the operator can allow that pause. A peer
+ * with maintenance windows needs neither, because it upgrades only in a window.
+ */
+export function downtimeGate(state: PeerState, { version, rehearsal, approved, goNow }: VersionProgress): GateState {
+  const { holdMs = Infinity } = state.config
+  const pauseMs = rehearsal.passed?.pauseMs ?? 0
+  const allowedMs = (state.lineage && upgradeAt(state.log, state.lineage, version))?.needs?.pauseMs ?? 0
+  if (pauseMs <= Math.max(holdMs, allowedMs) || approved || goNow || effectivePolicy(state).windows !== undefined)
+    return open
+  const reason = `the upgrade would take longer than the ${durationWords(holdMs)} that callers can wait; \`instar upgrade approve ${version}\` or a maintenance window allows it`
+  return closed('schedule', '§8', reason, [], { kind: 'approval' })
 }
 
 /** Returns the wall clock time at which the next maintenance window opens. The gate must then be checked again. */

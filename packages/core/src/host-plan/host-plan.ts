@@ -209,6 +209,8 @@ export interface StateMeta {
    * the host sets it aside for the operator instead of deleting it.
    */
   readonly unique?: Readonly<Record<string, number>>
+  /** The last exact rollback of a state with files. `added` lists some of the paths that version `from` has left to version `to`. */
+  readonly traces?: { readonly from: number; readonly to: number; readonly added: readonly string[] }
 }
 
 /** The stored state of one version. */

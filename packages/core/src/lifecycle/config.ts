@@ -26,6 +26,8 @@ export interface PeerConfig {
   readonly policy: LocalPolicy
   /** Whether this peer keeps all bundles, so that other peers can catch up from any version (§14). */
   readonly archive: boolean
+  /** How long the peer holds a call during an upgrade before the call fails. Default: no limit. */
+  readonly holdMs?: number
   /** Present if the operator allows programs. `platform` selects their files, for example `linux-x64`. */
   readonly programs?: { readonly platform: string }
 }

@@ -3,6 +3,7 @@ import { createRequire } from 'node:module'
 import { basename, dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { dependenciesAbove } from '@instar/simulator-runtime/confinement'
+import { adoptedFolders } from '../store/state-size.js'
 import { memoryReport } from './own-memory.js'
 
 /**
@@ -53,5 +54,5 @@ export function confinedTo(
 ): readonly string[] {
   const inBoth = (path: string): string[] =>
     [...new Set([dirname(path), realpathSync(dirname(path))])].map(folder => join(folder, `${basename(path)}*`))
-  return confinement([bundles], [...inBoth(stateDirectory), ...inBoth(copies)])
+  return confinement([bundles], [...inBoth(stateDirectory), ...inBoth(copies), ...adoptedFolders(stateDirectory)])
 }

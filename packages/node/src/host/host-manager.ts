@@ -124,6 +124,8 @@ export class HostManager implements HostPort {
     const inAnotherProcess = (): Promise<SwitchResult> =>
       runSwitch({
         plan,
+        stateDirectory: this.#init.stateDirectory,
+        programs: this.#init.programs,
         // The switch takes over the old host by clearing `serving`. From then on, that host's exit is not reported as unexpected.
         serving: () => this.#serving,
         take: () => {
@@ -256,6 +258,11 @@ export class HostManager implements HostPort {
    */
   keepStates(stay: readonly number[] | 'all'): Promise<readonly OldState[] | undefined> {
     return this.#serving?.host.keepStates(stay) ?? Promise.resolve(undefined)
+  }
+
+  /** What the last exact rollback has left in the files of the serving host. */
+  get traces(): Serving['meta']['traces'] {
+    return this.#serving?.meta.traces
   }
 
   /** Cancels any running switch and stops the host. Kills the host if it has not exited after a timeout. */

@@ -4,14 +4,25 @@ import {
   defined,
   InstarError,
   messageOf,
+  programsOfPlan,
+  rehearsalCommandOf,
   type ErrorCode,
   type HostPlan,
   type RoundTrip,
   type RoundTripPlans
 } from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import { removeDirectory, type CopiedState, type RehearsalRun } from '@instar/simulator-runtime/host'
-import { makeRoundTrip, refusalOfPrograms, type WithHost } from '../round-trip/round-trip.js'
+import {
+  dataFolderOf,
+  occupy,
+  prepareSnapshot,
+  removeDirectory,
+  takesSnapshot,
+  type CopiedState,
+  type RehearsalRun
+} from '@instar/simulator-runtime/host'
+import { whyNotIsolated } from '../program/isolation.js'
+import { makeRoundTrip, type WithHost } from '../round-trip/round-trip.js'
 import { createRedaction } from '../service-config/redaction.js'
 import { sizeOfFolder } from '../store/folder-size.js'
 import { spareBytes, FreeSpaceWatch, type FreeSpace } from '../store/free-space.js'
@@ -19,7 +30,7 @@ import type { ScratchFolder } from '../store/scratch-folder.js'
 import type { HostProcessInit } from './host-process-init.js'
 import type { CopyOptions, HostProcess } from './host-process.js'
 import { startRehearsalHost } from './rehearsal.js'
-import { toReport, withRoundTrip, type Runs, type StateRehearsalReport } from './state-rehearsal-report.js'
+import { toReport, type Runs, type StateRehearsalReport } from './state-rehearsal-report.js'
 
 export interface StateRehearsalInit extends Pick<
   HostProcessInit,
@@ -29,6 +40,8 @@ export interface StateRehearsalInit extends Pick<
   readonly plan: HostPlan
   /** The code and versions that the host would serve after a rollback. Set only if the author wrote a reverse transform. */
   readonly back?: HostPlan
+  /** The plan of the serving host. If the new program fails in isolation, the rehearsal tries the running one there too. */
+  readonly running?: HostPlan | undefined
   readonly roundTrip?: RoundTripPlans
   /** The operator's configuration values, for programs and their migrations. */
   readonly config?: ConfigValues
@@ -99,13 +112,17 @@ async function rehearseIn(init: StateRehearsalInit, scratch: string): Promise<St
     onShort: error => isShort.abort(error)
   })
   try {
-    await space.assertRoomFor(await sizeOfFolder(init.stateDirectory), 'a rehearsal on a copy of the state')
+    const bytes = (await sizeOfFolder(dataFolderOf(init.stateDirectory))) || (await sizeOfFolder(init.stateDirectory))
+    await space.assertRoomFor(bytes, 'a rehearsal on a copy of the state')
     const copied = await copy(init, join(scratch, 'state'), signal)
     const copyMs = now() - begun
-    const programs = init.programs?.forRehearsal(join(scratch, 'state'))
-    const runs = await runAll({ ...init, signal, programs }, scratch, copied).finally(() => programs?.close())
-    const roundTrip = init.roundTrip && (await roundTripIn({ ...init, signal }, init.roundTrip, scratch))
-    return withRoundTrip({ ...toReport(copied, runs), copyMs, elapsedMs: now() - begun }, roundTrip)
+    const runs = await runOrSkip({ ...init, signal }, scratch, copied)
+    const roundTrip =
+      init.roundTrip &&
+      (runs.skipped === undefined
+        ? await roundTripIn({ ...init, signal }, init.roundTrip, scratch)
+        : { calls: 0, unchecked: [], failures: [runs.skipped] })
+    return { ...toReport(copied, runs), ...defined({ roundTrip }), copyMs, elapsedMs: now() - begun }
   } catch (thrown) {
     // If the disk became too full, report that instead of the thrown error, which is only a consequence.
     isShort.signal.throwIfAborted()
@@ -115,17 +132,74 @@ async function rehearseIn(init: StateRehearsalInit, scratch: string): Promise<St
   }
 }
 
+/** Runs the upgrade on the copy, unless a program could cause harm there, or its failure would say nothing about the new version. */
+async function runOrSkip(init: StateRehearsalInit, scratch: string, copied: CopiedState): Promise<Runs> {
+  const skip = (skipped: string): Runs => ({ whole: [], diskBytes: copied.bytes, skipped })
+  const obstacle = obstacleToPrograms(init, copied)
+  if (obstacle !== undefined) return skip(obstacle)
+  const programs = init.programs?.forRehearsal(join(scratch, 'state'))
+  try {
+    return await runAll({ ...init, programs }, scratch, copied).finally(() => programs?.close())
+  } catch (thrown) {
+    const failure = isVerdict(thrown, init.signal) ? await failureOfRunning(init, scratch, copied) : undefined
+    if (failure === undefined) throw thrown
+    init.log.warn(`the running program fails in isolation too: ${failure}`)
+    return skip(`the running version ${copied.meta.current} does not start in isolation either`)
+  }
+}
+
+function obstacleToPrograms({ plan, back }: StateRehearsalInit, { isTorn }: CopiedState): string | undefined {
+  if (isTorn) return 'a consistent copy of the files would suspend the running program for too long'
+  const programs = [plan, back ?? plan].flatMap(programsOfPlan)
+  if (programs.some(each => rehearsalCommandOf(each) === undefined))
+    return 'the author does not allow a second instance of the program'
+  return programs.length === 0 ? undefined : whyNotIsolated()
+}
+
+/** Starts the running version's program in isolation. Returns why it fails there, for example because it needs the network. */
+async function failureOfRunning(
+  init: StateRehearsalInit,
+  scratch: string,
+  { meta }: CopiedState
+): Promise<string | undefined> {
+  const { running: plan, config = {}, signal } = init
+  if (plan?.object.program === undefined || rehearsalCommandOf(plan.object.program) === undefined) return undefined
+  // `instar why` must keep showing the output of the new version.
+  const programs = init.programs?.forRehearsal(join(scratch, 'state'), { onFailed: () => undefined })
+  try {
+    const start = { action: 'start', version: plan.object.version, space: meta.spaces.object } as const
+    await programs?.perform(start, { plan, back: undefined, config, signal })
+    return undefined
+  } catch (thrown) {
+    if (!isVerdict(thrown, signal)) throw thrown
+    return messageOf(thrown)
+  } finally {
+    await programs?.close()
+  }
+}
+
+/** Does the work that a real upgrade does before it pauses calls, so that the next run measures only the pause. */
+async function prepareRun(
+  { plan, programs, signal }: StateRehearsalInit,
+  scratch: string,
+  { meta }: CopiedState
+): Promise<void> {
+  const state = join(scratch, 'state')
+  await programs?.close()
+  await occupy(state, { space: meta.spaces.object }, signal)
+  if (takesSnapshot(plan, meta.current)) await prepareSnapshot(state, false, signal)
+}
+
 async function roundTripIn(init: StateRehearsalInit, plans: RoundTripPlans, scratch: string): Promise<RoundTrip> {
-  const refusal = refusalOfPrograms(plans)
-  if (refusal !== undefined) return refusal
   const { signal } = init
   const state = join(scratch, 'state')
   // Make a fresh copy, because the new version has already run on the first one.
   await removeDirectory(state)
-  await copy(init, state, signal)
+  const copied = await copy(init, state, signal)
   init.onProgress({ stage: 'rehearsing old → new → old' })
   const withHost: WithHost = async (plan, work) => {
     const programs = init.programs?.forRehearsal(state)
+    if (plan === plans.upgraded) await prepareRun({ ...init, plan, programs }, scratch, copied)
     const host = await startConfined({ ...init, plan, programs }, scratch, 'queries')
     try {
       await host.load(signal)
@@ -189,6 +263,7 @@ async function runAll(init: StateRehearsalInit, scratch: string, copied: CopiedS
       }
       const stage = `rehearsing ${i + 1} of ${count}` as const
       init.onProgress({ stage, total: copied.entries })
+      await prepareRun(init, scratch, copied)
       const run = await runOnce(init, host, {
         first: whole[0]?.spaces,
         signal: init.signal,
@@ -211,6 +286,7 @@ async function runAll(init: StateRehearsalInit, scratch: string, copied: CopiedS
         // Normally the process kills itself after a number of state operations. If the transform performs none, this timeout kills it
         // midway.
         const patienceMs = run.operations === 0 ? run.tookMs * dieAt : run.tookMs * 10 + 10_000
+        await prepareRun(init, scratch, copied)
         await host.dieRehearsing(dieAt, patienceMs, init.signal)
         init.signal.throwIfAborted()
       }
@@ -284,8 +360,11 @@ function failureOf(thrown: unknown, signal: AbortSignal): StateRehearsalResult {
   const what = `The rehearsal failed: ${messageOf(cause)}.`
   const error =
     cause instanceof InstarError ? cause : new InstarError(signal.aborted ? 'Stopped' : 'HostFailed', what, { cause })
-  const isVerdict = thrown instanceof InstarError && !signal.aborted && verdicts.has(thrown.code)
-  return { ok: false, error, transient: !isVerdict }
+  return { ok: false, error, transient: !isVerdict(thrown, signal) }
+}
+
+function isVerdict(thrown: unknown, signal: AbortSignal): boolean {
+  return thrown instanceof InstarError && !signal.aborted && verdicts.has(thrown.code)
 }
 
 /** The error codes that are blamed on the upgrade. After any other error, the rehearsal can be repeated. */

@@ -1,6 +1,14 @@
 import { defined, InstarError, messageOf, type HostPlan, type StateMeta, type SwitchStage } from '@instar/core'
-import { restFactor } from '@instar/simulator-runtime/host'
+import {
+  discardSnapshot,
+  isOccupant,
+  prepareSnapshot,
+  restFactor,
+  takesSnapshot,
+  unbuildable
+} from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
+import type { ProgramRunner } from '../program/program-runner.js'
 import type { CallGate } from './call-gate.js'
 import type { HostProcess, OpenOptions } from './host-process.js'
 import { describeProcessExit } from './process-exit.js'
@@ -23,6 +31,8 @@ export interface Serving {
 
 export interface SwitchInit {
   readonly plan: HostPlan
+  readonly stateDirectory: string
+  readonly programs: ProgramRunner | undefined
   readonly serving: () => Serving | undefined
   /** Gives the switch control of the serving host process. The host manager then no longer reports that process's exit as unexpected. */
   readonly take: () => Serving | undefined
@@ -126,13 +136,16 @@ export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
     // Build the new state as late as possible, so that few changes remain to be applied while calls are paused (§8).
     if (plan.steps.some(each => each.transform === 'entries')) await prepare()
     await init.look(init.serving() === undefined ? 0 : restFactor)
+    await copyFilesInAdvance(init)
     await settle()
+    const mustEnd = await holdsFiles(init)
     if (signal.aborted) throw new InstarError('Stopped', 'The switch was cancelled before calls were held.')
 
     hold()
     const old = init.take()
     reached('holding')
     if (old !== undefined) await quiet(old.host, log, reached)
+    if (mustEnd) await old?.host.end()
 
     const serving = await open(next, { signal, onStage: reached })
     init.onServing(serving)
@@ -149,6 +162,12 @@ export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
     log.warn({ plan: plan.plan, stage, code: error.code }, `the host was not switched: ${error.message}`)
     await next?.kill()
     init.serving()?.host.giveUp()
+    // A host without a program cannot ask the peer to stop one, so stop the new version's program before that host gets its files back.
+    const isFirstProgram = previous?.host.plan.object.program === undefined && plan.steps.some(each => each.program)
+    await (isFirstProgram ? init.programs?.close() : init.programs?.idle())
+    await discardSnapshot(init.stateDirectory).catch((err: unknown) =>
+      log.warn({ err }, 'could not delete an unfinished snapshot')
+    )
     return await recover(error)
   }
 
@@ -225,6 +244,29 @@ export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
       throw thrown
     }
   }
+}
+
+/** Takes most of the snapshot while the old version still serves. @throws InstarError DiskFull, StateDamaged */
+async function copyFilesInAdvance({ plan, stateDirectory, serving, signal }: SwitchInit): Promise<void> {
+  const current = serving()?.meta.current
+  try {
+    await discardSnapshot(stateDirectory)
+    if (current !== undefined && takesSnapshot(plan, current)) await prepareSnapshot(stateDirectory, true, signal)
+  } catch (thrown) {
+    // The caller reports a cancelled switch.
+    if (!signal.aborted) throw unbuildable(thrown, stateDirectory)
+  }
+}
+
+/**
+ * Whether the serving process must end before another version gets the data folder. A class may keep its files open. If the process served
+ * again after a failed switch, it would write to files that the snapshot has replaced.
+ */
+async function holdsFiles({ plan, stateDirectory, serving }: SwitchInit): Promise<boolean> {
+  const old = serving()
+  if (old === undefined || old.host.plan.object.program !== undefined || old.meta.current === plan.object.version)
+    return false
+  return isOccupant(stateDirectory, old.meta.spaces.object)
 }
 
 /**

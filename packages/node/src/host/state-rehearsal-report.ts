@@ -1,4 +1,4 @@
-import { defined, type RehearsedState, type RoundTrip } from '@instar/core'
+import { defined, type RehearsedState } from '@instar/core'
 import type { CopiedState, RehearsalRun } from '@instar/simulator-runtime/host'
 
 /** The measurements of a rehearsal. `diskBytes` is actual disk usage. All other sizes add up the lengths of keys, values and files. */
@@ -19,11 +19,12 @@ export interface StateRehearsalReport extends Omit<RehearsedState, 'atMs'> {
 export interface Runs {
   readonly whole: readonly RehearsalRun[]
   readonly diskBytes: number
+  readonly skipped?: string
 }
 
 export function toReport(
   copied: CopiedState,
-  { whole, diskBytes }: Runs
+  { whole, diskBytes, skipped }: Runs
 ): Omit<StateRehearsalReport, 'copyMs' | 'elapsedMs'> {
   const [first] = whole
   return {
@@ -35,11 +36,11 @@ export function toReport(
     bytesAfter: first?.bytes ?? 0,
     diskBytes,
     // Report the longest times. The first run is often slower, and a busy machine can slow down any run.
-    transformMs: Math.max(...whole.map(each => each.transformMs)),
-    pauseMs: Math.max(...whole.map(each => each.pauseMs)),
+    transformMs: Math.max(0, ...whole.map(each => each.transformMs)),
+    pauseMs: copied.lastRoundMs + Math.max(0, ...whole.map(each => each.pauseMs)),
     runs: whole.length,
     unread: first?.unread ?? [],
-    ...defined({ back: first?.back && toBack(first.back) })
+    ...defined({ skipped, back: first?.back && toBack(first.back) })
   }
 }
 
@@ -49,19 +50,4 @@ function toBack({
   differences
 }: NonNullable<RehearsalRun['back']>): NonNullable<StateRehearsalReport['back']> {
   return { pauseMs: tookMs, entries, differs: differences.count }
-}
-
-/**
- * Adds the result of the rollback rehearsal (an upgrade followed by a rollback). If that rehearsal failed, the real upgrade must copy the
- * state, which takes more time and disk space.
- */
-export function withRoundTrip(report: StateRehearsalReport, roundTrip: RoundTrip | undefined): StateRehearsalReport {
-  if (roundTrip === undefined) return report
-  if (roundTrip.failures.length === 0) return { ...report, roundTrip }
-  return {
-    ...report,
-    roundTrip,
-    pauseMs: report.pauseMs + report.copyMs,
-    diskBytes: report.diskBytes + report.bytesBefore
-  }
 }

@@ -18,6 +18,7 @@ export function coreConfig(peer: string, config: PeerConfiguration, isFirst: boo
     namedPeers: new Set(config.bootstrap.flatMap(address => peerOf(address) ?? [])),
     timing: config.timing,
     policy: filePolicy(config.policy),
+    holdMs: config.queue.ageMaxMs,
     archive: config.archive,
     ...defined({ programs: config.allowPrograms ? { platform: thisPlatform } : undefined })
   }

@@ -85,7 +85,7 @@ function createHostParts(foundation: Foundation, { run }: NetworkParts) {
   })
   const programs = new ProgramRunner(
     {
-      ...{ launcher, folderOf, stateDirectory: paths.state, isRehearsal: false },
+      ...{ launcher, folderOf, stateDirectory: paths.state },
       onFailed: output => (faultRecord.output = { ...output, at: new Date(wallMs()).toISOString() })
     },
     watchdog
@@ -227,6 +227,7 @@ function createEffectParts(foundation: Foundation, { announcements }: NetworkPar
     rehearse: (plans, signal, onProgress) =>
       rehearseState({
         ...plans,
+        running: engine.state.host.plan,
         ...{ modulePath, network, scratch, signal, onProgress, programs },
         config: serviceConfig.values,
         stateDirectory: paths.state,

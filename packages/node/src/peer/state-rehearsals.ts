@@ -141,7 +141,7 @@ export function toOutcome(result: StateRehearsalResult, wallMs: number): Rehears
   return {
     of: 'rehearseState',
     ok: true,
-    rehearsed: { ...rehearsed, ...defined({ roundTrip: result.report.roundTrip }) }
+    rehearsed: { ...rehearsed, ...defined({ roundTrip: result.report.roundTrip, skipped: result.report.skipped }) }
   }
 }
 

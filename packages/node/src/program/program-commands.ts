@@ -1,19 +1,14 @@
+import { realpath } from 'node:fs/promises'
 import { resolve } from 'node:path'
-import { InstarError, rehearsalCommandOf, type ProgramPlan } from '@instar/core'
+import { InstarError, invariant, rehearsalCommandOf, type ProgramPlan } from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import {
-  copyDirectory,
-  makeDirectory,
-  openDirectory,
-  removeDirectory,
-  stateError,
-  syncDirectory
-} from '@instar/simulator-runtime/host'
+import { dataFolderOf, stateError, syncDirectory, takeSnapshot } from '@instar/simulator-runtime/host'
 import type { ProgramOutput } from '../control/schema/why.js'
 import { describeProcessExit, type ProcessExit } from '../host/process-exit.js'
 import { createRedaction } from '../service-config/redaction.js'
 import { toCommandLine } from './command-line.js'
-import type { Launcher } from './process/launcher.js'
+import { createPortBridge, isolate, type Isolation } from './isolation.js'
+import type { Command, Launcher } from './process/launcher.js'
 import type { RunningCommand } from './process/running-command.js'
 import { freePort, untilReady, type ReadyCheck } from './readiness.js'
 
@@ -23,7 +18,8 @@ export interface ProgramPlace {
   /** Returns the verified folder of a bundle with a program's files. */
   readonly folderOf: (bundle: string) => Promise<string>
   readonly stateDirectory: string
-  readonly isRehearsal: boolean
+  /** Set in a rehearsal: the real state directory, of which `stateDirectory` is a copy. All commands then run in isolation. */
+  readonly copyOf?: string
   /** Receives the last lines of a program or migration that has failed. */
   readonly onFailed?: (output: Omit<ProgramOutput, 'at'>) => void
 }
@@ -47,20 +43,42 @@ export const readyMsDefault = 60_000
 export const stopMsDefault = 10_000
 
 /**
- * Starts a program and waits until it is ready. In a rehearsal, returns undefined if the author forbids starting the program. A failure
- * leaves no process behind.
+ * Starts a program and waits until it is ready. A failure leaves no process behind.
  *
  * @throws InstarError HostFailed, ProcessNotStarted, DiskFull, Stopped
  */
-export async function runProgram(job: ProgramJob, space: string): Promise<ReadyProgram | undefined> {
-  const { program, isRehearsal, signal } = job
+export async function runProgram(job: ProgramJob): Promise<ReadyProgram> {
+  const { program, copyOf } = job
+  if (copyOf === undefined) {
+    const port = await freePort(program.port)
+    return awaitReady(job, await launch(job, program.run, { source: 'program', port }), port)
+  }
+  const words = rehearsalCommandOf(program)
+  invariant(words !== undefined, 'a rehearsal skips a program that it may not start')
+  const outer = await freePort()
+  const inner = program.port ?? outer
+  const bridge = await createPortBridge({ outer, inner })
+  let command: RunningCommand | undefined
+  try {
+    command = await launch(job, words, { source: 'program', port: inner, network: bridge })
+    const ready = await Promise.race([awaitReady(job, command, outer), bridge.failed])
+    void command.exited.then(() => bridge.close())
+    return ready
+  } catch (thrown) {
+    await command?.kill()
+    await bridge.close()
+    throw thrown
+  }
+}
+
+async function awaitReady(job: ProgramJob, command: RunningCommand, port: number): Promise<ReadyProgram> {
+  const { program, signal } = job
   const { ready, readyMs = readyMsDefault } = program
-  const words = isRehearsal ? rehearsalCommandOf(program) : program.run
-  if (words === undefined) return undefined
-  const port = await freePort(isRehearsal ? undefined : program.port)
-  const data = await openDirectory(job.stateDirectory, space)
-  const command = await launch(job, words, data, port)
-  const check: ReadyCheck = { ready, port, launch: checkWords => launch(job, checkWords, data, port, 'check') }
+  const check: ReadyCheck = {
+    ready,
+    port,
+    launch: words => launch(job, words, { source: 'check', port, network: 'shared' })
+  }
   const over = new AbortController()
   const timer = setTimeout(() => over.abort('late'), readyMs)
   void command.exited.then(() => over.abort('ended'))
@@ -84,7 +102,7 @@ export async function runProgram(job: ProgramJob, space: string): Promise<ReadyP
 }
 
 /**
- * Copies a state's directory, runs a command in the copy, and flushes the result to disk. A failure deletes the copy.
+ * Takes a snapshot, runs a command in the data folder, and flushes the result to disk. After a failure, the next host restores the snapshot.
  *
  * @throws InstarError TransformFailed, ProcessNotStarted, DiskFull, Stopped
  */
@@ -94,21 +112,21 @@ export async function runMigration(
   spaces: { readonly from: string; readonly to: string }
 ): Promise<void> {
   const { stateDirectory, signal } = job
-  let copy: string | undefined
   try {
-    copy = await makeDirectory(stateDirectory, spaces.to)
-    await copyDirectory(await openDirectory(stateDirectory, spaces.from), copy, signal)
-    if (words !== undefined) await untilSuccess(job, await launch(job, words, copy))
-    await syncDirectory(copy, signal)
+    await takeSnapshot(stateDirectory, spaces, signal)
+    if (words === undefined) return
+    // Some file systems round the times of files down to two seconds.
+    const sinceMs = Date.now() - 2000
+    await untilSuccess(job, await launch(job, words, { source: 'migration' }))
+    await syncDirectory(dataFolderOf(stateDirectory), signal, sinceMs)
   } catch (thrown) {
-    if (copy !== undefined) await removeDirectory(copy)
     throw stateError(thrown, stateDirectory)
   }
 }
 
 /** Keeps the last lines of a failed command for `instar why`. They stay at this peer, because they can contain private data. */
 export function reportFailure(job: ProgramJob, source: ProgramOutput['source'], { lastLines = [] }: ProcessExit): void {
-  job.onFailed?.({ version: job.version, source, rehearsal: job.isRehearsal, lines: [...lastLines] })
+  job.onFailed?.({ version: job.version, source, rehearsal: job.copyOf !== undefined, lines: [...lastLines] })
 }
 
 async function untilSuccess(job: ProgramJob, command: RunningCommand): Promise<void> {
@@ -123,26 +141,29 @@ async function untilSuccess(job: ProgramJob, command: RunningCommand): Promise<v
   reportFailure(job, 'migration', exit)
   throw new InstarError(
     mentionsFullDisk(exit) ? 'DiskFull' : 'TransformFailed',
-    `The migration of version ${version} failed: ${describeProcessExit(exit)}. The current files are unchanged.`
+    `The migration of version ${version} failed: ${describeProcessExit(exit)}. Its changes are undone.`
   )
 }
 
 async function launch(
   job: ProgramJob,
   words: readonly string[],
-  data: string,
-  port?: number,
-  source?: 'check'
+  { source, port, network = 'none' }: { source: Command['source']; port?: number; network?: Isolation['network'] }
 ): Promise<RunningCommand> {
-  const { version, config, isRehearsal } = job
+  const { version, config, copyOf, stateDirectory } = job
+  const isRehearsal = copyOf !== undefined
   const missing = job.program.config.find(name => config[name] === undefined)
   if (missing !== undefined)
     throw new InstarError('ConfigNeeded', `${missing} is not set for version ${version}: use \`instar config set\`.`)
+  const cwd = await job.folderOf(job.program.bundle)
+  const data = await realpath(dataFolderOf(copyOf ?? stateDirectory))
+  const { argv, env } = toCommandLine(words, { data, port, config, isRehearsal })
   return job.launcher.start({
-    ...toCommandLine(words, { data: resolve(data), port, config, isRehearsal }),
-    cwd: await job.folderOf(job.program.bundle),
+    argv: isRehearsal ? isolate(argv, { real: resolve(copyOf), copy: stateDirectory, cwd, network }) : argv,
+    env,
+    cwd,
     version,
-    source: source ?? (isRehearsal ? 'rehearsal' : port === undefined ? 'migration' : 'program'),
+    source: isRehearsal && source !== 'check' ? 'rehearsal' : source,
     redact: createRedaction(config)
   })
 }

@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import type { HostPlan, ProgramPlan } from '@instar/core'
 import { pino } from 'pino'
 import { beforeEach, expect, it, vi } from 'vitest'
+import { whyNotIsolated } from './isolation.js'
 import { Launcher } from './process/launcher.js'
 import type { ProgramLease } from './program-gate.js'
 import { ProgramRunner, type Requester } from './program-runner.js'
@@ -26,8 +27,7 @@ beforeEach(async () => {
     launcher,
     onFailed,
     folderOf: () => Promise.resolve(folder),
-    stateDirectory: folder,
-    isRehearsal: false
+    stateDirectory: folder
   })
   return async () => {
     await runner.close()
@@ -62,7 +62,7 @@ async function started(host: Requester) {
 
 it('gives a program only the values that it declares, and restarts it only if one of them changes', async () => {
   const { pid, argv, env } = await started(hostWith())
-  expect(argv).toEqual([join(folder, 'files/old'), '--name=a b', '{OTHER}'])
+  expect(argv).toEqual([join(folder, 'data'), '--name=a b', '{OTHER}'])
   expect(['NAME', 'OTHER', 'VITEST'].filter(name => name in env)).toEqual(['NAME'])
   expect(await started({ ...hostWith(), config: { NAME: 'a b' } })).toMatchObject({ pid })
   expect(await started({ ...hostWith(), config: { NAME: 'c' } })).toMatchObject({ env: { NAME: 'c' } })
@@ -154,13 +154,16 @@ it('a `ready` command that fails is an answer, and a suspended program is not ch
   await expect(runner.check()).rejects.toThrow('does not run now')
 })
 
-it('deletes the copy of a failed migration, and leaves the original unchanged', async () => {
+it('restores the snapshot after a failed migration', async () => {
   const host = hostWith({ migrate: ['sh', '-c', 'echo new > "$0/data"; exit 1', '{data}'] })
+  const occupy = () => runner.perform({ action: 'occupy', space: 'old', keep: ['old'] }, host)
+  await occupy()
   await expect(runner.perform({ action: 'migrate', version: 1, from: 'old', to: 'new' }, host)).rejects.toMatchObject({
     code: 'TransformFailed'
   })
-  expect(await readdir(join(folder, 'files'))).toEqual(['old'])
-  expect(await readFile(join(folder, 'files/old/data'), 'utf8')).toBe('old')
+  await occupy()
+  expect(await readdir(join(folder, 'files'))).toEqual([])
+  expect(await readFile(join(folder, 'data/data'), 'utf8')).toBe('old')
 })
 
 it('refuses a version outside the plan, and a directory outside the state', async () => {
@@ -168,10 +171,27 @@ it('refuses a version outside the plan, and a directory outside the state', asyn
   await expect(runner.perform({ ...start, space: '..' }, hostWith())).rejects.toThrow('not a valid directory name')
 })
 
-it('starts a program that needs configuration or a fixed port in a rehearsal only if its author has specified how', async () => {
-  runner = runner.forRehearsal(folder)
-  expect(await runner.perform(start, hostWith())).toBeUndefined()
-  expect(await runner.perform(start, hostWith({ config: [], port: 1 }))).toBeUndefined()
-  const { argv, env } = await started(hostWith({ port: 1, rehearse: [...run, '--alone'] }))
-  expect([argv.at(-1), env['INSTAR_REHEARSAL']]).toEqual(['--alone', '1'])
-})
+it.runIf(whyNotIsolated() === undefined)(
+  'rehearses on a copy at the real path and port, and reaches neither the real files nor the network',
+  async () => {
+    const { port } = await started(hostWith())
+    await mkdir(join(folder, 'copy/files/old'), { recursive: true })
+    const rehearsal = runner.forRehearsal(join(folder, 'copy'))
+    const harm = `fetch('http://127.0.0.1:${port}').then(() => 'online', () => 'offline').then(text => {
+    require('node:fs').writeFileSync('${folder}/data/data', text); ${server} })`
+    try {
+      const bridged = await rehearsal.perform(
+        start,
+        hostWith({ port, ready: 'port', rehearse: ['{node}', '-e', harm, '{data}'] })
+      )
+      expect(await (await fetch(`http://127.0.0.1:${bridged}`)).json()).toMatchObject({
+        argv: [join(folder, 'data')],
+        env: { INSTAR_REHEARSAL: '1', PORT: String(port) }
+      })
+    } finally {
+      await rehearsal.close()
+    }
+    expect(await readFile(join(folder, 'copy/data/data'), 'utf8')).toBe('offline')
+    expect(await readFile(join(folder, 'data/data'), 'utf8')).toBe('old')
+  }
+)

@@ -6,7 +6,7 @@
 
 import { CallError, InstarError, programsOfPlan, readyCheckMs, type HostPlan, type ProgramPlan } from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import type { ProgramRequest } from '@instar/simulator-runtime/host'
+import { isOccupant, occupy, stateError, type ProgramRequest } from '@instar/simulator-runtime/host'
 import { describeProcessExit } from '../host/process-exit.js'
 import { configOf } from './command-line.js'
 import {
@@ -66,8 +66,8 @@ export class ProgramRunner {
   }
 
   /** Returns a runner for a copy of the state. Close it before the copy is deleted. */
-  forRehearsal(stateDirectory: string): ProgramRunner {
-    return new ProgramRunner({ ...this.#place, stateDirectory, isRehearsal: true })
+  forRehearsal(stateDirectory: string, overrides: Pick<ProgramPlace, 'onFailed'> = {}): ProgramRunner {
+    return new ProgramRunner({ ...this.#place, ...overrides, stateDirectory, copyOf: this.#place.stateDirectory })
   }
 
   /**
@@ -95,6 +95,7 @@ export class ProgramRunner {
       if (request.action === 'start') return this.#start(request, requester)
       if (request.action === 'suspend') this.#current?.command.suspend(requester.signal)
       else if (request.action === 'resume') this.#current?.command.resume()
+      else if (request.action === 'occupy') await this.#occupy(request, requester.signal)
       else await this.#stop()
       if (request.action === 'migrate' || request.action === 'reverse') {
         const job = this.#jobOf(request.version, requester)
@@ -143,6 +144,22 @@ export class ProgramRunner {
     this.gate.open()
   }
 
+  /** Waits until the requests of hosts that have ended no longer touch any file. */
+  async idle(): Promise<void> {
+    await this.#queue
+  }
+
+  async #occupy(occupation: Parameters<typeof occupy>[1], signal: AbortSignal): Promise<void> {
+    const { stateDirectory } = this.#place
+    try {
+      if (await isOccupant(stateDirectory, occupation.space)) return
+      await this.#stop()
+      await occupy(stateDirectory, occupation, signal)
+    } catch (thrown) {
+      throw stateError(thrown, stateDirectory)
+    }
+  }
+
   async #start(
     { version, space }: { version: number; space: string },
     requester: Requester
@@ -152,8 +169,8 @@ export class ProgramRunner {
     if (this.#current?.key === key && this.#current.ending === undefined) return this.#current.port
     this.gate.hold()
     await this.#stop()
-    const ready = await runProgram(job, space)
-    if (ready === undefined) return undefined
+    await this.#occupy({ space }, requester.signal)
+    const ready = await runProgram(job)
     const current: Current = { ...ready, key, job, drainMs: requester.plan.limits.drainMs, over: new AbortController() }
     this.#current = current
     this.#supervise(current)

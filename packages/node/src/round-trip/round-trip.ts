@@ -10,7 +10,6 @@ import {
   CallError,
   InstarError,
   messageOf,
-  rehearsalCommandOf,
   type ErrorCode,
   type HostPlan,
   type RoundTrip,
@@ -29,16 +28,6 @@ const failuresMax = 5
 
 /** Errors caused by the machine rather than by the old or new version. The peer repeats the rehearsal later. */
 const machineErrors: ReadonlySet<ErrorCode> = new Set(['DiskFull', 'ProcessNotStarted', 'Stopped'])
-
-/** Returns a failed test result if the author forbids starting the old or the new program in a rehearsal. */
-export function refusalOfPrograms({ before, upgraded }: RoundTripPlans): RoundTrip | undefined {
-  const failures = [before.object, upgraded.object]
-    .filter(({ program }) => program !== undefined && rehearsalCommandOf(program) === undefined)
-    .map(
-      ({ version }) => `a rehearsal may not start the program of version ${version} (see \`rehearse\` of defineProgram)`
-    )
-  return failures.length === 0 ? undefined : { calls: 0, unchecked: [], failures }
-}
 
 /** @throws InstarError DiskFull, ProcessNotStarted, Stopped, or the reason of `signal` */
 export async function makeRoundTrip(

@@ -16,6 +16,7 @@ import type { RunRecord } from '../overlay/own-run.js'
 import type { PeerConfiguration } from '../peer/options.js'
 import type { Performer } from '../peer/perform.js'
 import type { StateRehearsals } from '../peer/state-rehearsals.js'
+import { whyNotIsolated } from '../program/isolation.js'
 import type { Launcher } from '../program/process/launcher.js'
 import type { Watchdog } from '../program/watchdog.js'
 import type { CallerRecord } from '../rpc/caller-record.js'
@@ -30,6 +31,7 @@ import { HostStatsCache } from './host-stats-cache.js'
 import { outboxProblems } from './outbox-status.js'
 import { statusOf } from './status.js'
 import { trustStatus, type RenewalSource } from './trust-status.js'
+import { upgradeWarnings } from './upgrade-warnings.js'
 
 export interface StatusReporterInit {
   readonly config: PeerConfiguration
@@ -60,6 +62,7 @@ export class StatusReporter {
   readonly #feed: EventFeed
   readonly #hostStats: HostStatsCache
   readonly #pausesMs = new Map<number, number>()
+  #isolation: { readonly obstacle: string | undefined; readonly untilMs: number } | undefined
   #transform: StageDetail['transform']
 
   constructor(init: StatusReporterInit) {
@@ -78,6 +81,7 @@ export class StatusReporter {
     const admission = admissionStatus(init.admission, trust.state(), engine.state, wallMs())
     const stateBytes = init.stateSize.bytes()
     const clock = init.clocks.difference()
+    const warnings = upgradeWarnings(engine.state, host.traces, () => this.#whyNotIsolated())
     return statusOf(engine.state, {
       network: config.network,
       addresses: overlay.addresses(),
@@ -99,6 +103,7 @@ export class StatusReporter {
         ...defined({ stateBytes, lastError: hostState.lastError })
       },
       programLimits: config.allowPrograms ? init.launcher.status() : undefined,
+      warnings: warnings.length === 0 ? undefined : warnings,
       setAside: this.#setAside(),
       callsPerVersion: rpc.received.perVersion(),
       problems: [
@@ -122,6 +127,15 @@ export class StatusReporter {
       transform: this.#transform,
       rehearsal: init.stateRehearsals.underWay
     })
+  }
+
+  /** The test starts a process, so its result is cached. A failure expires, because the operator may install bubblewrap. */
+  #whyNotIsolated(): string | undefined {
+    if (this.#isolation === undefined || monoMs() > this.#isolation.untilMs) {
+      const obstacle = whyNotIsolated()
+      this.#isolation = { obstacle, untilMs: obstacle === undefined ? Infinity : monoMs() + 60_000 }
+    }
+    return this.#isolation.obstacle
   }
 
   #setAside(): PeerStatus['setAside'] {

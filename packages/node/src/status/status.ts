@@ -61,6 +61,7 @@ export interface StatusSources {
   readonly audit: AuditHead
   readonly host: Omit<HostStatus, 'plan' | 'restarts'>
   readonly programLimits?: PeerStatus['programLimits']
+  readonly warnings?: PeerStatus['warnings']
   readonly setAside?: PeerStatus['setAside']
   readonly callsPerVersion: Readonly<Record<string, CallCounts>>
   readonly problems: readonly string[]
@@ -109,7 +110,7 @@ export function statusOf(state: Readonly<PeerState>, from: StatusSources): PeerS
       .map(progress => versionStatus(state, progress, from, spread.get(progress.version))),
     needed,
     host: { ...from.host, plan: state.host.plan?.plan ?? 0, restarts: state.host.crashes, ...crashLoopStatus(state) },
-    ...defined({ programLimits: from.programLimits, setAside: from.setAside }),
+    ...defined({ programLimits: from.programLimits, setAside: from.setAside, warnings: from.warnings }),
     ...others,
     problems: [
       ...problemsOf(state, from),

@@ -1,3 +1,5 @@
+import { resolve } from 'node:path'
+import { dataFolderOf } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
 import { sizeWithin } from './folder-size.js'
 
@@ -43,13 +45,17 @@ export class StateSize {
   }
 
   /** Measures the size now. Resolves with undefined if there are too many files. Rejects if they cannot be read. */
-  measureNow(): Promise<number | undefined> {
-    return sizeWithin(this.#init.directory, { left: this.#filesMax })
+  async measureNow(): Promise<number | undefined> {
+    const { directory } = this.#init
+    const budget = { left: this.#filesMax }
+    let bytes = 0
+    for (const path of [directory, ...adoptedFolders(directory)]) bytes += (await sizeWithin(path, budget)) ?? 0
+    return budget.left < 0 ? undefined : bytes
   }
 
   async #measure(): Promise<void> {
     try {
-      this.#last = await sizeWithin(this.#init.directory, { left: this.#filesMax })
+      this.#last = await this.measureNow()
     } catch (error) {
       this.#last = undefined
       this.#init.log.warn({ err: error }, 'could not measure the size of the state')
@@ -57,4 +63,10 @@ export class StateSize {
     this.#measuredAt = this.#init.now()
     this.#measuring = undefined
   }
+}
+
+/** Lists the data folder if it was adopted in place, and so lies outside the state directory. */
+export function adoptedFolders(stateDirectory: string): string[] {
+  const data = dataFolderOf(stateDirectory)
+  return data === resolve(stateDirectory, 'data') ? [] : [data]
 }

@@ -50,7 +50,7 @@ export function migrate(command: readonly string[]): Migration {
 
 function assertConsistent(
   name: string,
-  { run, ready, config = [], port, rehearse = false, replicated }: ProgramOptions
+  { run, ready, config = [], rehearse = false, replicated }: ProgramOptions
 ): void {
   for (const [placeholder, value = ''] of [run, ready]
     .flat()
@@ -60,10 +60,6 @@ function assertConsistent(
       throw new TypeError(`The command of the program ${name} uses ${placeholder}: add '${value}' to its \`config\`.`)
   if (replicated === true && rehearse !== false)
     throw new TypeError(`A copy of the replicated program ${name} could join the real cluster: remove \`rehearse\`.`)
-  if (port !== undefined && rehearse === true)
-    throw new TypeError(
-      `The program ${name} cannot run twice on port ${port}: set \`rehearse\` to a command that listens on {port}.`
-    )
 }
 
 /** Returns a class whose methods send their routes to the running program. @throws TypeError if a method is not a route */

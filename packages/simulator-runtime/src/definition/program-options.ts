@@ -19,8 +19,8 @@ export interface ProgramOptions {
   readonly port?: number
   /**
    * Whether a rehearsal (a dry run of the upgrade) starts the program on a copy of the data, while the real program keeps running. Pass a
-   * command to start the copy with that command instead of `run`. The default is true, unless `config` or `port` is set: the copy could
-   * then disturb real systems.
+   * command to start the copy with that command instead of `run`. The copy runs in isolation, without a network. `false` also
+   * skips the migration. Default: true.
    */
   readonly rehearse?: boolean | readonly string[]
   /**

@@ -1,6 +1,7 @@
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import { durationWords } from '../../descriptor/duration-words.js'
 import { canRunOn, type Needs } from '../../descriptor/needs.js'
+import { keepsSnapshot } from '../../descriptor/program.js'
 import { canRun } from '../../descriptor/runtime.js'
 import { codeOfPlan, type HostPlan } from '../../host-plan/host-plan.js'
 import { entryOf, upgradeAt } from '../../version-log/version-log.js'
@@ -13,7 +14,6 @@ import type { Lack, MachineFacts, PreflightStep } from './machine.js'
 import { rehearsalOf } from '../upgrade/rehearse-state.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { nextEffectId, wakeAtMono, type Turn } from '../turn.js'
-import { effectiveBack } from '../upgrade/round-trip.js'
 
 // The peer checks the machine's resources before it fetches, introduces or upgrades to a version. If resources are short, the peer waits
 // and reports the shortage. It repeats the check with backoff, so it notices freed disk space without a restart.
@@ -136,7 +136,7 @@ function diskNeed(
   state: PeerState,
   progress: VersionProgress
 ): number {
-  if (!buildsState({ ...upgrade, back: effectiveBack(state, progress.version, upgrade) }, step)) return spareDiskBytes
+  if (!buildsState(upgrade, step)) return spareDiskBytes
   const reckoned = Math.ceil((facts.stateBytes ?? 0) / statesKept(state.host.plan))
   const built = rehearsalOf(state, progress)?.diskBytes ?? reckoned
   return Math.max(built, upgrade.needs?.diskBytes ?? 0) * statesAtOnce(state, progress.version) + spareDiskBytes
@@ -156,10 +156,10 @@ function statesAtOnce({ walk, log, lineage }: PeerState, version: number): numbe
  * Whether a step builds a new state on the disk. A twin builds its state when the version is first loaded; any other state is built during
  * the upgrade. With `back: 'copy'`, and for most programs, the upgrade also needs a copy of the old state (§8).
  */
-function buildsState({ transform, back, program }: ClassUpgrade, step: PreflightStep): boolean {
+function buildsState(upgrade: ClassUpgrade, step: PreflightStep): boolean {
+  const { transform, back } = upgrade
   if (transform === 'mapping') return step === 'introduce'
-  if (program?.replicated === true) return false
-  return step === 'upgrade' && (transform !== 'none' || back === 'copy' || (program !== undefined && back !== 'exact'))
+  return step === 'upgrade' && (transform !== 'none' || back === 'copy' || keepsSnapshot(upgrade))
 }
 
 function statesKept(plan: HostPlan | undefined): number {

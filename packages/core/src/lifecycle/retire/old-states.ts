@@ -10,11 +10,13 @@ export function retainedStates(state: Readonly<PeerState>, wallMs: number): read
   const { keepMs, bytesMax } = effectivePolicy(state).oldStates
   const newestFirst = [...(state.oldStates ?? [])].sort((a, b) => b.generation - a.generation)
   const staying: OldState[] = []
+  // The state from before an upgrade stays during the trial, whatever its size.
+  const trial = state.versions.get(state.running)
   let bytes = 0
   for (const each of newestFirst) {
     bytes += each.bytes
-    if (bytes > bytesMax) break
-    if (wallMs - each.sinceMs < keepMs) staying.push(each)
+    const isForTrial = trial?.phase === 'trial' && each === newestFirst[0]
+    if (isForTrial || (bytes <= bytesMax && wallMs - each.sinceMs < keepMs)) staying.push(each)
   }
   return staying
 }

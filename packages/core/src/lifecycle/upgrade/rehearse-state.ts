@@ -1,7 +1,6 @@
 import { healthGate } from '../../gates/health-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import { durationWords } from '../../descriptor/duration-words.js'
-import { rehearsalCommandOf } from '../../descriptor/program.js'
 import type { HostPlan } from '../../host-plan/host-plan.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
 import { backoffMs } from '../config.js'
@@ -69,7 +68,7 @@ export function rehearseBeforeUpgrade(turn: Turn, progress: VersionProgress): st
 /** Whether the upgrade or its rollback runs the author's code over the whole state. */
 function needsRehearsal({ log, lineage }: Readonly<PeerState>, version: number): boolean {
   const upgrade = lineage === undefined ? undefined : upgradeAt(log, lineage, version)
-  if (upgrade?.program !== undefined && rehearsalCommandOf(upgrade.program) !== undefined) return true
+  if (upgrade?.program !== undefined && upgrade.program.replicated !== true) return true
   if (upgrade !== undefined && needsRoundTrip(upgrade)) return true
   return upgrade?.transform === 'whole' || upgrade?.transform === 'entries' || upgrade?.back === 'transform'
 }

@@ -19,6 +19,8 @@ export interface RehearsedState {
   readonly bytesBefore: number
   readonly bytesAfter: number
   readonly diskBytes: number
+  /** Why the rehearsal only copied the files, and tested neither the program nor its migration. `pauseMs` then omits their time. */
+  readonly skipped?: string
   readonly roundTrip?: RoundTrip
 }
 

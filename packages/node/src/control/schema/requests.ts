@@ -38,10 +38,9 @@ export const rehearsalSchema = z.object({
   transformMs: z.number().describe('The longest time of all runs.'),
   pauseMs: z.number().describe('An estimate of how long calls will wait.'),
   elapsedMs: z.number(),
-  runs: z
-    .int()
-    .min(1)
-    .describe('The number of completed runs. Each run after the first is a restart of a deliberately interrupted run.'),
+  runs: count.describe(
+    'The number of completed runs. Each run after the first is a restart of a deliberately interrupted run.'
+  ),
   back: z
     .object({
       pauseMs: z.number().describe('How long calls would wait during the rollback.'),
@@ -50,6 +49,10 @@ export const rehearsalSchema = z.object({
     })
     .optional()
     .describe('The rollback by a reverse transform, which was tried right after the upgrade.'),
+  skipped: z
+    .string()
+    .optional()
+    .describe('Why the program and its migration were not tested. `pauseMs` then omits their time.'),
   roundTrip: roundTripSchema.optional(),
   unread: z
     .array(z.string())

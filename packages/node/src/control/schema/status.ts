@@ -77,6 +77,10 @@ const versionStatusSchema = z.object({
       files: count,
       bytesBefore: count,
       bytesAfter: count,
+      skipped: z
+        .string()
+        .optional()
+        .describe('Why the program and its migration were not tested. `pauseMs` then omits their time.'),
       roundTrip: roundTripSchema.optional(),
       diskBytes: count.describe('The disk space that the upgrade needs in addition to the current state.')
     })
@@ -300,6 +304,10 @@ export const peerStatusSchema = z.object({
       'At most 40 of the other peers. First come peers that fail, that this peer waits for, that upgrade, or that are silent; then neighbours. Long reasons are cut off. `GET /v1/peers` lists all peers.'
     ),
   problems: z.array(z.string()).describe('Problems that the operator has to solve, one sentence each.'),
+  warnings: z
+    .array(z.string())
+    .optional()
+    .describe('Risks of the next upgrade at this peer. They do not stop it. Absent if there are none.'),
   banned: z
     .array(z.object({ peer: z.string(), reason: z.string(), since: isoTime, until: isoTime }))
     .optional()

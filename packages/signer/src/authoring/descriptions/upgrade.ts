@@ -101,6 +101,7 @@ function introduction({ introduceOverMs = introduceOverMsDefault, future, needs 
   const requirements = [
     ...(needs?.diskBytes === undefined ? [] : [`${Math.ceil(needs.diskBytes / 1024 ** 2)} MiB of free disk`]),
     ...(needs?.memoryMiB === undefined ? [] : [`${needs.memoryMiB} MiB of free memory`]),
+    ...(needs?.pauseMs === undefined ? [] : [`a pause of up to ${duration(needs.pauseMs)}, in which calls may FAIL`]),
     ...(needs?.platforms === undefined ? [] : [`one of the platforms ${needs.platforms.join(', ')}`]),
     ...(needs?.node === undefined ? [] : [`Node ${needs.node}`])
   ]

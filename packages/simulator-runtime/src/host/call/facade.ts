@@ -82,8 +82,6 @@ export interface Facade extends FacadeCode {
   /** Creates a read-only view of this version, for the shadow methods (`$m`) of another version. */
   readonly viewFor: (request: DelegateCalls) => object
   readonly prefix: ByteKey
-  /** The name of the state of this version in the database, as recorded in `meta`. */
-  readonly space: string
   /** The key prefixes of this version's state, and of the state of each simulation object that forwards calls through this version. */
   readonly ownAndOuterPrefixes: readonly ByteKey[]
   /** The neighbouring versions that must update their own state after each command of this version (§7). */
@@ -116,7 +114,6 @@ export function createFacade(code: FacadeCode, id: number, space: string, delega
       delegate === undefined || code.model === 'twin' ? undefined : request => stubOf(delegate, facade, request),
     viewFor: request => stubOf(facade, undefined, request),
     prefix,
-    space,
     ownAndOuterPrefixes: [prefix],
     shadowedBy: []
   }

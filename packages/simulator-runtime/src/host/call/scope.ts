@@ -1,6 +1,6 @@
 import type { HttpRoute } from '../../contract/route-url.js'
 import type { Configs } from '../config/configs.js'
-import { directoryOf } from '../directory/directories.js'
+import { dataFolderOf } from '../directory/directories.js'
 import { stagePrefixOf, type StagedSends } from '../outbox/staged-sends.js'
 import type { ProgramClient } from '../program/program-client.js'
 import type { Access } from '../state/access.js'
@@ -145,7 +145,7 @@ export class Scope implements RequestScope {
         'ctx.directory',
         'a flow cannot use it: read and change the state by ctx.self(contract).method(…)'
       )
-    return directoryOf(this.#init.stateDirectory, facade.space)
+    return dataFolderOf(this.#init.stateDirectory)
   }
 
   /** True if the author's method has returned, but an operation that it started is still running. */

@@ -1,14 +1,56 @@
-// Directories of classes that keep their state in files (§8). Each state has its own directory, `files/<name of the state>`. The record
-// `meta` says which state is current. Directories that `meta` does not mention are deleted.
+// Says where the files of each state are (§8). One state, the *occupant*, has its files in the data folder, whose path never changes. Every
+// other state has the directory `files/<name of the state>`. Directories that the record `meta` does not mention are deleted.
 
-import { chmod, lstat, mkdir, open, opendir, readdir, rm } from 'node:fs/promises'
-import { join } from 'node:path'
+import { lstatSync, readlinkSync } from 'node:fs'
+import { chmod, lstat, mkdir, open, readdir, rename, rm, writeFile } from 'node:fs/promises'
+import { basename, join, resolve } from 'node:path'
 import { closing, errorCodeOf, InstarError, invariant, unlessMissing } from '@instar/core'
 
 const folder = 'files'
 const ownerOnly = 0o700
+const occupantFolder = 'occupant'
 
-/** Returns the path of a state's directory. Validates the state's name to prevent path traversal. */
+/** The file that names the peer in a folder that was adopted in place. */
+export const claimName = '.instar-peer'
+
+/** The state whose files are in the data folder (`at`), or are being moved `in` or `out`. After `gone`, the data folder is empty. */
+export interface Occupant {
+  readonly phase: 'in' | 'at' | 'out' | 'gone'
+  readonly space: string
+}
+
+/** Returns the path that a program gets as `{data}`, and a class as `ctx.directory`. A link leads to a folder that was adopted in place. */
+export function dataFolderOf(stateDirectory: string): string {
+  const path = resolve(stateDirectory, 'data')
+  return lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() === true
+    ? resolve(stateDirectory, readlinkSync(path))
+    : path
+}
+
+/** Whether an entry at the top of the data folder belongs to the service. Other entries are never copied, moved or deleted. */
+export function isOfService(name: string): boolean {
+  return name !== 'lost+found' && name !== claimName
+}
+
+/** Returns the occupant of the data folder, or `undefined` if there is none. */
+export async function findOccupant(stateDirectory: string): Promise<Occupant | undefined> {
+  const names = await readdir(join(stateDirectory, occupantFolder)).catch(unlessMissing)
+  const [, phase, space] = /^(in|at|out)\.(.+)$/.exec(names?.[0] ?? '') ?? []
+  return space === undefined ? undefined : { phase: phase as Occupant['phase'], space }
+}
+
+/** Records the occupant durably, as the name of an empty file. Renaming that file is atomic, and works on a full disk. */
+export async function setOccupant(stateDirectory: string, { phase, space }: Occupant): Promise<void> {
+  const record = join(stateDirectory, occupantFolder)
+  const path = join(record, `${phase}.${basename(directoryOf(stateDirectory, space))}`)
+  await mkdir(record, { recursive: true, mode: ownerOnly })
+  const [before] = await readdir(record)
+  await (before === undefined ? writeFile(path, '') : rename(join(record, before), path))
+  await syncOne(record)
+  if (before === undefined) await syncOne(stateDirectory)
+}
+
+/** Returns the path of a state's files while it is not the occupant. Validates the state's name to prevent path traversal. */
 export function directoryOf(stateDirectory: string, space: string): string {
   invariant(/^[0-9a-z]+(\.[0-9a-z]+)*$/.test(space), `the space name ${space} is not a valid directory name`)
   return join(stateDirectory, folder, space)
@@ -24,7 +66,8 @@ export async function makeDirectory(stateDirectory: string, space: string): Prom
 
 /** Returns the directory of a state, or `undefined` if it has none. */
 export async function findDirectory(stateDirectory: string, space: string): Promise<string | undefined> {
-  const path = directoryOf(stateDirectory, space)
+  const isOccupant = (await findOccupant(stateDirectory))?.space === space
+  const path = isOccupant ? dataFolderOf(stateDirectory) : directoryOf(stateDirectory, space)
   // Ignore a symbolic link, which could give the class access to files outside its directory.
   return (await lstat(path).catch(unlessMissing))?.isDirectory() === true ? path : undefined
 }
@@ -35,21 +78,33 @@ export async function openDirectory(stateDirectory: string, space: string): Prom
   if (path === undefined)
     throw new InstarError(
       'StateDamaged',
-      `The state in ${stateDirectory} is damaged: the directory ${folder}/${space} with the object's files is missing. Restore it from a copy.`,
+      `The state in ${stateDirectory} is damaged: the directory ${dataFolderOf(stateDirectory)} with the object's files is missing. Restore it from a copy.`,
       { detail: { directory: stateDirectory } }
     )
   return path
 }
 
-/** Syncs a directory with everything in it. After that it survives a power loss, and can become the current state. */
-export async function syncDirectory(path: string, signal: AbortSignal): Promise<void> {
-  for await (const each of await opendir(path)) {
-    signal.throwIfAborted()
-    const inside = join(path, each.name)
-    if (each.isDirectory()) await syncDirectory(inside, signal)
-    else if (each.isFile()) await syncOne(inside)
-  }
-  await syncOne(path)
+/**
+ * Syncs a directory with everything in it. After that it survives a power loss, and can become the current state.
+ *
+ * @param sinceMs skips the entries that have not changed since this wall clock time
+ */
+export async function syncDirectory(path: string | Buffer, signal: AbortSignal, sinceMs = 0): Promise<void> {
+  signal.throwIfAborted()
+  const found = lstatSync(path)
+  if (found.isDirectory())
+    for (const name of await entriesOf(path)) await syncDirectory(inside(path, name), signal, sinceMs)
+  if ((found.isDirectory() || found.isFile()) && found.ctimeMs >= sinceMs) await syncOne(path)
+}
+
+/** Lists the service's entries in a directory. The names are bytes, because they need not be valid UTF-8. */
+export async function entriesOf(path: string | Buffer): Promise<Buffer[]> {
+  return (await readdir(path, 'buffer')).filter(name => isOfService(name.toString()))
+}
+
+/** Returns the path of an entry of a directory. */
+export function inside(path: string | Buffer, name: Buffer): Buffer {
+  return Buffer.concat([Buffer.from(path), Buffer.from('/'), name])
 }
 
 /** Deletes every directory for which `isNamed` returns false. Ends early when `signal` aborts. */
@@ -66,12 +121,12 @@ export async function deleteOtherDirectories(
 }
 
 /** Deletes a directory, even if a class or a program has write-protected some of its folders. */
-export async function removeDirectory(path: string): Promise<void> {
+export async function removeDirectory(path: string | Buffer): Promise<void> {
   try {
     await rm(path, { recursive: true, force: true })
   } catch (error) {
     if (errorCodeOf(error) !== 'EACCES') throw error
-    await makeWritable(path)
+    await makeWritable(path.toString())
     await rm(path, { recursive: true, force: true })
   }
 }
@@ -88,6 +143,6 @@ async function makeWritable(path: string): Promise<void> {
 }
 
 /** Syncs one file, or the list of one directory. */
-export async function syncOne(path: string): Promise<void> {
+export async function syncOne(path: string | Buffer): Promise<void> {
   await closing(await open(path, 'r'), handle => handle.sync())
 }

@@ -2,8 +2,16 @@ import { defined, InstarError, type HostPlan, type StateMeta, type StateSpaces, 
 import type { FacadeCode } from '../call/facade.js'
 import { undoneAnswers } from '../call/session-records.js'
 import { findAdopted } from '../directory/adopted.js'
-import { deleteOtherDirectories, makeDirectory, openDirectory, syncDirectory } from '../directory/directories.js'
-import { startProgram } from '../program/program-steps.js'
+import { addedPaths } from '../directory/data-folder.js'
+import {
+  dataFolderOf,
+  deleteOtherDirectories,
+  findDirectory,
+  makeDirectory,
+  openDirectory,
+  syncDirectory
+} from '../directory/directories.js'
+import { startProgram, useFilesOf } from '../program/program-steps.js'
 import { Layer } from '../state/layer.js'
 import { rolledBack } from '../twin/relabel.js'
 import { failedAt } from './failed-step.js'
@@ -45,6 +53,8 @@ export async function applyPlanToState(init: ApplyPlanInit): Promise<StateMeta> 
   } else {
     await markDirectory(init.directory)
     if (stored.meta.current !== plan.object.version) await init.programs?.({ action: 'stop' })
+    // A failed or interrupted attempt may have left its files in the data folder.
+    await useFilesOf(init, stored.meta.spaces.object, init.rehearsal ? undefined : [...spacesOf(stored.meta)])
     now = { ...stored, meta: withoutStatesOfOtherCode(stored.meta, plan) }
     now = plan.rollBack !== undefined ? await rollBack(init, now) : await upgrade(init, now)
     // Discard the partial results of an unfinished upgrade (`prepared`, `walked`). They become stale as soon as the host serves calls.
@@ -53,6 +63,7 @@ export async function applyPlanToState(init: ApplyPlanInit): Promise<StateMeta> 
   }
   assertAgrees(init, now)
   if (init.code.object.directory !== undefined) await openDirectory(init.directory, now.meta.spaces.object)
+  await useFilesOf(init, now.meta.spaces.object)
   return (await conformFacades(init, now)).meta
 }
 
@@ -77,7 +88,9 @@ async function beginState(init: ApplyPlanInit): Promise<StoredMeta> {
     ...defined({ futureBundles: futureBundlesOf(plan) })
   }
   if (directory !== undefined && adopted === undefined) {
-    const path = await makeDirectory(init.directory, meta.spaces.object)
+    await makeDirectory(init.directory, meta.spaces.object)
+    await useFilesOf(init, meta.spaces.object)
+    const path = dataFolderOf(init.directory)
     await directory.initialize?.(path)
     await syncDirectory(path, init.signal)
   }
@@ -97,8 +110,9 @@ async function rollBack(init: ApplyPlanInit, stored: StoredMeta): Promise<Stored
   if (meta.current === plan.object.version) return stored
   const kept = plan.rollBack === 'exact' ? rolledBack(meta, plan.object) : undefined
   if (kept !== undefined) {
+    const traces = await tracesOf(init, meta)
     await startProgram(init, kept)
-    return write(init, { className: plan.className, meta: kept })
+    return write(init, { className: plan.className, meta: { ...kept, ...defined({ traces }) } })
   }
   if (plan.rollBack === 'transform') return rollBackByTransform(init, stored)
   if (before?.current !== plan.object.version) {
@@ -119,6 +133,17 @@ async function rollBack(init: ApplyPlanInit, stored: StoredMeta): Promise<Stored
   const undone = await undoneAnswers(init.db, before.current)
   undone.absorb(await undoneWork(init.db, meta))
   return write(init, { className: plan.className, meta: back }, undone)
+}
+
+/** Describes what a trial leaves in the files that the old version takes over. Returns `undefined` if the state has no files. */
+async function tracesOf({ directory, plan }: ApplyPlanInit, meta: StateMeta): Promise<StateMeta['traces']> {
+  const files = await findDirectory(directory, meta.spaces.object)
+  if (files === undefined) return undefined
+  const old = meta.kept?.findLast(each => each.current === plan.object.version)
+  const snapshot = old && (await findDirectory(directory, old.spaces.object))
+  const added = snapshot === undefined ? [] : await addedPaths(files, snapshot)
+  const earlier = meta.traces?.to === plan.object.version ? meta.traces.added : []
+  return { from: meta.current, to: plan.object.version, added: [...new Set([...earlier, ...added])].slice(0, 5) }
 }
 
 /**
@@ -144,6 +169,7 @@ async function upgrade(init: ApplyPlanInit, stored: StoredMeta): Promise<StoredM
   const steps = stepsFrom(init.plan, now.meta.current)
   const builds = steps.some(step => step.transform !== 'none' || step.program !== undefined)
   for (const step of steps) {
+    await useFilesOf(init, now.meta.spaces.object)
     // Delete the states of earlier steps. Otherwise the disk could fill up with one state for each step.
     if (builds) await dropLeftOvers(init, now === start ? start.meta : underWay(start, now).meta)
     now = await runUpgradeStep(init, step, now, taken =>

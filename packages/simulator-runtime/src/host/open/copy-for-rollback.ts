@@ -1,6 +1,6 @@
 import type { StateMeta, StateSpaces } from '@instar/core'
-import { copyDirectory } from '../directory/copy-directory.js'
-import { findDirectory, makeDirectory, syncDirectory } from '../directory/directories.js'
+import { takeSnapshot } from '../directory/data-folder.js'
+import { findDirectory } from '../directory/directories.js'
 import { partsOf, storedEntries } from '../state/merged-entries.js'
 import { prefixRange } from '../state/view.js'
 import { BuildAccess } from '../build/build-access.js'
@@ -46,9 +46,5 @@ async function copySpace({ db, directory, signal }: ApplyPlanInit, from: string,
     for (const [key, value] of part) await built.write(prefixOf(to) + key.slice(prefix.length), value)
 
   await built.flush()
-  const files = await findDirectory(directory, from)
-  if (files === undefined) return
-  const copy = await makeDirectory(directory, to)
-  await copyDirectory(files, copy, signal)
-  await syncDirectory(copy, signal)
+  if ((await findDirectory(directory, from)) !== undefined) await takeSnapshot(directory, { from, to }, signal)
 }

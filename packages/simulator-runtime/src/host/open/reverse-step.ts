@@ -1,7 +1,7 @@
 import { InstarError, type ReverseStep, type StateMeta } from '@instar/core'
 import { reverseMapping } from '../build/state-mapping.js'
 import { withCopyOf } from '../directory/copy-directory.js'
-import { findDirectory, makeDirectory, syncDirectory } from '../directory/directories.js'
+import { syncDirectory } from '../directory/directories.js'
 import { migration, startProgram } from '../program/program-steps.js'
 import { View } from '../state/view.js'
 import { initialState } from './initial-state.js'
@@ -10,7 +10,7 @@ import type { StoredMeta } from './meta.js'
 import { listSpaces, notesPrefixOf, prefixOf, spaceNamer } from './spaces.js'
 import { write } from './upgrade-step.js'
 import type { ApplyPlanInit } from './apply-plan-init.js'
-import { entryByEntry, runTransform, statesOf, viewOf, type TransformWork } from './transform.js'
+import { entryByEntry, runTransform, statesOf, transformDirectories, viewOf, type TransformWork } from './transform.js'
 import { markUnique } from './set-aside.js'
 
 /**
@@ -36,7 +36,7 @@ export async function runReverseStep(init: ApplyPlanInit, step: ReverseStep, sto
   const { [String(step.toRevision)]: _isTheObject, ...past } = meta.spaces.past
   const spaces = { ...meta.spaces, object: made, past: step.fromRevision === step.toRevision ? meta.spaces.past : past }
   const back = { ...meta, current: step.to, chainId: step.chainId, revision: step.toRevision, generation, spaces }
-  await startProgram(init, back, meta)
+  await startProgram(init, back)
   const left = listSpaces(meta.spaces).filter(space => !listSpaces(spaces).includes(space))
   const taken = await write(init, { className: init.plan.className, meta: markUnique(back, left, step.from) })
   init.onProgress({ stage: 'transformed', to: step.to })
@@ -44,7 +44,7 @@ export async function runReverseStep(init: ApplyPlanInit, step: ReverseStep, sto
 }
 
 async function workOf(
-  { db, directory, code: { object } }: ApplyPlanInit,
+  init: ApplyPlanInit,
   step: ReverseStep,
   code: ReverseCode,
   { spaces }: StateMeta,
@@ -54,10 +54,12 @@ async function workOf(
   const past = prefixOf(pastSpace ?? `${made}.none`)
   if (code.entries !== undefined) {
     const prefixes = { new: prefixOf(spaces.object), past, old: prefixOf(made), notes: notesPrefixOf(made) }
-    return entryByEntry(reverseMapping(code.entries, prefixes, await initialState(db, code.initialize, prefixes.old)))
+    return entryByEntry(
+      reverseMapping(code.entries, prefixes, await initialState(init.db, code.initialize, prefixes.old))
+    )
   }
-  const newDirectory = await findDirectory(directory, spaces.object)
-  const oldDirectory = object.directory === undefined ? undefined : await makeDirectory(directory, made)
+  const ownsFiles = init.code.object.directory !== undefined
+  const { old: newDirectory, new: oldDirectory } = await transformDirectories(init, spaces.object, made, ownsFiles)
   return async ({ old: access, built, signal }) => {
     const others = { pastState: new View(access, past), signal }
     await withCopyOf(newDirectory, signal, async copy =>

@@ -6,9 +6,9 @@ import { isUtf8 } from 'node:buffer'
 import { existsSync, readdirSync } from 'node:fs'
 import { mkdir, open, rename, statfs, type FileHandle } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
-import { closing, InstarError, type StateMeta } from '@instar/core'
+import { closing, InstarError, invariant, type StateMeta } from '@instar/core'
 import { rest, restFactor } from '../build/rest.js'
-import { findDirectory, syncOne } from '../directory/directories.js'
+import { dataFolderOf, findDirectory, syncOne } from '../directory/directories.js'
 import type { Place } from '../rehearse/examine-state.js'
 import { toBytes } from '../state/layer.js'
 import { partsOf, storedEntries } from '../state/merged-entries.js'
@@ -50,6 +50,7 @@ export function dueToSetAside({ unique = {}, ...meta }: StateMeta): Array<[space
 export async function setAside(place: Place, space: string, version: number, signal: AbortSignal): Promise<void> {
   const { db, directory } = place
   const files = await findDirectory(directory, space)
+  invariant(files !== dataFolderOf(directory), 'the state in the data folder is in use')
   const { lower, upper } = prefixRange(prefixOf(space))
   const hasEntries = (await db.keys({ gte: toBytes(lower), lt: toBytes(upper), limit: 1 }).all()).length > 0
   if (files === undefined && !hasEntries) return

@@ -1,7 +1,6 @@
 import type { KeptState, OldState, StateMeta } from '@instar/core'
-import { lstat, opendir } from 'node:fs/promises'
-import { join } from 'node:path'
-import { findDirectory } from '../directory/directories.js'
+import { lstatSync } from 'node:fs'
+import { entriesOf, findDirectory, inside } from '../directory/directories.js'
 import type { Database } from '../state/merged-entries.js'
 import { afterPrefix } from '../state/view.js'
 import { sizeOnDisk } from './database.js'
@@ -35,11 +34,10 @@ async function bytesOf(db: Database, directory: string, { spaces }: KeptState): 
   return bytes
 }
 
-export async function bytesIn(path: string): Promise<number> {
+export async function bytesIn(path: string | Buffer): Promise<number> {
+  const found = lstatSync(path)
+  if (!found.isDirectory()) return found.size
   let bytes = 0
-  for await (const each of await opendir(path)) {
-    const inside = join(path, each.name)
-    bytes += each.isDirectory() ? await bytesIn(inside) : (await lstat(inside)).size
-  }
+  for (const name of await entriesOf(path)) bytes += await bytesIn(inside(path, name))
   return bytes
 }

@@ -5,7 +5,8 @@ import { Cursor } from '../build/cursor.js'
 import type { StateMapping } from '../build/state-mapping.js'
 import { MappingRun } from '../build/mapping-run.js'
 import { withCopyOf } from '../directory/copy-directory.js'
-import { syncDirectory } from '../directory/directories.js'
+import { findDirectory, makeDirectory, syncDirectory } from '../directory/directories.js'
+import { useFilesOf } from '../program/program-steps.js'
 import type { Access } from '../state/access.js'
 import { partsOf } from '../state/merged-entries.js'
 import { prefixRange, View } from '../state/view.js'
@@ -34,6 +35,18 @@ export function whole(
     )
     if (directories.new !== undefined) await syncDirectory(directories.new, signal)
   }
+}
+
+/** Moves the old state's files out of the data folder, so that a transform function writes the new state at its final path. */
+export async function transformDirectories(
+  init: ApplyPlanInit,
+  from: string,
+  to: string,
+  ownsFiles: boolean
+): Promise<{ readonly old: string | undefined; readonly new: string | undefined }> {
+  if (ownsFiles) await makeDirectory(init.directory, to)
+  await useFilesOf(init, to)
+  return { old: await findDirectory(init.directory, from), new: await findDirectory(init.directory, to) }
 }
 
 export function viewOf(access: Access, space: string): View {

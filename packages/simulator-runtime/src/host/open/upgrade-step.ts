@@ -1,7 +1,8 @@
 import { InstarError, type StateMeta, type StateSpaces, type UpgradeStep } from '@instar/core'
 import type { EntriesTransform } from '../../definition/entries.js'
 import { entriesMapping, twinMapping, type StateMapping } from '../build/state-mapping.js'
-import { findDirectory, makeDirectory } from '../directory/directories.js'
+import { takesSnapshot } from '../directory/data-folder.js'
+import { findDirectory } from '../directory/directories.js'
 import { migration, startProgram } from '../program/program-steps.js'
 import { Layer } from '../state/layer.js'
 import type { Database } from '../state/merged-entries.js'
@@ -13,7 +14,7 @@ import type { StepCode } from './load-code.js'
 import { putMeta, type StoredMeta } from './meta.js'
 import { copyStatesForRollback } from './copy-for-rollback.js'
 import { notesPrefixOf, prefixOf, spaceNamer } from './spaces.js'
-import { entryByEntry, runTransform, whole, type TransformWork } from './transform.js'
+import { entryByEntry, runTransform, transformDirectories, whole, type TransformWork } from './transform.js'
 import { unmarkUnique } from './set-aside.js'
 
 /**
@@ -38,14 +39,18 @@ export async function runUpgradeStep(
   // Choose the state to keep for rollback. A multi-step upgrade keeps the copy from before its first step. A leftover copy from an earlier
   // upgrade is replaced.
   const before = plan.rollback?.by === 'copy' && found.before?.current === plan.rollback.to ? found.before : here
+  // An exact rollback needs no snapshot. The operator needs one if the old version turns out to misread the files.
+  const keepsFiles = code?.ownsFiles === true && takesSnapshot(plan, step.from)
   const taken: StoredMeta = {
     className: code?.className ?? stored.className,
     meta:
       plan.rollback?.by === 'copy'
         ? { ...(await copyStatesForRollback(init, meta, before.spaces)), before }
-        : withoutBefore(meta)
+        : withoutBefore(
+            keepsFiles ? await copyStatesForRollback(init, meta, { ...spaces, past: {}, future: {} }) : meta
+          )
   }
-  await startProgram(init, taken.meta, found)
+  await startProgram(init, taken.meta)
   await write(init, record(taken))
   if (step.transform !== 'none' || step.program !== undefined) init.onProgress({ stage: 'transformed', to: step.to })
   await init.rehearsal?.onStep(step, found, taken.meta)
@@ -120,22 +125,21 @@ async function workOf(
     )
   }
   const future = spaces.future[step.toRevision] ?? `${made.object}.none`
-  const directories = { old, new: ownsFiles ? await makeDirectory(directory, made.object) : undefined }
+  const directories = await transformDirectories(init, spaces.object, made.object, ownsFiles)
   return whole(code.transform, { old: spaces.object, future, new: made.object, past: made.past }, directories)
 }
 
 /**
- * Whether the peer copies (and migrates) a program's data directory for an upgrade step. The new program gets a copy even without a
- * migration, because it may change the files and then fail. The old directory is reused only if the program is replicated or can roll back
- * without data loss.
+ * Whether the peer takes a snapshot of a program's files (and migrates them) for an upgrade step. It does so even without a migration,
+ * because the new program may change the files and then fail. A replicated program never gets a snapshot.
  */
 function isMigration(
-  { plan, programs }: ApplyPlanInit,
+  { programs }: ApplyPlanInit,
   { program, transform }: UpgradeStep,
   old: string | undefined
 ): boolean {
   if (program === undefined || program.replicated === true || old === undefined) return false
-  return transform === 'none' ? plan.rollback?.by !== 'exact' : program.migrate !== undefined || programs === undefined
+  return transform === 'none' || program.migrate !== undefined || programs === undefined
 }
 
 /** Describes the inputs and outputs of an entry-by-entry transform. */

@@ -1,6 +1,8 @@
 import { closing, invariant, type StateMeta } from '@instar/core'
 import type { BackgroundBuildInit } from '../build/background-build.js'
 import { rest, restFactor } from '../build/rest.js'
+import { DirectoryCopy } from '../directory/copy-directory.js'
+import { findDirectory, makeDirectory } from '../directory/directories.js'
 import { openDatabase } from '../open/database.js'
 import { markDirectory, putMeta, readMeta } from '../open/meta.js'
 import { listSpaces, prefixOf } from '../open/spaces.js'
@@ -9,7 +11,6 @@ import { Layer, toBytes } from '../state/layer.js'
 import type { Database, Snapshot } from '../state/merged-entries.js'
 import { toOperations } from '../state/store.js'
 import { afterPrefix } from '../state/view.js'
-import { copyDirectories, type Pace } from './copy-directories.js'
 
 export interface CopyInit extends Pick<BackgroundBuildInit, 'store' | 'lane' | 'calls' | 'signal'> {
   readonly programs: ProgramControl | undefined
@@ -29,7 +30,16 @@ export interface CopyProgress {
 /** Describes a complete copy of a state. */
 export interface CopiedState extends CopyProgress {
   readonly meta: StateMeta
+  /** How long it takes to copy the files that changed during the copy. A real upgrade does that while calls wait. */
+  readonly lastRoundMs: number
+  /** True if the copy lacks its last round, because the program would have been suspended for too long. */
+  readonly isTorn: boolean
 }
+
+/** Reports the progress after a part of the work, and pauses if calls are arriving. */
+type Pace = (tookMs: number) => Promise<void>
+
+const suspendMsMax = 10_000
 
 /** The copy pauses after this many entries or bytes. */
 const entriesAtOnce = 256
@@ -43,26 +53,27 @@ const bytesAtOnce = 128 * 1024
 export async function copyState(init: CopyInit): Promise<CopiedState> {
   const { store, lane, signal } = init
   const progress = { entries: 0, files: 0, bytes: 0 }
-  const pace: Pace = {
-    signal,
-    beside: async work => {
-      signal.throwIfAborted()
-      const before = init.calls()
-      const begun = performance.now()
-      await work()
-      init.onProgress({ ...progress })
-      await rest(performance.now() - begun, init.calls() === before ? 0 : restFactor)
-      signal.throwIfAborted()
-    }
+  let calls = init.calls()
+  const pace: Pace = async tookMs => {
+    init.onProgress({ ...progress })
+    await rest(tookMs, init.calls() === calls ? 0 : restFactor)
+    calls = init.calls()
+    signal.throwIfAborted()
   }
   const stored = await readMeta(store.db, init.from)
   invariant(stored !== undefined, 'only an open state is copied')
   const copy = await openDatabase(init.to)
   let snapshot: Snapshot | undefined
   try {
-    const files = await copyDirectories({ ...init, pace, progress, spaces: namesOf(stored.meta.spaces) })
+    const files = await filesCopy(init, stored.meta.spaces.object, progress, pace)
+    let lastRoundMs = (await files?.catchUp()) ?? 0
+    const isTorn = init.programs !== undefined && lastRoundMs > suspendMsMax
     // Block commands only if there are files to copy. A database snapshot is consistent even while commands run.
-    snapshot = files === undefined ? store.db.snapshot() : await lane.alone(() => atOnce(init, files))
+    snapshot =
+      files === undefined || isTorn
+        ? store.db.snapshot()
+        : await lane.alone(() => atOnce(init, async () => (lastRoundMs = await files.finish())))
+    Object.assign(progress, files?.size)
     const taken = await readMeta(store.db, init.from, snapshot)
     invariant(taken !== undefined, 'an open state always has a record')
     await copyEntries({ db: store.db, snapshot, copy, pace, progress }, taken.meta)
@@ -72,14 +83,30 @@ export async function copyState(init: CopyInit): Promise<CopiedState> {
     putMeta(record, { className: taken.className, meta })
     await copy.batch(toOperations(record), { sync: true })
     await markDirectory(init.to)
-    return { ...progress, meta }
+    return { ...progress, meta, lastRoundMs, isTorn }
   } finally {
     await snapshot?.close()
     await copy.close()
   }
 }
 
-async function atOnce({ store, signal, programs }: CopyInit, lastFiles: () => Promise<void>): Promise<Snapshot> {
+async function filesCopy(init: CopyInit, space: string, progress: CopyProgress, pace: Pace) {
+  const from = await findDirectory(init.from, space)
+  if (from === undefined) return undefined
+  const copy: DirectoryCopy = new DirectoryCopy({
+    from,
+    to: await makeDirectory(init.to, space),
+    signal: init.signal,
+    isLive: true,
+    rest: tookMs => {
+      Object.assign(progress, copy.size)
+      return pace(tookMs)
+    }
+  })
+  return copy
+}
+
+async function atOnce({ store, signal, programs }: CopyInit, lastFiles: () => Promise<unknown>): Promise<Snapshot> {
   signal.throwIfAborted()
   await store.idle()
   // A program can write at any time, so suspend it. Its files are then as consistent as they would be after a crash.
@@ -109,13 +136,13 @@ async function copyEntries({ db, snapshot, copy, pace, progress }: EntriesCopy, 
     await closing(iterator, async () => {
       let count = entriesAtOnce
       while (count > 0) {
-        await pace.beside(async () => {
-          const part = await iterator.nextv(entriesAtOnce)
-          count = part.length
-          if (count > 0) await copy.batch(part.map(([key, value]) => ({ type: 'put', key, value })))
-          progress.entries += count
-          for (const [key, value] of part) progress.bytes += key.byteLength + value.byteLength
-        })
+        const begunMs = performance.now()
+        const part = await iterator.nextv(entriesAtOnce)
+        count = part.length
+        if (count > 0) await copy.batch(part.map(([key, value]) => ({ type: 'put', key, value })))
+        progress.entries += count
+        for (const [key, value] of part) progress.bytes += key.byteLength + value.byteLength
+        await pace(performance.now() - begunMs)
       }
     })
   }

@@ -1,0 +1,191 @@
+// The data folder has one path for the life of a peer, because much software stores that path (decision 125). An upgrade takes a snapshot
+// and then continues in the data folder. A rollback moves the folder's entries out, and the snapshot's entries in. The folder itself is never
+// renamed, so it can be a mount point.
+//
+// The record `meta` alone decides which state is current. After a crash, `occupy` finishes an interrupted move, and then brings that state
+// into the data folder. Except during `prepareSnapshot`, no service may run while these functions work.
+
+import { chmod, lstat, mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { deserialize, serialize } from 'node:v8'
+import { errorCodeOf, InstarError, invariant, unlessMissing, type HostPlan } from '@instar/core'
+import { DirectoryCopy, type Marks } from './copy-directory.js'
+import {
+  dataFolderOf,
+  directoryOf,
+  entriesOf,
+  findDirectory,
+  findOccupant,
+  inside,
+  isOfService,
+  makeDirectory,
+  removeDirectory,
+  setOccupant,
+  syncOne,
+  type Occupant
+} from './directories.js'
+
+/** Names the state that the data folder must hold. */
+export interface Occupation {
+  readonly space: string
+  /** The states that are still needed. The previous occupant's files are deleted unless it is one of them. Default: all states. */
+  readonly keep?: readonly string[] | undefined
+}
+
+interface Prepared {
+  readonly marks: Marks
+  readonly isLive: boolean
+}
+
+/** Whether all files of a state are in the data folder. */
+export async function isOccupant(stateDirectory: string, space: string): Promise<boolean> {
+  const occupant = await findOccupant(stateDirectory)
+  return occupant?.phase === 'at' && occupant.space === space
+}
+
+/** Brings a state's files into the data folder. If the state has no files, the folder becomes empty. @throws InstarError StateDamaged */
+export async function occupy(stateDirectory: string, { space, keep }: Occupation, signal: AbortSignal): Promise<void> {
+  const interrupted = await findOccupant(stateDirectory)
+  if (interrupted !== undefined && interrupted.phase !== 'at') await move(stateDirectory, interrupted, signal)
+  const before = (await findOccupant(stateDirectory))?.space
+  // A crash can leave an outdated directory under the occupant's name.
+  if (before !== undefined) await removeDirectory(directoryOf(stateDirectory, before))
+  if (before === space) return
+  const data = dataFolderOf(stateDirectory)
+  const hasFiles = (await findDirectory(stateDirectory, space)) !== undefined
+  if (before !== undefined && hasFiles && keep?.includes(before) === false) {
+    // Delete first, because a failed migration may have filled the disk.
+    for (const name of await entriesOf(data)) await removeDirectory(inside(data, name))
+    await syncOne(data)
+  } else if (before !== undefined) {
+    await makeDirectory(stateDirectory, before)
+    await move(stateDirectory, { phase: 'out', space: before }, signal)
+  }
+  if (!hasFiles) return
+  await mkdir(data, { recursive: true, mode: 0o700 })
+  if ((await entriesOf(data)).length > 0)
+    throw new InstarError('StateDamaged', `The folder ${data} contains files that belong to no state: move them away.`)
+  await move(stateDirectory, { phase: 'in', space }, signal)
+}
+
+/** Whether a host with this plan takes a snapshot when it opens a state of version `current` that has files. */
+export function takesSnapshot({ steps, reverse, rollback }: HostPlan, current: number): boolean {
+  if (reverse !== undefined) return reverse.some(each => each.from === current && each.program?.reverse !== undefined)
+  const step = steps.find(each => each.from === current)
+  if (step?.transform !== 'none') return step?.program?.migrate !== undefined
+  return step.program === undefined
+    ? rollback?.by === 'copy' || rollback?.by === 'exact'
+    : step.program.replicated !== true
+}
+
+/**
+ * Copies the data folder in advance, so that `takeSnapshot` has to copy only the later changes.
+ *
+ * @param isLive false in a rehearsal, whose files do not change and need not survive a power loss
+ */
+export async function prepareSnapshot(stateDirectory: string, isLive: boolean, signal: AbortSignal): Promise<void> {
+  if ((await findOccupant(stateDirectory)) === undefined) return
+  const { files, record } = snapshotPaths(stateDirectory)
+  await discardSnapshot(stateDirectory)
+  await mkdir(files, { recursive: true, mode: 0o700 })
+  const copy = new DirectoryCopy({ from: dataFolderOf(stateDirectory), to: files, signal, isLive, isDurable: isLive })
+  await copy.catchUp()
+  await writeFile(record, serialize({ marks: copy.marks, isLive } satisfies Prepared))
+}
+
+/** Deletes an unfinished snapshot. Call it after a crash, because a power loss can change a file without changing its times. */
+export async function discardSnapshot(stateDirectory: string): Promise<void> {
+  const { record } = snapshotPaths(stateDirectory)
+  await rm(record, { force: true })
+  await removeDirectory(dirname(record))
+}
+
+/** Keeps the occupant `from` as a snapshot. The files in the data folder then belong to the new state `to`. */
+export async function takeSnapshot(
+  stateDirectory: string,
+  { from, to }: { readonly from: string; readonly to: string },
+  signal: AbortSignal
+): Promise<void> {
+  invariant(await isOccupant(stateDirectory, from), 'only the state in the data folder gets a snapshot')
+  const { files, record } = snapshotPaths(stateDirectory)
+  const kept = directoryOf(stateDirectory, from)
+  try {
+    const bytes = await readFile(record).catch(unlessMissing)
+    await (bytes === undefined ? discardSnapshot(stateDirectory) : rm(record))
+    for (const path of [files, dirname(kept)]) await mkdir(path, { recursive: true, mode: 0o700 })
+    const prepared = bytes === undefined ? { isLive: true } : (deserialize(bytes) as Prepared)
+    await new DirectoryCopy({
+      ...prepared,
+      from: dataFolderOf(stateDirectory),
+      to: files,
+      signal,
+      isDurable: true
+    }).finish()
+    await rename(files, kept)
+    for (const path of [dirname(kept), stateDirectory]) await syncOne(path)
+    await setOccupant(stateDirectory, { phase: 'at', space: to })
+  } finally {
+    await discardSnapshot(stateDirectory)
+  }
+}
+
+/** Lists the paths below `folder` that a snapshot lacks. It looks only `depth` levels deep, because callers are waiting. */
+export async function addedPaths(folder: string, snapshot: string, depth = 3): Promise<string[]> {
+  // The result only adds detail to a warning, so a folder that cannot be listed counts as empty.
+  const list = (path: string) => readdir(path, { withFileTypes: true }).catch(() => [])
+  const known = new Set((await list(snapshot)).map(each => each.name))
+  const entries = (await list(folder)).filter(each => isOfService(each.name))
+  let added = entries.map(each => each.name).filter(name => !known.has(name))
+  for (const { name } of entries.filter(each => depth > 1 && each.isDirectory() && known.has(each.name)))
+    added = added.concat(
+      (await addedPaths(join(folder, name), join(snapshot, name), depth - 1)).map(each => join(name, each))
+    )
+  return added
+}
+
+function snapshotPaths(stateDirectory: string): { readonly files: string; readonly record: string } {
+  return { files: join(stateDirectory, 'snapshot', 'files'), record: join(stateDirectory, 'snapshot', 'marks') }
+}
+
+/** Moves all entries of a state into or out of the data folder. It continues an interrupted move. */
+async function move(stateDirectory: string, { phase, space }: Occupant, signal: AbortSignal): Promise<void> {
+  const [data, own] = [dataFolderOf(stateDirectory), directoryOf(stateDirectory, space)]
+  const [from, to] = phase === 'in' ? [own, data] : [data, own]
+  for (const path of [dirname(own), stateDirectory]) await syncOne(path)
+  await setOccupant(stateDirectory, { phase, space })
+  const unfinished = join(to, '.instar-moving')
+  await removeDirectory(unfinished)
+  for (const name of await entriesOf(from)) {
+    const [source, target] = [inside(from, name), inside(to, name)]
+    // An entry appears at its target only when it is complete.
+    if ((await lstat(target).catch(unlessMissing)) === undefined) {
+      if (await isRenamed(source, target)) continue
+      await mkdir(unfinished, { recursive: true })
+      await new DirectoryCopy({ from, to: unfinished, only: name, signal, isDurable: true }).finish()
+      invariant(await isRenamed(inside(unfinished, name), target), 'a folder is on the file system of its parent')
+    }
+    await syncOne(to)
+    await removeDirectory(source)
+  }
+  await removeDirectory(unfinished)
+  for (const path of [to, from]) await syncOne(path)
+  await setOccupant(stateDirectory, { phase: phase === 'in' ? 'at' : 'gone', space })
+  if (phase === 'in') await removeDirectory(own)
+}
+
+/** Renames an entry. Returns false if the target is on another file system. */
+async function isRenamed(source: Buffer, target: Buffer): Promise<boolean> {
+  const found = await lstat(source)
+  // Linux moves a directory to another parent only if the directory is writable.
+  const isProtected = found.isDirectory() && (found.mode & 0o200) === 0
+  if (isProtected) await chmod(source, found.mode | 0o200)
+  let path = source
+  try {
+    await rename(source, target)
+    path = target
+  } catch (error) {
+    if (errorCodeOf(error) !== 'EXDEV') throw error
+  }
+  if (isProtected) await chmod(path, found.mode)
+  return path === target
+}
