@@ -1,6 +1,7 @@
 import { compare, type Measurement } from '../measurement/measurement.js'
 import { median } from '../measurement/statistics.js'
 import type { Suite } from '../suite.js'
+import { measureProgramPauses } from './program-pause.js'
 import { StorePeer, switchUnits, type Shape, type SwitchSample } from './store-peer.js'
 
 const runsDefault = 3
@@ -17,8 +18,10 @@ type Samples = Readonly<Record<(typeof events)[number], Map<Shape, SwitchSample[
 export const switchSuite: Suite = {
   name: 'switch',
   summary: 'pauses and latencies of calls during an upgrade, by size of the state and kind of transform',
-  async run({ runs, quick, only, signal, report, progress }) {
+  async run(context) {
+    const { runs, quick, only, signal, report, progress } = context
     const rounds = runs ?? (quick ? 1 : runsDefault)
+    await measureProgramPauses(context, rounds)
     for (const bytes of quick ? sizes.quick : sizes.full) {
       for (const pace of quick ? paces.quick : paces.full) {
         const place = `${bytes / megabyte} MB, ${pace === Infinity ? 'flat out' : `${pace} calls/s`}`

@@ -1,0 +1,136 @@
+import { execFileSync, spawn } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
+import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { createServer, type AddressInfo } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { DatabaseSync } from 'node:sqlite'
+import { setTimeout as wait } from 'node:timers/promises'
+import { unlessAborted } from '@instar/core'
+import { createLocalNetwork } from '@instar/local-network'
+import { fixture } from '../fixture.js'
+import { measureCases } from '../measurement/cases.js'
+import { compare } from '../measurement/measurement.js'
+import { importFrom, ofOtherBuild } from '../other-build.js'
+import type { SuiteContext } from '../suite.js'
+
+interface Build {
+  readonly createLocalNetwork: typeof createLocalNetwork
+}
+
+const hourMs = 3_600_000
+
+/** Compares the pause of a program's upgrade with a restart by hand. The pause is the longest time between two successful answers. */
+export async function measureProgramPauses(context: SuiteContext, rounds: number): Promise<void> {
+  const { quick, against, signal, report } = context
+  const other = against === undefined ? undefined : await importFrom<Build>(against, 'local-network/dist/index.js')
+  const subjects = [
+    { name: 'restart by hand', build: undefined },
+    { name: 'upgrade', build: { createLocalNetwork } },
+    ...(other === undefined ? [] : [{ name: ofOtherBuild('upgrade'), build: other }])
+  ]
+  const share = quick ? 0.05 : 1
+  for (const [place, fill] of [
+    [`${2 * share} GB in ${41_000 * share} files`, fillFiles],
+    [`${share} GB in SQLite`, fillDatabase]
+  ] as const) {
+    const caseOf = (name: string): string => `program, ${place}: ${name}`
+    const samples = await measureCases(context, {
+      ...{ subjects, rounds, caseOf },
+      async measure({ build }) {
+        const data = await mkdtemp(join(tmpdir(), 'instar-bench-'))
+        try {
+          await fill(data, share)
+          execFileSync('sync')
+          return { pause: await (build === undefined ? restartByHand(data) : upgrade(build, data, signal)) }
+        } finally {
+          await rm(data, { recursive: true, force: true })
+        }
+      }
+    })
+    const baselines = ['restart by hand', ofOtherBuild('upgrade')]
+    compare({ suite: 'switch', samples, units: { pause: 'ms' }, baselines, caseOf }).forEach(report)
+  }
+}
+
+async function fillFiles(data: string, share: number): Promise<void> {
+  for (let folder = 0; folder < 410; folder++) {
+    await mkdir(`${data}/${folder}`)
+    for (let file = 0; file < 100 * share; file++) await writeFile(`${data}/${folder}/${file}`, randomBytes(50_000))
+  }
+}
+
+function fillDatabase(data: string, share: number): void {
+  const db = new DatabaseSync(join(data, 'rows.db'))
+  db.exec(`CREATE TABLE rows AS WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ${250_000 * share})
+    SELECT randomblob(4000) AS value FROM n; PRAGMA journal_mode = WAL`)
+  db.close()
+}
+
+async function restartByHand(data: string): Promise<number> {
+  const probe = createServer().listen(0, '127.0.0.1')
+  await once(probe, 'listening')
+  const { port } = probe.address() as AddressInfo
+  await once(probe.close(), 'close')
+  const start = () =>
+    spawn(process.execPath, [join(import.meta.dirname, 'program/main.js'), data, String(port)], { stdio: 'ignore' })
+  let program = start()
+  const stop = async () => program.kill() && once(program, 'exit')
+  return longestGap(`http://127.0.0.1:${port}`, async () => {
+    await stop()
+    program = start()
+  }).finally(stop)
+}
+
+async function upgrade(build: Build, adopt: string, signal: AbortSignal): Promise<number> {
+  const network = await build.createLocalNetwork({ classes: [fixture('busy-program')], adopt })
+  try {
+    const peer = network.addPeer('program')
+    await peer.start({ words: ['--allow-programs', '--http', '0'] })
+    await network.upgrade(peer, {
+      command: 'patch',
+      modules: [fixture('busy-program-next')],
+      schedule: 'manual',
+      stable: '1h'
+    })
+    await unlessStopped(peer.until('has rehearsed', ({ versions }) => versions.at(-1)?.rehearsed !== undefined, hourMs))
+    return await longestGap(peer.httpUrl, async () => {
+      await peer.control.approve(2)
+      await unlessStopped(peer.until('runs version 2', ({ running }) => running.version === 2, hourMs))
+    })
+  } finally {
+    await network.stop()
+  }
+
+  function unlessStopped(work: Promise<unknown>): Promise<unknown> {
+    return unlessAborted(work, signal, () => new Error('the benchmark was stopped'))
+  }
+}
+
+/** Calls the program without a break from shortly before `event` until the first answer after it. Returns milliseconds. */
+async function longestGap(url: string, event: () => Promise<void>): Promise<number> {
+  const ended = new AbortController()
+  const happening = wait(3000)
+    .then(event)
+    .finally(() => ended.abort(performance.now()))
+  // The error is thrown below, after the calls have ended.
+  happening.catch(() => undefined)
+  let longestMs = 0
+  for (let lastMs = Infinity; ;) {
+    await wait(1)
+    const isLast = ended.signal.aborted
+    if (isLast) await happening
+    // A failed call only makes the gap longer.
+    if (
+      (await fetch(`${url}/touch`)
+        .then(answer => answer.text())
+        .catch(() => '')) === 'null'
+    ) {
+      longestMs = Math.max(longestMs, performance.now() - lastMs)
+      lastMs = performance.now()
+      if (isLast) return longestMs
+    } else if (isLast && performance.now() - Number(ended.signal.reason) > 60_000)
+      throw new Error('the program does not answer')
+  }
+}
