@@ -2,7 +2,7 @@
 // upgrade, and whether the result survives a restart.
 
 import { describe, expect, it } from 'vitest'
-import type { HostPlan } from '../src/index.js'
+import type { Fact, HostPlan } from '../src/index.js'
 import { classUpgrade, twinUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -114,5 +114,35 @@ describe('an upgrade with a reverse transform', () => {
     const { simulation, peer } = start(() => fault, byCode)
     simulation.run(() => phaseOf(peer, 2) === 'failed')
     expect(announcedReason(peer)).toContain('could not roll back to version 1')
+  })
+})
+
+describe('a predicted pause of 40 ms, where callers can wait for 30 ms,', () => {
+  function publish(pauseMs: number) {
+    const simulation = new Simulation({ peers: 1, seed: 1, config: () => ({ holdMs: 30 }) })
+    const peer = simulation.peers[0]!
+    peer.boot()
+    for (const { descriptor } of versions(2, version => ({ classes: [classUpgrade(version, { needs: { pauseMs } })] })))
+      simulation.publish(descriptor)
+    simulation.run(() => peer.isSettledAt(2) || announcedReason(peer)?.includes('that callers can wait') === true)
+    return { simulation, peer }
+  }
+
+  it.each<Fact>([
+    { fact: 'operator', word: 'approve', version: 2 },
+    {
+      fact: 'policy',
+      set: { windows: [{ days: ['thu'], from: '00:05', to: '00:40', zone: 'UTC' }] },
+      unset: []
+    }
+  ])('waits for an approval or a maintenance window ($fact)', fact => {
+    const { simulation, peer } = publish(39)
+    expect(phaseOf(peer, 2)).toBe('waiting')
+    peer.input(fact)
+    simulation.run(() => peer.isSettledAt(2))
+  })
+
+  it('does not wait if the author has allowed it', () => {
+    expect(publish(40).peer.state.running).toBe(2)
   })
 })

@@ -172,15 +172,14 @@ describe('a class with directory state', () => {
     })
   })
 
-  it('does not open if its directory is missing or was replaced by a link', async () => {
+  it('does not open if its directory is missing or was replaced by a relative link', async () => {
     await start([v1])
-    const [name] = await files()
-    const path = join(directory, 'state-1/files', name!)
+    const path = join(directory, 'state-1/data')
     await object.close()
     await rename(path, `${path}-away`)
     const reopened = createTestObject({ versions: [v1], directory })
     await expect(reopened).rejects.toMatchObject({ code: 'StateDamaged' })
-    await symlink(`${path}-away`, path)
+    await symlink('data-away', path)
     await expect(createTestObject({ versions: [v1], directory })).rejects.toMatchObject({ code: 'StateDamaged' })
     await rm(path)
     await rename(`${path}-away`, path)
@@ -200,10 +199,10 @@ describe('an upgrade of a class with directory state', () => {
     expect(await object.at(2, cards).all()).toEqual(['one', 'two', 'three'])
     await object.crash()
     expect(await object.at(2, cards).all()).toEqual(['one', 'two', 'three'])
-    expect(await files()).toHaveLength(2)
+    expect(await files()).toHaveLength(1)
     expect(await object.host.keepStates([])).toEqual([])
     await expect.poll(() => object.host.stats().cleaning).toBe(false)
-    expect(await files()).toHaveLength(1)
+    expect(await files()).toHaveLength(0)
   })
 
   it('keeps the old directory and can roll back to it', async () => {
@@ -211,7 +210,7 @@ describe('an upgrade of a class with directory state', () => {
     await object.at(1, notes).add('one')
     await object.upgrade()
     await object.at(2, cards).add('lost')
-    expect(await files()).toHaveLength(2)
+    expect(await files()).toHaveLength(1)
     await object.rollBack(1)
     expect(await object.at(1, notes).all()).toEqual(['one'])
     expect(await object.at(1, notes).add('two')).toBe(2)

@@ -39,11 +39,16 @@ function addOne(upgrade: Command, words: Words): void {
     .examples(`instar upgrade ${words.name}`, `instar upgrade ${words.name} 2 --data ./one`)
     .run(async (io, target: HoldTarget, options: PeerOptions & WriteOptions) => {
       const isDry = options.dryRun === true
-      await withPeer(options, io, async client => (isDry ? client.status() : client[words.name](target)))
+      const warnings = await withPeer(options, io, async client => {
+        const status = await client.status()
+        if (!isDry) await client[words.name](target)
+        return words.name === 'resume' ? status.warnings : undefined
+      })
       const what = target === 'all' ? 'Every version' : `v${target}`
-      io.result({ [words.name]: target, dryRun: isDry }, () =>
-        isDry ? `Dry run: ${words.done(what)}.` : `${words.done(what)}.`
-      )
+      io.result({ [words.name]: target, dryRun: isDry, warnings }, () => [
+        isDry ? `Dry run: ${words.done(what)}.` : `${words.done(what)}.`,
+        ...(warnings ?? []).map(each => `Warning: ${each}`)
+      ])
     })
   addPeerOptions(addDryRunOption(command))
 }

@@ -6,6 +6,7 @@ import type { TestVersions } from './test-plans.js'
 export function testProgram(versions: TestVersions, port: number | undefined): ProgramControl | undefined {
   if (versions.every(each => (each.instar === 'class' ? each : each.to).program === undefined)) return undefined
   return ({ action }) => {
+    if (action === 'occupy') return Promise.resolve(undefined)
     if (action === 'start' && port !== undefined) return Promise.resolve(port)
     const what =
       'A test object does not start or upgrade programs: start one version yourself, and pass `programPort` and `start`.'

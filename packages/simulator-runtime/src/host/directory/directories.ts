@@ -3,7 +3,7 @@
 
 import { lstatSync, readlinkSync } from 'node:fs'
 import { chmod, lstat, mkdir, open, readdir, rename, rm, writeFile } from 'node:fs/promises'
-import { basename, join, resolve } from 'node:path'
+import { basename, isAbsolute, join, resolve } from 'node:path'
 import { closing, errorCodeOf, InstarError, invariant, unlessMissing } from '@instar/core'
 
 const folder = 'files'
@@ -22,9 +22,12 @@ export interface Occupant {
 /** Returns the path that a program gets as `{data}`, and a class as `ctx.directory`. A link leads to a folder that was adopted in place. */
 export function dataFolderOf(stateDirectory: string): string {
   const path = resolve(stateDirectory, 'data')
-  return lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() === true
-    ? resolve(stateDirectory, readlinkSync(path))
-    : path
+  if (lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() !== true) return path
+  const target = readlinkSync(path)
+  // A confined class cannot create a link, but it could move a relative one here from its files, and so reach other folders.
+  if (!isAbsolute(target))
+    throw new InstarError('StateDamaged', `The link ${path} must name an absolute path: correct it.`)
+  return target
 }
 
 /** Whether an entry at the top of the data folder belongs to the service. Other entries are never copied, moved or deleted. */

@@ -2,7 +2,6 @@ import type { StateMeta } from '@instar/core'
 import { occupy } from '../directory/data-folder.js'
 import { makeDirectory } from '../directory/directories.js'
 import type { ApplyPlanInit } from '../open/apply-plan-init.js'
-import type { TransformWork } from '../open/transform.js'
 import type { ProgramRequest } from './program-request.js'
 
 /**
@@ -22,7 +21,7 @@ export async function useFilesOf(
 export function migration(
   { programs, directory }: ApplyPlanInit,
   request: Extract<ProgramRequest, { readonly to: string }>
-): TransformWork {
+): () => Promise<void> {
   return async () => {
     await (programs?.(request) ?? makeDirectory(directory, request.to))
   }
