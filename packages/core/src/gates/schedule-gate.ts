@@ -52,6 +52,7 @@ export function isBlockedHere(state: PeerState, version: number, now: Now): bool
     if (each.lack !== undefined || each.neededConfig !== undefined || each.isBuildSlow) return true
     // A peer on hold still serves the version, and other peers must wait for that.
     if (each.version < version || (each.phase !== 'introduced' && each.phase !== 'waiting')) return false
+    if (!downtimeGate(state, each).open) return true
     const schedule = scheduleOf(state, version)
     return (
       schedule !== undefined && (!policyGate(state, each, schedule, now).open || lacksApproval(state, each, schedule))
