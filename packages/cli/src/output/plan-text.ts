@@ -17,7 +17,7 @@ export function planText(plan: UpgradePlan, output: Output): Lines {
 }
 
 /** Returns the part of a plan that says what each peer will do, and what delays it. */
-export function peerPlanText({ peers, stateBytes, blockers }: UpgradePlan, output: Output): Lines {
+export function peerPlanText({ peers, stateBytes, blockers, warnings = [] }: UpgradePlan, output: Output): Lines {
   const shown = [...peers].sort((a, b) => b.blockers.length - a.blockers.length).slice(0, peerRowsMax)
   return [
     output.table(
@@ -26,7 +26,7 @@ export function peerPlanText({ peers, stateBytes, blockers }: UpgradePlan, outpu
     ),
     ...(peers.length > shown.length ? [`and ${peers.length - shown.length} more: list all with --json`] : []),
     ...(stateBytes === undefined ? [] : ['', `The state of this peer now has ${toSizeWords(stateBytes)}.`]),
-    ...(plan.warnings ?? []).map(each => `Warning: ${each}`),
+    ...warnings.map(each => `Warning: ${each}`),
     ...(blockers.length === 0 ? [] : ['', ...blockers.map(each => output.style('red', `! ${each}`))])
   ]
 }
