@@ -34,7 +34,8 @@ test('a program is adopted, released, repaired and reverted without a module', {
   expect(await http(peer, '/')).toBe('one adopted')
 
   expect(await author.fail(1, `release broken ${quickly}`)).toContain('Version 2 failed at peer')
-  await author.succeed(`release two ${quickly}`)
+  // No new code runs before the switch, so the probation does not apply.
+  expect(await author.succeed('release two --yes --stable 0s --probation 1h')).not.toMatch(/probation|R13|test process/)
   expect(await http(peer, '/')).toBe('two adopted')
   await author.succeed('upgrade verify 3 --files two')
   await author.fail(1, 'upgrade verify 3 --files one')

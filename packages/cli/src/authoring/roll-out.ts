@@ -2,8 +2,8 @@ import {
   entryOf,
   findLineage,
   InstarError,
-  isFailurePhase,
   lacksUpgrade,
+  reportsFailure,
   supersederOf,
   type VersionLog
 } from '@instar/core'
@@ -25,7 +25,9 @@ export function admittedPeersOf(status: PeerStatus): readonly PeerProgress[] {
   const versions = status.versions.flatMap(({ version, phase, reason, trial }): PeerProgress['versions'] => {
     if (trial?.failure !== undefined) return [{ version, phase, reason: trial.failure, hasFailed: true }]
     if (phase !== 'committed') return [{ version, phase, reason }]
-    return version === running && crashLoop !== undefined ? [{ version, phase, reason: crashLoop }] : []
+    return version === running && crashLoop !== undefined
+      ? [{ version, phase, reason: crashLoop, hasFailed: true }]
+      : []
   })
   const self = { ...status, running, versions, reachable: true }
   return [...(status.joined ? [self] : []), ...status.peers.filter(each => each.admitted)]
@@ -38,12 +40,7 @@ export function livePeersOf(status: PeerStatus): readonly PeerProgress[] {
 
 /** Describes how a version has failed at a peer, or returns undefined. */
 export function failureAt({ peer, versions }: PeerProgress, version: number): string | undefined {
-  // A peer announces a committed version only while that version keeps crashing.
-  const failed = versions.find(
-    ({ phase, ...each }) =>
-      each.version === version &&
-      (isFailurePhase(phase) || each.hasFailed === true || ['rollingBack', 'withdrawn', 'committed'].includes(phase))
-  )
+  const failed = versions.find(each => each.version === version && reportsFailure(each))
   if (failed === undefined) return undefined
   return `Version ${version} failed at peer ${shortPeer(peer)}: ${(failed.reason ?? failed.phase).replace(/\.$/, '')}`
 }
@@ -67,7 +64,8 @@ export interface BadVersion {
 
 /** Returns the bad versions that no version supersedes, lowest first. A version no longer counts once the local peer is past it. */
 export function badVersionsOf(log: VersionLog, status: PeerStatus): readonly BadVersion[] {
-  const peers = livePeersOf(status)
+  // A failure still counts if its peer has gone silent, because the version may be the cause.
+  const peers = admittedPeersOf(status)
   return log.slice(Math.max(1, status.floor - 1)).flatMap(({ version }) => {
     const cause = haltOf(status, version) ?? peers.map(each => failureAt(each, version)).find(Boolean)
     return cause === undefined || supersederOf(log, version) !== undefined ? [] : [{ version, cause }]

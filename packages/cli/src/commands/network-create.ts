@@ -20,7 +20,7 @@ import { openWords } from './network-policy.js'
 import { buildClass } from '../authoring/build-class.js'
 import { assertOutside, buildFolder } from '../authoring/program-folder.js'
 import type { Io } from '../io.js'
-import { keysDefaultHelp, keysDirectoryOf } from '../options/keystore.js'
+import { keysDefault, keysDefaultHelp, keysDirectoryOf } from '../options/keystore.js'
 import { addProgramOptions, programSettingsOf, type ProgramOptions } from '../options/program.js'
 
 interface Options extends AdoptOptions, JsonOptions, WriteOptions, NewPassphraseOptions, ProgramOptions {
@@ -111,6 +111,8 @@ async function create(run: readonly string[], options: Options, io: Io): Promise
       if (options.adopt !== undefined) await rm(stateFolderOf(directory), { recursive: true, force: true })
       throw thrown
     })
+  // The keys often lie in the folder of a project, and must not get into its repository.
+  if (options.keys === keysDefault) await writeFile(resolve(io.cwd, options.keys, '.gitignore'), '*\n')
   // The operator of the first peer has typed the program's command, which is consent to run it.
   if (options.program !== undefined)
     await writeFile(join(directory, 'config.json'), '{ "allowPrograms": true }\n', { mode: 0o600 })

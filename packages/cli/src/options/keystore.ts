@@ -11,11 +11,13 @@ export interface KeystoreOptions extends PeerOptions, PassphraseOptions {
   readonly keystore?: Keystore
 }
 
-export const keysDefaultHelp = '(default: $INSTAR_KEYS, or .instar-keys in this folder)'
+export const keysDefault = '.instar-keys'
+
+export const keysDefaultHelp = `(default: $INSTAR_KEYS, or ${keysDefault} in this folder)`
 
 /** Returns the folder of the keys as the user would type it, for the commands that have a default. */
 export function keysDirectoryOf(options: { readonly keys?: string }, io: Io): string {
-  return options.keys ?? io.env['INSTAR_KEYS'] ?? '.instar-keys'
+  return options.keys ?? io.env['INSTAR_KEYS'] ?? keysDefault
 }
 
 export function addKeystoreOptions(command: Command): Command {

@@ -51,7 +51,7 @@ export function addUpgradeOptions(command: Command): Command {
     )
     .duration(
       '--probation <duration>',
-      'how long a peer watches the newly loaded code for crashes before it serves the version',
+      'how long a peer watches a newly loaded future simulation object before it serves the version',
       '1m'
     )
     .option(

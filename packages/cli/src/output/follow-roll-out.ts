@@ -82,7 +82,8 @@ function obstacleOf(log: VersionLog, status: PeerStatus, pending: readonly PeerP
       next: 'See instar upgrade status.',
       isSettled: true
     }
-  const next = 'Release a fix with instar release, or take the version back with instar revert.'
+  const revert = log.at(-1)?.descriptor.reverts ? '' : ', or take the version back with instar revert'
+  const next = `Release a fix with instar release${revert}.`
   const needed = log.map(each => each.version).filter(each => supersederOf(log, each) === undefined)
   for (const at of pending) {
     const { peer, running, floor } = at

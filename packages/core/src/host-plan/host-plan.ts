@@ -47,7 +47,12 @@ export interface HostPlan {
  */
 export type Rollback =
   | { readonly by: 'copy'; readonly to: number }
-  | { readonly by: 'exact'; readonly object: ObjectPlan }
+  | {
+      readonly by: 'exact'
+      readonly object: ObjectPlan
+      /** Set if a patch repairs the old code. The host does not load that code, because even its import may crash the process. */
+      readonly isRepaired?: true
+    }
   | { readonly by: 'transform' }
 
 /** Code that can call other peers. */

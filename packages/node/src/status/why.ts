@@ -158,8 +158,7 @@ function blockedWords(state: Readonly<PeerState>, { version, phase, reason }: Ve
     const progress = state.versions.get(earlier)
     if (progress === undefined || progress.phase === 'committed' || supersederOf(state.log, earlier) !== undefined)
       continue
-    const hasFailed =
-      isFailurePhase(progress.phase) || progress.phase === 'withdrawn' || progress.trial?.failure !== undefined
+    const hasFailed = isFailurePhase(progress.phase) || progress.trial?.failure !== undefined
     if (hasFailed || state.halted.has(earlier))
       return `It is blocked by version ${earlier}, which ${hasFailed ? 'has failed here' : 'is halted'}. The authors can supersede both with \`instar release\`, or try again with \`instar resume ${earlier}\`.`
     if (earlier > state.running && reason === undefined && state.walk === undefined)

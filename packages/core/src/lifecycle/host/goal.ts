@@ -1,6 +1,6 @@
 import { isSameJson } from '../../codec/json.js'
 import { invariant } from '../../errors.js'
-import type { ClassUpgrade } from '../../descriptor/descriptor.js'
+import { isOnSameState, type ClassUpgrade } from '../../descriptor/descriptor.js'
 import {
   codeOfPlan,
   programsOfPlan,
@@ -17,6 +17,7 @@ import { contractIdsAt } from '../../version-log/same-contract.js'
 import {
   chainIdPrefix,
   classAt,
+  entryOf,
   upgradeAt,
   versionBefore,
   upgradePathTo,
@@ -211,7 +212,17 @@ function rollbackTo(state: PeerState, lineage: Lineage, { codeVersion, upgrade }
   if (upgrade.back === 'transform') return { by: 'transform' }
   const before = classAt(state.log, lineage, rollbackTargetOf(state, codeVersion))
   if (effectiveBack(state, codeVersion, upgrade) === 'copy') return { by: 'copy', to: before.codeVersion }
-  return { by: 'exact', object: objectPlan(state, before) }
+  const isRepaired = isPatchOfBadCode(state, codeVersion) || undefined
+  return { by: 'exact', object: objectPlan(state, before), ...defined({ isRepaired }) }
+}
+
+/** Whether the version is a patch here, and supersedes the code that it replaces. */
+export function isPatchOfBadCode(state: PeerState, version: number): boolean {
+  const { log, lineage } = state
+  const upgrade = lineage && upgradeAt(log, lineage, version)
+  if (lineage === undefined || upgrade === undefined || !isOnSameState(upgrade)) return false
+  const { codeVersion } = classAt(log, lineage, rollbackTargetOf(state, version))
+  return entryOf(log, version).descriptor.supersedes.includes(codeVersion)
 }
 
 function pastPlans(state: PeerState, lineage: Lineage, goal: Goal): SimulationPlan[] {

@@ -2,7 +2,7 @@ import { durationWords } from '../../descriptor/duration-words.js'
 import { healthGate } from '../../gates/health-gate.js'
 import { trustGate } from '../../gates/trust-gate.js'
 import type { HostPlan, SwitchStage } from '../../host-plan/host-plan.js'
-import { classAt } from '../../version-log/version-log.js'
+import { classAt, upgradeAt } from '../../version-log/version-log.js'
 import { ensureBundle } from '../introduce/bundles.js'
 import { backoffMs, isFinalFailure, type Timing } from '../config.js'
 import { isBeingBuilt } from '../introduce/building.js'
@@ -126,7 +126,10 @@ function reached(turn: Turn, goal: Goal): void {
       }
       progress.watchedMonoMs = turn.now.monoMs
       progress.attempt = 0
-      setPhase(turn, version, 'probation')
+      // Only a future simulation object runs new code before the upgrade. Without one, a probation would watch the old code.
+      const hasNewCode =
+        state.lineage !== undefined && upgradeAt(state.log, state.lineage, version)?.future !== undefined
+      setPhase(turn, version, hasNewCode ? 'probation' : 'introduced')
     } else if (isSwitching(phase) && phase !== 'rollingBack' && version === goal.object) {
       recordUpgradeTo(turn, version)
     } else if (phase === 'rollingBack' && goal.rollBack) {

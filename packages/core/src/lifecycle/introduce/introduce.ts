@@ -1,12 +1,12 @@
-import type { ClassUpgrade } from '../../descriptor/descriptor.js'
+import { isOnSameState, type ClassUpgrade } from '../../descriptor/descriptor.js'
 import { durationWords } from '../../descriptor/duration-words.js'
 import type { HostPlan } from '../../host-plan/host-plan.js'
 import { loadingGates } from '../../gates/all-gates.js'
-import { supersederOf, upgradeAt } from '../../version-log/version-log.js'
+import { classAt, supersederOf, upgradeAt } from '../../version-log/version-log.js'
 import { maybeMarkBuildAsSlow } from './building.js'
 import { ensureClass, ensureFunctions } from './bundles.js'
 import { backoffMs, isFinalFailure } from '../config.js'
-import { isServableBefore, planBack, planOf } from '../host/goal.js'
+import { isPatchOfBadCode, isServableBefore, planBack, planOf } from '../host/goal.js'
 import { refusedProgram } from '../host/programs.js'
 import { rollbackTargetOf } from '../versions/history.js'
 import { failIntroduction, isLeftOut, isLeftOutPermanently, maybeServeAgain } from './probation.js'
@@ -88,7 +88,7 @@ function introduce(turn: Turn, progress: VersionProgress): void {
   maybeServeAgain(turn, progress)
   if (progress.phase === 'known') {
     if (!isClear(turn, progress, 'fetch')) return
-    progress.isRehearsed = false
+    progress.isRehearsed = upgrade !== undefined && changesOnlyFiles(state, upgrade)
     progress.ramp = undefined
     progress.probation.crashesBefore = recentCrashes(state, now.monoMs).length
     setPhase(turn, version, upgrade === undefined ? 'introducing' : 'fetching')
@@ -101,7 +101,13 @@ function introduce(turn: Turn, progress: VersionProgress): void {
       missing?.cause === undefined
         ? 'its bundle is being fetched'
         : `its bundle could not be fetched: ${missing.cause}; trying other peers`
-    if (missing === undefined) setPhase(turn, version, 'rehearsing', { reason: 'loading its bundle in a test process' })
+    if (missing === undefined)
+      setPhase(
+        turn,
+        version,
+        'rehearsing',
+        progress.isRehearsed ? {} : { reason: 'loading its bundle in a test process' }
+      )
   }
   if (progress.phase === 'rehearsing' && progress.effect === undefined) {
     // Wait if this peer refuses to run the external program of this or an earlier version. Without that program, the rehearsal would fail,
@@ -126,6 +132,13 @@ function introduce(turn: Turn, progress: VersionProgress): void {
     }
   }
   if (progress.phase === 'probation') watch(turn, progress, upgrade?.probationMs ?? 0)
+}
+
+/** Whether an upgrade only replaces a program's files or commands. The host already runs its module, so a test load would show nothing. */
+function changesOnlyFiles({ log, lineage, running }: PeerState, upgrade: ClassUpgrade): boolean {
+  if (lineage === undefined || upgrade.program === undefined || !isOnSameState(upgrade)) return false
+  const { bundle, program } = classAt(log, lineage, running).upgrade
+  return upgrade.bundle === bundle && upgrade.program.config.every(name => program?.config.includes(name))
 }
 
 /** Whether no simulation object can serve the version before the upgrade. The peer then has nothing to load, and skips the probation. */
@@ -188,7 +201,8 @@ function rehearse(turn: Turn, progress: VersionProgress): void {
     // These plans run in order on one state, which is initially empty. The first plan runs the old version and also serves the new version.
     // The second plan upgrades. A third plan tests the rollback, if the upgrade has a reverse transform.
     plans: [
-      old,
+      // The code that a patch repairs must not fail the patch's rehearsal.
+      ...(isPatchOfBadCode(state, version) ? [] : [old]),
       planOf(state, { object: version, high: version, low: before, rollBack: false }, 0),
       ...reversed(state, version, before, old)
     ]

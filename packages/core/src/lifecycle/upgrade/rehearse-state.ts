@@ -39,11 +39,12 @@ export function rehearseBeforeUpgrade(turn: Turn, progress: VersionProgress): st
   // Skip the rehearsal if the host keeps crashing. Only a running host can copy the state, and a failed upgrade would disturb no calls
   // anyway.
   if (state.host.status === 'down' && isLooping(turn)) return undefined
-  if (rehearsal.effect !== undefined) return 'testing its transform on a copy of the state (R13)'
+  const hasTransform = state.lineage !== undefined && upgradeAt(state.log, state.lineage, version)?.transform !== 'none'
+  const subject = hasTransform ? 'its transform' : 'the new release'
+  const onCopy = `on a copy of the state${hasTransform ? ' (R13)' : ''}`
+  if (rehearsal.effect !== undefined) return `testing ${subject} ${onCopy}`
   const tried =
-    rehearsal.cause === undefined
-      ? undefined
-      : `its transform could not be tried yet: ${rehearsal.cause}; it is retried`
+    rehearsal.cause === undefined ? undefined : `${subject} could not be tried yet: ${rehearsal.cause}; it is retried`
   if (now.monoMs < rehearsal.retryMonoMs) {
     wakeAtMono(turn, rehearsal.retryMonoMs)
     return tried
@@ -51,8 +52,7 @@ export function rehearseBeforeUpgrade(turn: Turn, progress: VersionProgress): st
   // Do not rehearse while the trust or health gate is closed. The caller reports the closed gate.
   if (!trustGate(state, version, now).open || !healthGate(state, version, now).open) return tried
   const plan = rehearsalPlan(state, version, now)
-  if ('refused' in plan)
-    return tried ?? `its transform has yet to be tried on a copy of the state (R13): ${plan.refused}`
+  if ('refused' in plan) return tried ?? `${subject} has yet to be tried ${onCopy}: ${plan.refused}`
   rehearsal.effect = nextEffectId(turn)
   const { back, roundTrip } = plan
   turn.effects.push({
@@ -62,7 +62,7 @@ export function rehearseBeforeUpgrade(turn: Turn, progress: VersionProgress): st
     plan: plan.plan,
     ...defined({ back, roundTrip })
   })
-  return tried ?? 'testing its transform on a copy of the state (R13)'
+  return tried ?? `testing ${subject} ${onCopy}`
 }
 
 /** Whether the upgrade or its rollback runs the author's code over the whole state. */

@@ -78,7 +78,7 @@ export async function loadCode(plan: HostPlan, load: (ref: CodeRef) => Promise<u
   // Import the old class now, because rolling back a twin upgrade reuses this process and needs the class to be loaded (§8).
   let readByOld: ReadEntry | undefined
   let old: LoadedCode['old']
-  if (plan.rollback?.by === 'exact') {
+  if (plan.rollback?.by === 'exact' && plan.rollback.isRepaired !== true) {
     const before = plan.rollback.object
     const { contract, config, readEntry } = await read(before, `${plan.className} version ${before.version}`, each =>
       plannedClass(each, before)
