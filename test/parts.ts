@@ -17,8 +17,7 @@ const quick = ['test/{demo,docs,http,programs}.test.ts']
 
 /** Files that `npm run test:slow` runs only in `.ci/long`, because the main job has no time for them. `npm run test:all` always runs them. */
 const long = [
-  'test/{careless-rotation,copied-directory,first-steps,many-known-peers}.test.ts',
-  'test/{needs-a-person,round-trip,scheduling-functions}.test.ts'
+  'test/{careless-rotation,copied-directory,many-known-peers,needs-a-person,round-trip,scheduling-functions}.test.ts'
 ]
 
 /** Returns the test files that vitest skips with `--mode quick` or `--mode slow`. No file runs in both modes. */

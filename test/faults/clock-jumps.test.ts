@@ -11,13 +11,13 @@ import { createLocalNetwork, type LocalNetwork, type LocalPeer, type PublishInit
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { createCallers } from '../fixtures/ledger/callers.js'
 import { fixtureModule } from '../fixtures/modules.js'
-import { runsEverything } from '../fixtures/selection.js'
+import { allOrOne, runsEverything } from '../fixtures/selection.js'
 import { createFakedClock, whatClocksLack, type FakedClock } from './faked-clock.js'
 import { recover, hasUpgraded, isServing, phaseOf, type Goal } from './recover.js'
 import { inPhases, reaches } from './moments.js'
 
-const lacks = runsEverything ? await whatClocksLack() : 'they run in the long job'
-if (runsEverything && lacks !== undefined) console.warn(`Tests with clock jumps are skipped: ${lacks}.`)
+const lacks = await whatClocksLack()
+if (lacks !== undefined) console.warn(`Tests with clock jumps are skipped: ${lacks}.`)
 
 const modules = ['ledger/v2', 'ledger/v2-entries', 'ledger/v2-twin']
 const days = { forward: 1, back: -1 } as const
@@ -63,7 +63,7 @@ describe.runIf(lacks === undefined)('a clock that jumps a day', () => {
     await peer.control.approve(2)
   }
 
-  it.each(modules)(
+  it.each(allOrOne(modules))(
     'in each phase of the upgrade to %s does not stop it, and no acknowledged call is lost',
     async module => {
       const proposal = await build({ modules: [fixtureModule(module)] })
@@ -71,8 +71,8 @@ describe.runIf(lacks === undefined)('a clock that jumps a day', () => {
       const template = join(network.directory, 'template')
       await cp(peer.dataDirectory, template, { recursive: true })
       const results: string[] = []
-      for (const moment of inPhases) {
-        for (const direction of directions) {
+      for (const moment of allOrOne(inPhases, each => each === 'trial')) {
+        for (const direction of allOrOne(directions)) {
           await peer.stop()
           await rm(peer.dataDirectory, { recursive: true })
           await cp(template, peer.dataDirectory, { recursive: true })
@@ -105,7 +105,7 @@ describe.runIf(lacks === undefined)('a clock that jumps a day', () => {
     }
   )
 
-  it.each(directions)(
+  it.runIf(runsEverything).each(directions)(
     '%s while the peer waits for an approval does not start the upgrade; only the approval starts it',
     async direction => {
       await network.publish(peer, await build({}))
@@ -123,31 +123,37 @@ describe.runIf(lacks === undefined)('a clock that jumps a day', () => {
     }
   )
 
-  it.each(directions)('%s during a trial does not commit the version early, nor stop the trial', async direction => {
-    // Version 2 receives no calls, so the peer commits it when the `idle-commit` period ends.
-    const proposal = await build({ stable: '100ms', health: `min-calls:1000,idle-commit:${span},timeout:1h` })
-    await publishAndApprove(proposal)
-    await peer.until('is on trial', status => phaseOf(status) === 'trial' && isServing(status))
-    const begunMs = performance.now()
-    await peer.stop()
-    await clock.setDays(days[direction])
-    await start()
-    await recover(peer, hasCommitted, direction)
-    expect(performance.now() - begunMs).toBeGreaterThan(spanMs / 2)
-  })
+  it.runIf(runsEverything).each(directions)(
+    '%s during a trial does not commit the version early, nor stop the trial',
+    async direction => {
+      // Version 2 receives no calls, so the peer commits it when the `idle-commit` period ends.
+      const proposal = await build({ stable: '100ms', health: `min-calls:1000,idle-commit:${span},timeout:1h` })
+      await publishAndApprove(proposal)
+      await peer.until('is on trial', status => phaseOf(status) === 'trial' && isServing(status))
+      const begunMs = performance.now()
+      await peer.stop()
+      await clock.setDays(days[direction])
+      await start()
+      await recover(peer, hasCommitted, direction)
+      expect(performance.now() - begunMs).toBeGreaterThan(spanMs / 2)
+    }
+  )
 
-  it.each(directions)('%s while an old version is unused does not delay its retirement', async direction => {
-    const proposal = await build({ retireAfter: span })
-    const callers = createCallers()
-    const load = callers.start(peer, 2)
-    await publishAndApprove(proposal)
-    await peer.until('has committed', hasCommitted)
-    await load.stop()
-    const calledMs = performance.now()
-    await clock.setDays(days[direction])
-    await peer.until('has retired version 1', hasRetired)
-    expect(performance.now() - calledMs).toBeGreaterThan(spanMs / 2)
-    await callers.add(peer, 2)
-    await callers.check(peer, direction)
-  })
+  it.runIf(runsEverything).each(directions)(
+    '%s while an old version is unused does not delay its retirement',
+    async direction => {
+      const proposal = await build({ retireAfter: span })
+      const callers = createCallers()
+      const load = callers.start(peer, 2)
+      await publishAndApprove(proposal)
+      await peer.until('has committed', hasCommitted)
+      await load.stop()
+      const calledMs = performance.now()
+      await clock.setDays(days[direction])
+      await peer.until('has retired version 1', hasRetired)
+      expect(performance.now() - calledMs).toBeGreaterThan(spanMs / 2)
+      await callers.add(peer, 2)
+      await callers.check(peer, direction)
+    }
+  )
 })

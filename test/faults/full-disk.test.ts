@@ -6,7 +6,7 @@ import { cp } from 'node:fs/promises'
 import type { LocalNetwork, LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { createCallers } from '../fixtures/ledger/callers.js'
-import { runsEverything } from '../fixtures/selection.js'
+import { allOrOne } from '../fixtures/selection.js'
 import { canMount, mountSmallDisk } from '../fixtures/small-disk.js'
 import { recover, hasUpgraded, isServing, phaseOf, type Goal } from './recover.js'
 import { inPhases, reaches } from './moments.js'
@@ -16,7 +16,11 @@ import { rollBackFrom } from './windows.js'
 const diskMebibytes = 64
 
 const ways = [
-  ...['ledger/v2', 'ledger/v2-entries', 'ledger/v2-twin'].map(module => ({ module, moments: inPhases, back: false })),
+  ...['ledger/v2', 'ledger/v2-entries', 'ledger/v2-twin'].map(module => ({
+    module,
+    moments: allOrOne(inPhases, moment => moment === 'preparing'),
+    back: false
+  })),
   { module: 'ledger/v2-twin', moments: ['trial', 'rollingBack', 'rolledBack'], back: true }
 ]
 
@@ -27,7 +31,7 @@ const saysSo: Goal = ({ problems, versions }) =>
 const hasRolledBack: Goal = status => phaseOf(status) === 'rolledBack' && isServing(status)
 const afterSwitch = new Set(['trial', 'rollingBack', 'rolledBack'])
 
-describe.runIf(runsEverything && canMount).each(ways)(
+describe.runIf(canMount).each(allOrOne(ways))(
   'the disk is full on the way to $module, and back: $back',
   ({ module, moments, back }) => {
     let network: LocalNetwork

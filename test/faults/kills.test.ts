@@ -4,7 +4,7 @@
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { hostsOf, killNow } from '../fixtures/processes.js'
-import { runsEverything } from '../fixtures/selection.js'
+import { allOrOne, runsEverything } from '../fixtures/selection.js'
 import type { Callers } from '../fixtures/ledger/callers.js'
 import { recover, hasUpgraded } from './recover.js'
 import { randomOf, seed } from './seed.js'
@@ -24,7 +24,7 @@ const every = Number(process.env['INSTAR_KILLS_EVERY'] ?? '1')
 
 const everyWindow = { ...windows, ...rollbackModes }
 
-describe.runIf(runsEverything).each(Object.entries(everyWindow))('%s:', (name, window) => {
+describe.each(allOrOne(Object.entries(everyWindow)))('%s:', (name, window) => {
   let stage: Stage
   let tried = 0
   let passed = 0
@@ -71,7 +71,10 @@ describe.runIf(runsEverything).each(Object.entries(everyWindow))('%s:', (name, w
         (Object.keys(victims) as Victim[]).map(victim => ({ moment, side, victim, who: victims[victim] }))
       )
   )
-  const chosen = cells.filter((_, i) => (i + Math.floor(i / 3)) % every === 0)
+  const chosen = allOrOne(
+    cells.filter((_, i) => (i + Math.floor(i / 3)) % every === 0),
+    ({ moment, victim }) => moment === 'running@2' && victim === 'kill-all'
+  )
   it.each(chosen)('$who killed $side $moment', async ({ moment, side, victim }) => {
     tried++
     const word = `${victim}:${side}:${moment}`
@@ -82,7 +85,7 @@ describe.runIf(runsEverything).each(Object.entries(everyWindow))('%s:', (name, w
     passed++
   })
 
-  it.each(Array.from({ length: randomKills }, (_, i) => i + 1))(
+  it.runIf(runsEverything).each(Array.from({ length: randomKills }, (_, i) => i + 1))(
     `a kill at a random moment, seed ${seed}: %i`,
     async n => {
       tried++

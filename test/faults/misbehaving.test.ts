@@ -9,7 +9,7 @@ import { afterAll, afterEach, describe, expect, it } from 'vitest'
 import { createCallers } from '../fixtures/ledger/callers.js'
 import { misbehaviours } from '../fixtures/ledger/misbehaviour.js'
 import { fixtureModule } from '../fixtures/modules.js'
-import { runsEverything } from '../fixtures/selection.js'
+import { allOrOne } from '../fixtures/selection.js'
 import { recover, hasUpgraded, isServing, phaseOf } from './recover.js'
 
 let network: LocalNetwork
@@ -35,38 +35,42 @@ const cells = [
   { module: 'ledger/v2-twin-misbehaves', when: 'beside calls' }
 ]
 const given = ['failed', 'introduceFailed']
+const faults = allOrOne(misbehaviours, what => what === 'exits')
 
-describe.runIf(runsEverything).each(cells)('the transform of $module, $when', ({ module, when }) => {
-  const results: string[] = []
-  afterAll(() => {
-    console.log(`${module}, ${when}: ${misbehaviours.length} tried, ${results.length} passed\n${results.join('\n')}`)
-  })
+describe.each(allOrOne(cells, ({ when }) => when === 'for real'))(
+  'the transform of $module, $when',
+  ({ module, when }) => {
+    const results: string[] = []
+    afterAll(() => {
+      console.log(`${module}, ${when}: ${faults.length} tried, ${results.length} passed\n${results.join('\n')}`)
+    })
 
-  it.each(misbehaviours)('%s: no acknowledged call is lost, and the upgrade completes afterwards', async what => {
-    network = await createLocalNetwork({ classes: [fixtureModule('ledger/v1')] })
-    const peer = network.addPeer('peer')
-    await peer.start({ timing, env: { NODE_ENV: `planted: ${what}${when === 'for real' ? ' for real' : ''}` } })
-    await peer.until('serves', isServing)
-    const callers = createCallers()
-    for (let i = 0; i < 10; i++) await callers.add(peer)
-    const load = callers.start(peer, 2)
-    let ended: string
-    try {
-      await network.upgrade(peer, { modules: [fixtureModule(module)], stable: '0s', retireAfter: '1h' })
-      const status = await peer.until('is given up', each => given.includes(phaseOf(each) ?? ''), patienceMs)
-      const { reason = '' } = status.versions.find(each => each.version === 2) ?? {}
-      expect(reason, what).toMatch(/stumbles|ms|exit code|exited with code|memory|SIG|heap|event loop/)
-      expect(reason.includes('rehearsal on a copy'), reason).toBe(when === 'seen by its rehearsal')
-      ended = `${phaseOf(status) ?? ''}, ${reason}`
-    } finally {
-      await load.stop()
-    }
-    expect((await peer.status()).running.version).toBe(1)
-    await callers.check(peer, what)
-    await peer.stop()
-    await peer.start()
-    await recover(peer, hasUpgraded, what)
-    await callers.check(peer, what)
-    results.push(`${what}: ${ended}`)
-  })
-})
+    it.each(faults)('%s: no acknowledged call is lost, and the upgrade completes afterwards', async what => {
+      network = await createLocalNetwork({ classes: [fixtureModule('ledger/v1')] })
+      const peer = network.addPeer('peer')
+      await peer.start({ timing, env: { NODE_ENV: `planted: ${what}${when === 'for real' ? ' for real' : ''}` } })
+      await peer.until('serves', isServing)
+      const callers = createCallers()
+      for (let i = 0; i < 10; i++) await callers.add(peer)
+      const load = callers.start(peer, 2)
+      let ended: string
+      try {
+        await network.upgrade(peer, { modules: [fixtureModule(module)], stable: '0s', retireAfter: '1h' })
+        const status = await peer.until('is given up', each => given.includes(phaseOf(each) ?? ''), patienceMs)
+        const { reason = '' } = status.versions.find(each => each.version === 2) ?? {}
+        expect(reason, what).toMatch(/stumbles|ms|exit code|exited with code|memory|SIG|heap|event loop/)
+        expect(reason.includes('rehearsal on a copy'), reason).toBe(when === 'seen by its rehearsal')
+        ended = `${phaseOf(status) ?? ''}, ${reason}`
+      } finally {
+        await load.stop()
+      }
+      expect((await peer.status()).running.version).toBe(1)
+      await callers.check(peer, what)
+      await peer.stop()
+      await peer.start()
+      await recover(peer, hasUpgraded, what)
+      await callers.check(peer, what)
+      results.push(`${what}: ${ended}`)
+    })
+  }
+)

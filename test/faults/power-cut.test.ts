@@ -9,7 +9,7 @@ import type { LocalNetwork, LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { createCallers } from '../fixtures/ledger/callers.js'
 import { hostsOf, killNow } from '../fixtures/processes.js'
-import { runsEverything } from '../fixtures/selection.js'
+import { allOrOne } from '../fixtures/selection.js'
 import { recover, hasUpgraded, isServing, phaseOf, type Goal } from './recover.js'
 import { mountLoopDisk, whatLoopDisksLack } from './loop-disk.js'
 import { inPhases, reaches } from './moments.js'
@@ -18,8 +18,8 @@ import { randomOf, seed } from './seed.js'
 import { rollBackFrom } from './windows.js'
 
 const scratch = await mkdtemp(join(tmpdir(), 'instar-power-'))
-const lacks = runsEverything ? await whatLoopDisksLack(scratch) : 'they run in the long job'
-if (runsEverything && lacks !== undefined) console.warn(`Tests with power cuts are skipped: ${lacks}.`)
+const lacks = await whatLoopDisksLack(scratch)
+if (lacks !== undefined) console.warn(`Tests with power cuts are skipped: ${lacks}.`)
 await rm(scratch, { recursive: true, force: true })
 
 /** The names of the test cases that cut the power at a random time. All other cases cut it right after version 2 has reached a phase. */
@@ -39,7 +39,7 @@ interface Way {
 const ways: readonly Way[] = [
   ...['ledger/v2', 'ledger/v2-entries', 'ledger/v2-twin'].map(module => ({
     module,
-    moments: [...inPhases, ...randomMoments],
+    moments: allOrOne([...inPhases, ...randomMoments], moment => moment === 'activating'),
     back: false
   })),
   {
@@ -56,7 +56,7 @@ const cells = ways.flatMap(way =>
   }))
 )
 
-describe.runIf(lacks === undefined).each(cells)(
+describe.runIf(lacks === undefined).each(allOrOne(cells))(
   'the power is cut on $name:',
   ({ name, module, moments, back, durability }) => {
     let network: LocalNetwork

@@ -8,7 +8,7 @@ import { decodeJournal } from '@instar/core'
 import { runInstar, type LocalPeer, type StartOptions } from '@instar/local-network'
 import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { killNow } from '../fixtures/processes.js'
-import { runsEverything } from '../fixtures/selection.js'
+import { allOrOne, runsEverything } from '../fixtures/selection.js'
 import { canMount, mountSmallDisk } from '../fixtures/small-disk.js'
 import { NotesCallers } from './notes/callers.js'
 import { adoptNotes, createNotesStage } from './notes/stage.js'
@@ -35,7 +35,7 @@ const steps = [
   ['the new program starts', 'notes2', hang]
 ] as const
 
-describe.runIf(runsEverything).each(languages)('the notes service in %s', language => {
+describe.each(allOrOne(languages))('the notes service in %s', language => {
   let stage: Awaited<ReturnType<typeof createNotesStage>>
   let peer: LocalPeer
   let callers: NotesCallers
@@ -72,7 +72,7 @@ describe.runIf(runsEverything).each(languages)('the notes service in %s', langua
       await recover(peer, hasUpgraded, language)
     })
 
-  it('upgrades and rolls back without an error', async () => {
+  it.runIf(runsEverything)('upgrades and rolls back without an error', async () => {
     await begin()
     await upgrade()
     await callers.round(2)
@@ -86,32 +86,35 @@ describe.runIf(runsEverything).each(languages)('the notes service in %s', langua
     expect(callers.errors).toBe(0)
   })
 
-  it('fails the model check if acknowledged notes are lost (negative control)', async () => {
+  it.runIf(runsEverything)('fails the model check if acknowledged notes are lost (negative control)', async () => {
     await begin()
     await peer.stop()
     await stage.restore()
     await expect(callers.check(1)).rejects.toThrow('differ from the model')
   })
 
-  it.each(misbehaviours)('loses nothing if %s', async (_, command, code) => {
+  it.each(allOrOne(misbehaviours))('loses nothing if %s', async (_, command, code) => {
     await stage.inject(command, code)
     await begin()
     await upgrade(stage.struck)
   })
 
-  it.each(steps)('loses nothing if the peer is killed while %s', async (_, command, code) => {
+  it.runIf(runsEverything).each(steps)('loses nothing if the peer is killed while %s', async (_, command, code) => {
     await stage.inject(command, code)
     await begin()
     await upgrade(() => stage.struck().then(() => peer.kill()))
   })
 
-  it.each(['after:draining', 'before:running'])('loses nothing if the peer is killed at %s', async moment => {
-    const fault = planFault(peer, `kill:${moment}@2`)
-    await begin(fault.options)
-    await upgrade(() => fault.within(30_000))
-  })
+  it.runIf(runsEverything).each(['after:draining', 'before:running'])(
+    'loses nothing if the peer is killed at %s',
+    async moment => {
+      const fault = planFault(peer, `kill:${moment}@2`)
+      await begin(fault.options)
+      await upgrade(() => fault.within(30_000))
+    }
+  )
 
-  it('loses nothing if the program dies on trial', async () => {
+  it.runIf(runsEverything)('loses nothing if the program dies on trial', async () => {
     await begin()
     await upgrade()
     await callers.during(async () => {
@@ -120,7 +123,7 @@ describe.runIf(runsEverything).each(languages)('the notes service in %s', langua
     })
   })
 
-  it.runIf(canMount)('loses nothing if the migration fills the disk', async () => {
+  it.runIf(runsEverything && canMount)('loses nothing if the migration fills the disk', async () => {
     const disk = await mountSmallDisk(peer.dataDirectory, 64)
     onTestFinished(() => disk.unmount())
     await cp(`${peer.dataDirectory}.template`, peer.dataDirectory, { recursive: true })

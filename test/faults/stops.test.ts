@@ -10,7 +10,7 @@ import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest'
 import { createCallers, type Callers } from '../fixtures/ledger/callers.js'
 import { fixtureModule } from '../fixtures/modules.js'
-import { runsEverything } from '../fixtures/selection.js'
+import { allOrOne, runsEverything } from '../fixtures/selection.js'
 import { hasUpgraded, isServing, phaseOf } from './recover.js'
 import { keepAdding, type Steady } from './keep-adding.js'
 import { planFault } from './planned-fault.js'
@@ -54,7 +54,7 @@ async function instar(words: readonly string[]): Promise<void> {
 let load: Steady
 afterEach(() => load.stop())
 
-describe.runIf(runsEverything)('version 2,', () => {
+describe('version 2,', () => {
   let network: LocalNetwork
   let peer: LocalPeer
   let startAgain: Awaited<ReturnType<typeof keepTemplate>>
@@ -122,7 +122,7 @@ describe.runIf(runsEverything)('version 2,', () => {
     return callers
   }
 
-  it.each(all)('halted while it is %s', async phase => {
+  it.each(allOrOne(all, phase => phase === 'transforming'))('halted while it is %s', async phase => {
     const callers = await holdIn(phase)
     await order('halt')
     const status = await peer.until(
@@ -139,7 +139,7 @@ describe.runIf(runsEverything)('version 2,', () => {
     passed++
   })
 
-  it.each(all)('superseded while it is %s', async phase => {
+  it.runIf(runsEverything).each(all)('superseded while it is %s', async phase => {
     await holdIn(phase)
     await network.publish(peer, version3)
     const status = await peer.until(

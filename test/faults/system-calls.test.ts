@@ -7,7 +7,7 @@ import { defined, decodeJournal } from '@instar/core'
 import type { LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { hostsOf } from '../fixtures/processes.js'
-import { runsEverything } from '../fixtures/selection.js'
+import { allOrOne, runsEverything } from '../fixtures/selection.js'
 import { randomOf, seed } from './seed.js'
 import { inject, trace, whatStraceLacks, type Injection, type TracedCall } from './strace.js'
 import { createStage, type Stage } from './stage.js'
@@ -53,8 +53,9 @@ const nthMax = 4
 const perWindow = process.env['INSTAR_FAULTS_PER_WINDOW'] ?? '40'
 /** A regular expression that selects the failures to inject, matched against their printed descriptions. The default matches all. */
 const only = new RegExp(process.env['INSTAR_FAULTS_ONLY'] ?? '')
+const timeout = runsEverything ? 4 * 3_600_000 : 300_000
 
-describe.runIf(runsEverything && lacks === undefined).each(Object.entries(windows))(
+describe.runIf(lacks === undefined).each(allOrOne(Object.entries(windows)))(
   'one system call that fails in %s',
   (name, window) => {
     let stage: Stage
@@ -117,8 +118,11 @@ describe.runIf(runsEverything && lacks === undefined).each(Object.entries(window
       expect(await versionsBlamed(peer), `${where}: no version is blamed for a disk error`).toEqual([])
     }
 
-    it('loses no acknowledged call, and the upgrade continues', { timeout: 4 * 3_600_000 }, async () => {
-      const rows = (await enumerate()).filter(row => only.test(JSON.stringify(row)))
+    it('loses no acknowledged call, and the upgrade continues', { timeout }, async () => {
+      const rows = allOrOne(
+        (await enumerate()).filter(row => only.test(JSON.stringify(row))),
+        ({ call, path = '' }) => call.endsWith('sync') && path.endsWith('/journal')
+      )
       const chosen = perWindow === 'all' ? rows : sample(rows, Number(perWindow), randomOf(name))
       console.log(`${name}: ${chosen.length} of ${rows.length} injections, seed ${seed}`)
       // LevelDB numbers its files differently in each run, so many injections miss. Spare cases replace them until enough have struck.

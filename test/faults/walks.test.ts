@@ -8,7 +8,7 @@ import { decodeJournal } from '@instar/core'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
-import { runsEverything } from '../fixtures/selection.js'
+import { allOrOne, runsEverything } from '../fixtures/selection.js'
 import { recover, isServing, phaseOf, type Goal } from './recover.js'
 import { planFault } from './planned-fault.js'
 import { keepTemplate } from './template.js'
@@ -74,7 +74,7 @@ async function versionsRun(peer: LocalPeer): Promise<number[]> {
   return records.flatMap(({ type, body }) => (type === 'running' ? [(body as { version: number }).version] : []))
 }
 
-describe.runIf(runsEverything)('a peer that is two versions behind', () => {
+describe('a peer that is two versions behind', () => {
   let network: LocalNetwork
   let inTime: LocalPeer
   let late: LocalPeer
@@ -127,18 +127,19 @@ describe.runIf(runsEverything)('a peer that is two versions behind', () => {
     return () => planted.within(strikeMs)
   }
 
-  it('upgrades to both in one switch if no process is killed', async () => {
+  it.runIf(runsEverything)('upgrades to both in one switch if no process is killed', async () => {
     await startLate()
     await seeThrough('nothing dies', () => Promise.resolve())
     expect(await versionsRun(late)).toEqual([3])
     walked.pop()
   })
 
-  it.each(cellsOf(moments))('completes the upgrade after a kill of $who: $word', async ({ word }) => {
+  const cells = allOrOne(cellsOf(moments), ({ word }) => word === 'kill-all:before:running@3')
+  it.each(cells)('completes the upgrade after a kill of $who: $word', async ({ word }) => {
     await seeThrough(word, await startWith(word, startLate))
   })
 
-  describe('and has only an offline bundle', () => {
+  describe.runIf(runsEverything)('and has only an offline bundle', () => {
     beforeAll(async () => {
       const file = join(network.directory, 'network.instar')
       await instar('bundle', 'export', file, '--data', inTime.dataDirectory)
