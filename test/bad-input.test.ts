@@ -131,19 +131,23 @@ describe('faulty code', () => {
   })
 
   test.runIf(runsEverything)(
-    'in a future simulation object causes an error only for its caller, and affects neither version',
+    'in a future simulation object causes an error only for its caller, and does not affect the running version',
     async () => {
-      await network.upgrade(peer, { modules: [fixtureModule('faulty/bad-upgrade')], schedule: 'manual', stable: '0s' })
+      // With health checks, these errors would make the version fail.
+      const modules = [fixtureModule('faulty/bad-upgrade')]
+      await network.upgrade(peer, { modules, schedule: 'manual', stable: '0s', health: 'off' })
       const introduced = () => peer.until('serves version 2', ({ served }) => served?.[1] === 2)
       await introduced()
       await expectHarmless(future)
-      for (const [method, kind, fault] of fatal) {
-        await (
-          await expectRefused(future, method, kind, 'OutOfContract')
-        )(fault)
-        expect(await count(v1)).toBe(2)
-        expect((await introduced()).versions.find(({ version }) => version === 2)?.phase).toBe('waiting')
-      }
+      await (
+        await expectRefused(future, 'loop', 'query', 'OutOfContract')
+      )('HostStalled')
+      await introduced()
+      await expectRefused(future, 'fillBuffers', 'command', 'OutOfContract')
+      await peer.until('leaves version 2 out', ({ problems }) =>
+        problems.join().includes('not served here until the upgrade')
+      )
+      expect(await count(v1)).toBe(2)
     }
   )
 

@@ -18,7 +18,7 @@ import { runsEverything } from './fixtures/selection.js'
 import { canMount, mountSmallDisk, type SmallDisk } from './fixtures/small-disk.js'
 
 const planted = { NODE_ENV: 'planted' }
-const impatient = { retryMinMs: 200, retryMaxMs: 1000, upgradeAttemptsMax: 3 }
+const impatient = { retryMinMs: 200, retryMaxMs: 1000 }
 const patienceMs = 90_000
 
 let networks: LocalNetwork[] = []
@@ -166,21 +166,21 @@ describe('a bundle', () => {
 
 describe('a transform', () => {
   it.runIf(runsEverything)(
-    'that throws is retried with backoff, then abandoned until the operator resumes it, and leaves the old state unchanged',
+    'that throws is not tried again until the operator resumes it, and leaves the old state unchanged',
     async () => {
       const { network, peer } = await startNetwork({ timing: impatient })
       for (const element of [1, 13]) await insert(peer, element)
-      const reasons = new Set<string>()
+      let attempts = 0
       const watching = (async () => {
         for await (const event of peer.control.events())
-          if (event.type === 'phase' && event.reason !== undefined) reasons.add(event.reason)
+          if (event.type === 'phase' && event.phase === 'preparing') attempts++
         // Killing the peer ends this stream with an error, which can be ignored.
       })().catch(() => undefined)
       await publish(network, peer, modules.transformThrowsInThePause)
       const status = await untilPhase(peer, 'failed')
       expect(status).toMatchObject({ running: { version: 1 }, host: { restarts: 0 } })
       expect(status.served?.[0]).toBe(1)
-      expect([...reasons].join('\n')).toMatch(/attempt 1 failed[^]*attempt 2 failed/)
+      expect(attempts).toBe(1)
       await expectReported(peer, /planted: the transform stumbles over 13/)
       expect([await contains(peer, 1), await contains(peer, 13)]).toEqual([true, true])
 
@@ -199,7 +199,7 @@ describe('a transform', () => {
   it.runIf(runsEverything)(
     'that hangs is stopped at its deadline, and the old version answers the queued calls',
     async () => {
-      const timing = { ...impatient, transformMs: 1500, upgradeAttemptsMax: 2 }
+      const timing = { ...impatient, transformMs: 1500 }
       const { network, peer } = await startNetwork({ timing })
       for (const element of [1, 13]) await insert(peer, element)
       await publish(network, peer, modules.transformHangs)

@@ -1,4 +1,4 @@
-// These tests check how a peer judges a new version's health during its trial. No single caller may decide the result (§15).
+// These tests check how a peer judges a new version's health during its trial. See also bad-releases.test.ts.
 
 import { colorSet, intSet } from '@instar/examples'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
@@ -25,7 +25,6 @@ const isPhase =
   (phase: string) =>
   ({ versions }: Status): boolean =>
     versions.some(each => each.version === 2 && each.phase === phase)
-const trialOf = ({ versions }: Status) => versions.find(each => each.version === 2)?.trial
 const untilPhase = (peer: LocalPeer, phase: string) => peer.until(`is ${phase}`, isPhase(phase))
 
 const publish = (via: LocalPeer, health: string, stable = '10m') =>
@@ -52,17 +51,17 @@ const askAll = (caller: Awaited<ReturnType<typeof callerOf>>) =>
 describe('a version that fails three of ten calls', () => {
   it('rolls back by itself, reports why, and no acknowledged call of either version is lost', async () => {
     const [peer] = await start('peer')
-    const callers = await Promise.all([1, 2, 3].map(() => callerOf(peer!)))
-    const [{ o, so }] = callers as [Awaited<ReturnType<typeof callerOf>>]
+    const caller = await callerOf(peer!)
+    const { o, so } = caller
     await Promise.all(elements.map(element => o.insert(element)))
     await publish(peer!, 'min-calls:20')
     await takeUp(peer!)
     await Promise.all([o.insert(101), so.insertColor(102, 'red'), o.delete(19), so.delete(18)])
     const went = untilPhase(peer!, 'rolledBack')
-    await Promise.all(callers.map(askAll))
+    await askAll(caller)
     const { running, versions, problems } = await went
     expect(running.version).toBe(1)
-    const sentence = /\d+(\.\d)? % of its calls failed, 0 % before the switch/
+    const sentence = /\d+(\.\d)? % of its calls failed \(\d+ of \d+; before: 0 %\)/
     expect(versions.find(each => each.version === 2)?.reason).toMatch(sentence)
     expect(problems).toEqual([expect.stringMatching(sentence)])
     const left = await Promise.all([...elements, 101, 102].map(element => o.contains(element)))
@@ -70,50 +69,51 @@ describe('a version that fails three of ten calls', () => {
     expect(await o.size()).toBe(20)
   })
 
-  it.runIf(runsEverything)('is not tried again after a restart, and is still tried at other peers', async () => {
-    const peers = await start('first', 'second', 'third')
-    const [first, second, third] = peers as [LocalPeer, LocalPeer, LocalPeer]
-    await publish(first, 'min-calls:20')
-    await untilPhase(third, 'waiting')
-    for (const peer of [first, second]) {
-      await takeUp(peer)
-      await Promise.all((await Promise.all([1, 2, 3].map(() => callerOf(peer)))).map(askAll))
-      await untilPhase(peer, 'rolledBack')
+  it.runIf(runsEverything)(
+    'is not tried again after a restart, and after two failures a third peer waits for its operator',
+    async () => {
+      const peers = await start('first', 'second', 'third')
+      const [first, second, third] = peers as [LocalPeer, LocalPeer, LocalPeer]
+      await publish(first, 'min-calls:20')
+      await untilPhase(third, 'waiting')
+      for (const peer of [first, second]) {
+        await takeUp(peer)
+        await askAll(await callerOf(peer))
+        await untilPhase(peer, 'rolledBack')
+      }
+      await third.until('has heard of both', ({ peers: others }) =>
+        others.every(each => each.versions.some(({ version, phase }) => version === 2 && phase === 'rolledBack'))
+      )
+      await first.kill()
+      await first.start()
+      expect(isPhase('rolledBack')(await first.status())).toBe(true)
+      const health = async (peer: LocalPeer) =>
+        (await peer.control.why()).versions[0]?.gates.find(each => each.gate === 'health')
+      expect(await health(first)).toMatchObject({ open: false, reason: expect.stringMatching(/failed here/) as string })
+      expect(await health(third)).toMatchObject({
+        open: false,
+        reason: expect.stringMatching(/failed at 2 of/) as string
+      })
+      await third.control.approve(2)
+      await untilPhase(third, 'trial')
+      expect((await third.status()).running.version).toBe(2)
+      await third.control.rollBack(2)
+      await untilPhase(third, 'rolledBack')
     }
-    await third.until('has heard of both', ({ peers: others }) =>
-      others.every(each => each.versions.some(({ version, phase }) => version === 2 && phase === 'rolledBack'))
-    )
-    await first.kill()
-    await first.start()
-    expect(isPhase('rolledBack')(await first.status())).toBe(true)
-    const health = async (peer: LocalPeer) =>
-      (await peer.control.why()).versions[0]?.gates.find(each => each.gate === 'health')
-    expect(await health(first)).toMatchObject({ open: false, reason: expect.stringMatching(/failed here/) as string })
-    // Only callers without a certificate saw the errors, so both failures are local (decision 103).
-    expect(await health(third)).toMatchObject({ open: true })
-    await third.control.approve(2, { now: true })
-    await untilPhase(third, 'trial')
-    expect((await third.status()).running.version).toBe(2)
-    await third.control.rollBack(2)
-    await untilPhase(third, 'rolledBack')
-  })
+  )
 
   it.runIf(runsEverything)(
     'is put on hold during its trial if its policy says so, until the operator decides',
     async () => {
       const [peer] = await start('peer')
-      await publish(peer!, 'min-calls:20,on-failure:hold', '5s')
-      const callers = await Promise.all([1, 2, 3].map(() => callerOf(peer!)))
-      await peer!.until('serves version 2', ({ served }) => served?.[1] === 2)
-      const asking = new AbortController()
-      const asked = callers.map(async caller => {
-        while (!asking.signal.aborted) await askAll(caller)
-      })
-      await peer!.control.approve(2)
-      const held = peer!.until('is held', status => isPhase('trial')(status) && status.problems.length > 0)
-      const { problems } = await held.finally(() => asking.abort())
+      await publish(peer!, 'idle-commit:1h,on-failure:hold', '5s')
+      await takeUp(peer!)
+      await askAll(await callerOf(peer!))
+      const { problems } = await peer!.until(
+        'is held',
+        status => isPhase('trial')(status) && status.problems.length > 0
+      )
       expect(problems).toEqual([expect.stringMatching(/is on trial here and failed: .* `instar upgrade back 2`/)])
-      await Promise.all(asked)
       await peer!.control.approve(2)
       await untilPhase(peer!, 'committed')
       expect((await peer!.status()).problems).toEqual([])
@@ -156,37 +156,19 @@ describe.runIf(runsEverything)('a version that fails its probe, and is held on t
   })
 })
 
-describe('a single caller', () => {
-  it.runIf(runsEverything)('makes no peer roll back, by invalid calls, by errors, or by both', async () => {
+describe.runIf(runsEverything)('a caller', () => {
+  it.each([
+    ['with invalid input', 'min-calls:20', 'no number'],
+    ['with errors, if the authors have signed with `--health off`', 'off', 0]
+  ])('cannot make a trial fail %s', async (_, health, argument) => {
     const [peer] = await start('peer')
-    await publish(peer!, 'min-calls:20', '3s')
-    const hostile = await callerOf(peer!)
-    const honest = await callerOf(peer!)
-    for (const element of elements) await honest.o.insert(element)
+    await publish(peer!, health, '10s')
+    const { client } = await callerOf(peer!)
     await takeUp(peer!)
-    const raging = new AbortController()
-    const call = (method: string, args: unknown[]) =>
-      hostile.client.call(peer!.id, { className: 'ColorSet', version: 2, method, args, retry: false, deadlineMs: 2000 })
-    const rage = (async () => {
-      while (!raging.signal.aborted)
-        await Promise.allSettled([
-          call('getColor', [0]),
-          call('getColor', [1]),
-          call('getColor', ['no number']),
-          call('insertColor', [{}]),
-          call('noMethod', [])
-        ])
-    })()
-    try {
-      const good = elements.filter(each => each % 10 > 2)
-      for (const element of [...good, ...good]) await honest.so.getColor(element)
-      const seen = await peer!.until('has counted them', status => (trialOf(status)?.errors ?? 0) > 30)
-      expect(trialOf(seen)).toMatchObject({ callers: 2, failingCallers: 1 })
-      await untilPhase(peer!, 'committed')
-    } finally {
-      raging.abort()
-      await rage
-    }
+    const call = { className: 'ColorSet', version: 2, method: 'getColor', args: [argument], retry: false }
+    for (let calls = 0; calls < 40; calls++)
+      await expect(client.call(peer!.id, call)).rejects.toMatchObject({ name: 'CallError' })
+    await untilPhase(peer!, 'committed')
   })
 })
 

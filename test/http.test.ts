@@ -87,10 +87,10 @@ test('a program answers both versions during its upgrade, and rolls back when tw
   expect((await ask('POST /posts', key('before'))).body).toEqual(before.body)
   expect((await ask('POST /posts', key('on trial'))).body).toMatchObject({ posts: posts + 1 })
 
-  // Two callers cause errors: one in requests forwarded unchanged, the other in translated requests. A single caller cannot fail a trial.
-  // So this trial fails only if the peer counts the errors of both kinds of requests.
-  const other = { 'instar-token': (await peer.control.createToken({ name: 'other' })).secret }
-  const fail = () => Promise.all([ask('GET /new/1?status=500'), ask('GET /old/1?status=500', other)])
+  // The peer counts the errors of requests that it forwards unchanged, and of translated requests.
+  const fail = () => Promise.all([ask('GET /new/1?status=500'), ask('GET /old/1?status=500')])
+  await fail()
+  await peer.until('has counted both', ({ versions }) => versions.at(-1)?.trial?.errors === 2)
   await expect.poll(async () => (await fail())[1].body['version'], { interval: 1, timeout: 60_000 }).toBe('one')
   expect((await ask('POST /posts', key('before'))).body).toEqual(before.body)
   expect(await ask('POST /posts', key('on trial'))).toMatchObject({ status: 409, body: { executed: 'unknown' } })

@@ -126,18 +126,12 @@ describe('the key-value store', { timeout: 300_000 }, () => {
       await causal.put('both', 'ours', { context: [] })
       await causal.put('both', 'theirs', { context: [] })
       await values.put('brief', 'x', { ttlMs: 1 })
-      // Use three callers, because the peer does not roll back for the errors of a single caller (§15).
-      const others = [
-        causal,
-        ...(await Promise.all([callersOf(peer, 10_000), callersOf(peer, 10_000)])).map(each => each.causal)
-      ]
-      const refused = Promise.all(
-        others.map(each => each.put('poison', 'x', { context: [] }).catch((error: unknown) => error))
-      )
+      // The client repeats this call, and the second failure ends the trial.
+      const refused = causal.put('poison', 'x', { context: [] }).catch((error: unknown) => error)
       const status = await until(peer, 3, 'rolledBack')
       expect(status.running.version).toBe(2)
       expect(status.versions.find(each => each.version === 3)?.reason).toMatch(/not this key/)
-      for (const each of await refused) expect(each).toMatchObject({ code: expect.any(String) as string })
+      expect(await refused).toMatchObject({ code: expect.any(String) as string })
       const { values: again } = await callersOf(peer)
       expect([(await again.get('number'))?.value, (await again.get('both'))?.value]).toEqual([42, 'theirs'])
       expect(await again.get('poison')).toBeNull()

@@ -79,7 +79,7 @@ test('the status names a killed peer and the command that declares it gone, and 
   await first.until('no longer waits', ({ problems }) => !problems.join().includes(name))
 })
 
-test('the status names peers whose failures stop a version, and the command that excludes them', async () => {
+test('the status names peers whose failures stop a version, and `why` names the command that excludes them', async () => {
   await third.start()
   await third.until('serves version 2', ({ served }) => served?.[1] === 2)
   for (const peer of [first, second]) {
@@ -88,10 +88,11 @@ test('the status names peers whose failures stop a version, and the command that
     await peer.until('is on trial', ({ versions }) => versions.some(({ phase }) => phase === 'trial'))
     await peer.control.rollBack(2)
   }
-  const stopped = await untilProblem(third, /^Version 2 is blocked at this peer: version 2 failed at 2 of 2 peers/)
+  await untilProblem(third, /^Version 2 has failed at …\w+(,| and) …\w+: .*`instar resume 2`/)
   const { out } = await runInstar(['why', '--data', third.dataDirectory])
   expect(out).toMatch(/health +closed .*`instar revoke \S+ \S+ --keys <dir>` excludes all of them/i)
-  await runProposed(stopped, 'revoke')
+  await runProposed(out, 'revoke')
+  await third.until('ignores their reports', ({ problems }) => !problems.join().includes('has failed at'))
   await third.control.approve(2, { now: true })
   await third.until('is on trial', ({ versions }) => versions.some(({ phase }) => phase === 'trial'))
 })

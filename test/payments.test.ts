@@ -1,5 +1,3 @@
-import { readFile } from 'node:fs/promises'
-import { join } from 'node:path'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { branch } from './fixtures/branch.js'
@@ -23,19 +21,6 @@ async function start(name: string, faults?: string): Promise<LocalPeer> {
   const peer = network.addPeer(name)
   await peer.start(faults === undefined ? {} : { faults })
   return peer
-}
-
-/** Publishes a patch whose `deposit` always throws, and starts its trial at the receiver only. */
-async function tryBadPatch(via: LocalPeer, receiver: LocalPeer): Promise<void> {
-  await network.upgrade(via, {
-    command: 'patch',
-    modules: [fixtureModule('branch-bad')],
-    schedule: 'manual',
-    stable: '1h'
-  })
-  await receiver.until('waits', ({ versions }) => versions.some(({ phase }) => phase === 'waiting'))
-  await receiver.control.approve(2)
-  await receiver.until('runs version 2', ({ running }) => running.version === 2)
 }
 
 describe('a call that a command sends after its commit', () => {
@@ -85,34 +70,6 @@ describe('a call that a command sends after its commit', () => {
     expect(problems).toContainEqual(
       expect.stringContaining(`900 calls wait, and the longest queue is for peer ${receiver.id}`)
     )
-  })
-
-  test.runIf(runsEverything)('runs after the rollback of a bad patch that has thrown on it', async () => {
-    const [sender, receiver] = (await network.startPeers(['sender', 'receiver'])) as [LocalPeer, LocalPeer]
-    client = await network.client()
-    await tryBadPatch(sender, receiver)
-    await at(sender).pay(receiver.id, 5)
-    await expect
-      .poll(() => readFile(join(receiver.dataDirectory, 'log'), 'utf8'), { timeout: 30_000 })
-      .toContain('a bug of the patch')
-    await runInstar(['upgrade', 'back', '2', '--yes', '--data', receiver.dataDirectory])
-    await delivered(sender, 1)
-    expect(await at(receiver).balance()).toBe(5)
-  })
-
-  test.runIf(runsEverything)('fails the trial of a bad patch although a stranger makes many good calls', async () => {
-    const [one, other, receiver] = (await network.startPeers(['one', 'other', 'receiver'])) as [
-      LocalPeer,
-      LocalPeer,
-      LocalPeer
-    ]
-    client = await network.client()
-    await tryBadPatch(one, receiver)
-    for (let i = 0; i < 1000; i++) await at(receiver).balance()
-    for (let i = 0; i < 25; i++) for (const sender of [one, other]) await at(sender).pay(receiver.id, 1)
-    await receiver.until('has rolled back', ({ versions }) => versions.some(({ phase }) => phase === 'rolledBack'))
-    for (const sender of [one, other]) await delivered(sender, 25)
-    expect(await at(receiver).balance()).toBe(50)
   })
 
   test.runIf(runsEverything)('runs at a receiver that has rolled back from the patch of its sender', async () => {

@@ -3,6 +3,7 @@ import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/l
 import { afterEach, describe, expect, test } from 'vitest'
 import { fileURLToPath } from 'node:url'
 import { fixtureModule, intSetModule } from './fixtures/modules.js'
+import { pauseBetweenCalls } from './fixtures/pace.js'
 import { runsEverything } from './fixtures/selection.js'
 
 const shadowed = fileURLToPath(new URL('../packages/examples/src/int-set/v2-shadowed.ts', import.meta.url))
@@ -59,20 +60,18 @@ describe('an upgrade in the shadowed model', () => {
     }
   )
 
-  test('is unloaded if a shadow throws, without a failed call, and the peer reports why (P2)', async () => {
+  test('is unloaded if a shadow throws twice, without a failed call, and the peer reports why (P2)', async () => {
     const peer = await start()
     await publish(peer, fixtureModule('faulty/shadow-throws'))
     await peer.until('serves version 2', status => status.served?.[1] === 2)
     const { o } = await callersOf(peer)
-    await o.insert(1)
-    expect(await o.contains(1)).toBe(true)
-    const { problems, versions } = await peer.until('serves version 1 only', ({ served }) => served?.[1] === 1)
+    let size = 0
+    for (; (await peer.status()).versions.at(-1)?.phase !== 'introduceFailed'; await pauseBetweenCalls())
+      await o.insert(size++)
+    const { problems } = await peer.until('serves version 1 only', ({ served }) => served?.[1] === 1)
     expect(problems).toEqual([
-      expect.stringMatching(/Version 2: .* was unloaded .* ColorSet \(version 2\) failed in \$insert: no shadow today/)
+      expect.stringMatching(/it crashed 2 times, .* ColorSet \(version 2\) failed in \$insert: no shadow today/)
     ])
-    // Only one caller has caused this failure, so the peer does not blame the version.
-    expect(versions.find(each => each.version === 2)?.phase).toBe('waiting')
-    await o.insert(2)
-    expect(await o.size()).toBe(2)
+    expect(await o.size()).toBe(size)
   })
 })

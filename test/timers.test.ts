@@ -47,19 +47,6 @@ test('timers run once despite SIGKILL, call the version that set them, and delay
   await peer.until('has retired version 1', ({ served }) => served?.[0] === 2)
 })
 
-test.runIf(runsEverything)('a timer that crashes a patch runs once after the peer has rolled back', async () => {
-  await network.upgrade(peer, { command: 'patch', modules: [fixtureModule('alarms/v1-crashes')], stable: '1h' })
-  await reaches('trial')
-  await at(2).once('alarm', 0)
-  await expect
-    .poll(async () => (await peer.control.timers(1).catch(() => []))[0]?.attempts, patiently)
-    .toBeGreaterThan(1)
-  expect((await peer.status()).host.restarts).toBe(1)
-  await peer.control.rollBack(2)
-  await peer.until('no timer is left', ({ host }) => host.timers === 0)
-  expect(await at(1).rung()).toEqual(['alarm'])
-})
-
 test.runIf(runsEverything)(
   'the operator is told about timers whose version has reached its retirement date, and removes them',
   async () => {

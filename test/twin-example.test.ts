@@ -75,7 +75,7 @@ describe('a twin', () => {
   test.each(
     runsEverything ? [undefined, 'kill-all:before:rollingBack@2', 'kill-all:after:rollingBack@2'] : [undefined]
   )(
-    'rolls back by itself if its old class fails for three callers on trial, and keeps every acknowledged call (P2, R22): %s',
+    'rolls back by itself if its old class fails twice on trial, and keeps every acknowledged call (P2, R22): %s',
     async faults => {
       const peer = await start(faults)
       await publish(peer, fixtureModule('faulty/twin-throws-on-trial'), '10m')
@@ -88,14 +88,12 @@ describe('a twin', () => {
       // The client repeats this call until its deadline, and then reports the error.
       const insertThirteen = async (): Promise<unknown> =>
         (await callersOf(peer, 3000)).so.insertColor(13, 'green').catch((error: unknown) => error)
-      expect(await insertThirteen()).toMatchObject({ code: 'Upgrading' })
-      expect(phaseOf(2, 'trial')(await peer.status())).toBe(true)
       const refused = Promise.all([insertThirteen(), insertThirteen()])
       if (faults !== undefined) {
         await peer.ended()
         await peer.start()
         // Repeat the calls, because the peer may have been killed before it recorded the failures.
-        await Promise.all([insertThirteen(), insertThirteen(), insertThirteen()])
+        await Promise.all([insertThirteen(), insertThirteen()])
       }
       const status = await peer.until('rolled back', phaseOf(2, 'rolledBack'))
       expect(status.running.version).toBe(1)

@@ -10,7 +10,7 @@ import type { PeerStatus } from '@instar/node/control'
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest'
 import type { Callers } from '../fixtures/ledger/callers.js'
 import { fixtureModule } from '../fixtures/modules.js'
-import { runsEverything } from '../fixtures/selection.js'
+import { allOrOne, runsEverything } from '../fixtures/selection.js'
 import { recover, hasUpgraded, isServing, phaseOf } from './recover.js'
 import { keepAdding, type Steady } from './keep-adding.js'
 import { createStage, type Setting, type Stage } from './stage.js'
@@ -194,44 +194,42 @@ describe.runIf(runsEverything)('version 2, while it waits,', () => {
   })
 })
 
-describe.runIf(runsEverything)('version 2, on trial,', () => {
+describe('version 2, on trial,', () => {
   const suite = useStage('trial', 'trial and rollback')
 
-  it.each([
+  const crashes = [
+    cell('loops in object', /^rolledBack$/, /event loop was blocked/),
+    cell('fills the heap in object', /^rolledBack$/, /memory|heap|event loop was blocked/),
     cell('exits later in object', /^rolledBack$/, /code 9/),
     cell('throws later in object', /^rolledBack$/, /out of the event loop/)
-  ])('rolls back by itself if it $planted for three callers', async each => {
+  ]
+  it.each(allOrOne(crashes))('rolls back by itself if it $planted twice', async each => {
     const callers = await suite.begin(each)
     const { peer, stage } = suite
-    for (let times = 1; times <= 3; times++) {
-      const { host } = await peer.status()
-      const by = await stage.network.client()
-      await callers.add(peer, 2, { by, isPoison: true, timeoutMs: 4000 })
-      await peer.until('has met the fault', status => status.host.restarts > host.restarts, patienceMs)
-      // The peer does not roll back yet. If only one or two callers trigger the crashes, those callers may be at fault (§15).
-      if (times < 3) expect(phaseOf(await peer.status())).toBe('trial')
-      await by.close()
+    const by = await stage.network.client()
+    await callers.add(peer, 2, { by, isPoison: true, timeoutMs: 30_000 })
+    const status = await peer.until('has met the fault', now => now.host.restarts > 0 && isServing(now), patienceMs)
+    expect(phaseOf(status)).toBe('trial')
+    await callers.add(peer, 2, { by, isPoison: true, timeoutMs: 30_000 })
+    await by.close()
+    await suite.expectEnd(each)
+    await suite.expectRecovery(callers, each)
+  })
+
+  it.runIf(runsEverything).each([cell('hangs in object', /^trial$/), cell('computes in object', /^trial$/)])(
+    'stays if it $planted for two calls, and rolls back when the operator orders it',
+    async each => {
+      const callers = await suite.begin(each)
+      for (let times = 0; times < 2; times++) await poison(suite.peer, callers, 6000)
+      await suite.expectEnd(each)
+      startCalling(suite.peer, callers)
+      await suite.peer.control.rollBack(2)
+      await suite.expectEnd({ ...each, ends: /^rolledBack$/, reason: /an operator/ })
+      await suite.expectRecovery(callers, each)
     }
-    await suite.expectEnd(each)
-    await suite.expectRecovery(callers, each)
-  })
+  )
 
-  it.each([
-    cell('loops in object', /^trial$/),
-    cell('fills the heap in object', /^trial$/),
-    cell('hangs in object', /^trial$/),
-    cell('computes in object', /^trial$/)
-  ])('stays if it $planted for one caller, and rolls back when the operator orders it', async each => {
-    const callers = await suite.begin(each)
-    for (let times = 0; times < 2; times++) await poison(suite.peer, callers, 6000)
-    await suite.expectEnd(each)
-    startCalling(suite.peer, callers)
-    await suite.peer.control.rollBack(2)
-    await suite.expectEnd({ ...each, ends: /^rolledBack$/, reason: /an operator/ })
-    await suite.expectRecovery(callers, each)
-  })
-
-  it.each([cell('hangs in object', /^rolledBack$/), cell('loops in object', /^rolledBack$/)])(
+  it.runIf(runsEverything).each([cell('hangs in object', /^rolledBack$/), cell('loops in object', /^rolledBack$/)])(
     'rolls back while it $planted',
     async each => {
       const callers = await suite.begin(each)
@@ -245,12 +243,14 @@ describe.runIf(runsEverything)('version 2, on trial,', () => {
     }
   )
 
-  it.each([
-    cell('throws in reverse for real', /^rollingBack$/, /rollback failed: .*it stumbles/),
-    cell('hangs in reverse for real', /^rollingBack$/, /rollback failed: .*3000 ms/),
-    cell('exits in reverse for real', /^rollingBack$/, /rollback failed: .*code 9/),
-    cell('loops in reverse for real', /^rollingBack$/, /rollback failed: .*3000 ms/)
-  ])('keeps serving if the rollback $planted, reports it, and rolls back when it can', async each => {
+  it
+    .runIf(runsEverything)
+    .each([
+      cell('throws in reverse for real', /^rollingBack$/, /rollback failed: .*it stumbles/),
+      cell('hangs in reverse for real', /^rollingBack$/, /rollback failed: .*3000 ms/),
+      cell('exits in reverse for real', /^rollingBack$/, /rollback failed: .*code 9/),
+      cell('loops in reverse for real', /^rollingBack$/, /rollback failed: .*3000 ms/)
+    ])('keeps serving if the rollback $planted, reports it, and rolls back when it can', async each => {
     const callers = await suite.begin(each)
     await suite.peer.control.rollBack(2)
     const { running, problems } = await suite.expectEnd(each)

@@ -7,7 +7,7 @@
 import type { PeerStatus } from '@instar/node/control'
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest'
 import type { Callers } from '../fixtures/ledger/callers.js'
-import { runsEverything } from '../fixtures/selection.js'
+import { allOrOne, runsEverything } from '../fixtures/selection.js'
 import { recover, hasUpgraded, isServing, phaseOf } from './recover.js'
 import { keepAdding, type Steady } from './keep-adding.js'
 import { createStage, type Setting, type Stage } from './stage.js'
@@ -15,6 +15,7 @@ import { createStage, type Setting, type Stage } from './stage.js'
 const timing = { retryMinMs: 200, retryMaxMs: 30_000, stallMs: 3000, heapMiB: 96, memoryMiB: 512 }
 const patienceMs = 120_000
 const reasonOf = ({ versions }: PeerStatus): string => versions.find(each => each.version === 2)?.reason ?? ''
+const sinceOf = ({ versions }: PeerStatus) => versions.find(each => each.version === 2)?.since
 
 let load: Steady | undefined
 afterEach(() => load?.stop())
@@ -44,6 +45,18 @@ function useStage(name: string, setting: Setting) {
       const callers = await stage.reset({ env: { NODE_ENV: `planted: ${planted}` } })
       load = keepAdding(stage.peer, callers, { alsoNew: setting.from !== 'version 1' })
       return callers
+    },
+    /** Makes the shadow of the future simulation object fail twice. The peer loads the object again after the first failure. */
+    async failTwice(callers: Callers, planted: string): Promise<void> {
+      const { peer } = stage
+      const before = await peer.status()
+      expect(await callers.add(peer, 1, poison), planted).toBeDefined()
+      await peer.until(
+        'serves version 2 again',
+        status => sinceOf(status) !== sinceOf(before) && status.served?.[1] === 2 && isServing(status),
+        patienceMs
+      )
+      expect(await callers.add(peer, 1, poison), planted).toBeDefined()
     },
     async expectEnd(planted: string, ends: RegExp, reason: RegExp): Promise<void> {
       const status = await stage.peer.until(
@@ -94,20 +107,20 @@ describe.runIf(runsEverything)('a twin whose shadow', () => {
   })
 
   it.each([...before, { what: 'answers wrongly', reason: /the arguments of the equivalent enter/ }])(
-    '$what on probation is withdrawn, and the call still succeeds',
+    '$what twice on probation is withdrawn, and the calls still succeed',
     async ({ what, reason }) => {
       const planted = `${what} in $add`
       const callers = await suite.begin(planted)
       await suite.stage.publish()
       await suite.peer.until('is on probation', status => phaseOf(status) === 'probation', patienceMs)
-      expect(await callers.add(suite.peer, 1, poison), planted).toBeDefined()
+      await suite.failTwice(callers, planted)
       await suite.expectEnd(planted, /^introduceFailed$/, reason)
       await suite.expectRecovery(callers, planted)
     }
   )
 })
 
-describe.runIf(runsEverything)('a shadowed simulation object whose shadow', () => {
+describe('a shadowed simulation object whose shadow', () => {
   const suite = useStage('the shadowed model, waiting', {
     module: 'ledger/v2-shadowed-faulty',
     back: 'transform',
@@ -115,65 +128,38 @@ describe.runIf(runsEverything)('a shadowed simulation object whose shadow', () =
     stable: '0s'
   })
 
-  it.each(before)('$what while it waits is withdrawn, and the call still succeeds', async ({ what, reason }) => {
+  const cases = allOrOne([...before, { what: 'hangs', reason: over }])
+  it.each(cases)('$what twice is withdrawn, and the calls still succeed', async ({ what, reason }) => {
     const planted = `${what} in $add`
     const callers = await suite.begin(planted)
-    expect(await callers.add(suite.peer, 1, poison), planted).toBeDefined()
+    await suite.failTwice(callers, planted)
     await suite.expectEnd(planted, /^introduceFailed$/, reason)
-    await suite.expectRecovery(callers, planted)
-  })
-
-  it('hangs while it waits is left out without blame, because another caller can cause a timeout', async () => {
-    const planted = 'hangs in $add'
-    const callers = await suite.begin(planted)
-    expect(await callers.add(suite.peer, 1, poison), planted).toBeDefined()
-    const status = await suite.peer.until('leaves it out', ({ problems }) => problems.some(each => over.test(each)))
-    expect(phaseOf(status)).toBe('waiting')
-    await load?.stop()
     await suite.expectRecovery(callers, planted)
   })
 })
 
 describe.runIf(runsEverything).each([
-  { module: 'ledger/v2-twin-faulty', cells: ['throws', 'answers wrongly', 'loops'] },
+  { module: 'ledger/v2-twin-faulty', cells: ['throws', 'answers wrongly', 'loops', 'exits', 'hangs'] },
   { module: 'ledger/v2-shadowed-faulty', back: 'transform' as const, cells: ['throws', 'loops'] }
 ])('the past simulation object of $module on trial', ({ cells, ...given }) => {
   const suite = useStage(`trial of ${given.module}`, { ...given, from: 'trial', stable: '1h' })
   const reasons: Readonly<Record<string, RegExp>> = {
     throws: /failed in \$enter: planted: it stumbles/,
     'answers wrongly': /the arguments of the equivalent add/,
-    loops: /event loop was blocked/
+    loops: /event loop was blocked/,
+    exits: /code 9/,
+    hangs: over
   }
 
   it.each(cells)('makes the peer roll back if its shadow %s, and every acknowledged call is kept', async what => {
     const planted = `${what} in $enter`
     const callers = await suite.begin(planted)
-    // This call can fail. It can also succeed later, because the client retries it until the peer serves version 2 again.
-    await callers.add(suite.peer, 2, { isPoison: true, timeoutMs: 6000 })
+    // Two failures end the trial. Fewer calls can cause them, because the client retries.
+    for (let times = 0; times < 2 && phaseOf(await suite.peer.status()) === 'trial'; times++)
+      await callers.add(suite.peer, 2, { isPoison: true, timeoutMs: 15_000 })
     await suite.expectEnd(planted, /^rolledBack$/, reasons[what] ?? /^$/)
     await suite.expectRecovery(callers, planted)
   })
-})
-
-describe.runIf(runsEverything)('the past simulation object of a twin on trial', () => {
-  const suite = useStage('trial of a twin, by one caller', {
-    module: 'ledger/v2-twin-faulty',
-    from: 'trial',
-    stable: '1h'
-  })
-
-  it.each(['exits', 'hangs'])(
-    "that %s on one caller's call fails no other call, and the operator can order a rollback",
-    async what => {
-      const planted = `${what} in $enter`
-      const callers = await suite.begin(planted)
-      await callers.add(suite.peer, 2, { isPoison: true, timeoutMs: 4000 })
-      await suite.peer.until('serves', isServing)
-      if (phaseOf(await suite.peer.status()) === 'trial') await suite.peer.control.rollBack(2)
-      await suite.expectEnd(planted, /^rolledBack$/, /operator|code 9/)
-      await suite.expectRecovery(callers, planted)
-    }
-  )
 })
 
 describe.runIf(runsEverything)('the past simulation object of a committed twin', () => {
