@@ -29,8 +29,8 @@ const realProcesses = {
   env,
   server,
   isolate,
-  testTimeout: 120_000 * patience,
-  hookTimeout: 120_000 * patience
+  testTimeout: 300_000 * patience,
+  hookTimeout: 300_000 * patience
 }
 // The demo depends on the timing of six peers, so no other test runs beside it.
 const alone = ['test/demo.test.ts']

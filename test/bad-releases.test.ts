@@ -13,7 +13,6 @@ import { isServing, phaseOf } from './faults/recover.js'
 import { runsEverything } from './fixtures/selection.js'
 
 const patience = { timeout: 90_000, interval: 250 }
-const timeout = 300_000
 /** The main job must not depend on the machine's speed, so its trials can end only by failing. */
 const trial = ['--stable', runsEverything ? '15s' : '1h']
 
@@ -23,7 +22,7 @@ let moduleOf: (release: string) => Promise<string>
 /** The newest version of the network. */
 let version: number
 
-describe('a release of a class', { timeout }, () => {
+describe('a release of a class', () => {
   useNetwork('asClass', runsEverything ? 5 : 3)
 
   test('that throws on three calls in ten is rolled back, and `why` names the peer, the method and the caller', async () => {
@@ -108,7 +107,7 @@ describe('a release of a class', { timeout }, () => {
   })
 })
 
-describe('a release of a program', { timeout }, () => {
+describe('a release of a program', () => {
   useNetwork('asProgram', runsEverything ? 5 : 2)
 
   test('that answers with status 500 is rolled back', async () => {
@@ -153,7 +152,7 @@ function useNetwork(form: 'asClass' | 'asProgram', size: number): void {
     peers = await network.startPeers(names, { words })
     for (const peer of peers)
       await peer.until('knows the others', status => isServing(status) && status.peerCounts.admitted === size - 1)
-  }, timeout)
+  })
   afterAll(async () => {
     await network.stop()
     await rm(source, { recursive: true })

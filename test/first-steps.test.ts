@@ -7,7 +7,6 @@ import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { delimiter, dirname, join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { runsEverything } from './fixtures/selection.js'
 import { commandsOf, Terminal } from './fixtures/terminal.js'
 
 const clone = dirname(import.meta.dirname)
@@ -38,33 +37,29 @@ test('the chat tutorial works as written, with the packed library and the packed
   expect(requests).toEqual([])
 })
 
-test.runIf(runsEverything)(
-  'the packed command installs alone, and the steps that `upgrade new` prints work',
-  { timeout },
-  async () => {
-    const { terminal, requests } = await openTerminal()
-    await terminal.run('npm --prefix "$CLONE" run pack cli')
-    await terminal.run('npm install --global --prefix "$PWD/tools" ./instar-cli-*.tgz')
-    await expect(terminal.run(`${await oldNode(terminal)} tools/bin/instar`)).rejects.toThrow('needs Node.js 22.22.2')
-    await terminal.run(`export PATH="$PWD/tools/bin:${dirname(process.execPath)}:$PATH"`)
+test('the packed command installs alone, and the steps that `upgrade new` prints work', { timeout }, async () => {
+  const { terminal, requests } = await openTerminal()
+  await terminal.run('npm --prefix "$CLONE" run pack cli')
+  await terminal.run('npm install --global --prefix "$PWD/tools" ./instar-cli-*.tgz')
+  await expect(terminal.run(`${await oldNode(terminal)} tools/bin/instar`)).rejects.toThrow('needs Node.js 22.22.2')
+  await terminal.run(`export PATH="$PWD/tools/bin:${dirname(process.execPath)}:$PATH"`)
 
-    const printed = await terminal.run(`instar upgrade new "Ada's service"`)
-    const steps: string[] = printed.match(/(?<=^ {2})\S.*/gm) ?? []
-    const expected: Record<string, readonly string[]> = {
-      'npm test': ['… pass 1'],
-      'instar peer start --listen /ip4/127.0.0.1/tcp/0': ['Press Ctrl-C to stop…'],
-      'instar call history --at-version 2': ["[ { amount: 5, note: 'before version 2' } ]…"]
-    }
-    expect(steps).toEqual(expect.arrayContaining(Object.keys(expected)))
-    for (const step of steps) await terminal.run(step, expected[step])
-    await terminal.run('instar peer stop')
-
-    // A colleague with a clone installs the project from its lockfile, and gets the same bundle.
-    await terminal.run('npm ci --ignore-scripts')
-    await terminal.run('"$CLONE/bin/instar" upgrade verify upgrade/proposal.json counter-with-history.ts')
-    expect(requests).toEqual([])
+  const printed = await terminal.run(`instar upgrade new "Ada's service"`)
+  const steps: string[] = printed.match(/(?<=^ {2})\S.*/gm) ?? []
+  const expected: Record<string, readonly string[]> = {
+    'npm test': ['… pass 1'],
+    'instar peer start --listen /ip4/127.0.0.1/tcp/0': ['Press Ctrl-C to stop…'],
+    'instar call history --at-version 2': ["[ { amount: 5, note: 'before version 2' } ]…"]
   }
-)
+  expect(steps).toEqual(expect.arrayContaining(Object.keys(expected)))
+  for (const step of steps) await terminal.run(step, expected[step])
+  await terminal.run('instar peer stop')
+
+  // A colleague with a clone installs the project from its lockfile, and gets the same bundle.
+  await terminal.run('npm ci --ignore-scripts')
+  await terminal.run('"$CLONE/bin/instar" upgrade verify upgrade/proposal.json counter-with-history.ts')
+  expect(requests).toEqual([])
+})
 
 test('plain `npm pack` is refused, because its file would fetch Instar packages from the registry', async () => {
   const { terminal } = await openTerminal()
