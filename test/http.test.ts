@@ -54,7 +54,7 @@ test('a class is called as JSON, and its tokens and Idempotency-Keys survive SIG
   expect(await ask('GET /value', reader)).toMatchObject({ status: 401 })
 })
 
-test('a program answers both versions during its upgrade, and rolls back when two callers get status 500', async () => {
+test('a program answers both versions during its upgrade, and rolls back when callers get status 500', async () => {
   await start('http/v1')
   await network.upgrade(peer, { modules: [fixtureModule('http/v2')], schedule: 'manual', stable: '1h' })
   await serves(2)

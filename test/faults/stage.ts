@@ -23,6 +23,9 @@ export interface Setting {
 /** How many ledger lines the setup writes at version 1. If the setup upgrades the peer, it writes the same number again at version 2. */
 export const linesBefore = 10
 
+/** How long a set-up waits for a rehearsal. Rehearsals run with a low priority, so other tests can slow them down a lot. */
+export const rehearsalMs = 180_000
+
 export const situations: Readonly<Record<Setting['from'], Goal>> = {
   'version 1': isServing,
   // Wait until the rehearsal on a copy of the state has ended. Otherwise, it would run again at every start of the peer.
@@ -63,7 +66,7 @@ export async function createStage({ module, from, timing, ...upgrade }: Setting)
   })
   if (from !== 'version 1') {
     await network.publish(peer, proposal)
-    await peer.until('waits for its operator', situations.waiting)
+    await peer.until('waits for its operator', situations.waiting, rehearsalMs)
   }
   if (from === 'trial' || from === 'committed') {
     await peer.control.approve(2)

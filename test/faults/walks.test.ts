@@ -11,6 +11,7 @@ import { fixtureModule } from '../fixtures/modules.js'
 import { allOrOne, runsEverything } from '../fixtures/selection.js'
 import { recover, isServing, phaseOf, type Goal } from './recover.js'
 import { planFault } from './planned-fault.js'
+import { rehearsalMs } from './stage.js'
 import { keepTemplate } from './template.js'
 
 const victims = { kill: 'the peer', 'kill-hosts': 'its hosts', 'kill-all': 'both' } as const
@@ -94,7 +95,11 @@ describe('a peer that is two versions behind', () => {
     startLate = await keepTemplate(late)
     for (const version of [2, 3]) {
       await network.upgrade(inTime, { modules: [fixtureModule(`ledger/v${version}`)], stable: '0s', retireAfter: '1h' })
-      await inTime.until('has upgraded', ({ floor, running }) => running.version === version && floor === version)
+      await inTime.until(
+        'has upgraded',
+        ({ floor, running }) => running.version === version && floor === version,
+        rehearsalMs
+      )
     }
     answers = await answersOf(inTime)
   })

@@ -7,7 +7,7 @@ import { createLocalNetwork } from '@instar/local-network'
 import { expect } from 'vitest'
 import { exampleModule } from '../../fixtures/modules.js'
 import { isServing } from '../recover.js'
-import { situations } from '../stage.js'
+import { rehearsalMs, situations } from '../stage.js'
 import { keepTemplate } from '../template.js'
 
 /**
@@ -64,7 +64,7 @@ export async function createNotesStage(language: string) {
     probation: '500ms',
     stable: '1h'
   })
-  await peer.until('waits for its operator', situations.waiting)
+  await peer.until('waits for its operator', situations.waiting, rehearsalMs)
   return {
     network,
     peer,
