@@ -11,6 +11,7 @@ import { tmpdir } from 'node:os'
 import { delimiter, dirname, isAbsolute, join } from 'node:path'
 import { errorCodeOf, InstarError, messageOf } from '@instar/core'
 import { dataFolderOf } from '@instar/simulator-runtime/host'
+import { readProc } from './process/process-table.js'
 
 /** The files and the network of an isolated command. */
 export interface Isolation {
@@ -39,13 +40,17 @@ export function whyNotIsolated(): string | undefined {
 export function isolate(argv: readonly string[], { real, copy, cwd, network }: Isolation): string[] {
   // These folders contain the sockets of other services and of the peer, which work without a network.
   const hidden = realPaths(['/run', '/tmp', '/var/tmp', tmpdir(), dirname(real)])
-  const searched = (process.env['PATH'] ?? '').split(delimiter)
-  const tools = realPaths([process.execPath, ...searched]).filter(path =>
-    hidden.some(each => path.startsWith(`${each}/`))
+  const isHidden = (path: string): boolean => hidden.some(each => path.startsWith(`${each}/`))
+  // Some databases keep their socket elsewhere, such as /var/lib/mysql. A read-only mount does not prevent a connection.
+  const sockets = realPaths(readProc('net/unix').match(/(?<= )\/.*/g) ?? []).filter(
+    path => !isHidden(path) && !path.startsWith('/dev/')
   )
+  const searched = (process.env['PATH'] ?? '').split(delimiter)
+  const tools = realPaths([process.execPath, ...searched]).filter(isHidden)
   const bridge = typeof network === 'object' ? network : undefined
   return [
     ...['bwrap', ...base, ...(network === 'shared' ? [] : ['--unshare-net'])],
+    ...sockets.flatMap(path => ['--ro-bind', '/dev/null', path]),
     ...hidden.flatMap(path => ['--perms', '1777', '--tmpfs', path]),
     ...tools.flatMap(path => mount('--ro-bind', path, path)),
     ...realPaths([cwd, bridge?.folder ?? '']).flatMap(path => mount('--bind', path, path)),

@@ -2,7 +2,14 @@ import { realpath } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { InstarError, invariant, rehearsalCommandOf, type ProgramPlan } from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import { dataFolderOf, stateError, syncDirectory, takeSnapshot } from '@instar/simulator-runtime/host'
+import {
+  dataFolderOf,
+  isOccupant,
+  occupy,
+  stateError,
+  syncDirectory,
+  takeSnapshot
+} from '@instar/simulator-runtime/host'
 import type { ProgramOutput } from '../control/schema/why.js'
 import { describeProcessExit, type ProcessExit } from '../host/process-exit.js'
 import { createRedaction } from '../service-config/redaction.js'
@@ -102,7 +109,7 @@ async function awaitReady(job: ProgramJob, command: RunningCommand, port: number
 }
 
 /**
- * Takes a snapshot, runs a command in the data folder, and flushes the result to disk. After a failure, the next host restores the snapshot.
+ * Takes a snapshot, runs a command in the data folder, and flushes the result to disk. A failure restores the snapshot.
  *
  * @throws InstarError TransformFailed, ProcessNotStarted, DiskFull, Stopped
  */
@@ -120,6 +127,9 @@ export async function runMigration(
     await untilSuccess(job, await launch(job, words, { source: 'migration' }))
     await syncDirectory(dataFolderOf(stateDirectory), signal, sinceMs)
   } catch (thrown) {
+    // Do not leave this to the next host, which cannot open its database if the migration has filled the disk.
+    if (await isOccupant(stateDirectory, spaces.to))
+      await occupy(stateDirectory, { space: spaces.from, keep: [] }, new AbortController().signal)
     throw stateError(thrown, stateDirectory)
   }
 }

@@ -1,9 +1,11 @@
+import { once } from 'node:events'
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { createServer } from 'node:net'
+import { homedir, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { HostPlan, ProgramPlan } from '@instar/core'
 import { pino } from 'pino'
-import { beforeEach, expect, it, vi } from 'vitest'
+import { beforeEach, expect, it, onTestFinished, vi } from 'vitest'
 import { whyNotIsolated } from './isolation.js'
 import { Launcher } from './process/launcher.js'
 import type { ProgramLease } from './program-gate.js'
@@ -156,12 +158,10 @@ it('a `ready` command that fails is an answer, and a suspended program is not ch
 
 it('restores the snapshot after a failed migration', async () => {
   const host = hostWith({ migrate: ['sh', '-c', 'echo new > "$0/data"; exit 1', '{data}'] })
-  const occupy = () => runner.perform({ action: 'occupy', space: 'old', keep: ['old'] }, host)
-  await occupy()
+  await runner.perform({ action: 'occupy', space: 'old' }, host)
   await expect(runner.perform({ action: 'migrate', version: 1, from: 'old', to: 'new' }, host)).rejects.toMatchObject({
     code: 'TransformFailed'
   })
-  await occupy()
   expect(await readdir(join(folder, 'files'))).toEqual([])
   expect(await readFile(join(folder, 'data/data'), 'utf8')).toBe('old')
 })
@@ -193,5 +193,23 @@ it.runIf(whyNotIsolated() === undefined)(
     }
     expect(await readFile(join(folder, 'copy/data/data'), 'utf8')).toBe('offline')
     expect(await readFile(join(folder, 'data/data'), 'utf8')).toBe('old')
+  }
+)
+
+it.runIf(whyNotIsolated() === undefined)(
+  'keeps a rehearsed migration from the Unix sockets of other services',
+  async () => {
+    const path = join(homedir(), `.instar-test-${process.pid}.sock`)
+    const database = createServer(socket => socket.end()).listen(path)
+    onTestFinished(() => void database.close())
+    await once(database, 'listening')
+    const host = hostWith({ migrate: ['{node}', '-e', `require('node:net').connect('${path}').resume()`] })
+    const migrate = async (at: ProgramRunner) => {
+      await at.perform({ action: 'occupy', space: 'old' }, host)
+      await at.perform({ action: 'migrate', version: 1, from: 'old', to: 'new' }, host)
+    }
+    await migrate(runner)
+    await mkdir(join(folder, 'copy/files/old'), { recursive: true })
+    await expect(migrate(runner.forRehearsal(join(folder, 'copy')))).rejects.toThrow(/connect E/)
   }
 )

@@ -36,7 +36,7 @@ export async function runReverseStep(init: ApplyPlanInit, step: ReverseStep, sto
   const { [String(step.toRevision)]: _isTheObject, ...past } = meta.spaces.past
   const spaces = { ...meta.spaces, object: made, past: step.fromRevision === step.toRevision ? meta.spaces.past : past }
   const back = { ...meta, current: step.to, chainId: step.chainId, revision: step.toRevision, generation, spaces }
-  await startProgram(init, back)
+  await startProgram(init, back, meta)
   const left = listSpaces(meta.spaces).filter(space => !listSpaces(spaces).includes(space))
   const taken = await write(init, { className: init.plan.className, meta: markUnique(back, left, step.from) })
   init.onProgress({ stage: 'transformed', to: step.to })

@@ -50,7 +50,7 @@ export async function runUpgradeStep(
             keepsFiles ? await copyStatesForRollback(init, meta, { ...spaces, past: {}, future: {} }) : meta
           )
   }
-  await startProgram(init, taken.meta)
+  await startProgram(init, taken.meta, found)
   await write(init, record(taken))
   if (step.transform !== 'none' || step.program !== undefined) init.onProgress({ stage: 'transformed', to: step.to })
   await init.rehearsal?.onStep(step, found, taken.meta)

@@ -30,8 +30,10 @@ export function migration(
 /**
  * Starts the program on the state `next` before that state is put into use. If the program never gets ready, the old state thus stays in
  * use. A multi-version upgrade starts and stops each version in turn, because many programs migrate their files at startup.
+ *
+ * @param previous the state from which `next` was built. If given, its files are restored as soon as the start fails.
  */
-export async function startProgram(init: ApplyPlanInit, next: StateMeta): Promise<void> {
+export async function startProgram(init: ApplyPlanInit, next: StateMeta, previous?: StateMeta): Promise<void> {
   const { programs, plan } = init
   const { current: version } = next
   const isLast = version === plan.object.version
@@ -39,6 +41,12 @@ export async function startProgram(init: ApplyPlanInit, next: StateMeta): Promis
   if (programs === undefined || program === undefined) return
   const space = next.spaces.object
   await useFilesOf(init, space)
-  await programs({ action: 'start', version, space })
+  try {
+    await programs({ action: 'start', version, space })
+  } catch (error) {
+    // Delete the new files now, because the old host may need the disk space to start again.
+    if (previous !== undefined) await useFilesOf(init, previous.spaces.object, [])
+    throw error
+  }
   if (!isLast || init.rehearsal !== undefined) await programs({ action: 'stop' })
 }
