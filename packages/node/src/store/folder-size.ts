@@ -1,6 +1,7 @@
-import { lstat, opendir } from 'node:fs/promises'
+import { lstatSync } from 'node:fs'
+import { opendir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { errorCodeOf, unlessMissing } from '@instar/core'
+import { errorCodeOf } from '@instar/core'
 
 /**
  * Returns the total size of all files in a folder and its subfolders. If files appear or disappear in the meantime, they may or may not be
@@ -17,12 +18,13 @@ export async function sizeOfFolder(path: string): Promise<number> {
 export async function sizeWithin(path: string, budget: { left: number }): Promise<number | undefined> {
   let bytes = 0
   try {
-    for await (const each of await opendir(path)) {
+    // Synchronous calls are several times faster, and each batch of names lets other events run.
+    for await (const each of await opendir(path, { bufferSize: 256 })) {
       if (--budget.left < 0) return undefined
       const inside = join(path, each.name)
       const size = each.isDirectory()
         ? await sizeWithin(inside, budget)
-        : ((await lstat(inside).catch(unlessMissing))?.size ?? 0)
+        : (lstatSync(inside, { throwIfNoEntry: false })?.size ?? 0)
       if (size === undefined) return undefined
       bytes += size
     }
