@@ -74,10 +74,11 @@ describe.runIf(runsEverything)('peer restore', () => {
       /^There is nothing to delete\.\nKept:\n {2}2 bundles, .*\n {2}state of version 1, left at .*until/
     )
     await instar('policy', 'set', 'old-states', '0s', '1GiB', ...at)
-    const gone = /state of version 1, left at .*the policy keeps old states for/
+    const gone = /state of version 1, left at .*its data is set aside/
     expect(await instar('gc', '--dry-run', ...at)).toMatch(gone)
     expect(await instar('gc', ...at)).toMatch(gone)
     expect(await instar('gc', ...at)).toMatch(/^There is nothing to delete\./)
+    await expect.poll(() => instar('status', ...at), { timeout: 60_000 }).toContain('data of version 1 is kept in')
     expect(await again.at2.value()).toBe(4)
   })
 })

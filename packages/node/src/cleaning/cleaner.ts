@@ -21,6 +21,8 @@ export interface Found {
 export interface LeftOver extends Found {
   /** The generation number of the state. Set only for kind `state`. */
   readonly generation?: number
+  /** True if the state is set aside instead of deleted. That frees no space. */
+  readonly isSetAside?: boolean
   /** The earliest wall-clock time at which the item may be removed. Absent if it can be removed now. */
   readonly fromMs?: number
 }
@@ -157,7 +159,11 @@ export class Cleaner {
     const states = (await this.#init.host.keepStates('all')) ?? []
     return states
       .filter(each => !toKeep.includes(each.generation))
-      .map(each => ({ ...toFound(each), generation: each.generation }))
+      .map(each => ({
+        ...toFound(each),
+        generation: each.generation,
+        ...(each.isUnique && { bytes: 0, isSetAside: true })
+      }))
   }
 
   /** @returns the reason why the item could not be removed, or undefined on success */

@@ -18,7 +18,7 @@ import type { Garbage, GarbageReport } from '../control/control-types.js'
 import type { HostManager } from '../host/host-manager.js'
 import type { DataPaths } from '../store/data-paths.js'
 import type { ScratchFolder } from '../store/scratch-folder.js'
-import { bytesAt, pathsIn, toFound, type Cleaner, type Cleaning, type Found, type LeftOver } from './cleaner.js'
+import { bytesAt, pathsIn, toFound, type Cleaner, type Cleaning, type LeftOver } from './cleaner.js'
 
 export interface GarbageCollectionInit {
   readonly state: () => Readonly<PeerState>
@@ -64,7 +64,7 @@ async function report(
   { removed, later, failed }: Cleaning
 ): Promise<GarbageReport> {
   const state = init.state()
-  const why = (each: Found): Garbage => ({
+  const why = (each: LeftOver): Garbage => ({
     kind: each.kind,
     name: each.name,
     bytes: each.bytes,
@@ -92,7 +92,9 @@ function toLater(
   return { kind, name, bytes, because: `${whyUnneeded(state, { kind, name, bytes })}, ${young}`, from }
 }
 
-function whyUnneeded(state: Readonly<PeerState>, { kind, name }: Found): string {
+function whyUnneeded(state: Readonly<PeerState>, { kind, name, isSetAside }: LeftOver): string {
+  if (isSetAside === true)
+    return 'it can no longer be restored, but its data is set aside, because a restore has undone its writes'
   if (kind === 'file') return 'it is left over from a process that has ended'
   if (kind === 'state')
     return `the policy keeps old states for ${durationWords(effectivePolicy(state).oldStates.keepMs)}, up to its size limit`

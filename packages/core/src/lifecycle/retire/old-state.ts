@@ -8,4 +8,6 @@ export interface OldState {
   readonly sinceMs: number
   /** The approximate size on disk. */
   readonly bytes: number
+  /** Set if a restore has replaced this state. Its last writes exist nowhere else, so a clean-up sets it aside instead of deleting it. */
+  readonly isUnique?: true
 }

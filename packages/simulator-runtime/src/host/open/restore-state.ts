@@ -5,6 +5,7 @@ import { openDatabase } from './database.js'
 import { keep } from './kept-states.js'
 import { TableVerifier } from './level-table/table-verifier.js'
 import { putMeta, readMeta } from './meta.js'
+import { markUnique, unmarkUnique } from './set-aside.js'
 
 /** The input of {@link restoreState}. */
 export interface RestoreInit {
@@ -57,7 +58,8 @@ export async function restoreState({
     // Mark all stored answers as undone, so that retries get an error. The restored state may lack the effects of those calls.
     const layer = await undoneAnswers(db, 0)
     const left = { ...stored.meta, spaces: { object: spaces.object, past: {}, future: {} } }
-    putMeta(layer, { className, meta: keep(meta, left, nowMs) })
+    const marked = markUnique(unmarkUnique(meta, chosen.spaces.object), [spaces.object], left.current)
+    putMeta(layer, { className, meta: keep(marked, left, nowMs) })
     await db.batch(toOperations(layer), { sync: true })
     return meta
   })

@@ -13,12 +13,19 @@ import { listSpaces, prefixOf } from './spaces.js'
 export async function oldStates(
   db: Database,
   directory: string,
-  { kept = [] }: StateMeta
+  { kept = [], unique = {} }: StateMeta
 ): Promise<readonly OldState[]> {
   const states: OldState[] = []
   for (const state of kept) {
     const { generation, current, chainId, sinceMs } = state
-    states.push({ generation, version: current, chainId, sinceMs, bytes: await bytesOf(db, directory, state) })
+    states.push({
+      generation,
+      version: current,
+      chainId,
+      sinceMs,
+      bytes: await bytesOf(db, directory, state),
+      ...(state.spaces.object in unique && { isUnique: true })
+    })
   }
   return states
 }
