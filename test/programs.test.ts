@@ -101,6 +101,7 @@ test.runIf(runsEverything)(
     await peer.control.approve(2)
     await peer.until('runs version 2', status => status.running.version === 2)
     const afterKill = async () => {
+      await isServing()
       const running = await processesOf(peer, 'notes.mjs')
       const { versions, problems } = await peer.status()
       if (versions.at(-1)?.phase === 'trial') killNow(running)
