@@ -101,6 +101,9 @@ class Chain {
       })
     )
     const repair = fromOlder === undefined ? {} : { supersedes: newest, from: { [newest - 1]: fromOlder } }
+    // The build would supersede a version that was rolled back, but these modules are written to follow it.
+    for (const { version: failed, phase } of pendingOf(await this.peer.status()))
+      if (phase === 'rolledBack' && !(isRepair && failed === newest)) await this.peer.control.resume(failed)
     await this.network.upgrade(this.peer, { modules: [module!], compatible, ...options, ...repair })
     this.#shapes.push(after)
     if (isRepair) this.#repairs.add(version)
@@ -171,8 +174,12 @@ describe.runIf(runsEverything)('no acknowledged command is lost', () => {
     [
       'if a rollback changes the module of a repair',
       [{ publish: 'direct' }, 'upgrade', { repair: ['direct', 'twin'] }, 'back', 'upgrade']
+    ],
+    [
+      'if a version follows one that was rolled back',
+      [{ publish: 'direct' }, 'upgrade', 'back', { publish: 'patch' }, 'upgrade']
     ]
-  ])('%s', { timeout: 120_000 }, (_, steps) => expectNothingLost(steps))
+  ])('%s', (_, steps) => expectNothingLost(steps))
 
   test('in random chains', { timeout: 3_600_000 }, async () => {
     const newContract = fc.constantFrom<Kind>(...newContractKinds, 'twin')

@@ -110,5 +110,8 @@ function stepOf(pending: readonly PeerProgress[], version: number): string | und
     .flatMap(({ peer, versions }) => versions.filter(each => each.version === version).map(each => ({ ...each, peer })))
     .filter(({ phase, reason }) => reason !== undefined || occupiesLimit(phase))
     .sort((a, b) => comparePhases(b.phase, a.phase))
-  return first && `${shortPeer(first.peer)} ${first.phase}${first.reason === undefined ? '' : `: ${first.reason}`}`
+  if (first === undefined) return undefined
+  // Every switch passes these phases, even if it has no transform.
+  const phase = ['draining', 'transforming', 'activating'].includes(first.phase) ? 'switching' : first.phase
+  return `${shortPeer(first.peer)} ${phase}${first.reason === undefined ? '' : `: ${first.reason}`}`
 }
