@@ -90,7 +90,11 @@ describe('faulty code', () => {
   test('in the object causes an error only for its caller', async () => {
     await call(v1, 'add', 'command')
     await expectHarmless(v1)
-    for (const [method, kind, fault] of fatal) await (await expectRefused(v1, method, kind, 'OutOfContract'))(fault)
+    // `loop` comes last, so that its ban has not expired at the check below.
+    for (const [method, kind, fault] of fatal.toReversed())
+      await (
+        await expectRefused(v1, method, kind, 'OutOfContract')
+      )(fault)
     expect(await call(v1, 'add', 'command')).toBe(2)
     // After a call has crashed the host, the peer refuses that call for a while, to protect the next host.
     const { restarts } = (await peer.status()).host

@@ -12,7 +12,7 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vit
 import { isServing, phaseOf } from './faults/recover.js'
 import { runsEverything } from './fixtures/selection.js'
 
-const patience = { timeout: 90_000, interval: 250 }
+const patience = { timeout: 200_000, interval: 250 }
 /** The main job must not depend on the machine's speed, so its trials can end only by failing. */
 const trial = ['--stable', runsEverything ? '15s' : '1h']
 

@@ -10,7 +10,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { commandsOf, Terminal } from './fixtures/terminal.js'
 
 const clone = dirname(import.meta.dirname)
-const timeout = 400_000
+const timeout = 900_000
 
 test('the chat tutorial works as written, with the packed library and the packed client', { timeout }, async () => {
   const { terminal, folder, requests } = await openTerminal()

@@ -37,7 +37,7 @@ const cells = [
 const given = ['failed', 'introduceFailed']
 const faults = allOrOne(misbehaviours, what => what === 'exits')
 
-describe.each(allOrOne(cells, ({ when }) => when === 'for real'))(
+describe.each(allOrOne(cells, ({ when }) => when === 'beside calls'))(
   'the transform of $module, $when',
   ({ module, when }) => {
     const results: string[] = []
