@@ -168,7 +168,8 @@ const call = async (peer: LocalPeer, method: string, ...args: string[]) =>
 
 async function release(name: string, ...options: string[]): Promise<void> {
   version++
-  const words = ['release', await moduleOf(name), '--keys', network.keysDirectory, '--yes', '--no-wait']
+  const places = ['--keys', network.keysDirectory, '-o', join(network.directory, `v${version}`)]
+  const words = ['release', await moduleOf(name), ...places, '--yes', '--no-wait']
   const { code, err } = await instar(peers[0]!, ...words, '--introduce-over', '0s', '--probation', '1s', ...options)
   expect(code, err).toBe(0)
 }
