@@ -141,6 +141,9 @@ async function runOrSkip(init: StateRehearsalInit, scratch: string, copied: Copi
   try {
     return await runAll({ ...init, programs }, scratch, copied).finally(() => programs?.close())
   } catch (thrown) {
+    // A release may write elsewhere only at its first start. The running version would then pass, although the isolation is the cause.
+    if (programs !== undefined && isVerdict(thrown, init.signal) && /read-only file system/i.test(messageOf(thrown)))
+      return skip('the new version writes outside its data folder, which the isolation forbids')
     const failure = isVerdict(thrown, init.signal) ? await failureOfRunning(init, scratch, copied) : undefined
     if (failure === undefined) throw thrown
     init.log.warn(`the running program fails in isolation too: ${failure}`)

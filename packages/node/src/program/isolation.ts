@@ -7,7 +7,7 @@ import { once } from 'node:events'
 import { existsSync, realpathSync } from 'node:fs'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { connect, createServer, type Socket } from 'node:net'
-import { tmpdir } from 'node:os'
+import { homedir, tmpdir } from 'node:os'
 import { delimiter, dirname, isAbsolute, join } from 'node:path'
 import { errorCodeOf, InstarError, messageOf } from '@instar/core'
 import { dataFolderOf } from '@instar/simulator-runtime/host'
@@ -39,7 +39,8 @@ export function whyNotIsolated(): string | undefined {
 /** Returns the command line that runs `argv` in isolation. */
 export function isolate(argv: readonly string[], { real, copy, cwd, network }: Isolation): string[] {
   // These folders contain the sockets of other services and of the peer, which work without a network.
-  const hidden = realPaths(['/run', '/tmp', '/var/tmp', tmpdir(), dirname(real)])
+  // Git servers rewrite `~/.ssh/authorized_keys` at the first start of each release, so they get an empty folder there.
+  const hidden = realPaths(['/run', '/tmp', '/var/tmp', tmpdir(), dirname(real), join(homedir(), '.ssh')])
   const isHidden = (path: string): boolean => hidden.some(each => path.startsWith(`${each}/`))
   // Some databases keep their socket elsewhere, such as /var/lib/mysql. A read-only mount does not prevent a connection.
   const sockets = realPaths(readProc('net/unix').match(/(?<= )\/.*/g) ?? []).filter(
