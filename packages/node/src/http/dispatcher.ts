@@ -143,6 +143,12 @@ export class Dispatcher {
       if (token !== undefined) assertInScope(token, head, target)
       return target
     } catch (thrown) {
+      // A peer that has just started serves no version yet. Its callers wait, as they do during a switch.
+      if (thrown instanceof CallError && thrown.code === 'NotYet' && served().routes.served === undefined)
+        throw new CallError('Upgrading', {
+          message: 'The service has not started at this peer yet.',
+          retryAfterMs: 100
+        })
       const version = head.version ?? settings.version ?? 0
       if (thrown instanceof CallError) rpc.countCall(caller, callHeader({ version, className: '' }, ''), thrown.code)
       throw thrown
