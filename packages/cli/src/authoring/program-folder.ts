@@ -9,7 +9,7 @@ import { buildProgramFolder } from './build-program.js'
 // folder takes the module and the settings of the version that it replaces.
 
 /** The settings of a program that the command line can give. */
-export type ProgramSettings = Partial<Pick<Program, 'run' | 'ready' | 'config'>>
+export type ProgramSettings = Partial<Pick<Program, 'run' | 'ready' | 'config' | 'readyMs' | 'stopMs'>>
 
 /** Whether a path names a program's folder rather than a module. */
 export function isFolder(path: string): boolean {

@@ -88,7 +88,10 @@ export async function buildNext(
     const path = resolve(io.cwd, entry)
     if (isFolder(path)) assertOutside(path, privateFolders)
     else if (version === undefined && Object.keys(program).length > 0)
-      throw new InstarError('BadInput', `--ready and --config work only with a program's folder: set them in ${entry}.`)
+      throw new InstarError(
+        'BadInput',
+        `--ready, --config and the timeouts for start and stop work only with a program's folder: set them in ${entry}.`
+      )
     const module = isFolder(path)
       ? await buildFolder(path, program, await onlyProgram(view, lowest, entry))
       : await buildClass(path)

@@ -1,9 +1,13 @@
 import { defined, type Program } from '@instar/core'
 import type { ProgramSettings } from '../authoring/program-folder.js'
 import type { Command } from '../command.js'
+import { parseDuration } from './duration.js'
 import { collect } from './numbers.js'
 
-export type ProgramOptions = Omit<ProgramSettings, 'run'>
+export interface ProgramOptions extends Pick<ProgramSettings, 'ready' | 'config'> {
+  readonly startTimeout?: number
+  readonly stopTimeout?: number
+}
 
 /** Adds the options for a program that is given as a folder. @param readyDefault the default of `--ready`, in words */
 export function addProgramOptions(command: Command, readyDefault: string): Command {
@@ -18,11 +22,30 @@ export function addProgramOptions(command: Command, readyDefault: string): Comma
       "for a program's folder: a value that each operator must set with instar config set; may be repeated",
       collect
     )
+    .option(
+      '--start-timeout <duration>',
+      "for a program's folder: how long it may take to become ready (default: as before, or 60s)",
+      parseDuration
+    )
+    .option(
+      '--stop-timeout <duration>',
+      "for a program's folder: how long it may take to save its data and end, before it is killed (default: as before, or 10s)",
+      parseDuration
+    )
 }
 
 /** Returns the settings that the command line gives. @param run the words after `--` */
-export function programSettingsOf({ ready, config }: ProgramOptions, run: readonly string[]): ProgramSettings {
-  return defined({ ready, config, run: run.length === 0 ? undefined : [...run] })
+export function programSettingsOf(
+  { ready, config, startTimeout, stopTimeout }: ProgramOptions,
+  run: readonly string[]
+): ProgramSettings {
+  return defined({
+    ready,
+    config,
+    readyMs: startTimeout,
+    stopMs: stopTimeout,
+    run: run.length === 0 ? undefined : [...run]
+  })
 }
 
 /** Splits a command at spaces. A word in single or double quotes stays whole. */
