@@ -105,8 +105,10 @@ export class DirectoryCopy {
     const entries = [...found.values()]
     const changed = entries.filter(({ path, mark }) => mark === unsure || mark !== this.marks.get(path))
     const update = async (entry: Entry): Promise<void> => {
+      // A small file is overwritten in place, so its directory does not change.
+      const isInPlace = this.marks.has(entry.path) && entry.stats.isFile() && entry.stats.size <= chunkBytes
       if (!(await this.#update(entry))) return
-      touched.add(dirname(entry.path))
+      if (!isInPlace) touched.add(dirname(entry.path))
       if (!entry.stats.isSymbolicLink()) touched.add(entry.path)
     }
     // Directories come before their contents, and large files pause between their chunks.
@@ -182,9 +184,8 @@ export class DirectoryCopy {
 
   async #copyFile({ path, stats, mark }: Entry, isNew: boolean): Promise<boolean> {
     const [source, target] = [this.#source(path), this.#target(path)]
-    // Flush the file only if a later round relies on its mark, or if the service continues on it after a snapshot.
-    if (this.#init.isLive === true && (this.#isLast ? this.#init.isDurable === true : mark !== unsure))
-      await syncOne(source)
+    // Flush the file if a later round relies on its mark.
+    if (this.#init.isLive === true && !this.#isLast && mark !== unsure) await syncOne(source)
     if (isNew && stats.size <= chunkBytes) {
       await copyFile(source, target, constants.COPYFILE_FICLONE)
       return true
