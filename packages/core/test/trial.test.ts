@@ -292,6 +292,25 @@ it.each([
   expect(phaseOf(peer, 2)).toBe(end)
 })
 
+it('a version on trial rolls back if it is killed at every start, as when it needs too much memory', () => {
+  let isKilled = false
+  const killed = { cause: 'SIGKILL', stage: 'opened', restored: false, wasKilled: true } as const
+  const simulation = new Simulation({
+    peers: 1,
+    seed: 1,
+    faults: { switch: plan => (isKilled && plan.object.version === 2 ? killed : undefined) }
+  })
+  const peer = simulation.peers[0]!
+  peer.boot()
+  for (const { descriptor } of versions(2, version => ({ classes: [classUpgrade(version, { back: 'copy' })] })))
+    simulation.publish(descriptor)
+  simulation.run(() => phaseOf(peer, 2) === 'trial')
+  isKilled = true
+  crashHost(peer, 2)
+  simulation.run(() => phaseOf(peer, 2) === 'rolledBack')
+  expect(peer.announced!.versions[0]?.reason).toBe('it does not start: SIGKILL')
+})
+
 it('failures at other peers delay the commit, but never roll a trial back', () => {
   const [simulation, peer] = onTrial({ health: { timeoutMs: 30_000 } })
   for (const name of ['first', 'second']) hear(peer, claim(peer, name, 2, 'rolledBack'), certificate)

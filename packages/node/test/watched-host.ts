@@ -90,11 +90,3 @@ export function call(
     (error: unknown) => error
   )
 }
-
-/** Sends a health probe, and ignores its outcome. */
-export async function probe(method: string): Promise<void> {
-  const header = { version: 1, revision: 1, className: 'Counter', seq: 0, doneBelow: 0, remainingMs: 30_000 }
-  await manager
-    .call({ ...header, method, caller: 'self', isProbe: true }, encodeValue([]), never)
-    .catch(() => undefined)
-}

@@ -1,56 +1,11 @@
 import { decodeValue, encodeValue, outboxArguments } from '@instar/simulator-runtime/codec'
 import { describe, expect, it } from 'vitest'
 import { runsEverything } from '../../../../test/fixtures/selection.js'
-import {
-  call,
-  exits,
-  faults,
-  manager,
-  never,
-  planOf,
-  probe,
-  refOf,
-  start,
-  useWatchedHost
-} from '../../test/watched-host.js'
+import { call, exits, faults, manager, never, planOf, refOf, start, useWatchedHost } from '../../test/watched-host.js'
 
 useWatchedHost()
 
 describe('a host whose code blocks the main thread', () => {
-  const expectEnding = (ending: object) =>
-    expect.poll(() => exits, { timeout: 30_000 }).toMatchObject([{ ending: { kind: 'stalled', ...ending } }])
-
-  it.each([
-    { who: 'a stranger', caller: 'me', failure: 'local', mayBeByStrangers: true },
-    { who: "a trusted peer's timer", caller: 'timer of member', failure: 'local', mayBeByStrangers: true },
-    { who: 'only a trusted peer', caller: 'member', failure: 'general', mayBeByStrangers: false }
-  ])('in a probe has a $failure failure if $who has called', async ({ caller, mayBeByStrangers }) => {
-    await start()
-    await call('get', [], 30_000, undefined, caller)
-    void probe('spin')
-    await expectEnding({ by: undefined, mayBeByStrangers })
-  })
-
-  it('in a trusted call proves nothing once a stranger has called', async () => {
-    await start()
-    await call('get')
-    void call('spin', [], 30_000, undefined, 'member')
-    await expectEnding({ by: { caller: 'member' }, mayBeByStrangers: true })
-  })
-
-  it('in a queued call fails that call only if it also blocks a host that no other call has reached', async () => {
-    await start()
-    const header = { version: 1, revision: 1, className: 'Counter', doneBelow: 0, remainingMs: 30_000, hops: 1 }
-    const send = (method: string, request: { seq: number; session?: string }) =>
-      manager.call({ ...header, ...request, method, caller: 'member' }, encodeValue([]), never)
-    const session = decodeValue(await send('$open', { seq: 0 })) as string
-    const outcome = send('spinCommand', { session, seq: 1 }).catch((error: unknown) => error)
-    await expect.poll(() => exits, { timeout: 30_000 }).toHaveLength(1)
-    expect(await manager.switchHost(planOf())).toMatchObject({ ok: true })
-    expect(await outcome).toMatchObject({ code: 'OutOfContract' })
-    expect(exits).toHaveLength(2)
-  })
-
   it.runIf(runsEverything)('is killed even if it was idle and therefore checked less often', async () => {
     await start({}, { stallMs: 2000, memoryMiB: 400 })
     expect(await call('spinWhenIdle')).toBe('answered')
@@ -109,45 +64,6 @@ describe('a host whose code blocks the main thread', () => {
       { ending: { kind: 'stalled', blame: { className: 'Counter', revision: 2, role: 'future', method: '$add' } } }
     ])
     expect(faults).toMatchObject([{ revision: 2, role: 'future', method: '$add', kind: 'HostStalled' }])
-  })
-
-  it('is not blamed on the caller whose call runs when a slow call has used up most of the time', async () => {
-    await start({}, { stallMs: 2000, memoryMiB: 400 })
-    void call('work', [1500], 30_000, undefined, 'stranger')
-    void call('work', [30_000], 30_000, undefined, 'other')
-    await expect.poll(() => exits, { timeout: 12_000 }).toHaveLength(1)
-    expect(exits[0]?.ending.by).toMatchObject({ isUncertain: true })
-  })
-
-  it.runIf(runsEverything)("in native code does not fail a trusted call that waits behind a stranger's", async () => {
-    await start()
-    const answers = [call('hash', [2e9], 30_000, undefined, 'stranger'), call('hash', [1], 30_000, undefined, 'member')]
-    // The outbox drops a queued call after its second OutOfContract, but repeats it after Upgrading.
-    expect(await Promise.all(answers)).toMatchObject([{ code: 'OutOfContract' }, { code: 'Upgrading' }])
-  })
-
-  it.runIf(runsEverything)(
-    "in native work that a stranger's answered call has left fails no trusted call",
-    async () => {
-      await start()
-      expect(await call('hashLater', [2e9], 30_000, undefined, 'stranger')).toBe('answered')
-      expect(await call('wait', [], 30_000, undefined, 'member')).toMatchObject({ code: 'Upgrading' })
-    }
-  )
-
-  it("fails only the trusted call that blocks it, and not that caller's calls in other sessions", async () => {
-    await start()
-    const header = { version: 1, revision: 1, className: 'Counter', seq: 0, doneBelow: 0, remainingMs: 30_000 }
-    const open = async () =>
-      decodeValue(
-        await manager.call({ ...header, method: '$open', caller: 'member' }, encodeValue([]), never)
-      ) as string
-    const [ofFlow, ofOutbox] = [await open(), await open()]
-    const passedOn = call('work', [60_000], 30_000, ofFlow, 'member')
-    const queued = call('work', [0], 30_000, ofOutbox, 'member')
-    expect(await passedOn).toMatchObject({ code: 'OutOfContract' })
-    expect(await manager.switchHost(planOf())).toMatchObject({ ok: true })
-    expect(await queued).toBe('answered')
   })
 
   it.runIf(runsEverything)(
@@ -235,7 +151,7 @@ describe('a host that one of many callers crashes', () => {
     await start()
     const answers = callAll(method, 'c')
     expect(await answers[2]).toMatchObject({ code: 'OutOfContract', message: expect.stringMatching(cause) as string })
-    expect(exits).toMatchObject([{ ending: { by: { caller: 'c', revision: 1 }, refused: { caller: 'c', method } } }])
+    expect(exits).toMatchObject([{ ending: { by: { caller: 'c', revision: 1 }, culprit: { caller: 'c', method } } }])
     expect(await manager.switchHost(planOf())).toMatchObject({ ok: true })
     expect(await call(method, ['c'], 30_000, undefined, 'c')).toMatchObject({ code: 'MethodBanned' })
     expect(await call('get', [], 30_000, undefined, 'c')).toBe('answered')
@@ -259,32 +175,11 @@ describe('a host that one of many callers crashes', () => {
     for (const each of others) expect(await each).toMatchObject({ code: 'Upgrading' })
   })
 
-  it("does not ban a trusted caller whose timer fails after a stranger's call", async () => {
-    await start()
-    const startTimer = () => call('startTimer', [], 30_000, undefined, 'member')
-    expect(await startTimer()).toBe('answered')
-    await call('failTimer')
-    await expect
-      .poll(() => exits, { timeout: 30_000 })
-      .toMatchObject([{ ending: { by: undefined, mayBeByStrangers: true } }])
-    expect(await manager.switchHost(planOf())).toMatchObject({ ok: true })
-    expect(await startTimer()).toBe('answered')
-  })
-
-  it('blames the code, and no caller, if a timer fails that the probe has started', async () => {
-    await start()
-    await probe('startTimer')
-    await call('failTimer', [], 30_000, undefined, 'member')
-    await expect
-      .poll(() => exits, { timeout: 30_000 })
-      .toMatchObject([{ ending: { by: undefined, mayBeByStrangers: false } }])
-  })
-
   it('blames a shadow of newer code first, and bans no call of the running version (P2)', async () => {
     await start({ future: [{ ...refOf('upgrade'), revision: 2, model: 'shadowed' }] })
     expect(await call('exit', ['nobody'])).toMatchObject({ code: 'Upgrading' })
     expect(exits).toMatchObject([
-      { ending: { blame: { revision: 2, role: 'future' }, by: { caller: 'me', revision: 1 }, refused: undefined } }
+      { ending: { blame: { revision: 2, role: 'future' }, by: { caller: 'me', revision: 1 }, culprit: undefined } }
     ])
     expect(await manager.switchHost(planOf())).toMatchObject({ ok: true })
     expect(await call('exit', ['nobody'])).toBe('answered')

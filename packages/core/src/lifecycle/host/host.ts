@@ -228,12 +228,14 @@ function switchFailed(
 }
 
 /** If the host fails to start twice, the newest uncommitted code in it has failed. This holds even if its health checks are off. */
-function startFailed(turn: Turn, plan: HostPlan, { cause, wasKilled }: SwitchFailure): void {
-  const { host, versions, running } = turn.state
+function startFailed(turn: Turn, plan: HostPlan, outcome: SwitchFailure): void {
+  const { cause } = outcome
+  const { host, versions, running, config } = turn.state
   const future = plan.future.at(-1)?.revision
   if (future === undefined) countHostCrash(turn, cause)
   const progress = versions.get(future ?? running)
-  if (progress === undefined || host.failures < crashesMax || wasKilled === true) return
+  if (progress === undefined || host.failures < crashesMax || !isFinalFailure(config.timing, host.failures, outcome))
+    return
   if (future === undefined) return failTrial(turn, progress, `it does not start: ${cause}`)
   failIntroduction(turn, future, cause)
   progress.isSuspected = true
