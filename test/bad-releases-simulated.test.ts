@@ -330,7 +330,7 @@ describe.each<Phase>(['committed', 'trial', 'rolledBack'])('the false claim `%s`
     const rollOut = new RollOut()
     const lies = Array.from({ length: 1000 }, (_, i) => claim(rollOut.line[0], `liar ${i}`, 2, phase))
     for (const peer of rollOut.line)
-      for (const lie of lies) hear(peer, lie, { by: 'nothing', reason: 'no certificate' })
+      for (const lie of lies) hear(peer, lie, { by: 'nothing', code: 'NoCertificate', reason: 'no certificate' })
     rollOut.pass(50_000)
     expect(rollOut.ran).toEqual([0])
     rollOut.pass(6 * minute)

@@ -189,14 +189,19 @@ function startFrontEnds(): (canary?: LocalPeer) => Promise<number> {
   const over = new AbortController()
   const calling = peers.map(async peer => {
     const answers: unknown[] = []
-    for (; !over.signal.aborted; await setTimeout(200)) answers.push(await order(peer, answers.length))
+    while (!over.signal.aborted) {
+      answers.push(await order(peer, answers.length))
+      await setTimeout(200)
+    }
     return { peer, answers }
   })
   const stop = () => {
     over.abort()
     return Promise.all(calling)
   }
-  onTestFinished(async () => void (await stop()))
+  onTestFinished(async () => {
+    await stop()
+  })
   return async canary => {
     const results = await stop()
     for (const { peer, answers } of results) if (peer !== canary) expect([...new Set(answers)]).toEqual(['first'])

@@ -66,8 +66,10 @@ describe('an upgrade in the shadowed model', () => {
     await peer.until('serves version 2', status => status.served?.[1] === 2)
     const { o } = await callersOf(peer)
     let size = 0
-    for (; (await peer.status()).versions.at(-1)?.phase !== 'introduceFailed'; await pauseBetweenCalls())
+    while ((await peer.status()).versions.at(-1)?.phase !== 'introduceFailed') {
       await o.insert(size++)
+      await pauseBetweenCalls()
+    }
     const { problems } = await peer.until('serves version 1 only', ({ served }) => served?.[1] === 1)
     expect(problems).toEqual([
       expect.stringMatching(/it crashed 2 times, .* ColorSet \(version 2\) failed in \$insert: no shadow today/)

@@ -315,7 +315,7 @@ describe('a peer that returns after the others have upgraded', () => {
       away.boot()
       if (history.includes('unloaded')) {
         simulation.run(() => away.served()?.[1] === 4)
-        const by = { caller: 'stranger', revision: 1 }
+        const by = { caller: 'stranger', method: 'add', revision: 1 }
         away.input({ fact: 'simulationFailed', plan: away.state.host.plan!.plan, revision: 3, cause: 'it threw', by })
         away.input({ fact: 'operator', word: 'resume' })
       }

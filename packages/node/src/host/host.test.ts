@@ -453,7 +453,15 @@ describe('a simulation object that fails', () => {
     expect(await state()).toEqual([3, 1])
     const cause = 'the future simulation object of Counter (version 2) failed in $add: no shadow today'
     expect(reported).toEqual([
-      [plan.plan, { role: 'future', revision: 2, cause, by: { caller: expect.any(String) as unknown, revision: 1 } }]
+      [
+        plan.plan,
+        {
+          role: 'future',
+          revision: 2,
+          cause,
+          by: { caller: expect.any(String) as unknown, method: 'add', revision: 1 }
+        }
+      ]
     ])
     const again = { ...plan, plan: plan.plan + 1, durability: 'disk' as const }
     plans++

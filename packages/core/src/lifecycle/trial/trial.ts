@@ -49,8 +49,10 @@ function missingForCommit(turn: Turn, progress: VersionProgress, watch: TrialWat
   const elapsedMs = now.monoMs - watch.begunMonoMs
   // A version that does not change the class cannot be unhealthy.
   const cause = upgrade === undefined || watch.approved ? undefined : judgeHealth(watch, policy)
-  if (cause !== undefined) failTrial(turn, progress, cause)
-  if (progress.phase !== 'trial') return ''
+  if (cause !== undefined) {
+    failTrial(turn, progress, cause)
+    if (progress.phase !== 'trial') return ''
+  }
   // A failed trial must not end in a commit, even if no rollback exists. Other peers would take that commit for a success.
   if (watch.failure !== undefined && !rollsBackByItself(state, version, watch))
     return heldWords(state, version, watch.failure)
