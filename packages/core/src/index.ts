@@ -174,7 +174,7 @@ export { deadlineOf, overdueVersions } from './gates/overdue.js'
 export { peerWaits, type PeerWait } from './gates/peer-waits.js'
 export { isJournalEntry, type JournalEntry, type OperatorCommand } from './journal/entries.js'
 export { floorOf } from './lifecycle/announce.js'
-export { isVouchedCaller } from './roster/vouched.js'
+export { isVouchedCaller } from './roster/count.js'
 export { alarmingFailures } from './gates/pause.js'
 export {
   guides,

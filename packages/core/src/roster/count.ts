@@ -3,11 +3,12 @@ import type { Now } from '../lifecycle/input.js'
 import type { PeerState } from '../lifecycle/state.js'
 import { conflictAt } from '../lifecycle/versions/history.js'
 import { classKey, type CountedPeer } from './counted-peer.js'
+import { isAdmitted } from './entry.js'
 import { firstDifference } from './same-history.js'
 import { SortedList } from './sorted-list.js'
 import type { Tallies } from './tallies.js'
 import { byId, type RosterQuery } from './tally.js'
-import { stoppingShare } from './vouched.js'
+import { isVouchedFor, stoppingShare } from './vouched.js'
 
 /**
  * Groups the admitted peers into one list per key, using a cached query. Only the first call scans all peers. The lists are updated in
@@ -84,4 +85,11 @@ function forksOf(state: Readonly<PeerState>): readonly number[] {
   for (const version of state.forked) forks.push(version)
   for (const version of state.decided.keys()) forks.push(version)
   return forks
+}
+
+/** Whether a caller is trusted: it has a valid certificate, the operator has listed it, or it is this peer itself. */
+export function isVouchedCaller(state: Readonly<PeerState>, caller: string, now: Now): boolean {
+  if (caller === state.config.peer) return true
+  const entry = state.roster.get(caller)
+  return entry !== undefined && isAdmitted(state, entry, now) && isVouchedFor(state.config, entry)
 }

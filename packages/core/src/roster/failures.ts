@@ -1,4 +1,6 @@
 import { reportsFailure } from '../announcement/announcement.js'
+import { defined } from '../defined.js'
+import type { PastFailure } from '../lifecycle/phase.js'
 import type { PeerState } from '../lifecycle/state.js'
 import { upgradeAt } from '../version-log/version-log.js'
 import type { CountedPeer } from './counted-peer.js'
@@ -45,4 +47,10 @@ export function whoFailed(state: Readonly<PeerState>, version: number): RosterQu
     keyOf: peer => (hasFailed(peer) ? peer.objectsIn : undefined),
     listing: byId
   }
+}
+
+/** Returns the fields by which other peers know whether a resume order covers a failure at this peer. */
+export function resumeMarksOf({ resumedHere }: PeerState, version: number): Omit<PastFailure, 'phase'> {
+  const { order, isExcused } = resumedHere.get(version) ?? {}
+  return defined({ afterResume: order, isExcused: isExcused === true || undefined })
 }

@@ -1,7 +1,5 @@
 import type { PeerConfig } from '../lifecycle/config.js'
-import type { Now } from '../lifecycle/input.js'
-import type { PeerState } from '../lifecycle/state.js'
-import { isAdmitted, type RosterEntry } from './entry.js'
+import type { RosterEntry } from './entry.js'
 
 // Anyone can create identities, so another peer is trusted only if a certificate or the operator *vouches* for it. All rules that use other
 // peers' announcements follow two principles (docs/protocol/claims.md):
@@ -21,11 +19,4 @@ export function isVouchedFor(
   { admission, announcement }: Pick<RosterEntry, 'admission' | 'announcement'>
 ): boolean {
   return admission.by === 'certificate' || (admission.by === 'policy' && namedPeers.has(announcement.peer))
-}
-
-/** Whether a caller is trusted: it has a valid certificate, the operator has listed it, or it is this peer itself. */
-export function isVouchedCaller(state: Readonly<PeerState>, caller: string, now: Now): boolean {
-  if (caller === state.config.peer) return true
-  const entry = state.roster.get(caller)
-  return entry !== undefined && isAdmitted(state, entry, now) && isVouchedFor(state.config, entry)
 }

@@ -1,9 +1,10 @@
 import { chainIdPrefix } from '../../version-log/version-log.js'
 import type { JournalEntry } from '../../journal/entries.js'
+import { resumeMarksOf } from '../../roster/failures.js'
 import { crashLoopOf } from '../host/supervise.js'
 import type { Now } from '../input.js'
 import { conflictAt, divergedAt } from './history.js'
-import { isFailurePhase, isStopped, isSwitching, type PastFailure, type Phase } from '../phase.js'
+import { isFailurePhase, isStopped, isSwitching, type Phase } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state.js'
 import { startAgain, stopWork } from './start-again.js'
 import { decisionWords, divergedWords, isKeptOut, isLeftBehind, stopOf, type Stop } from './stop.js'
@@ -48,12 +49,6 @@ function stopOrRelease(turn: Turn, progress: VersionProgress): void {
 
 function failureToKeep(state: PeerState, { version, phase, cause }: VersionProgress) {
   return isFailurePhase(phase) ? defined({ cause, pastFailure: { phase, ...resumeMarksOf(state, version) } }) : {}
-}
-
-/** Returns the fields by which other peers know whether a resume order covers a failure at this peer. */
-export function resumeMarksOf({ resumedHere }: PeerState, version: number): Omit<PastFailure, 'phase'> {
-  const { order, isExcused } = resumedHere.get(version) ?? {}
-  return defined({ afterResume: order, isExcused: isExcused === true || undefined })
 }
 
 function appliesTo(state: PeerState, { version, phase }: VersionProgress, stop: Stop): boolean {
