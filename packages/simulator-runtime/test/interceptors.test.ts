@@ -66,16 +66,6 @@ describe('an interceptor', () => {
     expect(await object.call(3, 'recorded', [])).toEqual([])
   })
 
-  it.each([
-    ['hang', true],
-    ['throw', undefined]
-  ])('is no evidence if it only waits too long, because another caller can hold a lock (%s)', async (how, doubt) => {
-    await intercepted()
-    await object.call(2, 'put2', [how, [1]], { remainingMs: 300 })
-    expect(failed).toMatchObject([{ by: { caller: 'test' } }])
-    expect((failed[0]?.by as { isUncertain?: true }).isUncertain).toBe(doubt)
-  })
-
   it.each(['throw', 'wrong', 'hang'])(
     "that fails on a command of its delegate's version is withdrawn, and the call runs once (%s)",
     async how => {

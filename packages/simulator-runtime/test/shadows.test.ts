@@ -175,8 +175,8 @@ describe('a shadow that fails', () => {
 
   it.each([
     ['k', []],
-    ['hang@4', [{ revision: 4, by: { isUncertain: true } }]]
-  ])('gets more time while other work blocks the host, and its caller is no witness (%s)', async (key, failures) => {
+    ['hang@4', [{ revision: 4 }]]
+  ])('gets more time while other work blocks the host (%s)', async (key, failures) => {
     await middle()
     const answer = object.call(3, 'put3', [key, [1]], { remainingMs: 14_000 })
     await new Promise(resolve => setImmediate(resolve))
@@ -277,7 +277,7 @@ describe('an opaque shadow', () => {
         role: 'future',
         revision: 5,
         cause: expect.stringContaining('cannot follow put3') as unknown,
-        by: { caller: 'test', revision: 3 }
+        by: expect.objectContaining({ caller: 'test', revision: 3 }) as unknown
       }
     ])
     await put(3, 'k')

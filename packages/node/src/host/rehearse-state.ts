@@ -1,4 +1,4 @@
-import { constants, setPriority } from 'node:os'
+import { getPriority, setPriority } from 'node:os'
 import { join } from 'node:path'
 import {
   defined,
@@ -328,8 +328,8 @@ async function startConfined(
     ...defined({ back })
   })
   try {
-    // Lower the priority, so that the host that answers calls stays fast.
-    setPriority(host.pid, constants.priority.PRIORITY_BELOW_NORMAL)
+    // Prefer the host that answers calls, but only a little. A much lower priority would starve the rehearsal on a busy machine.
+    setPriority(host.pid, getPriority() + 2)
   } catch (thrown) {
     init.log.debug({ err: thrown }, 'could not lower the priority of a scratch process')
   }
