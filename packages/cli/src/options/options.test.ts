@@ -80,7 +80,7 @@ describe('schedules', () => {
     ['canary:1%:soak=2d', 'at most 24h'],
     [`canary:${'a=b,'.repeat(16)}1%`, 'at most 16 stages'],
     [`${'eager or '.repeat(8)}eager`, 'at most 8 strategies'],
-    ['fast', 'There is no schedule "fast". The schedules are eager, manual, at,'],
+    ['fast', 'There is no schedule "fast". The schedules are waves, eager, manual, at,'],
     ['eager:1', 'The form is eager.'],
     ['rolling', 'The form is rolling:<peers at the same time>'],
     ['rolling:0', 'The form is rolling:'],
