@@ -1,7 +1,6 @@
 import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
 import { defaultExclude, defineConfig } from 'vitest/config'
-import { skippedIn } from './test/parts.ts'
 
 // INSTAR_LONG=1 makes property tests try more cases (see test/property-budget.ts), so their time limits grow by the same factor.
 const long = process.env['INSTAR_LONG'] === '1'
@@ -13,6 +12,15 @@ const env = {
   // Let esbuild, which is written in Go, collect its garbage less often.
   GOGC: '400'
 }
+
+// A file's name says which job runs it. `--mode` names the job; without it, vitest runs the files of all jobs.
+const jobs: Record<string, string> = {
+  quick: '!(*.slow|*.long).test.ts',
+  slow: '*.slow.test.ts',
+  long: '*.long.test.ts'
+}
+const otherJobs = (mode: string): string[] =>
+  Object.entries(jobs).flatMap(([job, name]) => (mode in jobs && job !== mode ? `**/${name}` : []))
 
 // Let Node load the built packages directly. Vitest would transform them first, which makes their code slower.
 const server = { deps: { external: [/packages\/[\w-]+\/dist\//] } }
@@ -33,7 +41,7 @@ const realProcesses = {
   hookTimeout: 300_000 * patience
 }
 // The demo depends on the timing of six peers, so no other test runs beside it.
-const alone = ['test/demo.test.ts']
+const alone = ['test/docs/demo.test.ts']
 
 export default defineConfig(({ mode }) => ({
   test: {
@@ -43,7 +51,7 @@ export default defineConfig(({ mode }) => ({
         test: {
           name: 'unit',
           include: ['packages/*/test/**/*.test.ts', 'packages/*/src/**/*.test.ts'],
-          exclude: [...defaultExclude, ...skippedIn(mode)],
+          exclude: [...defaultExclude, ...otherJobs(mode)],
           setupFiles: ['test/property-budget.ts'],
           env,
           testTimeout: 60_000 * patience,
@@ -63,7 +71,7 @@ export default defineConfig(({ mode }) => ({
           // Test networks create their keys and upgrades without starting a process for each command, except in the long job.
           env: { ...env, INSTAR_SET_UP_IN_PROCESS: long ? '0' : '1' },
           include: ['test/**/*.test.ts'],
-          exclude: [...alone, ...skippedIn(mode)],
+          exclude: [...alone, ...otherJobs(mode)],
           maxWorkers: long ? 1 : Math.min(3, availableParallelism() + 1),
           sequence: { groupOrder: 2 }
         }
@@ -73,7 +81,7 @@ export default defineConfig(({ mode }) => ({
           ...realProcesses,
           name: 'alone',
           include: alone,
-          exclude: skippedIn(mode),
+          exclude: otherJobs(mode),
           fileParallelism: false,
           sequence: { groupOrder: 3 }
         }

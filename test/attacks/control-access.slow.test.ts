@@ -5,8 +5,8 @@ import { join } from 'node:path'
 import type { Json } from '@instar/core'
 import { createLocalNetwork, LocalPeer, runInstar, type LocalNetwork } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { fixtureModule } from './fixtures/modules.js'
-import { hostsOf } from './fixtures/processes.js'
+import { fixtureModule } from '../fixtures/modules.js'
+import { hostsOf } from '../fixtures/processes.js'
 
 let network: LocalNetwork
 let peer: LocalPeer

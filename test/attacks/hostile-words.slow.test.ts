@@ -2,8 +2,8 @@
 // terminal.
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, expect, test } from 'vitest'
-import { contentAt, startPeer, stopPeers } from '../packages/node/test/peers.js'
-import { intSetModule } from './fixtures/modules.js'
+import { contentAt, startPeer, stopPeers } from '../../packages/node/test/peers.js'
+import { intSetModule } from '../fixtures/modules.js'
 
 let network: LocalNetwork
 afterEach(async () => {

@@ -3,17 +3,17 @@
 
 import { randomBytes } from 'node:crypto'
 import { mkdir, readdir, readFile, stat, symlink, writeFile } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { encodeManifest, bundleId, type Manifest } from '@instar/core'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { Channel, Libp2pTransport } from '@instar/rpc'
 import { readBundle } from '@instar/bundler'
 import { afterEach, describe, expect, it } from 'vitest'
-import { bundleFrameBytesMax, bundleProtocol } from '../packages/node/src/bundles/bundle-server.js'
-import { startAttacker, type Attacker } from './fixtures/attacker.js'
-import { modules } from './fixtures/faulty/modules.js'
-import { trustedBy } from './fixtures/forgeries.js'
-import { runsEverything } from './fixtures/selection.js'
+import { bundleFrameBytesMax, bundleProtocol } from '../../packages/node/src/bundles/bundle-server.js'
+import { startAttacker, type Attacker } from '../fixtures/attacker.js'
+import { modules } from '../fixtures/faulty/modules.js'
+import { trustedBy } from '../fixtures/forgeries.js'
+import { runsEverything } from '../fixtures/selection.js'
 
 let network: LocalNetwork
 const attackers: Attacker[] = []
@@ -27,7 +27,7 @@ async function writeLargeUpgrade(megabytes: number): Promise<string> {
   const folder = join(network.directory, 'large')
   // A module can import only packages that are installed beside it, so add a link to this repository.
   await mkdir(join(folder, 'node_modules'), { recursive: true })
-  await symlink(dirname(import.meta.dirname), join(folder, 'node_modules/instar'))
+  await symlink(join(import.meta.dirname, '../..'), join(folder, 'node_modules/instar'))
   const path = join(folder, 'large.ts')
   const ballast = randomBytes(megabytes * 512 * 1024).toString('hex')
   await writeFile(

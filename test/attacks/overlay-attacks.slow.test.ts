@@ -4,10 +4,10 @@
 import { connect, type Socket } from 'node:net'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { startAttacker, type Attacker } from './fixtures/attacker.js'
-import { trustedBy } from './fixtures/forgeries.js'
-import { metricsOf } from './fixtures/metrics.js'
-import { modules } from './fixtures/faulty/modules.js'
+import { startAttacker, type Attacker } from '../fixtures/attacker.js'
+import { trustedBy } from '../fixtures/forgeries.js'
+import { metricsOf } from '../fixtures/metrics.js'
+import { modules } from '../fixtures/faulty/modules.js'
 
 let network: LocalNetwork
 let victim: LocalPeer

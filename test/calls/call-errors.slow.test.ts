@@ -3,7 +3,7 @@ import type { Client, UntypedCall } from '@instar/client'
 import { colorSet } from '@instar/examples'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { intSetModule } from './fixtures/modules.js'
+import { intSetModule } from '../fixtures/modules.js'
 
 let network: LocalNetwork
 let client: Client

@@ -1,10 +1,10 @@
 import { connect } from '@instar/client'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
-import { createBreakableLine } from './fixtures/breakable-line.js'
-import { counter } from './fixtures/counter.js'
-import { fixtureModule } from './fixtures/modules.js'
-import { runsEverything } from './fixtures/selection.js'
+import { createBreakableLine } from '../fixtures/breakable-line.js'
+import { counter } from '../fixtures/counter.js'
+import { fixtureModule } from '../fixtures/modules.js'
+import { runsEverything } from '../fixtures/selection.js'
 
 let network: LocalNetwork
 beforeEach(async () => {

@@ -1,7 +1,7 @@
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, expect, test } from 'vitest'
-import { fixtureModule } from './fixtures/modules.js'
-import { runsEverything } from './fixtures/selection.js'
+import { fixtureModule } from '../fixtures/modules.js'
+import { runsEverything } from '../fixtures/selection.js'
 
 let network: LocalNetwork
 let peer: LocalPeer

@@ -1,7 +1,7 @@
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { fixtureModule } from './fixtures/modules.js'
-import { relay } from './fixtures/relay.js'
+import { fixtureModule } from '../fixtures/modules.js'
+import { relay } from '../fixtures/relay.js'
 
 let network: LocalNetwork
 let peers: readonly LocalPeer[]

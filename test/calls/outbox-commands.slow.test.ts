@@ -1,10 +1,10 @@
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import type { ShownQueuedCall } from '@instar/node/control'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { branch } from './fixtures/branch.js'
-import { fixtureModule } from './fixtures/modules.js'
-import { pauseBetweenCalls } from './fixtures/pace.js'
-import { runsEverything } from './fixtures/selection.js'
+import { branch } from '../fixtures/branch.js'
+import { fixtureModule } from '../fixtures/modules.js'
+import { pauseBetweenCalls } from '../fixtures/pace.js'
+import { runsEverything } from '../fixtures/selection.js'
 
 let network: LocalNetwork
 let client: Awaited<ReturnType<LocalNetwork['client']>>

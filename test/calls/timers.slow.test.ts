@@ -1,9 +1,9 @@
 import type { Client } from '@instar/client'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { alarms } from './fixtures/alarms/v1.js'
-import { fixtureModule } from './fixtures/modules.js'
-import { runsEverything } from './fixtures/selection.js'
+import { alarms } from '../fixtures/alarms/v1.js'
+import { fixtureModule } from '../fixtures/modules.js'
+import { runsEverything } from '../fixtures/selection.js'
 
 let network: LocalNetwork
 let peer: LocalPeer

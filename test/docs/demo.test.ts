@@ -5,9 +5,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import type { Summary } from '../packages/examples/src/demo/summary.js'
+import type { Summary } from '../../packages/examples/src/demo/summary.js'
 
-const demoPath = fileURLToPath(new URL('../packages/examples/dist/demo/main.js', import.meta.url))
+const demoPath = fileURLToPath(new URL('../../packages/examples/dist/demo/main.js', import.meta.url))
 const demoTimeoutMs = 240_000
 
 describe('npm run demo', () => {

@@ -5,7 +5,7 @@ import { dirname, join, resolve } from 'node:path'
 import { callErrorCodes, defaultTiming, errorCodes, phases } from '@instar/core'
 import { describe, expect, test } from 'vitest'
 
-const root = dirname(import.meta.dirname)
+const root = join(import.meta.dirname, '../..')
 const read = (path: string): string => readFileSync(join(root, path), 'utf8')
 
 const sources = globSync('packages/*/src/**/*.ts', { cwd: root }).sort()

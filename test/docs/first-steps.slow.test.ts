@@ -7,9 +7,9 @@ import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { delimiter, dirname, join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { commandsOf, Terminal } from './fixtures/terminal.js'
+import { commandsOf, Terminal } from '../fixtures/terminal.js'
 
-const clone = dirname(import.meta.dirname)
+const clone = join(import.meta.dirname, '../..')
 const timeout = 900_000
 
 test('the chat tutorial works as written, with the packed library and the packed client', { timeout }, async () => {

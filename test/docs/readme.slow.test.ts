@@ -2,12 +2,12 @@
 
 import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { freePort } from '../packages/node/src/program/readiness.js'
-import { commandsOf, Terminal } from './fixtures/terminal.js'
+import { freePort } from '../../packages/node/src/program/readiness.js'
+import { commandsOf, Terminal } from '../fixtures/terminal.js'
 
-const clone = dirname(import.meta.dirname)
+const clone = join(import.meta.dirname, '../..')
 
 test('three peers that are started by hand upgrade, and answer both versions', async () => {
   const { terminal, outputs } = await follow('Three peers by hand')

@@ -30,15 +30,15 @@ import {
   type TrustState
 } from '@instar/signer'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { startFakePeer, type FakePeer } from '../packages/cli/test/fake-peer.js'
-import { signDocument } from '../packages/signer/src/authoring/bodies.js'
-import { numberLimit } from '../packages/signer/src/metadata/numbers.js'
-import { trustedBy } from './fixtures/forgeries.js'
-import { createMirrorReader, serveFolder, type MirrorReader, type ServedMirror } from './fixtures/mirror-reader.js'
-import { intSetModule, twinModule } from './fixtures/modules.js'
-import { chaptersOf, runStep, type Shell } from './fixtures/runbook.js'
+import { startFakePeer, type FakePeer } from '../../packages/cli/test/fake-peer.js'
+import { signDocument } from '../../packages/signer/src/authoring/bodies.js'
+import { numberLimit } from '../../packages/signer/src/metadata/numbers.js'
+import { trustedBy } from '../fixtures/forgeries.js'
+import { createMirrorReader, serveFolder, type MirrorReader, type ServedMirror } from '../fixtures/mirror-reader.js'
+import { intSetModule, twinModule } from '../fixtures/modules.js'
+import { chaptersOf, runStep, type Shell } from '../fixtures/runbook.js'
 
-const page = await readFile(new URL('../docs/runbooks.md', import.meta.url), 'utf8')
+const page = await readFile(new URL('../../docs/runbooks.md', import.meta.url), 'utf8')
 const chapters = chaptersOf(page)
 
 /** A test network with the keys that docs/runbooks.md expects. Its only peer is a fake, but verifies documents with the real code. */

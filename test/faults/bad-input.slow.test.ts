@@ -2,9 +2,9 @@ import { CallError, type CallErrorCode } from '@instar/core'
 import type { Client } from '@instar/client'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { metricsOf } from './fixtures/metrics.js'
-import { fixtureModule } from './fixtures/modules.js'
-import { runsEverything } from './fixtures/selection.js'
+import { metricsOf } from '../fixtures/metrics.js'
+import { fixtureModule } from '../fixtures/modules.js'
+import { runsEverything } from '../fixtures/selection.js'
 
 /** These tests call methods that throw, hang, return wrong results, exhaust memory or call each other in a loop (R12, P2). */
 let network: LocalNetwork

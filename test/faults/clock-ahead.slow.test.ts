@@ -4,8 +4,8 @@
 import { join } from 'node:path'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, expect, test } from 'vitest'
-import { createFakedClock, whatClocksLack, type FakedClock } from './faults/faked-clock.js'
-import { fixtureModule } from './fixtures/modules.js'
+import { createFakedClock, whatClocksLack, type FakedClock } from './faked-clock.js'
+import { fixtureModule } from '../fixtures/modules.js'
 
 const lacks = await whatClocksLack()
 if (lacks !== undefined) console.warn(`Tests with wrong clocks are skipped: ${lacks}.`)

@@ -3,10 +3,10 @@
 
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { modules } from './fixtures/faulty/modules.js'
-import { hostsOf, killNow } from './fixtures/processes.js'
-import { runsEverything } from './fixtures/selection.js'
-import { createWitness, type Witness } from './fixtures/witness.js'
+import { modules } from '../fixtures/faulty/modules.js'
+import { hostsOf, killNow } from '../fixtures/processes.js'
+import { runsEverything } from '../fixtures/selection.js'
+import { createWitness, type Witness } from '../fixtures/witness.js'
 
 const atItsFirstStart = runsEverything ? ['joined', 'fetchBundle', 'switchHost', 'announce'] : ['switchHost']
 

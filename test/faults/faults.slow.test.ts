@@ -12,10 +12,10 @@ import {
   type StartOptions
 } from '@instar/local-network'
 import { afterEach, describe, expect, it } from 'vitest'
-import { modules } from './fixtures/faulty/modules.js'
-import { killNow } from './fixtures/processes.js'
-import { runsEverything } from './fixtures/selection.js'
-import { canMount, mountSmallDisk, type SmallDisk } from './fixtures/small-disk.js'
+import { modules } from '../fixtures/faulty/modules.js'
+import { killNow } from '../fixtures/processes.js'
+import { runsEverything } from '../fixtures/selection.js'
+import { canMount, mountSmallDisk, type SmallDisk } from '../fixtures/small-disk.js'
 
 const planted = { NODE_ENV: 'planted' }
 const impatient = { retryMinMs: 200, retryMaxMs: 1000 }

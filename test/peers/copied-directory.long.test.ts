@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { createLocalNetwork, LocalPeer, runInstar, type LocalNetwork } from '@instar/local-network'
 import type { PeerStatus } from '@instar/node/control'
 import { afterEach, expect, test } from 'vitest'
-import { fixtureModule } from './fixtures/modules.js'
+import { fixtureModule } from '../fixtures/modules.js'
 
 let network: LocalNetwork
 let copy: LocalPeer | undefined

@@ -5,11 +5,11 @@ import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from
 import { readControlAccess } from '@instar/node/control'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { sealAnnouncement } from '../packages/node/src/overlay/announcement-envelope.js'
-import { longRepeatMs } from '../packages/node/src/overlay/announcement-pace.js'
-import { startPeer, stopPeers, until } from '../packages/node/test/peers.js'
-import { intSetModule } from './fixtures/modules.js'
-import { cpuMsOf } from './fixtures/processes.js'
+import { sealAnnouncement } from '../../packages/node/src/overlay/announcement-envelope.js'
+import { longRepeatMs } from '../../packages/node/src/overlay/announcement-pace.js'
+import { startPeer, stopPeers, until } from '../../packages/node/test/peers.js'
+import { intSetModule } from '../fixtures/modules.js'
+import { cpuMsOf } from '../fixtures/processes.js'
 
 const count = 5000
 const batch = 500

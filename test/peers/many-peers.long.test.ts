@@ -1,7 +1,7 @@
 import { createLocalNetwork, type LocalNetwork } from '@instar/local-network'
 import { afterEach, expect, test } from 'vitest'
-import { fixtureModule, intSetModule } from './fixtures/modules.js'
-import { runsEverything } from './fixtures/selection.js'
+import { fixtureModule, intSetModule } from '../fixtures/modules.js'
+import { runsEverything } from '../fixtures/selection.js'
 
 let network: LocalNetwork | undefined
 afterEach(() => network?.stop())

@@ -3,7 +3,7 @@
 import { intSet } from '@instar/examples'
 import { createLocalNetwork, LocalPeer, runInstar, type LocalNetwork } from '@instar/local-network'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { intSetModule, twinModule } from './fixtures/modules.js'
+import { intSetModule, twinModule } from '../fixtures/modules.js'
 
 const timing = { lostAfterMs: 1000, lookEveryMs: 500 }
 const shortName = ({ id }: LocalPeer): string => `…${id.slice(-8)}`

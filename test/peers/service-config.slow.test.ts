@@ -2,10 +2,10 @@ import { readdir, readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, expect, test } from 'vitest'
-import { mailerV2 } from './fixtures/mailer-v2.js'
-import { mailer } from './fixtures/mailer.js'
-import { fixtureModule } from './fixtures/modules.js'
-import { runsEverything } from './fixtures/selection.js'
+import { mailerV2 } from '../fixtures/mailer-v2.js'
+import { mailer } from '../fixtures/mailer.js'
+import { fixtureModule } from '../fixtures/modules.js'
+import { runsEverything } from '../fixtures/selection.js'
 
 let network: LocalNetwork
 let peer: LocalPeer

@@ -5,16 +5,16 @@ import { execFile, spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
 import { readdir, readFile, writeFile } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { encodeTicket, parseTicket } from '@instar/core'
 import { createLocalNetwork, LocalPeer, runInstar, type LocalNetwork } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { startForwarder, type Forwarder } from './fixtures/forwarder.js'
-import { fixtureModule } from './fixtures/modules.js'
-import { hostsOf } from './fixtures/processes.js'
+import { startForwarder, type Forwarder } from '../fixtures/forwarder.js'
+import { fixtureModule } from '../fixtures/modules.js'
+import { hostsOf } from '../fixtures/processes.js'
 
-const clone = dirname(import.meta.dirname)
+const clone = join(import.meta.dirname, '../..')
 const command = join(clone, 'bin/instar')
 const page = await readFile(join(clone, 'docs/running-as-a-service.md'), 'utf8')
 /** The `PATH` that systemd passes to programs. */

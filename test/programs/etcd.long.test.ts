@@ -2,10 +2,10 @@ import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { LocalPeer } from '@instar/local-network'
 import { beforeEach, describe, expect, it } from 'vitest'
-import { ask, BusyClient, missingAt } from './fixtures/etcd/client.js'
-import { etcdctl, hasEtcd, instarAt, startCluster } from './fixtures/etcd/cluster.js'
-import { exampleModule } from './fixtures/modules.js'
-import { runsEverything } from './fixtures/selection.js'
+import { ask, BusyClient, missingAt } from '../fixtures/etcd/client.js'
+import { etcdctl, hasEtcd, instarAt, startCluster } from '../fixtures/etcd/cluster.js'
+import { exampleModule } from '../fixtures/modules.js'
+import { runsEverything } from '../fixtures/selection.js'
 
 const patch = { command: 'patch', modules: [exampleModule('etcd/v2')], health: 'probe:health' } as const
 const patiently = { timeout: 120_000 }

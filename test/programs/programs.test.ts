@@ -5,9 +5,9 @@ import { DatabaseSync } from 'node:sqlite'
 import { notesApiV1, notesApiV2 } from '@instar/examples'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, expect, test } from 'vitest'
-import { exampleModule } from './fixtures/modules.js'
-import { hostsOf, killNow } from './fixtures/processes.js'
-import { runsEverything } from './fixtures/selection.js'
+import { exampleModule } from '../fixtures/modules.js'
+import { hostsOf, killNow } from '../fixtures/processes.js'
+import { runsEverything } from '../fixtures/selection.js'
 
 let network: LocalNetwork
 afterEach(() => network.stop())

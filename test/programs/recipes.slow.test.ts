@@ -3,10 +3,10 @@
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { runsEverything } from './fixtures/selection.js'
-import { createMachines, hasNamespaces } from './fixtures/software/machines.js'
-import { patiently, Server } from './fixtures/software/server.js'
-import { gitea, isFetched, nodeRed, standIn, valkey, type Software } from './fixtures/software/software.js'
+import { runsEverything } from '../fixtures/selection.js'
+import { createMachines, hasNamespaces } from '../fixtures/software/machines.js'
+import { patiently, Server } from '../fixtures/software/server.js'
+import { gitea, isFetched, nodeRed, standIn, valkey, type Software } from '../fixtures/software/software.js'
 
 type Servers = readonly [Server, Server]
 

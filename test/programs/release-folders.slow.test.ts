@@ -1,8 +1,8 @@
 import { rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { expect, test } from 'vitest'
-import { exampleModule } from './fixtures/modules.js'
-import { Author, http, quickly } from './fixtures/releases.js'
+import { exampleModule } from '../fixtures/modules.js'
+import { Author, http, quickly } from '../fixtures/releases.js'
 
 const timeout = 240_000
 

@@ -9,8 +9,8 @@ import { runCaptured } from '@instar/cli'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import type { PeerStatus } from '@instar/node/control'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { isServing, phaseOf } from './faults/recover.js'
-import { runsEverything } from './fixtures/selection.js'
+import { isServing, phaseOf } from '../faults/recover.js'
+import { runsEverything } from '../fixtures/selection.js'
 
 const patience = { timeout: 200_000, interval: 250 }
 /** The main job must not depend on the machine's speed, so its trials can end only by failing. */
@@ -138,8 +138,8 @@ function useNetwork(form: 'asClass' | 'asProgram', size: number): void {
   let source: string
   beforeAll(async () => {
     source = await mkdtemp(join(tmpdir(), 'instar-shop-'))
-    await cp(join(import.meta.dirname, 'fixtures/shop'), source, { recursive: true })
-    await symlink(join(import.meta.dirname, '../node_modules'), join(source, 'node_modules'))
+    await cp(join(import.meta.dirname, '../fixtures/shop'), source, { recursive: true })
+    await symlink(join(import.meta.dirname, '../../node_modules'), join(source, 'node_modules'))
     moduleOf = async name => {
       const path = join(source, `v${version}.ts`)
       await writeFile(path, `import { ${form} } from './shop.js'\nexport default ${form}('${name}')\n`)

@@ -3,9 +3,9 @@
 import { colorSet, intSet } from '@instar/examples'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, describe, expect, it } from 'vitest'
-import { branch } from './fixtures/branch.js'
-import { fixtureModule, intSetModule } from './fixtures/modules.js'
-import { runsEverything } from './fixtures/selection.js'
+import { branch } from '../fixtures/branch.js'
+import { fixtureModule, intSetModule } from '../fixtures/modules.js'
+import { runsEverything } from '../fixtures/selection.js'
 
 const failsOften = fixtureModule('faulty/twin-fails-often')
 const elements = Array.from({ length: 20 }, (_, i) => i)

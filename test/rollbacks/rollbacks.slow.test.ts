@@ -4,11 +4,11 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, describe, expect, test } from 'vitest'
-import { counter } from './fixtures/counter.js'
-import { namedCounter } from './fixtures/counter-by-name.js'
-import { createCallers } from './fixtures/ledger/callers.js'
-import { fixtureModule } from './fixtures/modules.js'
-import { runsEverything } from './fixtures/selection.js'
+import { counter } from '../fixtures/counter.js'
+import { namedCounter } from '../fixtures/counter-by-name.js'
+import { createCallers } from '../fixtures/ledger/callers.js'
+import { fixtureModule } from '../fixtures/modules.js'
+import { runsEverything } from '../fixtures/selection.js'
 
 let network: LocalNetwork
 afterEach(() => network.stop())

@@ -3,10 +3,10 @@
 
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, describe, expect, test } from 'vitest'
-import { fixtureModule } from './fixtures/modules.js'
-import { runsEverything } from './fixtures/selection.js'
-import { shelfApi } from './fixtures/shelf/program.js'
-import { shelf } from './fixtures/shelf/shelf.js'
+import { fixtureModule } from '../fixtures/modules.js'
+import { runsEverything } from '../fixtures/selection.js'
+import { shelfApi } from '../fixtures/shelf/program.js'
+import { shelf } from '../fixtures/shelf/shelf.js'
 
 let network: LocalNetwork
 let peer: LocalPeer

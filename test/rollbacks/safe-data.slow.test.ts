@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, expect, onTestFinished, test, vi } from 'vitest'
-import { fixtureModule } from './fixtures/modules.js'
+import { fixtureModule } from '../fixtures/modules.js'
 
 let network: LocalNetwork
 let peer: LocalPeer

@@ -1,8 +1,8 @@
-import { routesOf } from '../packages/core/src/index.js'
+import { routesOf } from '../../packages/core/src/index.js'
 import { expect, it } from 'vitest'
-import { repair } from '../packages/core/test/descriptors.js'
-import { onePeer, phaseOf } from '../packages/core/test/one-peer.js'
-import { routeOf } from '../packages/node/src/timers/timer-runner.js'
+import { repair } from '../../packages/core/test/descriptors.js'
+import { onePeer, phaseOf } from '../../packages/core/test/one-peer.js'
+import { routeOf } from '../../packages/node/src/timers/timer-runner.js'
 
 it.each([
   [true, 3],

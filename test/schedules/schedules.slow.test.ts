@@ -1,6 +1,6 @@
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterAll, expect, test } from 'vitest'
-import { intSetModule, twinModule } from './fixtures/modules.js'
+import { intSetModule, twinModule } from '../fixtures/modules.js'
 
 let network: LocalNetwork | undefined
 afterAll(() => network?.stop())

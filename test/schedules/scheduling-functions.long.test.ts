@@ -9,17 +9,17 @@ import { loadSchedule } from '@instar/cli/testing'
 import { intSet } from '@instar/examples'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { intSetModule, twinModule } from './fixtures/modules.js'
-import { runsEverything } from './fixtures/selection.js'
+import { intSetModule, twinModule } from '../fixtures/modules.js'
+import { runsEverything } from '../fixtures/selection.js'
 
 const zones = ['Europe/Berlin', 'America/New_York', 'Asia/Kolkata'] as const
 
 let folder: string
 beforeAll(async () => {
   folder = await mkdtemp(join(tmpdir(), 'instar-schedules-'))
-  await symlink(join(import.meta.dirname, '../node_modules'), join(folder, 'node_modules'))
+  await symlink(join(import.meta.dirname, '../../node_modules'), join(folder, 'node_modules'))
   await write('package.json', '{ "type": "module" }')
-  const guide = await readFile(new URL('../docs/scheduling-functions.md', import.meta.url), 'utf8')
+  const guide = await readFile(new URL('../../docs/scheduling-functions.md', import.meta.url), 'utf8')
   for (const [, name = '', code = ''] of guide.matchAll(/^```ts\n\/\/ (\S+)\n([\s\S]*?)^```/gm)) await write(name, code)
 })
 afterAll(() => rm(folder, { recursive: true }))

@@ -3,9 +3,9 @@
 import { timeIn, type Stage, type Strategy } from '@instar/core'
 import { evaluate } from '@instar/scheduler'
 import { describe, expect, it } from 'vitest'
-import { classUpgrade, versions } from '../packages/core/test/descriptors.js'
-import { phaseOf } from '../packages/core/test/one-peer.js'
-import { Simulation } from '../packages/core/test/simulation.js'
+import { classUpgrade, versions } from '../../packages/core/test/descriptors.js'
+import { phaseOf } from '../../packages/core/test/one-peer.js'
+import { Simulation } from '../../packages/core/test/simulation.js'
 
 const minute = 60_000
 const seeds = Array.from({ length: 12 }, (_, index) => index + 1)

@@ -11,8 +11,8 @@ import {
 } from '@instar/local-network'
 import type { PeerStatus } from '@instar/node/control'
 import { afterEach, expect, test } from 'vitest'
-import { intSetModule } from './fixtures/modules.js'
-import { runsEverything } from './fixtures/selection.js'
+import { intSetModule } from '../fixtures/modules.js'
+import { runsEverything } from '../fixtures/selection.js'
 
 let network: LocalNetwork
 const others: LocalPeer[] = []

@@ -4,8 +4,8 @@ import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/l
 import type { PeerStatus } from '@instar/node/control'
 import { loadKeystore } from '@instar/signer'
 import { afterEach, expect, test } from 'vitest'
-import { intSetModule } from './fixtures/modules.js'
-import { runStep } from './fixtures/runbook.js'
+import { intSetModule } from '../fixtures/modules.js'
+import { runStep } from '../fixtures/runbook.js'
 
 let network: LocalNetwork
 afterEach(() => network.stop())

@@ -6,10 +6,10 @@ import { colorSet, intSet } from '@instar/examples'
 import type { LocalPeer } from '@instar/local-network'
 import type { PeerStatus } from '@instar/node/control'
 import { afterEach, describe, expect, test } from 'vitest'
-import { branch } from './fixtures/branch.js'
-import { fixtureModule } from './fixtures/modules.js'
-import { runsEverything } from './fixtures/selection.js'
-import { decide, instar, makeTwoFutures, startTogether, type TwoFutures } from './fixtures/two-futures.js'
+import { branch } from '../fixtures/branch.js'
+import { fixtureModule } from '../fixtures/modules.js'
+import { runsEverything } from '../fixtures/selection.js'
+import { decide, instar, makeTwoFutures, startTogether, type TwoFutures } from '../fixtures/two-futures.js'
 
 let futures: TwoFutures | undefined
 afterEach(async () => {

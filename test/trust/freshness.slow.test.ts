@@ -2,9 +2,9 @@ import { cp, mkdir, readdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { fixtureModule } from './fixtures/modules.js'
-import { runsEverything } from './fixtures/selection.js'
-import { expireTrust } from './fixtures/expired-trust.js'
+import { fixtureModule } from '../fixtures/modules.js'
+import { runsEverything } from '../fixtures/selection.js'
+import { expireTrust } from '../fixtures/expired-trust.js'
 
 let network: LocalNetwork
 let plain: LocalPeer

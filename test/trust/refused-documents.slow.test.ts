@@ -1,9 +1,9 @@
 import type { LocalNetwork, LocalPeer } from '@instar/local-network'
 import { createLocalNetwork } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { startAttacker } from './fixtures/attacker.js'
-import { forge, trustedBy, type Forgeries, type Forgery } from './fixtures/forgeries.js'
-import { modules } from './fixtures/faulty/modules.js'
+import { startAttacker } from '../fixtures/attacker.js'
+import { forge, trustedBy, type Forgeries, type Forgery } from '../fixtures/forgeries.js'
+import { modules } from '../fixtures/faulty/modules.js'
 
 const names = [
   'unsigned',

@@ -5,14 +5,14 @@ import { join } from 'node:path'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { authorizedKeys, haltsOf, loadKeystore, type MetadataRole, type TrustState } from '@instar/signer'
 import { afterEach, describe, expect, it } from 'vitest'
-import { signDocument } from '../packages/signer/src/authoring/bodies.js'
-import { numberLimit } from '../packages/signer/src/metadata/numbers.js'
-import { trustedBy } from './fixtures/forgeries.js'
-import { intSetModule } from './fixtures/modules.js'
-import { chaptersOf, runStep } from './fixtures/runbook.js'
-import { runsEverything } from './fixtures/selection.js'
+import { signDocument } from '../../packages/signer/src/authoring/bodies.js'
+import { numberLimit } from '../../packages/signer/src/metadata/numbers.js'
+import { trustedBy } from '../fixtures/forgeries.js'
+import { intSetModule } from '../fixtures/modules.js'
+import { chaptersOf, runStep } from '../fixtures/runbook.js'
+import { runsEverything } from '../fixtures/selection.js'
 
-const chapters = chaptersOf(await readFile(new URL('../docs/runbooks.md', import.meta.url), 'utf8'))
+const chapters = chaptersOf(await readFile(new URL('../../docs/runbooks.md', import.meta.url), 'utf8'))
 const timeoutMs = 180_000
 
 let network: LocalNetwork

@@ -1,10 +1,10 @@
 import { join } from 'node:path'
 import { createLocalNetwork, runInstar, type LocalNetwork } from '@instar/local-network'
 import { afterEach, expect, test } from 'vitest'
-import { logbook } from './fixtures/logbook/v1.js'
-import { library } from './fixtures/logbook/v2.js'
-import { fixtureModule } from './fixtures/modules.js'
-import { runsEverything } from './fixtures/selection.js'
+import { logbook } from '../fixtures/logbook/v1.js'
+import { library } from '../fixtures/logbook/v2.js'
+import { fixtureModule } from '../fixtures/modules.js'
+import { runsEverything } from '../fixtures/selection.js'
 
 let network: LocalNetwork
 afterEach(() => network.stop())

@@ -7,7 +7,7 @@ let network: LocalNetwork
 afterEach(() => network.stop())
 
 const filesModule = (version: 1 | 2): string =>
-  fileURLToPath(new URL(`../packages/examples/src/file-access/v${version}.ts`, import.meta.url))
+  fileURLToPath(new URL(`../../packages/examples/src/file-access/v${version}.ts`, import.meta.url))
 const mode = { owner: { read: true, write: true }, world: { read: false, write: false } }
 const bobReads = { bob: { read: true, write: false } }
 

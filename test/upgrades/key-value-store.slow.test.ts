@@ -4,11 +4,11 @@ import { causalKeyValue, keyValue, reviewedKeyValue, typedKeyValue } from '@inst
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, describe, expect, test } from 'vitest'
 import { fileURLToPath } from 'node:url'
-import { fixtureModule } from './fixtures/modules.js'
-import { runsEverything } from './fixtures/selection.js'
+import { fixtureModule } from '../fixtures/modules.js'
+import { runsEverything } from '../fixtures/selection.js'
 
 const moduleOf = (version: number): string =>
-  fileURLToPath(new URL(`../packages/examples/src/key-value/v${version}.ts`, import.meta.url))
+  fileURLToPath(new URL(`../../packages/examples/src/key-value/v${version}.ts`, import.meta.url))
 
 let network: LocalNetwork
 afterEach(() => network.stop())

@@ -4,8 +4,8 @@ import { decodeJournal } from '@instar/core'
 import { colorSet, countingColorSet, intSet } from '@instar/examples'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, describe, expect, test } from 'vitest'
-import { intSetModule } from './fixtures/modules.js'
-import { runsEverything } from './fixtures/selection.js'
+import { intSetModule } from '../fixtures/modules.js'
+import { runsEverything } from '../fixtures/selection.js'
 
 let network: LocalNetwork | undefined
 afterEach(() => network?.stop())

@@ -1,7 +1,7 @@
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, expect, test } from 'vitest'
-import { counter } from './fixtures/counter.js'
-import { fixtureModule } from './fixtures/modules.js'
+import { counter } from '../fixtures/counter.js'
+import { fixtureModule } from '../fixtures/modules.js'
 
 let network: LocalNetwork
 afterEach(() => network.stop())

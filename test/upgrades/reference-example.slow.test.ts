@@ -2,8 +2,8 @@ import type { CallError } from '@instar/core'
 import { colorSet, intSet } from '@instar/examples'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, describe, expect, test } from 'vitest'
-import { intSetModule } from './fixtures/modules.js'
-import { runsEverything } from './fixtures/selection.js'
+import { intSetModule } from '../fixtures/modules.js'
+import { runsEverything } from '../fixtures/selection.js'
 
 let network: LocalNetwork
 afterEach(() => network.stop())

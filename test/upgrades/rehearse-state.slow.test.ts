@@ -5,9 +5,9 @@ import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, describe, expect, it } from 'vitest'
-import { modules } from './fixtures/faulty/modules.js'
-import { hostsOf, killNow } from './fixtures/processes.js'
-import { runsEverything } from './fixtures/selection.js'
+import { modules } from '../fixtures/faulty/modules.js'
+import { hostsOf, killNow } from '../fixtures/processes.js'
+import { runsEverything } from '../fixtures/selection.js'
 
 const timing = { retryMinMs: 200, retryMaxMs: 1000 }
 const patienceMs = 90_000

@@ -1,8 +1,8 @@
 import { rm, writeFile } from 'node:fs/promises'
 import type { LocalPeer } from '@instar/local-network'
 import { expect, test } from 'vitest'
-import { intSetModule, twinModule } from './fixtures/modules.js'
-import { Author, http, quickly } from './fixtures/releases.js'
+import { intSetModule, twinModule } from '../fixtures/modules.js'
+import { Author, http, quickly } from '../fixtures/releases.js'
 
 const timeout = 240_000
 

@@ -2,11 +2,11 @@ import { colorSet, intSet } from '@instar/examples'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, describe, expect, test } from 'vitest'
 import { fileURLToPath } from 'node:url'
-import { fixtureModule, intSetModule } from './fixtures/modules.js'
-import { pauseBetweenCalls } from './fixtures/pace.js'
-import { runsEverything } from './fixtures/selection.js'
+import { fixtureModule, intSetModule } from '../fixtures/modules.js'
+import { pauseBetweenCalls } from '../fixtures/pace.js'
+import { runsEverything } from '../fixtures/selection.js'
 
-const shadowed = fileURLToPath(new URL('../packages/examples/src/int-set/v2-shadowed.ts', import.meta.url))
+const shadowed = fileURLToPath(new URL('../../packages/examples/src/int-set/v2-shadowed.ts', import.meta.url))
 
 let network: LocalNetwork
 afterEach(() => network.stop())

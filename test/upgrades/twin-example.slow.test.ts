@@ -5,10 +5,10 @@ import { colorSet, intSet } from '@instar/examples'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, describe, expect, test } from 'vitest'
 import { fileURLToPath } from 'node:url'
-import { fixtureModule, intSetModule } from './fixtures/modules.js'
-import { runsEverything } from './fixtures/selection.js'
+import { fixtureModule, intSetModule } from '../fixtures/modules.js'
+import { runsEverything } from '../fixtures/selection.js'
 
-const twin = fileURLToPath(new URL('../packages/examples/src/int-set/v2-twin.ts', import.meta.url))
+const twin = fileURLToPath(new URL('../../packages/examples/src/int-set/v2-twin.ts', import.meta.url))
 
 let network: LocalNetwork
 afterEach(() => network.stop())

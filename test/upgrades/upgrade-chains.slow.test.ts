@@ -9,9 +9,9 @@ import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from
 import type { PeerStatus } from '@instar/node/control'
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { marks, newContractKinds, type Kind, type Shape } from './fixtures/marks/marks.js'
-import { fixtureModule } from './fixtures/modules.js'
-import { runsEverything } from './fixtures/selection.js'
+import { marks, newContractKinds, type Kind, type Shape } from '../fixtures/marks/marks.js'
+import { fixtureModule } from '../fixtures/modules.js'
+import { runsEverything } from '../fixtures/selection.js'
 
 /** A repair supersedes the newest version. It names its kind of upgrade from that version, and from the version before. */
 type Step =
@@ -24,7 +24,7 @@ type Step =
 
 /** A trial ends only when the test approves it. */
 const options = { schedule: 'manual', health: 'min-calls:1000000,idle-commit:1h', retireAfter: '1h' } as const
-const installed = fileURLToPath(new URL('../node_modules/', import.meta.url))
+const installed = fileURLToPath(new URL('../../node_modules/', import.meta.url))
 
 const isOnTrial = ({ floor, running }: PeerStatus): boolean => floor < running.version
 const pendingOf = ({ versions, running }: PeerStatus) =>

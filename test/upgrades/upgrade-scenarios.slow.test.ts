@@ -2,9 +2,9 @@
 // joining. Every acknowledged call must take effect exactly once, and every answer must match a simple model (R5, R7, R10, R14, R22).
 
 import { afterEach, describe, expect, test } from 'vitest'
-import { runsEverything } from './fixtures/selection.js'
-import { begin, fullStop, joins, rolling, type Stage } from './fixtures/stories/scenarios.js'
-import { stories, storyOf } from './fixtures/stories/stories.js'
+import { runsEverything } from '../fixtures/selection.js'
+import { begin, fullStop, joins, rolling, type Stage } from '../fixtures/stories/scenarios.js'
+import { stories, storyOf } from '../fixtures/stories/stories.js'
 
 let stage: Stage
 afterEach(() => stage.network.stop())

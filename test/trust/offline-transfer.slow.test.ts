@@ -1,8 +1,8 @@
 import { join } from 'node:path'
 import { createLocalNetwork, runInstar, type LocalNetwork } from '@instar/local-network'
 import { afterEach, expect, test } from 'vitest'
-import { fixtureModule } from './fixtures/modules.js'
-import { runsEverything } from './fixtures/selection.js'
+import { fixtureModule } from '../fixtures/modules.js'
+import { runsEverything } from '../fixtures/selection.js'
 
 let network: LocalNetwork
 afterEach(() => network.stop())
