@@ -7,7 +7,10 @@ const arrows = {
   'simulator-runtime': ['core'],
   bundler: ['core', 'simulator-runtime'],
   rpc: ['core'],
-  node: ['core', 'signer', 'scheduler', 'simulator-runtime', 'rpc'],
+  disk: ['core', 'simulator-runtime'],
+  network: ['core', 'disk', 'signer', 'simulator-runtime', 'rpc'],
+  host: ['core', 'disk', 'simulator-runtime', 'rpc'],
+  node: ['core', 'disk', 'signer', 'scheduler', 'simulator-runtime', 'rpc', 'network', 'host'],
   client: ['core', 'rpc', 'simulator-runtime'],
   cli: ['core', 'signer', 'scheduler', 'simulator-runtime', 'bundler', 'node', 'client'],
   'local-network': ['core', 'node', 'client', 'cli'],
@@ -55,10 +58,10 @@ export default {
     },
     {
       name: 'no-deep-imports',
-      comment: 'Import another package through its exports, not from its source or test files.',
+      comment: 'Import another package through its exports, not from its source files.',
       severity: 'error',
       from: { path: '^packages/([^/]+)/' },
-      to: { path: '^packages/[^/]+/(src|test)/', pathNot: '^packages/$1/' }
+      to: { path: '^packages/[^/]+/src/', pathNot: '^packages/$1/' }
     },
     {
       name: 'no-tests-in-sources',

@@ -1,7 +1,7 @@
 // Bundles the programs of Instar from the output of `tsc -b`: the command, the host process, and the process that inspects modules.
 // Without bundles, a peer imports about 1,600 files at each start (decision 93). Does nothing if the bundles are up to date.
 //
-//   node scripts/bundle.mjs [bundler | cli | node]
+//   node scripts/bundle.mjs [bundler | cli | host]
 
 import { copyFileSync, globSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, join, relative, sep } from 'node:path'
@@ -15,7 +15,7 @@ const packages = join(root, 'packages')
 const programs = {
   bundler: ['dist/inspect-child.js'],
   cli: ['dist/main.js'],
-  node: ['dist/host/child.js', 'dist/host/watch-worker.js']
+  host: ['dist/child/child.js', 'dist/watchdog/watch-worker.js']
 }
 
 /** The programs that start through `bundle-loader.mjs`, which caches their compiled code. Decision 101 says why the host does not. */
@@ -61,15 +61,18 @@ function keepModuleUrl(code, path) {
 
 /** Imports each name from the file that defines it. Through the index file of a package, every command would load all its schemas. */
 function skipIndexFiles(code) {
-  return code.replace(/^import \{ (.*) \} from '(@instar\/(?:core|node\/control))';/gm, (_, names, from) => {
-    const index = fileURLToPath(import.meta.resolve(from))
-    const exports = readFileSync(index, 'utf8')
-    const imports = names.split(', ').map(name => {
-      const file = new RegExp(`[{,] ${name}(?:,.*)? \\} from '(\\..*)'`).exec(exports)?.[1]
-      return `import { ${name} } from ${JSON.stringify(file === undefined ? from : join(dirname(index), file))};`
-    })
-    return imports.join('')
-  })
+  return code.replace(
+    /^import \{ (.*) \} from '(@instar\/(?:core|disk|host|network(?:\/store)?|node\/control))';/gm,
+    (_, names, from) => {
+      const index = fileURLToPath(import.meta.resolve(from))
+      const exports = readFileSync(index, 'utf8')
+      const imports = names.split(', ').map(name => {
+        const file = new RegExp(`[{,] ${name}(?:,.*)? \\} from '(\\..*)'`).exec(exports)?.[1]
+        return `import { ${name} } from ${JSON.stringify(file === undefined ? from : join(dirname(index), file))};`
+      })
+      return imports.join('')
+    }
+  )
 }
 
 /** An `import` of these modules loads all their optional parts, such as a WebSocket client for `node:http`. `require` does not. */
@@ -133,6 +136,7 @@ function bundleModules(name, outdir) {
     ...commonOptions,
     entryPoints: programs[name].map(file => join(packages, name, file)),
     outdir,
+    entryNames: '[name]',
     // Each command loads only the parts that it needs.
     splitting: name === 'cli',
     format: 'esm',

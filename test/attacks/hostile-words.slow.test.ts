@@ -2,7 +2,7 @@
 // terminal.
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, expect, test } from 'vitest'
-import { contentAt, startPeer, stopPeers } from '../../packages/node/test/peers.js'
+import { contentAt, startPeer, stopPeers } from '../../packages/network/test/peers.js'
 import { intSetModule } from '../fixtures/modules.js'
 
 let network: LocalNetwork

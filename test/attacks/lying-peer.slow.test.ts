@@ -9,7 +9,7 @@ import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/l
 import { Channel, Libp2pTransport } from '@instar/rpc'
 import { readBundle } from '@instar/bundler'
 import { afterEach, describe, expect, it } from 'vitest'
-import { bundleFrameBytesMax, bundleProtocol } from '../../packages/node/src/bundles/bundle-server.js'
+import { bundleFrameBytesMax, bundleProtocol } from '../../packages/network/src/bundles/bundle-server.js'
 import { startAttacker, type Attacker } from '../fixtures/attacker.js'
 import { modules } from '../fixtures/faulty/modules.js'
 import { trustedBy } from '../fixtures/forgeries.js'

@@ -4,7 +4,7 @@ import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { freePort } from '../../packages/node/src/program/readiness.js'
+import { freePort } from '../../packages/host/src/program/readiness.js'
 import { commandsOf, Terminal } from '../fixtures/terminal.js'
 
 const clone = join(import.meta.dirname, '../..')

@@ -5,9 +5,9 @@ import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from
 import { readControlAccess } from '@instar/node/control'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { sealAnnouncement } from '../../packages/node/src/overlay/announcement-envelope.js'
-import { longRepeatMs } from '../../packages/node/src/overlay/announcement-pace.js'
-import { startPeer, stopPeers, until } from '../../packages/node/test/peers.js'
+import { sealAnnouncement } from '../../packages/network/src/overlay/announcement-envelope.js'
+import { longRepeatMs } from '../../packages/network/src/overlay/announcement-pace.js'
+import { startPeer, stopPeers, until } from '../../packages/network/test/peers.js'
 import { intSetModule } from '../fixtures/modules.js'
 import { cpuMsOf } from '../fixtures/processes.js'
 

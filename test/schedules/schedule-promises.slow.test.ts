@@ -9,8 +9,8 @@ import { certificate, claim, hear } from '../../packages/core/test/claims.js'
 import { classUpgrade, descriptor, repair, versions } from '../../packages/core/test/descriptors.js'
 import { phaseOf } from '../../packages/core/test/one-peer.js'
 import { Simulation, type SimulatedPeer } from '../../packages/core/test/simulation.js'
-import { heldBackProblems } from '../../packages/node/src/status/held-back.js'
-import { whyOf } from '../../packages/node/src/status/why.js'
+import { heldBackProblems } from '../../packages/node/src/operator/status/held-back.js'
+import { whyOf } from '../../packages/node/src/operator/status/why.js'
 import { runsEverything } from '../fixtures/selection.js'
 
 const minute = 60_000

@@ -174,7 +174,7 @@ export { deadlineOf, overdueVersions } from './gates/overdue.js'
 export { peerWaits, type PeerWait } from './gates/peer-waits.js'
 export { isJournalEntry, type JournalEntry, type OperatorCommand } from './journal/entries.js'
 export { floorOf } from './lifecycle/announce.js'
-export { isVouchedCaller } from './roster/count.js'
+export { isVouchedCaller, differsFrom } from './roster/count.js'
 export { alarmingFailures } from './gates/pause.js'
 export {
   guides,
@@ -224,7 +224,6 @@ export {
   exclusionReason,
   type RosterEntry
 } from './roster/entry.js'
-export { differsFrom } from './roster/count.js'
 export { admittedMax, strangersMax, type Roster } from './roster/roster.js'
 export { firstOf } from './roster/sorted-list.js'
 export { isVouchedFor, stoppingShare } from './roster/vouched.js'
@@ -251,3 +250,4 @@ export type { OldState } from './lifecycle/retire/old-state.js'
 export { whyNotRestored } from './lifecycle/retire/old-states.js'
 export { refusedProgram } from './lifecycle/host/programs.js'
 export { isRevertible, lacksUpgrade, layoutOf } from './version-log/layout.js'
+export { createThrottle } from './throttle.js'

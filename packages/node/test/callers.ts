@@ -1,12 +1,12 @@
 // Peers that only make and answer calls. They use real connections and a fake host. The test defines the host's answers.
 
 import type { Routes } from '@instar/core'
+import type { HostCallHeader, HostPort } from '@instar/host'
 import { connectionParts, type Hello } from '@instar/rpc'
 import { encodeValue, openSessionMethod } from '@instar/simulator-runtime/codec'
 import { peerIdFromString } from '@libp2p/peer-id'
 import { createLibp2p, type Libp2p } from 'libp2p'
-import type { HostCallHeader, HostPort } from '../src/host/host-port.js'
-import { Rpc, type RpcInit } from '../src/rpc/rpc.js'
+import { Rpc, type RpcInit } from '../src/calls/rpc/rpc.js'
 
 export const network = 'ab'.repeat(32)
 export const chainId = 'c'.repeat(16)

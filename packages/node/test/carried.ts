@@ -1,11 +1,11 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { bundleId, encodeManifest } from '@instar/core'
-import { BundleStore } from '../src/bundles/bundle-store.js'
-import { dataPaths } from '../src/store/data-paths.js'
-import { openStoppedPeer, type CarriedPeer } from '../src/mirror/carried-peer.js'
-import { bundleFiles, manifest } from './authors.js'
-import { temporaryDirectory } from './peers.js'
+import { dataPaths } from '@instar/disk'
+import { BundleStore } from '@instar/network/store'
+import { openStoppedPeer, type CarriedPeer } from '../src/transfer/carried-peer.js'
+import { bundleFiles, manifest } from '../../network/test/authors.js'
+import { temporaryDirectory } from '../../network/test/peers.js'
 
 export const theBundle = bundleId(manifest)
 

@@ -4,7 +4,7 @@
 //   sh -c 'ulimit -f 20; exec node full-disk.mjs <file>'
 
 import { copyFile } from 'node:fs/promises'
-import { Journal } from '../dist/store/journal.js'
+import { Journal } from '../dist/storage/journal.js'
 
 const journal = await Journal.open(process.argv[2])
 let appended = 0

@@ -4,8 +4,8 @@
 
 import { createHash } from 'node:crypto'
 import { join } from 'node:path'
-import { openDataDirectory } from '../dist/store/data-directory.js'
-import { Journal } from '../dist/store/journal.js'
+import { openDataDirectory } from '../../network/dist/store/data-directory.js'
+import { Journal } from '../dist/storage/journal.js'
 
 const root = process.argv[2]
 const directory = await openDataDirectory(root)

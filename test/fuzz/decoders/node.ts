@@ -3,20 +3,20 @@ import { generateKeyPairFromSeed } from '@libp2p/crypto/keys'
 import { CallError, crc32c, encodeAnnouncement, InstarError, type Announcement } from '@instar/core'
 import { headsOf } from '@instar/signer'
 import { fromHttpRequest, pathPattern } from '@instar/simulator-runtime/codec'
-import { readLine } from '../../../packages/node/dist/audit/audit-line.js'
+import { readLine } from '../../../packages/network/dist/store/audit-line.js'
 import { parseFaults } from '../../../packages/node/dist/engine/faults.js'
-import { parseRequestHead } from '../../../packages/node/dist/http/request-head.js'
-import { parseReport } from '../../../packages/node/dist/host/watch-report.js'
+import { parseRequestHead } from '../../../packages/node/dist/calls/http/request-head.js'
+import { parseReport } from '../../../packages/host/dist/protocol/watch-report.js'
 import {
   openAnnouncement,
   readStoredAnnouncement,
   sealAnnouncement
-} from '../../../packages/node/dist/overlay/announcement-envelope.js'
-import { decodeContainer, encodeContainer } from '../../../packages/node/dist/overlay/container.js'
-import { parseOfflineHeader } from '../../../packages/node/dist/mirror/offline-record.js'
-import { composeHeadMessage, readHeadMessage } from '../../../packages/node/dist/overlay/head-message.js'
-import { decodeRecord, encodeRecord } from '../../../packages/node/dist/store/stored-record.js'
-import { decodeMessage, encodeMessage } from '../../../packages/node/dist/sync/messages.js'
+} from '../../../packages/network/dist/overlay/announcement-envelope.js'
+import { decodeContainer, encodeContainer } from '../../../packages/network/dist/overlay/container.js'
+import { parseOfflineHeader } from '../../../packages/node/dist/transfer/offline-record.js'
+import { composeHeadMessage, readHeadMessage } from '../../../packages/network/dist/overlay/head-message.js'
+import { decodeRecord, encodeRecord } from '../../../packages/network/dist/store/stored-record.js'
+import { decodeMessage, encodeMessage } from '../../../packages/network/dist/sync/messages.js'
 import { base58 } from '../base58.js'
 import { seed, type Decoder } from '../decoder.js'
 import { bytesOf } from '../keys.js'
@@ -76,14 +76,14 @@ export async function nodeDecoders(net: FuzzedNetwork): Promise<readonly Decoder
     },
     {
       name: 'container',
-      covers: ['node:decodeContainer'],
+      covers: ['network:decodeContainer'],
       seeds: [...messages, encodeContainer({}, [])],
       decode: decodeContainer
     },
-    { name: 'sync message', covers: ['node:decodeMessage'], seeds: messages, decode: decodeMessage },
+    { name: 'sync message', covers: ['network:decodeMessage'], seeds: messages, decode: decodeMessage },
     {
       name: 'sync message with its length',
-      covers: ['node:decodeMessage'],
+      covers: ['network:decodeMessage'],
       seeds: messages.map(each => headerOf(each)),
       seal: header => {
         const length = Buffer.alloc(4)
@@ -94,7 +94,7 @@ export async function nodeDecoders(net: FuzzedNetwork): Promise<readonly Decoder
     },
     {
       name: 'head message',
-      covers: ['node:readHeadMessage'],
+      covers: ['network:readHeadMessage'],
       seeds: [headMessage],
       decode: bytes => {
         const container = decodeContainer(bytes)
@@ -103,13 +103,13 @@ export async function nodeDecoders(net: FuzzedNetwork): Promise<readonly Decoder
     },
     {
       name: 'announcement envelope',
-      covers: ['node:openAnnouncement', 'node:readStoredAnnouncement'],
+      covers: ['network:openAnnouncement', 'network:readStoredAnnouncement'],
       seeds: [envelope],
       decode: opened
     },
     {
       name: 'announcement envelope by its peer',
-      covers: ['node:openAnnouncement', 'node:readStoredAnnouncement'],
+      covers: ['network:openAnnouncement', 'network:readStoredAnnouncement'],
       seeds: [statement],
       seal: sealed,
       decode: opened
@@ -138,13 +138,13 @@ function diskDecoders(heads: object): readonly Decoder[] {
   return [
     {
       name: 'stored record',
-      covers: ['node:decodeRecord'],
+      covers: ['network:decodeRecord'],
       seeds: [encodeRecord(key, { heads: JSON.parse(JSON.stringify(heads)) as never }, bytesOf('body'))],
       decode: bytes => decodeRecord(key, bytes)
     },
     {
       name: 'stored record with its checksum',
-      covers: ['node:decodeRecord'],
+      covers: ['network:decodeRecord'],
       seeds: [Buffer.concat([Buffer.from([0, 0, 0, 7]), seed({ a: 1 }), bytesOf('body')])],
       seal: rest => {
         const format = Buffer.from([0, 1])
@@ -156,20 +156,20 @@ function diskDecoders(heads: object): readonly Decoder[] {
     },
     {
       name: 'audit line',
-      covers: ['node:readLine'],
+      covers: ['network:readLine'],
       seeds: [line],
       decode: bytes => readLine(before, Buffer.from(bytes))
     },
     {
       name: 'audit line with its hash',
-      covers: ['node:readLine'],
+      covers: ['network:readLine'],
       seeds: [open],
       seal: text => lineOf(before.hash, text),
       decode: bytes => readLine(before, Buffer.from(bytes))
     },
     {
       name: "report of a host's watch",
-      covers: ['node:parseReport'],
+      covers: ['host:parseReport'],
       seeds: [seed(report), seed({ ...report, type: 'memory', usedMiB: 1, limitMiB: 2 })],
       decode: bytes => parseReport(Buffer.from(bytes).toString())
     },

@@ -22,7 +22,7 @@ import {
   trustedUpgrades,
   type TrustState
 } from '@instar/signer'
-import { composeHeadMessage } from '../../../packages/node/dist/overlay/head-message.js'
+import { composeHeadMessage } from '../../../packages/network/dist/overlay/head-message.js'
 import { encodeKeyFile, parseKeyFile, type PrivatePart } from '../../../packages/signer/dist/keys/key-file.js'
 import { parseLedger } from '../../../packages/signer/dist/keys/ledger.js'
 import { toKeyJson, readKeyJson } from '../../../packages/signer/dist/keys/public-key.js'

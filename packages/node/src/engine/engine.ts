@@ -16,7 +16,7 @@ import {
   type Routes
 } from '@instar/core'
 import type { Logger } from 'pino'
-import type { Journal } from '../store/journal.js'
+import type { Journal } from '../storage/journal.js'
 import type { FaultInjector } from './faults.js'
 
 export interface EngineInit {

@@ -1,9 +1,9 @@
 import { defined, type PeerConfig } from '@instar/core'
-import { peerOf } from '../overlay/address-book.js'
-import { filePolicy } from '../policy/policy-schema.js'
+import { peerOf } from '@instar/network'
+import { filePolicy } from '../operator/schema/policy-schema.js'
 import { instarVersion } from '../version.js'
 import { thisPlatform } from './machine.js'
-import type { PeerConfiguration } from './options.js'
+import type { PeerConfiguration } from '../operator/settings/options.js'
 
 /** Creates the configuration of the core from the configuration of the peer. */
 export function coreConfig(peer: string, config: PeerConfiguration, isFirst: boolean): PeerConfig {

@@ -1,7 +1,7 @@
 import { defined, chainIdPrefix, classAt, floorOf } from '@instar/core'
+import type { Overlay } from '@instar/network'
 import { helloAddressesMax, helloVersionsMax, type Hello } from '@instar/rpc'
 import type { Engine } from '../engine/engine.js'
-import type { Overlay } from '../overlay/overlay.js'
 import { instarVersion } from '../version.js'
 
 /**

@@ -2,9 +2,9 @@ import { readFile } from 'node:fs/promises'
 import { freemem } from 'node:os'
 import { dirname, join } from 'node:path'
 import { defined, errorCodeOf, type MachineFacts } from '@instar/core'
+import { freeBytes } from '@instar/disk'
+import type { StateSize } from '@instar/host'
 import type { Logger } from 'pino'
-import { freeBytes } from '../store/free-space.js'
-import type { StateSize } from '../store/state-size.js'
 
 /** The operating system and processor of this machine, for example `linux-x64`. */
 export const thisPlatform = `${process.platform}-${process.arch}`

@@ -1,16 +1,18 @@
 import { randomBytes } from 'node:crypto'
 import { defined, isVouchedCaller, isReachable, type RosterEntry } from '@instar/core'
-import { AdmissionService } from '../admission/admission-service.js'
-import { Announcements } from '../overlay/announcements.js'
-import { HeadTopic } from '../overlay/head-topic.js'
-import { RunRecord } from '../overlay/own-run.js'
-import { NeighbourClocks } from '../sync/neighbour-clocks.js'
-import { Sync } from '../sync/sync.js'
-import { Renewal } from '../trust/renewal.js'
-import { TrustService } from '../trust/trust-service.js'
+import {
+  AdmissionService,
+  Announcements,
+  HeadTopic,
+  RunRecord,
+  NeighbourClocks,
+  Sync,
+  Renewal,
+  TrustService,
+  HistoryWatch
+} from '@instar/network'
 import { monoMs, readNow, wallMs } from '../clock.js'
 import type { Foundation } from './foundation.js'
-import { HistoryWatch } from '../sync/history-watch.js'
 
 export type NetworkParts = Awaited<ReturnType<typeof createNetworkParts>>
 

@@ -1,38 +1,39 @@
 import { defined, floorOf, isVouchedCaller, readyProbeMethod, type CodeRef } from '@instar/core'
-import { BundleExchange } from '../bundles/bundle-exchange.js'
-import { bundleSources } from '../bundles/bundle-sources.js'
-import { BundleStore } from '../bundles/bundle-store.js'
-import { Cleaner } from '../cleaning/cleaner.js'
-import { GarbageCollection } from '../cleaning/collect-garbage.js'
-import { askProbe, askReady } from '../health/ask-probe.js'
-import { HealthWatch } from '../health/health-watch.js'
-import { LoadWatch } from '../health/load-watch.js'
-import { HostManager } from '../host/host-manager.js'
-import { FaultRecord } from '../host/fault-record.js'
-import { HostRecord } from '../host/host-record.js'
-import { rehearse } from '../host/rehearsal.js'
-import { rehearseState } from '../host/rehearse-state.js'
-import { FullDiskRecovery } from '../host/full-disk-recovery.js'
-import { StateTables } from '../host/state-tables.js'
-import { CallTally } from '../metrics/call-tally.js'
-import { PeerMetrics } from '../metrics/peer-metrics.js'
-import { Launcher } from '../program/process/launcher.js'
-import { ProgramRunner } from '../program/program-runner.js'
-import { Watchdog } from '../program/watchdog.js'
-import { CallerRecord } from '../rpc/caller-record.js'
-import { Rpc } from '../rpc/rpc.js'
-import { isDiskFull } from '../store/free-space.js'
-import { ScratchFolder } from '../store/scratch-folder.js'
-import { TimerRunner } from '../timers/timer-runner.js'
+import { isDiskFull, ScratchFolder } from '@instar/disk'
+import {
+  askProbe,
+  askReady,
+  HealthWatch,
+  LoadWatch,
+  HostManager,
+  FaultRecord,
+  HostRecord,
+  rehearse,
+  rehearseState,
+  FullDiskRecovery,
+  StateTables,
+  Launcher,
+  ProgramRunner,
+  Watchdog,
+  StateSize
+} from '@instar/host'
+import { BundleExchange, bundleSources } from '@instar/network'
+import { BundleStore } from '@instar/network/store'
+import { Cleaner } from '../storage/cleaner.js'
+import { GarbageCollection } from '../operator/control/collect-garbage.js'
+import { CallTally } from '../calls/rpc/call-tally.js'
+import { PeerMetrics } from '../operator/metrics/peer-metrics.js'
+import { CallerRecord } from '../calls/rpc/caller-record.js'
+import { Rpc } from '../calls/rpc/rpc.js'
+import { TimerRunner } from '../calls/timer-runner.js'
 import { monoMs, readNow, wallMs } from '../clock.js'
 import type { Foundation } from './foundation.js'
 import { helloOf } from './hello.js'
 import { measureMachine } from './machine.js'
 import type { NetworkParts } from './network-parts.js'
 import { OutgoingCalls } from './outgoing-calls.js'
-import { Performer } from './perform.js'
-import { StateRehearsals, isStopped } from './state-rehearsals.js'
-import { StateSize } from '../store/state-size.js'
+import { Performer } from '../engine/perform.js'
+import { StateRehearsals, isStopped } from '../engine/state-rehearsals.js'
 
 export type ObjectParts = ReturnType<typeof createObjectParts>
 
@@ -245,7 +246,7 @@ function createEffectParts(foundation: Foundation, { announcements }: NetworkPar
   const performer = new Performer({
     ...{ cleaner, bundles, exchange, host, stateRehearsals, announcements, input, log, wallMs, signal },
     compactJournal: () => engine.compact(),
-    providers: bundle => bundleSources(engine.state, [...overlay.neighbours()], bundle),
+    providers: bundle => bundleSources(engine.state, [...overlay.neighbours()], bundle, readNow()),
     searchProviders: () => overlay.search(),
     measure: () => measureMachine({ directory: paths.root, stateSize, log }),
     rehearse: (plans, signal) =>

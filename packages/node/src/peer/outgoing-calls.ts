@@ -1,5 +1,5 @@
 import { invariant } from '@instar/core'
-import type { Rpc } from '../rpc/rpc.js'
+import type { Rpc } from '../calls/rpc/rpc.js'
 
 /**
  * Forwards the service's outgoing calls from the host process to `Rpc`. The dependency is unavoidably circular: `Rpc` passes incoming calls

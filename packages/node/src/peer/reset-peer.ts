@@ -1,14 +1,11 @@
 import { mkdir, rename } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { closing, errorCodeOf, InstarError } from '@instar/core'
+import { dataPaths, onDisk, syncDirectory, isThere } from '@instar/disk'
+import { openDataDirectory } from '@instar/network/store'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { toRecord } from '../engine/engine.js'
-import { openDataDirectory } from '../store/data-directory.js'
-import { dataPaths } from '../store/data-paths.js'
-import { onDisk } from '../store/disk-errors.js'
-import { syncDirectory } from '../store/durable-file.js'
-import { Journal } from '../store/journal.js'
-import { isThere } from '../store/path-errors.js'
+import { Journal } from '../storage/journal.js'
 
 export interface PeerReset {
   readonly peer: string

@@ -11,17 +11,17 @@ import {
   type OldState,
   type PeerState
 } from '@instar/core'
+import { readStateVersion } from '@instar/host'
+import { TrustService } from '@instar/network'
+import { openDataDirectory, type DataDirectory } from '@instar/network/store'
 import { readStateMeta, restoreState, TableVerifier } from '@instar/simulator-runtime/host'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { toEntries, toRecord } from '../engine/engine.js'
-import { readStateVersion } from '../host/state-version.js'
-import { readGenesisSeed } from '../seed/genesis-seed.js'
-import { openDataDirectory, type DataDirectory } from '../store/data-directory.js'
-import { Journal } from '../store/journal.js'
-import { TrustService } from '../trust/trust-service.js'
+import { readGenesisSeed } from '../storage/genesis-seed.js'
+import { Journal } from '../storage/journal.js'
 import { coreConfig } from './facts.js'
-import { openLog } from './log.js'
-import { settleConfig } from './options.js'
+import { openLog } from '../operator/control/log.js'
+import { settleConfig } from '../operator/settings/options.js'
 
 /** A preview of what a restore would change, for the operator to confirm. */
 export interface RestoreOffer {

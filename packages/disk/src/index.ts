@@ -1,0 +1,8 @@
+export { AppendOnlyFile } from './append-only-file.js'
+export { dataPaths, type DataPaths, bundleFolderOf, bundlesFolderOf, stateFolderOf } from './data-paths.js'
+export { onDisk, isLocked, toDiskError } from './disk-errors.js'
+export { syncDirectory, replaceFile, writeAllSynced } from './durable-file.js'
+export { sizeOfFolder, sizeWithin } from './folder-size.js'
+export { spareBytes, FreeSpaceWatch, type FreeSpace, freeBytes, isDiskFull } from './free-space.js'
+export { isThere, assertNotRootIn, toPathError } from './path-errors.js'
+export { ScratchFolder } from './scratch-folder.js'

@@ -1,0 +1,96 @@
+import { rm } from 'node:fs/promises'
+import { pathToFileURL } from 'node:url'
+import { messageOf, type CodeRef, createThrottle } from '@instar/core'
+import {
+  HostRuntime,
+  damagedState,
+  readManifest,
+  type HostRuntimeInit,
+  type StateProgress
+} from '@instar/simulator-runtime/host'
+import { moduleKey, type HostEvents, type LoadRequest, type StageReport } from '../protocol/host-protocol.js'
+import { toFailure } from '../protocol/host-requests.js'
+
+export interface RuntimeHooks {
+  readonly outgoing: HostRuntimeInit['outgoing']
+  readonly programs?: HostRuntimeInit['programs']
+  readonly onStage: (report: StageReport) => void
+  readonly emit: <Event extends keyof HostEvents>(event: Event, value: HostEvents[Event]) => void
+}
+
+/** Limits progress reports to four a second for each kind of progress. */
+export function progressThrottle(): (what: string) => boolean {
+  return createThrottle({ spanMs: 250, now: () => performance.now() })
+}
+
+/** The options that `createRuntime` and `ChildRehearsal` share. */
+export function codeAndState(
+  { plan, network, peer, modules, stateDirectory, hasPrograms }: LoadRequest,
+  { onStage, programs }: RuntimeHooks
+) {
+  const isDue = progressThrottle()
+  return {
+    plan,
+    network,
+    peer,
+    stateDirectory,
+    programs: hasPrograms ? programs : undefined,
+    load: async (ref: CodeRef): Promise<unknown> => {
+      const path = modules[moduleKey(ref)]
+      if (path === undefined) throw new Error(`the peer gave no path for the module ${moduleKey(ref)}`)
+      return ((await import(pathToFileURL(path).href)) as { default?: unknown }).default
+    },
+    random: Math.random,
+    onProgress: (progress: StateProgress) => {
+      const { stage } = progress
+      if (!isDue(stage === 'opened' ? stage : `${stage} ${progress.to}`)) return
+      onStage({ stage, detail: stage === 'opened' ? {} : { transform: progress } })
+    }
+  }
+}
+
+export function createRuntime(request: LoadRequest, hooks: RuntimeHooks): HostRuntime {
+  const { outgoing, emit } = hooks
+  const isDue = progressThrottle()
+  return new HostRuntime({
+    ...codeAndState(request, hooks),
+    config: request.config,
+    outgoing,
+    now: Date.now,
+    log: {
+      info: (detail, message) => process.stdout.write(`${message} ${JSON.stringify(detail)}\n`),
+      warn: (detail, message) => process.stderr.write(`${message} ${JSON.stringify(detail)}\n`)
+    },
+    onSimulationFailed: failed => emit('simulationFailed', failed),
+    onUnreadable: cause => emit('unreadable', cause),
+    onTimers: revisions => emit('timers', revisions),
+    onBuilt: revision => emit('built', revision),
+    onBuilding: progress => {
+      if (isDue('building')) emit('building', progress)
+    },
+    onBroken: error => emit('broken', toFailure(error))
+  })
+}
+
+/**
+ * Warms up the storage code by opening an empty state twice and listing the real state's files. This makes the pause during a host switch
+ * two to five times shorter. Errors are only logged, because opening the real state may still succeed.
+ */
+export async function warmUp(request: LoadRequest, outgoing: RuntimeHooks['outgoing']): Promise<void> {
+  const aside = `${request.stateDirectory}.warm-up`
+  const silent: RuntimeHooks = { outgoing, onStage: () => undefined, emit: () => undefined }
+  try {
+    await rm(aside, { recursive: true, force: true })
+    for (let i = 0; i < 2; i++) {
+      const trial = createRuntime({ ...request, stateDirectory: aside }, silent)
+      await trial.load()
+      await trial.open(new AbortController().signal)
+      await trial.close()
+    }
+    await readManifest(request.stateDirectory, damagedState)
+  } catch (thrown) {
+    process.stderr.write(`the host could not be warmed up: ${messageOf(thrown)}\n`)
+  } finally {
+    await rm(aside, { recursive: true, force: true }).catch(() => undefined)
+  }
+}

@@ -1,0 +1,308 @@
+import { Socket } from 'node:net'
+import { CallError, defined, InstarError, invariant, messageOf, type OldState, type StateMeta } from '@instar/core'
+import { Channel, SocketTransport, type CallHandler } from '@instar/rpc/channel'
+import { refuseNetwork } from '@instar/simulator-runtime/confinement'
+import type {
+  CopiedState,
+  CopyProgress,
+  FacadeDescription,
+  HostRuntime,
+  OutgoingCall,
+  SimulationFailed
+} from '@instar/simulator-runtime/host'
+import { ProgramLink } from '../protocol/program-link.js'
+import { answerInEnvelope, isHttpCaller } from '../protocol/envelope.js'
+import { createRedaction, type Redact } from '../protocol/redaction.js'
+import { ChildRehearsal } from './child-rehearsal.js'
+import { codeAndState, createRuntime, progressThrottle, warmUp, type RuntimeHooks } from './child-runtime.js'
+import { dataDescriptor, hostChannelLimits, type LoadRequest, type StageReport } from '../protocol/host-protocol.js'
+import { createHostEnd, type FromHost } from '../protocol/host-requests.js'
+import { killHostAndHelpers } from '../process/kill-host.js'
+import { lockHost } from './lock-host.js'
+import { ownMemory } from '../watchdog/own-memory.js'
+import { serveCall } from '../protocol/served-call.js'
+import { Watch } from '../watchdog/watch.js'
+
+/**
+ * The main module of a host process, which runs the service's code (§10). The process loads the code, opens the state, and then answers
+ * calls. The peer pauses calls only after the code is loaded, so the pause lasts only as long as opening the state.
+ */
+let loaded: LoadRequest | undefined
+let runtime: HostRuntime | undefined
+let rehearsal: ChildRehearsal | undefined
+let channel: Channel | undefined
+/** Resolves when this process has freed all resources of the most recently closed state. */
+let released: Promise<void> = Promise.resolve()
+let preparing = new AbortController()
+let onStage: (report: StageReport) => void = () => undefined
+let simulationFailed: SimulationFailed | undefined
+let commands = 0
+/** Removes configuration values from text. Undefined if the operator has set no values. */
+let redact: Redact | undefined
+
+const crashExitCode = 70
+
+const [stallMs = 0, memoryMiB = 0, heapMiB = 0] = process.argv.slice(2).map(Number)
+const watch = new Watch({ stallMs, memoryMiB, heapMiB }, () => (channel?.counters().serving ?? 0) > 0)
+
+function send(message: FromHost, then?: () => void): void {
+  if (process.connected) process.send?.(message, undefined, {}, () => then?.())
+  else then?.()
+}
+
+const programs = new ProgramLink(value => send({ event: 'program', value }))
+const hooks: RuntimeHooks = {
+  programs: request => programs.ask(request),
+  outgoing,
+  onStage: report => {
+    watch.wake()
+    onStage(report)
+  },
+  emit: (event, value) => {
+    watch.wake()
+    if (event === 'simulationFailed') simulationFailed = value as SimulationFailed
+    send({ event, value })
+  }
+}
+
+async function load(request: LoadRequest): Promise<readonly FacadeDescription[]> {
+  const { locked, scratch, back } = request
+  const hasNetwork = scratch === false || request.callsProgram === true
+  if (locked) lockHost(hasNetwork ? 'open' : 'refused')
+  else if (!hasNetwork) refuseNetwork()
+  loaded = request
+  if (Object.keys(request.config).length > 0) redact = createRedaction(request.config)
+  if (scratch === 'copy') {
+    rehearsal = new ChildRehearsal({ ...codeAndState(request, hooks), ...defined({ back }) })
+    await rehearsal.load()
+    return []
+  }
+  runtime = createRuntime(request, hooks)
+  await runtime.load()
+  if (request.warmsUp) await warmUp(request, outgoing)
+  return runtime.describe()
+}
+
+async function open(signal: AbortSignal): Promise<StateMeta> {
+  try {
+    const opened = await freshRuntime()
+    const meta = await opened.open(signal)
+    if (loaded?.scratch === true) await rehearseBuilds(opened)
+    serve()
+    watch.serving(loaded?.scratch !== true)
+    for (const revision of opened.stats().building) hooks.emit('building', { revision, entries: 0, bytes: 0, dirty: 0 })
+    return meta
+  } catch (thrown) {
+    runtime = undefined
+    throw thrown
+  }
+}
+
+/**
+ * Waits until the simulation objects have built their states, and throws if a build failed. A rehearsal thus detects the failure before the
+ * peer serves the new version (§2).
+ */
+async function rehearseBuilds(opened: HostRuntime): Promise<void> {
+  await opened.built()
+  if (simulationFailed === undefined) return
+  const { machine, cause } = simulationFailed
+  throw new InstarError(machine ?? 'TransformFailed', `${cause}.`)
+}
+
+/** Returns a runtime that has not opened a state yet. After a close or a failure, creates a new runtime from the modules already imported. */
+async function freshRuntime(): Promise<HostRuntime> {
+  if (runtime !== undefined) return runtime
+  invariant(loaded !== undefined, 'a host loads its code before it opens its state')
+  runtime = createRuntime(loaded, hooks)
+  await runtime.load()
+  return runtime
+}
+
+const onCall: CallHandler = (header, body, { cancellation: signal }) => {
+  watch.wake()
+  const { version, className, method, session, seq, doneBelow, remainingMs, revision = 0, caller = '' } = header
+  const { hops = 0, trail = '', isRepeat } = header
+  const request = {
+    session,
+    isRepeat,
+    version,
+    className,
+    method,
+    seq,
+    doneBelow,
+    remainingMs,
+    revision,
+    caller,
+    hops,
+    trail,
+    args: body,
+    signal
+  }
+  // The peer sends calls only after this process has answered the `open` request.
+  const serving = runtime
+  if (serving === undefined) throw new InstarError('HostFailed', 'The host is not open.')
+  const served = { caller, revision, method }
+  const answer = (): Promise<Uint8Array> =>
+    isHttpCaller(caller)
+      ? answerInEnvelope(body, (args, http) => serving.call({ ...request, args, http }))
+      : serving.call(request)
+  const answered = withoutSecrets(serveCall(served, answer))
+  return session === undefined || loaded?.dieAfterCommand === undefined
+    ? answered
+    : dieAfter(loaded.dieAfterCommand, answered)
+}
+
+/**
+ * Redacts configuration values from a call's error. `Failed` errors are left unchanged, because they are deliberate answers from the
+ * service.
+ */
+function withoutSecrets(answer: Promise<Uint8Array>): Promise<Uint8Array> {
+  const hide = redact
+  if (hide === undefined) return answer
+  return answer.catch((error: unknown) => {
+    throw error instanceof CallError && error.code !== 'Failed' ? new CallError(error.code, hide(error.detail)) : error
+  })
+}
+
+/**
+ * For tests: kills the process after it has stored a command and before it answers. When the caller repeats the command, it must not run a
+ * second time (R12).
+ */
+async function dieAfter(count: number, answered: Promise<Uint8Array>): Promise<Uint8Array> {
+  const answer = await answered
+  if (++commands === count) process.kill(process.pid, 'SIGKILL')
+  return answer
+}
+
+function serve(): void {
+  channel ??= new Channel({
+    transport: new SocketTransport(new Socket({ fd: dataDescriptor, readable: true, writable: true })),
+    name: 'the peer',
+    onCall,
+    limits: hostChannelLimits,
+    isLocal: true
+  })
+}
+
+function outgoing({ args, signal, request, contractId, ...call }: OutgoingCall): Promise<Uint8Array> {
+  if (channel === undefined || loaded?.scratch === true)
+    return Promise.reject(new InstarError('HostFailed', 'A rehearsal cannot call other peers.'))
+  // The peer adds the real chain id later. So on this channel, that header field is free for the contract id.
+  return channel.request({ ...call, chainId: contractId, seq: 0, doneBelow: 0, ...request }, args, { signal })
+}
+
+/**
+ * Closes the state, and resolves when another process can open it. `released` resolves later, when this process has also freed the state's
+ * memory and files.
+ */
+async function close(): Promise<void> {
+  watch.serving(false)
+  const closing = runtime
+  if (closing !== undefined)
+    await new Promise<void>((resolve, reject) => {
+      released = closing.close(resolve)
+      released.then(resolve, reject)
+    })
+  runtime = undefined
+}
+
+async function keepStates(stay: readonly number[] | 'all'): Promise<readonly OldState[] | undefined> {
+  try {
+    return await runtime?.keepStates(stay)
+  } catch (thrown) {
+    process.stderr.write(`could not delete old states: ${messageOf(thrown)}\n`)
+    return undefined
+  }
+}
+
+async function copyState(
+  to: string,
+  signal: AbortSignal,
+  report: (progress: CopyProgress) => void
+): Promise<CopiedState> {
+  if (runtime === undefined) throw new InstarError('Stopped', 'The host has no open state that it could copy.')
+  const isDue = progressThrottle()
+  const onProgress = (progress: CopyProgress): void => {
+    if (isDue('copy')) report(progress)
+  }
+  return runtime.copyState(to, { signal, onProgress })
+}
+
+/** Returns a part of the runtime that exists only while the host accepts calls. */
+function served<T>(part: T | undefined): T {
+  if (part === undefined) throw new InstarError('Stopped', 'The host is being replaced: try again.')
+  return part
+}
+
+function reportCrash(thrown: unknown): void {
+  watch.ending()
+  const message = thrown instanceof Error ? (thrown.stack ?? thrown.message) : messageOf(thrown)
+  send({ event: 'crashed', value: message.slice(0, 2000) }, () => process.exit(crashExitCode))
+  // End the process even if the peer does not read the message.
+  setTimeout(() => process.exit(crashExitCode), 500)
+}
+
+// A terminal or a service manager may signal the host too. Ignore that: the peer stops the host after the running calls finish.
+process.on('SIGINT', () => undefined)
+process.on('SIGTERM', () => undefined)
+process.on('uncaughtException', reportCrash)
+process.on('unhandledRejection', reportCrash)
+process.once('disconnect', () => {
+  killHostAndHelpers(process.pid)
+  process.exit(0)
+})
+process.on(
+  'message',
+  createHostEnd(
+    {
+      load,
+      open: (_, { signal, report }) => {
+        onStage = report
+        return open(signal)
+      },
+      takeOver: async plan => {
+        const taken = await runtime?.takeOver(plan)
+        return taken && { ...taken, facades: runtime?.describe() ?? [] }
+      },
+      prepare: (plan, { signal }) => {
+        watch.wake()
+        const begun = new AbortController()
+        preparing = begun
+        signal.addEventListener('abort', () => begun.abort(signal.reason), { once: true })
+        return runtime?.prepare(plan, begun.signal)
+      },
+      unreadConfig: values => runtime?.unreadConfig(values) ?? [],
+      checkConfig: values => runtime?.checkConfig(values),
+      giveUp: () => preparing.abort(new InstarError('Stopped', 'The switch was cancelled.')),
+      settle: () => runtime?.settle(),
+      copyState: (to, { signal, report }) => copyState(to, signal, report),
+      rehearse: (first, { report }) => {
+        invariant(rehearsal !== undefined, 'only the process of a rehearsal rehearses')
+        onStage = report
+        return rehearsal.run(first)
+      },
+      dieRehearsing: share => rehearsal?.dieOnTheWay(share),
+      drain: async deadlineMs => ({ cut: (await runtime?.drain(deadlineMs))?.cut ?? 0 }),
+      close,
+      keepStates,
+      programDone: done => programs.hear(done),
+      takeDueTimers: revisions => served(runtime?.timers()).takeDue(revisions),
+      listTimers: countMax => served(runtime?.timers()).list(countMax),
+      clearTimers: selection => served(runtime?.timers()).clear(selection),
+      listOutbox: query => served(runtime?.outbox()).list(query),
+      clearOutbox: selection => served(runtime?.outbox()).clear(selection),
+      stats: () => {
+        const outbox = runtime?.stats().outbox
+        const memory = { used: ownMemory(), heapUsed: process.memoryUsage().heapUsed }
+        return { memory, ...defined({ outbox, timers: runtime?.timers()?.count }) }
+      },
+      exit: async () => {
+        await runtime?.close()
+        await released.catch(() => undefined)
+        process.exit(0)
+      }
+    },
+    send
+  )
+)
+send({ event: 'started', value: true })

@@ -1,0 +1,162 @@
+import {
+  defined,
+  classAt,
+  isInHost,
+  trialPolicy,
+  type CallErrorCode,
+  type CallFigures,
+  type Fact,
+  type FailedCall,
+  type PeerState
+} from '@instar/core'
+import { isBuiltInMethod } from '@instar/simulator-runtime/codec'
+import type { HostCallHeader } from '../protocol/host-port.js'
+import { CallWindow } from './call-window.js'
+
+export interface HealthWatchInit {
+  readonly state: () => Readonly<PeerState>
+  readonly input: (fact: Fact) => void
+  readonly isDiskFull: () => boolean
+  /** Returns monotonic milliseconds. */
+  readonly now: () => number
+}
+
+/** How a call has failed. `status` is the HTTP status of a program, and `elapsedMs` is how long the call has run. */
+export interface CallFailure {
+  readonly code: CallErrorCode
+  readonly status?: number | undefined
+  readonly elapsedMs?: number
+}
+
+interface Measured {
+  readonly version: number
+  readonly round: number
+  readonly isTrial: boolean
+}
+
+const reportEveryMs = 1000
+/** The delay before an error is reported, so that a burst of errors causes only one report. */
+const errorDelayMs = 100
+/** A call that misses its deadline counts as an error if it has run this long. A shorter deadline is the caller's own choice. */
+const hangMs = 5000
+
+/** Counts successful and failed calls to the service. Reports the numbers of each uncommitted version to the core, which judges them. */
+export class HealthWatch {
+  readonly #init: HealthWatchInit
+  /** Counts the calls to the running version and to older ones. */
+  #window: CallWindow
+  /** Counts the calls to each newer version that a simulation object serves. */
+  readonly #simulated = new Map<number, CallWindow>()
+  /** The running version. Undefined before the first call of `changed`. */
+  #measured: Measured | undefined
+  #before: CallFigures | undefined
+  #revision = 0
+  #countFromMs = 0
+  #hasChanged = false
+  #hasExcused = false
+  #soon: NodeJS.Timeout | undefined
+  readonly #timer: NodeJS.Timeout
+
+  constructor(init: HealthWatchInit) {
+    this.#init = init
+    this.#window = new CallWindow(init.now())
+    this.#timer = setInterval(() => {
+      for (const window of [this.#window, ...this.#simulated.values()]) window.rotate(init.now())
+      if (this.#hasChanged) this.#report()
+    }, reportEveryMs).unref()
+  }
+
+  /** Returns the window that counts a call, if any. Ask when the call begins, so that its answer counts for the version that handled it. */
+  windowOf({
+    revision,
+    method,
+    isProbe
+  }: Pick<HostCallHeader, 'revision' | 'method' | 'isProbe'>): CallWindow | undefined {
+    if (isProbe === true || isBuiltInMethod(method)) return undefined
+    if (revision > this.#revision) return this.#simulated.get(revision)
+    return this.#countFromMs > 0 && this.#init.now() < this.#countFromMs ? undefined : this.#window
+  }
+
+  /** Counts the answer to a call. An error that the contract declares is a success, and a refused call is not counted. */
+  answered(window: CallWindow | undefined, call: FailedCall, failure?: CallFailure): void {
+    if (window === undefined) return
+    if (failure === undefined || !isFaultOfCode(failure)) {
+      if (failure === undefined || failure.code === 'Failed') window.countSuccess()
+    } else if (!this.excusesFailure()) {
+      window.countError(call)
+      this.#reportSoon(errorDelayMs)
+    }
+    this.#hasChanged = true
+  }
+
+  /** Whether a full disk explains a failure that has just happened. If so, the failure must not count, and a trial lasts longer. */
+  excusesFailure(): boolean {
+    if (!this.#init.isDiskFull()) return false
+    this.#hasExcused = true
+    this.#reportSoon(errorDelayMs)
+    return true
+  }
+
+  changed(): void {
+    const { lineage, log, running, versions } = this.#init.state()
+    if (lineage === undefined) return
+    for (const { version, phase } of versions.values()) {
+      if (!isInHost(phase)) this.#simulated.delete(version)
+      else if (!this.#simulated.has(version)) this.#simulated.set(version, new CallWindow(this.#init.now()))
+    }
+    const trial = versions.get(running)?.trial
+    const next = { version: running, round: trial?.round ?? 0, isTrial: trial !== undefined }
+    const measured = this.#measured
+    if (measured?.version === next.version && measured.round === next.round && measured.isTrial === next.isTrial) return
+    this.#revision = classAt(log, lineage, running).revision
+    if (measured?.version === next.version && !next.isTrial) this.#measured = next
+    else this.#measure(next)
+  }
+
+  stop(): void {
+    clearInterval(this.#timer)
+    clearTimeout(this.#soon)
+  }
+
+  #report(): void {
+    clearTimeout(this.#soon)
+    this.#soon = undefined
+    if (this.#hasExcused) this.#init.input({ fact: 'machineFault' })
+    this.#hasChanged = this.#hasExcused = false
+    const send = (version: number, round: number, window: CallWindow, before: CallFigures | undefined): void => {
+      const { answered, lastError } = window
+      this.#init.input({
+        fact: 'health',
+        version,
+        round,
+        figures: window.figures(),
+        answered,
+        ...defined({ before, lastError })
+      })
+    }
+    for (const [version, window] of this.#simulated)
+      if (window.lastError !== undefined) send(version, 0, window, this.#window.figures())
+    if (this.#measured?.isTrial === true) send(this.#measured.version, this.#measured.round, this.#window, this.#before)
+  }
+
+  #reportSoon(ms: number): void {
+    this.#soon ??= setTimeout(() => this.#report(), ms).unref()
+  }
+
+  /** Starts counting calls for another version or trial attempt. After an upgrade, the old version's counts are kept for comparison. */
+  #measure(next: Measured): void {
+    const isSuccessor = this.#measured !== undefined && next.version > this.#measured.version
+    if (next.isTrial && isSuccessor) this.#before = this.#window.figures()
+    else if (this.#measured?.version !== next.version) this.#before = undefined
+    this.#measured = next
+    this.#window = new CallWindow(this.#init.now())
+    const { waitMs } = trialPolicy(this.#init.state(), next.version)
+    this.#countFromMs = next.isTrial && waitMs > 0 ? this.#init.now() + waitMs : 0
+    if (next.isTrial) this.#reportSoon(0)
+  }
+}
+
+function isFaultOfCode({ code, status = 0, elapsedMs = 0 }: CallFailure): boolean {
+  if (code === 'DeadlineExceeded') return elapsedMs >= hangMs
+  return code === 'OutOfContract' || code === 'OutgoingCallInCommand' || status >= 500
+}

@@ -1,0 +1,164 @@
+import { spawn, type ChildProcess } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
+import { defined, InstarError, messageOf } from '@instar/core'
+import { hideDescriptors } from '@instar/simulator-runtime/confinement'
+import type { Logger } from 'pino'
+import { HostOutput } from './host-output.js'
+import { Cgroups } from './cgroups.js'
+import { CommandRecord } from './command-record.js'
+import type { ProgramLimits } from './limits.js'
+import { findPrivileges, type Privileges } from './privileges.js'
+import { findProcess } from './process-table.js'
+import { idVariable, ProcessTree } from './process-tree.js'
+import { RunningCommand } from './running-command.js'
+
+/** Whether the kernel enforces a restriction, and if it does not, why. */
+interface Enforcement {
+  readonly enforced: boolean
+  readonly reason?: string | undefined
+}
+
+/** The restrictions of each program and migration. A limit that the operator has not set is absent. */
+export interface ProgramLimitsStatus {
+  readonly memoryMiB?: (Enforcement & { readonly max: number }) | undefined
+  readonly cpus?: (Enforcement & { readonly max: number }) | undefined
+  readonly noNewPrivileges: Enforcement
+}
+
+export interface LauncherInit {
+  /** The folder for the record of running commands. It is created when the first command starts. */
+  readonly directory: string
+  readonly log: Logger
+  readonly limits?: ProgramLimits
+}
+
+export interface Command {
+  /** The executable and its arguments. A name with a slash is relative to `cwd`. Other names are looked up in the `PATH` of `env`. */
+  readonly argv: readonly string[]
+  readonly cwd: string
+  /** The whole environment. The command inherits no variable from the peer. */
+  readonly env: Readonly<Record<string, string | undefined>>
+  /** The version and the source appear in the log with each line of output. The output of a `check` is not logged. */
+  readonly version: number
+  readonly source: 'program' | 'migration' | 'rehearsal' | 'check'
+  /** Removes secrets from the output. */
+  readonly redact?: (text: string) => string
+}
+
+/** The grace period between SIGTERM and SIGKILL for processes left over from a peer crash. */
+const leftOverGraceMs = 5000
+/** Allow a large burst of output, because servers often print hundreds of lines when they start or crash. */
+const linesPerSecondMax = 500
+
+/** Starts programs and migrations without a shell, each in its own process group and within the operator's limits. */
+export class Launcher {
+  readonly #log: Logger
+  readonly #limits: ProgramLimits
+  readonly #record: CommandRecord
+  readonly #running = new Map<string, RunningCommand>()
+  #found: (Privileges & { readonly cgroups: Cgroups }) | undefined
+
+  constructor({ directory, log, limits = {} }: LauncherInit) {
+    this.#log = log
+    this.#limits = limits
+    this.#record = new CommandRecord(directory)
+  }
+
+  /**
+   * Starts a command. If the executable is missing, this either throws or the command exits with code 127 and a message.
+   *
+   * @throws InstarError ProcessNotStarted
+   */
+  async start(command: Command): Promise<RunningCommand> {
+    const id = randomBytes(16).toString('hex')
+    try {
+      const [file = '', ...args] = [...this.#machine.prefix, ...command.argv]
+      this.#record.add(id)
+      const child = spawn(file, args, {
+        cwd: command.cwd,
+        env: { ...command.env, [idVariable]: id },
+        detached: true,
+        stdio: ['ignore', 'pipe', 'pipe', ...hideDescriptors(3)]
+      })
+      if (child.pid === undefined) throw (await once(child, 'error'))[0] as Error
+      return this.#follow(id, child, child.pid, command)
+    } catch (cause) {
+      this.#cleanUp(id)
+      const what = `The command ${command.argv[0] ?? ''} of version ${command.version} could not be started: ${messageOf(cause)}.`
+      throw new InstarError('ProcessNotStarted', command.redact?.(what) ?? what, { cause })
+    }
+  }
+
+  /** Stops processes left over from a crash of this peer, and waits for them to exit. Call it before the first `start`. */
+  async endLeftOvers(graceMs = leftOverGraceMs): Promise<void> {
+    const killAt = performance.now() + graceMs
+    const ending = this.#record.list().map(async root => {
+      const tree = new ProcessTree(root, 'recorded')
+      const processes = tree.signal('SIGTERM')
+      if (processes > 0) this.#log.warn({ processes }, 'stopping a program that is left over from an earlier start')
+      await tree.gone(() => performance.now() >= killAt)
+    })
+    await Promise.all(ending)
+    this.#record.clear()
+  }
+
+  /** Kills all commands that still run, and waits until they are gone. */
+  async killAll(): Promise<void> {
+    await Promise.all([...this.#running.values()].map(each => each.kill()))
+  }
+
+  /** Says which restrictions the kernel enforces. */
+  status(): ProgramLimitsStatus {
+    const { cgroups, noNewPrivileges } = this.#machine
+    const enforcement = (reason: string | undefined) => ({ enforced: reason === undefined, ...defined({ reason }) })
+    const limit = (max: number | undefined, reason: string | undefined) =>
+      max === undefined ? undefined : { max, ...enforcement(reason) }
+    return {
+      ...defined({
+        memoryMiB: limit(this.#limits.memoryMiB, cgroups.failures.get('memory')),
+        cpus: limit(this.#limits.cpus, cgroups.failures.get('cpu'))
+      }),
+      noNewPrivileges: enforcement(noNewPrivileges ? undefined : 'setpriv of util-linux is not installed')
+    }
+  }
+
+  /** Detects `setpriv` and sets up cgroups on first use, so that peers that run no programs skip this cost. */
+  get #machine(): Privileges & { readonly cgroups: Cgroups } {
+    return (this.#found ??= { ...findPrivileges(), cgroups: new Cgroups(this.#limits) })
+  }
+
+  #follow(id: string, child: ChildProcess, pid: number, { version, source, redact }: Command): RunningCommand {
+    const { cgroups } = this.#machine
+    const root = { id, pid, startTicks: this.#tolerate('read the start time', () => findProcess(pid)?.startTicks) }
+    const tree = new ProcessTree(root, 'child')
+    cgroups.limit(id, () => tree.members())
+    this.#tolerate('record the process id', () => this.#record.started(root))
+    const log = this.#log.child({ version, source }, source === 'check' ? { level: 'silent' } : {})
+    const output = new HostOutput(child, log, () => performance.now(), redact ?? (text => text), linesPerSecondMax)
+    const onGone = (): string | undefined => {
+      const isOutOfMemory = this.#tolerate('read the cgroup', () => cgroups.ranOutOfMemory(id)) === true
+      this.#cleanUp(id)
+      return isOutOfMemory ? `it ran out of memory (the limit is ${this.#limits.memoryMiB ?? 0} MiB)` : undefined
+    }
+    const running = new RunningCommand({ child, pid, tree, output, onGone })
+    this.#running.set(id, running)
+    return running
+  }
+
+  #cleanUp(id: string): void {
+    this.#running.delete(id)
+    this.#tolerate('remove the record', () => this.#record.remove(id))
+    this.#tolerate('remove the cgroup', () => this.#found?.cgroups.removeEmpty(each => this.#running.has(each)))
+  }
+
+  /** Runs a bookkeeping step. Errors are only logged, because the process has already started and the peer must keep supervising it. */
+  #tolerate<T>(action: string, work: () => T): T | undefined {
+    try {
+      return work()
+    } catch (thrown) {
+      this.#log.warn(`could not ${action} of a program: ${messageOf(thrown)}`)
+      return undefined
+    }
+  }
+}

@@ -1,0 +1,196 @@
+import { realpath } from 'node:fs/promises'
+import { resolve } from 'node:path'
+import { InstarError, invariant, rehearsalCommandOf, type ProgramPlan } from '@instar/core'
+import type { ConfigValues } from '@instar/simulator-runtime'
+import {
+  dataFolderOf,
+  isOccupant,
+  occupy,
+  stateError,
+  syncDirectory,
+  takeSnapshot
+} from '@instar/simulator-runtime/host'
+import { describeProcessExit, type ProcessExit } from '../protocol/process-exit.js'
+import { createRedaction } from '../protocol/redaction.js'
+import { toCommandLine } from './command-line.js'
+import { createPortBridge, isolate, type Isolation } from './isolation.js'
+import type { Command, Launcher } from '../process/launcher.js'
+import type { RunningCommand } from '../process/running-command.js'
+import { freePort, untilReady, type ReadyCheck } from './readiness.js'
+
+/** The last lines of a program or migration that failed. */
+export interface ProgramOutput {
+  readonly version: number
+  readonly source: 'program' | 'migration'
+  readonly rehearsal: boolean
+  /** The time of the failure, in ISO 8601. */
+  readonly at: string
+  readonly lines: string[]
+}
+
+/** Where and how the commands of programs run. */
+export interface ProgramPlace {
+  readonly launcher: Pick<Launcher, 'start'>
+  /** Returns the verified folder of a bundle with a program's files. */
+  readonly folderOf: (bundle: string) => Promise<string>
+  readonly stateDirectory: string
+  /** Set in a rehearsal: the real state directory, of which `stateDirectory` is a copy. All commands then run in isolation. */
+  readonly copyOf?: string
+  /** Receives the last lines of a program or migration that has failed. */
+  readonly onFailed?: (output: Omit<ProgramOutput, 'at'>) => void
+}
+
+/** One version of a program, with the operator's configuration values for it. */
+export interface ProgramJob extends ProgramPlace {
+  readonly program: ProgramPlan
+  readonly version: number
+  readonly config: ConfigValues
+  /** Aborting this signal kills a running migration, or a program that is not ready yet. */
+  readonly signal: AbortSignal
+}
+
+export interface ReadyProgram {
+  readonly command: RunningCommand
+  readonly port: number
+  readonly check: ReadyCheck
+}
+
+export const readyMsDefault = 60_000
+export const stopMsDefault = 10_000
+
+/**
+ * Starts a program and waits until it is ready. A failure leaves no process behind.
+ *
+ * @throws InstarError HostFailed, ProcessNotStarted, DiskFull, Stopped
+ */
+export async function runProgram(job: ProgramJob): Promise<ReadyProgram> {
+  const { program, copyOf } = job
+  if (copyOf === undefined) {
+    const port = await freePort(program.port)
+    return awaitReady(job, await launch(job, program.run, { source: 'program', port }), port)
+  }
+  const words = rehearsalCommandOf(program)
+  invariant(words !== undefined, 'a rehearsal skips a program that it may not start')
+  const outer = await freePort()
+  const inner = program.port ?? outer
+  const bridge = await createPortBridge({ outer, inner })
+  let command: RunningCommand | undefined
+  try {
+    command = await launch(job, words, { source: 'program', port: inner, network: bridge })
+    const ready = await Promise.race([awaitReady(job, command, outer), bridge.failed])
+    void command.exited.then(() => bridge.close())
+    return ready
+  } catch (thrown) {
+    await command?.kill()
+    await bridge.close()
+    throw thrown
+  }
+}
+
+async function awaitReady(job: ProgramJob, command: RunningCommand, port: number): Promise<ReadyProgram> {
+  const { program, signal } = job
+  const { ready, readyMs = readyMsDefault } = program
+  const check: ReadyCheck = {
+    ready,
+    port,
+    launch: words => launch(job, words, { source: 'check', port, network: 'shared' })
+  }
+  const over = new AbortController()
+  const timer = setTimeout(() => over.abort('late'), readyMs)
+  void command.exited.then(() => over.abort('ended'))
+  const answer = await untilReady(check, AbortSignal.any([signal, over.signal]))
+    .finally(() => clearTimeout(timer))
+    .catch(async (thrown: unknown) => {
+      await command.kill()
+      throw thrown
+    })
+  if (answer === undefined) return { command, port, check }
+  const exit = await command.kill()
+  signal.throwIfAborted()
+  reportFailure(job, 'program', exit)
+  const how = describeProcessExit(exit)
+  const [what, detail] =
+    over.signal.reason === 'late'
+      ? [`was not ready within ${readyMs} ms: ${answer}`, { timeoutMs: readyMs }]
+      : [`ended before it was ready: ${how}`, { how }]
+  const code = mentionsFullDisk(exit) ? 'DiskFull' : 'HostFailed'
+  throw new InstarError(code, `The program of version ${job.version} ${what}.`, { detail })
+}
+
+/**
+ * Takes a snapshot, runs a command in the data folder, and flushes the result to disk. A failure restores the snapshot.
+ *
+ * @throws InstarError TransformFailed, ProcessNotStarted, DiskFull, Stopped
+ */
+export async function runMigration(
+  job: ProgramJob,
+  words: readonly string[] | undefined,
+  spaces: { readonly from: string; readonly to: string }
+): Promise<void> {
+  const { stateDirectory, signal } = job
+  try {
+    await takeSnapshot(stateDirectory, spaces, signal)
+    if (words === undefined) return
+    // Some file systems round the times of files down to two seconds.
+    const sinceMs = Date.now() - 2000
+    await untilSuccess(job, await launch(job, words, { source: 'migration' }))
+    await syncDirectory(dataFolderOf(stateDirectory), signal, sinceMs)
+  } catch (thrown) {
+    // Do not leave this to the next host, which cannot open its database if the migration has filled the disk.
+    if (await isOccupant(stateDirectory, spaces.to))
+      await occupy(stateDirectory, { space: spaces.from, keep: [] }, new AbortController().signal)
+    throw stateError(thrown, stateDirectory)
+  }
+}
+
+/** Keeps the last lines of a failed command for `instar why`. They stay at this peer, because they can contain private data. */
+export function reportFailure(job: ProgramJob, source: ProgramOutput['source'], { lastLines = [] }: ProcessExit): void {
+  job.onFailed?.({ version: job.version, source, rehearsal: job.copyOf !== undefined, lines: [...lastLines] })
+}
+
+async function untilSuccess(job: ProgramJob, command: RunningCommand): Promise<void> {
+  const { signal, version } = job
+  const kill = (): void => void command.kill()
+  signal.addEventListener('abort', kill)
+  if (signal.aborted) kill()
+  const exit = await command.exited
+  signal.removeEventListener('abort', kill)
+  signal.throwIfAborted()
+  if (exit.code === 0) return
+  reportFailure(job, 'migration', exit)
+  throw new InstarError(
+    mentionsFullDisk(exit) ? 'DiskFull' : 'TransformFailed',
+    `The migration of version ${version} failed: ${describeProcessExit(exit)}. Its changes are undone.`
+  )
+}
+
+async function launch(
+  job: ProgramJob,
+  words: readonly string[],
+  { source, port, network = 'none' }: { source: Command['source']; port?: number; network?: Isolation['network'] }
+): Promise<RunningCommand> {
+  const { version, config, copyOf, stateDirectory } = job
+  const isRehearsal = copyOf !== undefined
+  const missing = job.program.config.find(name => config[name] === undefined)
+  if (missing !== undefined)
+    throw new InstarError('ConfigNeeded', `${missing} is not set for version ${version}: use \`instar config set\`.`)
+  const cwd = await job.folderOf(job.program.bundle)
+  const data = await realpath(dataFolderOf(copyOf ?? stateDirectory))
+  const { argv, env } = toCommandLine(words, { data, port, config, isRehearsal })
+  return job.launcher.start({
+    argv: isRehearsal ? isolate(argv, { real: resolve(copyOf), copy: stateDirectory, cwd, network }) : argv,
+    env,
+    cwd,
+    version,
+    source: isRehearsal && source !== 'check' ? 'rehearsal' : source,
+    redact: createRedaction(config)
+  })
+}
+
+/**
+ * Detects a full disk from the usual error messages, because the exit code does not show it. A full disk must not be blamed on the new
+ * version (§1).
+ */
+function mentionsFullDisk({ lastStderr, lastLines = [] }: ProcessExit): boolean {
+  return /no space left on device|disk is full|disk quota exceeded/i.test([lastStderr, ...lastLines].join('\n'))
+}

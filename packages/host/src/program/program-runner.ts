@@ -1,0 +1,238 @@
+// The host process decides which program must run on which state, and this runner carries out that decision. The program's process belongs
+// to the peer, so it keeps running when a new host takes over with the same version.
+//
+// The runner handles one request at a time. When a host exits, its unfinished request is aborted. The next host's request waits until all
+// processes of the aborted request have exited.
+
+import { CallError, InstarError, programsOfPlan, readyCheckMs, type HostPlan, type ProgramPlan } from '@instar/core'
+import type { ConfigValues } from '@instar/simulator-runtime'
+import { isOccupant, occupy, stateError, type ProgramRequest } from '@instar/simulator-runtime/host'
+import { describeProcessExit } from '../protocol/process-exit.js'
+import { configOf } from './command-line.js'
+import {
+  readyMsDefault,
+  reportFailure,
+  runMigration,
+  runProgram,
+  stopMsDefault,
+  type ProgramJob,
+  type ProgramPlace,
+  type ReadyProgram
+} from './program-commands.js'
+import { ProgramGate } from './program-gate.js'
+import { checkReady, type Unready } from './readiness.js'
+import type { Watchdog } from './program-watchdog.js'
+
+/** The host that sends a request. `signal` aborts when the host has ended. */
+export interface Requester {
+  readonly plan: HostPlan
+  /** The plan that a rehearsal uses to test the rollback. */
+  readonly back: HostPlan | undefined
+  readonly config: ConfigValues
+  readonly signal: AbortSignal
+}
+
+interface ServingHost {
+  readonly plan: HostPlan
+  endWithProgram(cause: string): void
+}
+
+interface Current extends ReadyProgram {
+  /** Identifies the version, the state and the configuration. */
+  readonly key: string
+  readonly job: ProgramJob
+  readonly drainMs: number
+  /** Aborts when the program has ended, or when a host has asked to stop it. */
+  readonly over: AbortController
+  /** The host process that is serving calls through this program. */
+  host?: ServingHost
+  /** Describes how the program ended, if it exited on its own or the watchdog stopped it. */
+  ending?: string
+}
+
+/** Runs the programs and migrations of one state directory: either the real directory or a rehearsal's copy. */
+export class ProgramRunner {
+  readonly gate = new ProgramGate()
+  readonly #place: ProgramPlace
+  /** The bundle folders that `prepare` has verified. They are not verified again during a switch, which would keep calls waiting. */
+  readonly #folders = new Map<string, string>()
+  readonly #watchdog: Watchdog | undefined
+  #current: Current | undefined
+  #queue: Promise<unknown> = Promise.resolve()
+
+  constructor(place: ProgramPlace, watchdog?: Watchdog) {
+    this.#watchdog = watchdog
+    this.#place = place
+  }
+
+  /** Returns a runner for a copy of the state. Close it before the copy is deleted. */
+  forRehearsal(stateDirectory: string, overrides: Pick<ProgramPlace, 'onFailed'> = {}): ProgramRunner {
+    return new ProgramRunner({ ...this.#place, ...overrides, stateDirectory, copyOf: this.#place.stateDirectory })
+  }
+
+  /**
+   * Verifies the files of all programs in these plans, before calls are paused. Returns whether a host with these plans needs this runner.
+   */
+  async prepare(plans: readonly HostPlan[]): Promise<boolean> {
+    const programs = plans.flatMap(programsOfPlan)
+    if (this.#current === undefined && programs.length === 0) return false
+    for (const { bundle } of programs) this.#folders.set(bundle, await this.#place.folderOf(bundle))
+    return true
+  }
+
+  /** Returns the extra time that a host may need to open its state, because programs must be stopped, copied and started. */
+  timeLimitMs(plan: HostPlan): number {
+    const { drainMs, transformMs } = plan.limits
+    return [...programsOfPlan(plan), ...(this.#current ? [this.#current.job.program] : [])]
+      .map(({ stopMs = stopMsDefault, readyMs = readyMsDefault }) => drainMs + stopMs + transformMs + readyMs)
+      .reduce((sum, each) => sum + each, 0)
+  }
+
+  /** Carries out a host's request; see `ProgramRequest`. */
+  perform(request: ProgramRequest, requester: Requester): Promise<number | undefined> {
+    return this.#inTurn(async () => {
+      requester.signal.throwIfAborted()
+      if (request.action === 'start') return this.#start(request, requester)
+      if (request.action === 'suspend') this.#current?.command.suspend(requester.signal)
+      else if (request.action === 'resume') this.#current?.command.resume()
+      else if (request.action === 'occupy') await this.#occupy(request, requester.signal)
+      else await this.#stop()
+      if (request.action === 'migrate' || request.action === 'reverse') {
+        const job = this.#jobOf(request.version, requester)
+        await runMigration(job, job.program[request.action], request)
+      }
+      return undefined
+    })
+  }
+
+  /**
+   * Starts sending requests to the program. Call it once the program's state has become the current state. If the program exits
+   * unexpectedly, the runner also ends `host`. The rules for crashed hosts then apply: restarts with backoff, the restart limit, and
+   * rollback during a trial.
+   */
+  serve(host: ServingHost): void {
+    const current = this.#current
+    if (current === undefined) return this.gate.open()
+    // Stop the running program, because this host does not use one. That happens if an upgrade from a class to a program fails after the
+    // program has started up.
+    if (host.plan.object.program === undefined) return void this.close()
+    current.host = host
+    if (current.ending !== undefined) return host.endWithProgram(current.ending)
+    const { object, past, future } = host.plan
+    // If a simulation object intercepts calls, it must see all of them. Send every request through the host process in that case.
+    const isIntercepted = [...past, ...future].some(each => each.model === 'interceptor')
+    this.gate.open(isIntercepted ? undefined : { revision: object.revision, port: current.port })
+  }
+
+  /**
+   * Runs the `ready` check of the running program. Returns undefined if the program is ready.
+   *
+   * @throws if the check says nothing about the program, for example because the peer has suspended or stopped it
+   */
+  async check(timeoutMs = readyCheckMs): Promise<Unready | undefined> {
+    const current = this.#current
+    if (current !== undefined && isRunning(current)) {
+      const unready = await checkReady(current.check, timeoutMs, current.over.signal)
+      if (isRunning(current)) return unready
+    }
+    throw new CallError('Upgrading', { message: 'the program does not run now' })
+  }
+
+  /** Stops the program, and waits until all its processes have exited. End the host processes before you call this. */
+  async close(): Promise<void> {
+    await this.#inTurn(() => this.#stop())
+    this.gate.open()
+  }
+
+  /** Waits until the requests of hosts that have ended no longer touch any file. */
+  async idle(): Promise<void> {
+    await this.#queue
+  }
+
+  async #occupy(occupation: Parameters<typeof occupy>[1], signal: AbortSignal): Promise<void> {
+    const { stateDirectory } = this.#place
+    try {
+      if (await isOccupant(stateDirectory, occupation.space)) return
+      await this.#stop()
+      await occupy(stateDirectory, occupation, signal)
+    } catch (thrown) {
+      throw stateError(thrown, stateDirectory)
+    }
+  }
+
+  async #start(
+    { version, space }: { version: number; space: string },
+    requester: Requester
+  ): Promise<number | undefined> {
+    const job = this.#jobOf(version, requester)
+    const key = JSON.stringify([version, space, job.program.config.map(name => job.config[name])])
+    if (this.#current?.key === key && this.#current.ending === undefined) return this.#current.port
+    this.gate.hold()
+    await this.#stop()
+    await this.#occupy({ space }, requester.signal)
+    const ready = await runProgram(job)
+    const current: Current = { ...ready, key, job, drainMs: requester.plan.limits.drainMs, over: new AbortController() }
+    this.#current = current
+    this.#supervise(current)
+    return ready.port
+  }
+
+  /** Ends the host when the program ends, so that both start again. The watchdog restarts a program by stopping it. */
+  #supervise(current: Current): void {
+    const { command, job, over } = current
+    const { version, program } = job
+    const restart = (cause: string): void => {
+      current.ending = cause
+      this.gate.hold()
+      void command.stop(program.stopMs ?? stopMsDefault)
+    }
+    const isReplicated = program.replicated === true
+    void this.#watchdog?.watch(
+      { version, isReplicated, restart, check: () => this.check(), answers: () => this.gate.answers },
+      over.signal
+    )
+    void command.exited.then(exit => {
+      over.abort()
+      if (this.#current !== current) return
+      this.gate.hold()
+      reportFailure(job, 'program', exit)
+      current.ending ??= `the program of version ${version} ended: ${describeProcessExit(exit)}`
+      current.host?.endWithProgram(current.ending)
+    })
+  }
+
+  async #stop(): Promise<void> {
+    const current = this.#current
+    if (current === undefined) return
+    this.#current = undefined
+    current.over.abort()
+    current.command.resume()
+    await this.gate.drain(current.drainMs)
+    await current.command.stop(current.job.program.stopMs ?? stopMsDefault)
+  }
+
+  #jobOf(version: number, { plan, back, config, signal }: Requester): ProgramJob {
+    const program = programOf(plan, version) ?? (back && programOf(back, version))
+    if (program === undefined)
+      throw new InstarError('HostFailed', `The host asked for a program of version ${version}, but its plan has none.`)
+    const folderOf = async (bundle: string): Promise<string> =>
+      this.#folders.get(bundle) ?? this.#place.folderOf(bundle)
+    return { ...this.#place, program, folderOf, version, signal, config: configOf(program, config) }
+  }
+
+  #inTurn<T>(work: () => Promise<T>): Promise<T> {
+    const done = this.#queue.then(work)
+    // The caller gets the error through `done`.
+    this.#queue = done.catch(() => undefined)
+    return done
+  }
+}
+
+function isRunning({ command, over }: Current): boolean {
+  return !command.isSuspended && !over.signal.aborted
+}
+
+function programOf({ object, steps, reverse = [] }: HostPlan, version: number): ProgramPlan | undefined {
+  if (object.version === version) return object.program
+  return (steps.find(step => step.to === version) ?? reverse.find(step => step.from === version))?.program
+}

@@ -1,0 +1,377 @@
+import { getPriority, setPriority } from 'node:os'
+import { join } from 'node:path'
+import {
+  defined,
+  InstarError,
+  messageOf,
+  programsOfPlan,
+  rehearsalCommandOf,
+  type ErrorCode,
+  type HostPlan,
+  type RoundTrip,
+  type RoundTripPlans
+} from '@instar/core'
+import { sizeOfFolder, spareBytes, FreeSpaceWatch, type FreeSpace, type ScratchFolder } from '@instar/disk'
+import type { ConfigValues } from '@instar/simulator-runtime'
+import {
+  dataFolderOf,
+  occupy,
+  prepareSnapshot,
+  removeDirectory,
+  takesSnapshot,
+  type CopiedState,
+  type RehearsalRun
+} from '@instar/simulator-runtime/host'
+import { whyNotIsolated } from '../program/isolation.js'
+import { makeRoundTrip, type WithHost } from './round-trip.js'
+import { createRedaction } from '../protocol/redaction.js'
+import type { HostProcessInit } from '../supervisor/host-process-init.js'
+import type { CopyOptions, HostProcess } from '../supervisor/host-process.js'
+import { startRehearsalHost } from './rehearsal.js'
+import { toReport, type Runs, type StateRehearsalReport } from './state-rehearsal-report.js'
+
+export interface StateRehearsalInit extends Pick<
+  HostProcessInit,
+  'modulePath' | 'network' | 'programs' | 'log' | 'watch' | 'record' | 'locked'
+> {
+  /** The code and versions that the host will serve after the upgrade. */
+  readonly plan: HostPlan
+  /** The code and versions that the host would serve after a rollback. Set only if the author wrote a reverse transform. */
+  readonly back?: HostPlan
+  /** The plan of the serving host. If the new program fails in isolation, the rehearsal tries the running one there too. */
+  readonly running?: HostPlan | undefined
+  readonly roundTrip?: RoundTripPlans
+  /** The operator's configuration values, for programs and their migrations. */
+  readonly config?: ConfigValues
+  /** The directory of the real state. The rehearsal only measures its size. */
+  readonly stateDirectory: string
+  /** The folder for the temporary files. It must be on the same disk as the state. */
+  readonly scratch: ScratchFolder
+  readonly copyState: (to: string, options: CopyOptions) => Promise<CopiedState>
+  /** Returns monotonic milliseconds. */
+  readonly now: () => number
+  readonly signal: AbortSignal
+  readonly onProgress: (progress: StateRehearsalProgress) => void
+  /** The rehearsal leaves this many bytes of disk space free for the running service and other programs. */
+  readonly leaveFreeBytes?: number
+  readonly freeSpace?: FreeSpace
+}
+
+/** The progress of a rehearsal. `done` and `total` count bytes while the state is being copied, and entries while the transform runs. */
+export interface StateRehearsalProgress {
+  readonly stage: 'copying' | `rehearsing ${number} of ${number}` | 'rehearsing old → new → old'
+  readonly done?: number
+  readonly total?: number
+}
+
+export type StateRehearsalResult =
+  | { readonly ok: true; readonly report: StateRehearsalReport }
+  /** `transient` is true if the failure was not the upgrade's fault, so a later attempt may succeed. */
+  | { readonly ok: false; readonly error: InstarError; readonly transient: boolean }
+
+/**
+ * The rehearsal kills the transform after one third of its operations, and again after two thirds (R13). The last run is not interrupted.
+ */
+const interruptions = [1 / 3, 2 / 3]
+
+/**
+ * Rehearses an upgrade on a copy of the real state. The transform runs to completion three times. Between these runs, an extra run is
+ * killed midway to test crash recovery (R13). All three results must be equal, pass the author's check, and contain only decodable entries.
+ *
+ * The serving host makes the copy while it keeps answering calls. The transform runs in separate low-priority processes that can access
+ * only the copy. The copy is deleted afterwards. This function never throws.
+ */
+export async function rehearseState(init: StateRehearsalInit): Promise<StateRehearsalResult> {
+  let scratch: string | undefined
+  try {
+    scratch = await init.scratch.make('copy-')
+    return { ok: true, report: await rehearseIn(init, scratch) }
+  } catch (thrown) {
+    return failureOf(thrown, init.signal)
+  } finally {
+    if (scratch !== undefined)
+      await init.scratch
+        .remove(scratch)
+        .catch((thrown: unknown) =>
+          init.log.warn({ err: thrown }, 'could not delete the files of a rehearsal; the next cleanup deletes them')
+        )
+  }
+}
+
+async function rehearseIn(init: StateRehearsalInit, scratch: string): Promise<StateRehearsalReport> {
+  const { now, freeSpace } = init
+  const begun = now()
+  const isShort = new AbortController()
+  const signal = AbortSignal.any([init.signal, isShort.signal])
+  const space = new FreeSpaceWatch({
+    folder: scratch,
+    leaveFreeBytes: init.leaveFreeBytes ?? (await spareBytes(scratch)),
+    ...defined({ freeSpace }),
+    onShort: error => isShort.abort(error)
+  })
+  try {
+    const bytes = (await sizeOfFolder(dataFolderOf(init.stateDirectory))) || (await sizeOfFolder(init.stateDirectory))
+    await space.assertRoomFor(bytes, 'a rehearsal on a copy of the state')
+    const copied = await copy(init, join(scratch, 'state'), signal)
+    const copyMs = now() - begun
+    const runs = await runOrSkip({ ...init, signal }, scratch, copied)
+    const roundTrip =
+      init.roundTrip &&
+      (runs.skipped === undefined
+        ? await roundTripIn({ ...init, signal }, init.roundTrip, scratch)
+        : { calls: 0, unchecked: [], failures: [runs.skipped] })
+    return { ...toReport(copied, runs), ...defined({ roundTrip }), copyMs, elapsedMs: now() - begun }
+  } catch (thrown) {
+    // If the disk became too full, report that instead of the thrown error, which is only a consequence.
+    isShort.signal.throwIfAborted()
+    throw thrown
+  } finally {
+    space.stop()
+  }
+}
+
+/** Runs the upgrade on the copy, unless a program could cause harm there, or its failure would say nothing about the new version. */
+async function runOrSkip(init: StateRehearsalInit, scratch: string, copied: CopiedState): Promise<Runs> {
+  const skip = (skipped: string): Runs => ({ whole: [], diskBytes: copied.bytes, skipped })
+  const obstacle = obstacleToPrograms(init, copied)
+  if (obstacle !== undefined) return skip(obstacle)
+  const programs = init.programs?.forRehearsal(join(scratch, 'state'))
+  try {
+    return await runAll({ ...init, programs }, scratch, copied).finally(() => programs?.close())
+  } catch (thrown) {
+    // A release may write elsewhere only at its first start. The running version would then pass, although the isolation is the cause.
+    if (programs !== undefined && isVerdict(thrown, init.signal) && /read-only file system/i.test(messageOf(thrown)))
+      return skip('the new version writes outside its data folder, which the isolation forbids')
+    const failure = isVerdict(thrown, init.signal) ? await failureOfRunning(init, scratch, copied) : undefined
+    if (failure === undefined) throw thrown
+    init.log.warn(`the running program fails in isolation too: ${failure}`)
+    return skip(`the running version ${copied.meta.current} does not start in isolation either`)
+  }
+}
+
+function obstacleToPrograms({ plan, back }: StateRehearsalInit, { isTorn }: CopiedState): string | undefined {
+  if (isTorn) return 'a consistent copy of the files would suspend the running program for too long'
+  const programs = [plan, back ?? plan].flatMap(programsOfPlan)
+  if (programs.some(each => rehearsalCommandOf(each) === undefined))
+    return 'the author does not allow a second instance of the program'
+  return programs.length === 0 ? undefined : whyNotIsolated()
+}
+
+/** Starts the running version's program in isolation. Returns why it fails there, for example because it needs the network. */
+async function failureOfRunning(
+  init: StateRehearsalInit,
+  scratch: string,
+  { meta }: CopiedState
+): Promise<string | undefined> {
+  const { running: plan, config = {}, signal } = init
+  if (plan?.object.program === undefined || rehearsalCommandOf(plan.object.program) === undefined) return undefined
+  // `instar why` must keep showing the output of the new version.
+  const programs = init.programs?.forRehearsal(join(scratch, 'state'), { onFailed: () => undefined })
+  try {
+    const start = { action: 'start', version: plan.object.version, space: meta.spaces.object } as const
+    await programs?.perform(start, { plan, back: undefined, config, signal })
+    return undefined
+  } catch (thrown) {
+    if (!isVerdict(thrown, signal)) throw thrown
+    return messageOf(thrown)
+  } finally {
+    await programs?.close()
+  }
+}
+
+/** Does the work that a real upgrade does before it pauses calls, so that the next run measures only the pause. */
+async function prepareRun(
+  { plan, programs, signal }: StateRehearsalInit,
+  scratch: string,
+  { meta }: CopiedState
+): Promise<void> {
+  const state = join(scratch, 'state')
+  await programs?.close()
+  await occupy(state, { space: meta.spaces.object }, signal)
+  if (takesSnapshot(plan, meta.current)) await prepareSnapshot(state, false, signal)
+}
+
+async function roundTripIn(init: StateRehearsalInit, plans: RoundTripPlans, scratch: string): Promise<RoundTrip> {
+  const { signal } = init
+  const state = join(scratch, 'state')
+  // Make a fresh copy, because the new version has already run on the first one.
+  await removeDirectory(state)
+  const copied = await copy(init, state, signal)
+  init.onProgress({ stage: 'rehearsing old → new → old' })
+  const withHost: WithHost = async (plan, work) => {
+    const programs = init.programs?.forRehearsal(state)
+    if (plan === plans.upgraded) await prepareRun({ ...init, plan, programs }, scratch, copied)
+    const host = await startConfined({ ...init, plan, programs }, scratch, 'queries')
+    try {
+      await host.load(signal)
+      await host.open({ signal })
+      const result = await work(host)
+      await host.drain()
+      await host.close()
+      await host.end()
+      return result
+    } finally {
+      await host.kill()
+      await programs?.close()
+    }
+  }
+  return createRedaction(init.config)(await makeRoundTrip(plans, withHost, signal))
+}
+
+async function copy(init: StateRehearsalInit, to: string, signal: AbortSignal): Promise<CopiedState> {
+  try {
+    init.onProgress({ stage: 'copying' })
+    return await init.copyState(to, {
+      signal,
+      onProgress: ({ bytes }) => init.onProgress({ stage: 'copying', done: bytes })
+    })
+  } catch (thrown) {
+    throw new NotTried(thrown)
+  }
+}
+
+async function runAll(init: StateRehearsalInit, scratch: string, copied: CopiedState): Promise<Runs> {
+  const whole: RehearsalRun[] = []
+  // An empty state needs no interrupted runs. The transform was already tested on an empty state when its bundle arrived (§2a).
+  const isNothing = copied.entries + copied.files === 0 || init.plan.steps.every(each => each.transform === 'none')
+  // Interrupt a program's migration only once, because it always restarts from a fresh copy.
+  const isProgram = init.plan.object.program !== undefined
+  const deaths = isNothing ? [] : isProgram ? [1 / 2] : interruptions
+  const count = deaths.length + 1
+  const before = await sizeOfFolder(scratch)
+  // A transform function also needs disk space for a temporary copy of the old files. Add the copy's size here: the later measurement of
+  // the folder misses it, because the copy is deleted by then.
+  const hasFunction = init.plan.steps.some(each => each.transform === 'whole' && each.program?.migrate === undefined)
+  let diskBytes = hasFunction && copied.files > 0 ? copied.bytes : 0
+  const started = new Set<HostProcess>()
+  /** Starts a process and lets it load its code. The next process loads its code while the current one runs the transform. */
+  const start = async (): Promise<{ readonly host: HostProcess; readonly loaded: Promise<void> }> => {
+    const host = await startConfined(init, scratch, 'transform')
+    started.add(host)
+    const loaded = host.load(init.signal)
+    loaded.catch(() => undefined)
+    return { host, loaded }
+  }
+  try {
+    let next = start()
+    next.catch(() => undefined)
+    for (const [i, dieAt] of [...deaths, undefined].entries()) {
+      const { host, loaded } = await next
+      await loaded
+      if (dieAt !== undefined) {
+        next = start()
+        next.catch(() => undefined)
+      }
+      const stage = `rehearsing ${i + 1} of ${count}` as const
+      init.onProgress({ stage, total: copied.entries })
+      await prepareRun(init, scratch, copied)
+      const run = await runOnce(init, host, {
+        first: whole[0]?.spaces,
+        signal: init.signal,
+        onStage: (_, { transform }) =>
+          init.onProgress({
+            stage,
+            ...defined({ done: transform?.done }),
+            total: copied.entries
+          })
+      })
+      whole.push(run)
+      if (!isProgram) assertSame(init.plan, run)
+      else if (run.differences !== undefined && run.differences.count > 0)
+        init.log.warn(
+          run.differences,
+          'two runs of the migration wrote different bytes; this is normal if it stores times'
+        )
+      if (i === 0) diskBytes += Math.max(0, (await sizeOfFolder(scratch)) - before)
+      if (dieAt !== undefined) {
+        // Normally the process kills itself after a number of state operations. If the transform performs none, this timeout kills it
+        // midway.
+        const patienceMs = run.operations === 0 ? run.tookMs * dieAt : run.tookMs * 10 + 10_000
+        await prepareRun(init, scratch, copied)
+        await host.dieRehearsing(dieAt, patienceMs, init.signal)
+        init.signal.throwIfAborted()
+      }
+    }
+    return { whole, diskBytes }
+  } finally {
+    await Promise.all([...started].map(host => host.kill()))
+  }
+}
+
+async function runOnce(
+  init: StateRehearsalInit,
+  host: HostProcess,
+  options: Parameters<HostProcess['rehearse']>[0]
+): Promise<RehearsalRun> {
+  try {
+    return await host.rehearse(options)
+  } catch (thrown) {
+    init.signal.throwIfAborted()
+    // If the process was killed from outside, for example by the kernel when memory ran low, the upgrade is not at fault.
+    const exit = host.alive ? undefined : await host.exited
+    if (exit?.signal === 'SIGKILL' && exit.watch === undefined) throw new NotTried(thrown)
+    throw thrown
+  }
+}
+
+async function startConfined(
+  init: StateRehearsalInit,
+  scratch: string,
+  runs: 'transform' | 'queries'
+): Promise<HostProcess> {
+  const { plan, back } = init
+  const host = await startRehearsalHost(init, scratch, {
+    isCopy: runs === 'transform',
+    callsProgram: runs === 'queries' && plan.object.program !== undefined,
+    ...defined({ back })
+  })
+  try {
+    // Prefer the host that answers calls, but only a little. A much lower priority would starve the rehearsal on a busy machine.
+    setPriority(host.pid, getPriority() + 2)
+  } catch (thrown) {
+    init.log.debug({ err: thrown }, 'could not lower the priority of a scratch process')
+  }
+  return host
+}
+
+/**
+ * Checks that two runs built the same state. A transform must be deterministic, because it runs again after an interruption (R13). @throws
+ * InstarError TransformFailed
+ */
+function assertSame({ className, object }: HostPlan, { differences }: RehearsalRun): void {
+  if (differences === undefined || differences.count === 0) return
+  const more = differences.count - differences.named.length
+  const named = `${differences.named.join('; ')}${more > 0 ? `; and ${more} more` : ''}`
+  throw new InstarError(
+    'TransformFailed',
+    `The transform to version ${object.version} of ${className} builds a different state when it is interrupted and restarted (R13): ${named}.`,
+    { detail: { differences: differences.count } }
+  )
+}
+
+/** Thrown when a rehearsal fails for a reason unrelated to the upgrade. `cause` holds that reason. */
+class NotTried extends Error {
+  constructor(override readonly cause: unknown) {
+    super(messageOf(cause))
+  }
+}
+
+function failureOf(thrown: unknown, signal: AbortSignal): StateRehearsalResult {
+  const cause = thrown instanceof NotTried ? thrown.cause : thrown
+  const what = `The rehearsal failed: ${messageOf(cause)}.`
+  const error =
+    cause instanceof InstarError ? cause : new InstarError(signal.aborted ? 'Stopped' : 'HostFailed', what, { cause })
+  return { ok: false, error, transient: !isVerdict(thrown, signal) }
+}
+
+function isVerdict(thrown: unknown, signal: AbortSignal): boolean {
+  return thrown instanceof InstarError && !signal.aborted && verdicts.has(thrown.code)
+}
+
+/** The error codes that are blamed on the upgrade. After any other error, the rehearsal can be repeated. */
+const verdicts: ReadonlySet<ErrorCode> = new Set([
+  'TransformFailed',
+  'TransformTimeout',
+  'BundleLoadFailed',
+  'HostFailed'
+])

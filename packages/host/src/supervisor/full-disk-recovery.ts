@@ -1,0 +1,75 @@
+import type { ErrorCode, InstarError } from '@instar/core'
+import { freeBytes, spareBytes } from '@instar/disk'
+
+export interface FullDiskRecoveryInit {
+  /** A directory on the same disk as the state. */
+  readonly directory: string
+  /** Returns an error if the running host can no longer write its state. */
+  readonly broken: () => InstarError | undefined
+  /** Runs when a new host could probably write the state again. */
+  readonly onRoom: () => void
+  /** Returns monotonic milliseconds. */
+  readonly now: () => number
+  /** Whether the disk has enough free space to open and write a state. */
+  readonly hasRoom?: (directory: string) => Promise<boolean>
+}
+
+const firstPauseMs = 2000
+const pauseMsMax = 60_000
+
+/**
+ * Replaces a host process whose disk was full. After a failed write, LevelDB refuses all writes until another process opens the state.
+ *
+ * Waits for free disk space and then calls `onRoom` to start a new host, so the operator need not restart the peer. If writes still fail,
+ * for example because of a quota, retries with backoff.
+ */
+export class FullDiskRecovery {
+  readonly #init: FullDiskRecoveryInit
+  readonly #hasRoom: (directory: string) => Promise<boolean>
+  #pauseMs = firstPauseMs
+  #triedAt = -Infinity
+  #looking: NodeJS.Timeout | undefined
+
+  constructor(init: FullDiskRecoveryInit) {
+    this.#init = init
+    this.#hasRoom = init.hasRoom ?? hasRoomDefault
+  }
+
+  broke(): void {
+    if (this.#init.now() - this.#triedAt > pauseMsMax) this.#pauseMs = firstPauseMs
+    if (this.#looking === undefined) this.#lookIn(this.#pauseMs)
+  }
+
+  stop(): void {
+    clearTimeout(this.#looking)
+    this.#looking = undefined
+  }
+
+  #lookIn(ms: number): void {
+    this.#looking = setTimeout(() => void this.#look(), ms).unref()
+  }
+
+  // Whether it is worth starting a new host process. After `DiskFull`, the disk must have free space. After `ProcessNotStarted` (too many
+  // open files), always try: there is no other way to find out.
+  async #mayHelp(code: ErrorCode | undefined): Promise<boolean> {
+    return (
+      code === 'ProcessNotStarted' ||
+      (code === 'DiskFull' && (await this.#hasRoom(this.#init.directory).catch(() => false)))
+    )
+  }
+
+  async #look(): Promise<void> {
+    if (await this.#mayHelp(this.#init.broken()?.code)) {
+      this.#triedAt = this.#init.now()
+      this.#pauseMs = Math.min(2 * this.#pauseMs, pauseMsMax)
+      this.#init.onRoom()
+    }
+    // Keep checking, because the old host stays in place if the new host fails to start.
+    if (this.#looking !== undefined) this.#lookIn(this.#pauseMs)
+  }
+}
+
+async function hasRoomDefault(directory: string): Promise<boolean> {
+  const [free, spare] = await Promise.all([freeBytes(directory), spareBytes(directory)])
+  return free >= spare
+}

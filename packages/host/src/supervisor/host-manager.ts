@@ -1,0 +1,386 @@
+import {
+  defined,
+  InstarError,
+  invariant,
+  messageOf,
+  type CallError,
+  type HostPlan,
+  type OldState,
+  type StateMeta,
+  type SwitchStage
+} from '@instar/core'
+import type { CallHeader, Cancellation } from '@instar/rpc'
+import type { ConfigValues } from '@instar/simulator-runtime'
+import type { BuildProgress, CopiedState, FacadeDescription, OutboxStats } from '@instar/simulator-runtime/host'
+import { contractMethod, encodeValue, openSessionMethod, outboxArguments } from '@instar/simulator-runtime/codec'
+import { isHttpCaller, toEnvelope } from '../protocol/envelope.js'
+import { CallGate } from './call-gate.js'
+import { defaultHoldLimits } from './call-queue.js'
+import { confinedTo } from './confinement.js'
+import { FaultReporter } from './fault-reporter.js'
+import { isUnrelatedToBuild } from './host-ending.js'
+import { HostExits } from './host-exits.js'
+import { HostProcess, type CopyOptions } from './host-process.js'
+import type { HostMemory } from '../protocol/host-protocol.js'
+import { runSwitch, type Serving } from './run-switch.js'
+import type { StageDetail, SwitchResult } from '../protocol/switch-result.js'
+import type { HostManagerInit } from './host-manager-init.js'
+import type { HostCallHeader, HostPort } from '../protocol/host-port.js'
+
+export interface SwitchOptions {
+  readonly signal?: AbortSignal
+  readonly onStage?: (stage: SwitchStage, detail: StageDetail) => void
+}
+
+export interface HostStats {
+  readonly plan?: number
+  readonly pid?: number
+  readonly meta?: StateMeta
+  readonly facades: readonly FacadeDescription[]
+  readonly building?: readonly BuildProgress[]
+  readonly serving: boolean
+  readonly switching: boolean
+  readonly uptimeMs?: number
+  readonly memory?: HostMemory
+  /** Statistics on outgoing calls queued by the service's commands since this host started (§9). */
+  readonly outbox?: OutboxStats
+  /** The number of the object's timers. */
+  readonly timers?: number
+  readonly calls: { readonly running: number; readonly total: number; readonly cut: number; readonly resent: number }
+  readonly held: { readonly calls: number; readonly bytes: number; readonly total: number; readonly refused: number }
+  readonly lastPauseMs?: number
+}
+
+const retryAfterMsDefault = 250
+
+/**
+ * Manages the host process of a peer, which runs the code of the service (§10). Only `switchHost` starts a host or changes which versions
+ * it serves.
+ */
+export class HostManager implements HostPort {
+  readonly #init: HostManagerInit
+  readonly #gate: CallGate
+  readonly #broken = new WeakMap<HostProcess, InstarError>()
+  readonly #faults: FaultReporter
+  readonly #exits: HostExits
+  #serving: Serving | undefined
+  #runningSwitch: { readonly cancel: AbortController; readonly done: Promise<SwitchResult> } | undefined
+  readonly #exiting = new Set<Promise<void>>()
+  #lastServed: HostProcess | undefined
+  #stopped = false
+  #lastPauseMs: number | undefined
+  #dieAfterCommand: number | undefined
+  /**
+   * The Node arguments that limit a host's file access. They are computed when the first host starts, because the allowed folders must
+   * exist by then.
+   */
+  #confinementArgs: readonly string[] | undefined
+
+  /** Creates the manager of a peer's host process. The first call of `switchHost` starts the process. */
+  constructor(init: HostManagerInit) {
+    this.#init = init
+    const { now } = init
+    this.#gate = new CallGate({
+      limits: Object.freeze({ ...defaultHoldLimits, ...init.queue }),
+      now,
+      retryAfterMs: init.retryAfterMs ?? retryAfterMsDefault,
+      health: init.health,
+      onFailed: (header, error, elapsedMs) =>
+        this.#faults.callFailed(header, error, elapsedMs, this.#serving?.host.facades ?? [])
+    })
+    this.#faults = new FaultReporter(fault => init.onFault?.(fault))
+    this.#exits = new HostExits(this.#gate, this.#faults, init)
+    this.#dieAfterCommand = init.dieAfterCommand
+  }
+
+  get serving(): boolean {
+    return this.#gate.state === 'open'
+  }
+
+  call(header: HostCallHeader, body: Uint8Array, signal: Cancellation): Promise<Uint8Array> {
+    const refusal = this.#exits.bans.refuse(header) ?? this.#refuseCommand(header)
+    if (refusal !== undefined) return Promise.reject(refusal)
+    if (header.method !== openSessionMethod) return this.#gate.call(header, body, signal)
+    const isOutbox = Buffer.compare(body, encodeValue(outboxArguments)) === 0
+    // Replace the arguments of `$open`, so that a caller cannot claim to be trusted.
+    const args = encodeValue([this.#init.isVouched?.(header.caller), isOutbox])
+    return this.#gate.call(header, isHttpCaller(header.caller) ? toEnvelope('POST', [], args) : args, signal)
+  }
+
+  /**
+   * Changes the versions that the host serves. Only one switch may run at a time.
+   *
+   * Normally a new process replaces the running one; see `runSwitch`. Some changes, such as the end of a trial, reuse the running process
+   * and pause no calls (§8). If the switch fails, the previous versions are served again (P2).
+   *
+   * `signal` can cancel the switch before calls are paused, or during a transform. It has no effect once the state has the new version.
+   */
+  async switchHost(plan: HostPlan, options: SwitchOptions = {}): Promise<SwitchResult> {
+    const { now, log } = this.#init
+    invariant(this.#runningSwitch === undefined, 'at most one switchHost is under way (§11)')
+    invariant(!this.#stopped, 'a stopped host manager starts no host')
+    const cancel = new AbortController()
+    const signal = options.signal === undefined ? cancel.signal : AbortSignal.any([options.signal, cancel.signal])
+    const inAnotherProcess = (): Promise<SwitchResult> =>
+      runSwitch({
+        plan,
+        stateDirectory: this.#init.stateDirectory,
+        programs: this.#init.programs,
+        // The switch takes over the old host by clearing `serving`. From then on, that host's exit is not reported as unexpected.
+        serving: () => this.#serving,
+        take: () => {
+          const taken = this.#serving
+          this.#serving = undefined
+          return taken
+        },
+        start: plan => this.#start(plan),
+        look: async restFactor => this.#init.checkTables?.(signal, restFactor),
+        endedByCall: host => isUnrelatedToBuild(this.#exits.endingOf(host)),
+        gate: this.#gate,
+        now,
+        log,
+        signal,
+        onServing: next => {
+          this.#exits.serving(next.host.plan)
+          this.#watch(next)
+        },
+        // Do not wait here for the old process to exit, because that takes longer than the whole pause of a switch. `stop` waits for it
+        // later.
+        onEnding: host => {
+          const ended = host.end().finally(() => this.#exiting.delete(ended))
+          this.#exiting.add(ended)
+        },
+        onStage: (stage, detail) => {
+          try {
+            options.onStage?.(stage, detail)
+          } catch (thrown) {
+            log.error({ stage }, `a listener for stages threw: ${messageOf(thrown)}`)
+          }
+        }
+      })
+    // If no host is serving yet, `runSwitch` holds calls for the entire switch.
+    const done =
+      this.#serving === undefined ? inAnotherProcess() : this.#takeOver(plan).then(taken => taken ?? inAnotherProcess())
+    this.#runningSwitch = { cancel, done }
+    try {
+      const result = await done
+      this.#lastPauseMs = result.timings.pauseMs
+      return result
+    } finally {
+      this.#runningSwitch = undefined
+    }
+  }
+
+  /**
+   * Copies the state while the host keeps answering calls. A switch to another host process interrupts the copy.
+   *
+   * @throws InstarError Stopped, DiskFull, StateDamaged, HostFailed
+   */
+  async copyState(to: string, options: CopyOptions): Promise<CopiedState> {
+    if (this.#serving === undefined)
+      throw new InstarError('Stopped', 'The state cannot be copied, because no host process is running.')
+    return this.#serving.host.copyState(to, options)
+  }
+
+  /** Describes the host process that serves calls. During a switch or a restart, describes the previous host. */
+  lastServed(): Pick<HostProcess, 'plan' | 'facades'> | undefined {
+    return this.#lastServed
+  }
+
+  /** Returns an error if the host can no longer write its state. Such a host refuses commands but still answers queries. */
+  broken(): InstarError | undefined {
+    return this.#serving === undefined ? undefined : this.#broken.get(this.#serving.host)
+  }
+
+  /**
+   * Returns a message listing the configuration values that are missing or invalid for the running code. Undefined if all are valid or no
+   * host is running.
+   */
+  async checkConfig(values: ConfigValues): Promise<string | undefined> {
+    // No host is available during a switch. Wait for the next host, so that it can validate the configuration values.
+    if (this.#serving === undefined) await this.#runningSwitch?.done
+    return this.#serving?.host.checkConfig(values)
+  }
+
+  /** Lists the configuration values that the running code does not read. Empty if no host is running. */
+  async unreadConfig(values: ConfigValues): Promise<readonly string[]> {
+    return (await this.#serving?.host.unreadConfig(values)) ?? []
+  }
+
+  /** Returns the timers of the object. @throws InstarError Stopped if no host is running */
+  timers(): HostProcess['timers'] {
+    return this.#runningHost().timers
+  }
+
+  /** Returns the outbox of the object. @throws InstarError Stopped if no host is running */
+  outbox(): HostProcess['outbox'] {
+    return this.#runningHost().outbox
+  }
+
+  #runningHost(): HostProcess {
+    if (this.#serving === undefined)
+      throw new InstarError('Stopped', 'No host is running at this peer: see `instar status`.')
+    return this.#serving.host
+  }
+
+  /** Returns the number of calls since the peer started. Unlike `stats`, it does not ask the host process. */
+  callCount(): number {
+    return this.#gate.counters().total
+  }
+
+  async stats(): Promise<HostStats> {
+    const current = this.#serving
+    const { running, total, cut, resent, held, heldBytes, heldTotal, refused } = this.#gate.counters()
+    const measured = await current?.host.stats()
+    return {
+      ...(current === undefined
+        ? { facades: [] }
+        : {
+            plan: current.host.plan.plan,
+            pid: current.host.pid,
+            meta: current.meta,
+            facades: current.host.facades,
+            building: [...current.host.building.values()],
+            uptimeMs: this.#init.now() - current.since
+          }),
+      ...measured,
+      ...defined({ lastPauseMs: this.#lastPauseMs }),
+      serving: this.serving,
+      switching: this.#runningSwitch !== undefined,
+      calls: { running, total, cut, resent },
+      held: { calls: held, bytes: heldBytes, total: heldTotal, refused }
+    }
+  }
+
+  /**
+   * Deletes old states, except those whose generation numbers are in `stay`. Returns the remaining states, or undefined if no host is
+   * running.
+   */
+  keepStates(stay: readonly number[] | 'all'): Promise<readonly OldState[] | undefined> {
+    return this.#serving?.host.keepStates(stay) ?? Promise.resolve(undefined)
+  }
+
+  /** What the last exact rollback has left in the files of the serving host. */
+  get traces(): Serving['meta']['traces'] {
+    return this.#serving?.meta.traces
+  }
+
+  /** Cancels any running switch and stops the host. Kills the host if it has not exited after a timeout. */
+  async stop(): Promise<void> {
+    if (this.#stopped) return
+    this.#stopped = true
+    this.#runningSwitch?.cancel.abort()
+    await this.#runningSwitch?.done.catch(() => undefined)
+    const last = this.#serving
+    this.#serving = undefined
+    if (last === undefined) {
+      this.#gate.close()
+      await Promise.all(this.#exiting)
+      return
+    }
+    // Every call gets an answer. The host process answers running calls, even those it interrupts, and the call gate answers queued and new
+    // calls.
+    const drained = last.host.drain().catch((thrown: unknown) => this.#init.log.warn(messageOf(thrown)))
+    this.#gate.close()
+    await drained
+    await Promise.all([last.host.end(), ...this.#exiting])
+  }
+
+  #onCall(header: CallHeader, body: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
+    const { peer = '', kind = 'command', className, version, method, remainingMs, hops = 1, trail = '' } = header
+    // The host process sends the contract id of a queued call in the field `chainId`.
+    const { session, seq, doneBelow, isRepeat = false, chainId: contractId } = header
+    return this.#init.outgoing({
+      ...{ peer, kind, className, version, method, remainingMs, hops, trail, signal, args: body },
+      ...defined({ contractId, request: session === undefined ? undefined : { session, seq, doneBelow, isRepeat } })
+    })
+  }
+
+  #start(plan: HostPlan): HostProcess {
+    const { network, peer, stateDirectory, modulePath, programs, confined, openMs, watch, record, log, now } =
+      this.#init
+    if (confined !== undefined) this.#confinementArgs ??= confinedTo(confined, stateDirectory)
+    const host: HostProcess = new HostProcess({
+      ...{ plan, network, peer, stateDirectory, modulePath, programs, now },
+      warmsUp: this.#serving !== undefined,
+      onCall: (header, body, { signal }) => this.#onCall(header, body, signal),
+      onBroken: error => {
+        log.error({ plan: plan.plan, code: error.code }, error.message)
+        this.#broken.set(host, error)
+        this.#init.onBroken?.(error)
+      },
+      onSimulationFailed: failed => {
+        if (failed.machine === undefined) this.#faults.withdrawn(host, failed)
+        this.#init.onSimulationFailed?.(host.plan, failed)
+      },
+      onUnreadable: cause => this.#init.onUnreadable?.(host.plan, cause),
+      onTimers: revisions => this.#init.onTimers?.(revisions),
+      onBuilt: revision => this.#init.onBuilt?.(host.plan, revision),
+      log: log.child({ host: plan.plan }),
+      ...defined({ openMs, watch, record, confined: this.#confinementArgs, config: this.#init.config?.() }),
+      dieAfterCommand: this.#dieAfterCommand
+    })
+    // Skip the serving host, because the function `watch` handles its exit.
+    void host.exited.then(exit => {
+      if (this.#serving?.host !== host) this.#exits.handle(host, exit, false)
+    })
+    return host
+  }
+
+  /**
+   * Tries to make the running host process serve the versions in `plan`. This changes only the state's metadata, and starts no new process.
+   */
+  async #takeOver(plan: HostPlan): Promise<SwitchResult | undefined> {
+    const { now, log } = this.#init
+    const before = this.#serving
+    if (before === undefined) return undefined
+    const begun = now()
+    try {
+      const taken = await before.host.takeOver(plan)
+      if (taken === undefined || this.#serving !== before) return undefined
+      const { meta, pauseMs } = taken
+      this.#serving = { ...before, meta }
+      const elapsedMs = now() - begun
+      log.info({ plan: plan.plan, elapsedMs, pauseMs }, 'the running host has taken over the new plan')
+      const timings = { stagesMs: { activated: elapsedMs }, pauseMs, held: 0, cut: 0 }
+      return { ok: true, meta, facades: before.host.facades, building: before.host.building, timings }
+    } catch (thrown) {
+      // The running host process has exited or hangs. Returning undefined makes `switchHost` start a new process.
+      log.warn({ plan: plan.plan }, `the running host could not take over the new plan: ${messageOf(thrown)}`)
+      return undefined
+    }
+  }
+
+  #watch(next: Serving): void {
+    this.#serving = next
+    const { host } = next
+    this.#init.programs?.serve(host)
+    this.#lastServed = host
+    void host.exited.then(exit => {
+      if (this.#serving?.host !== host) return
+      this.#dieAfterCommand = undefined
+      // During a switch, hold calls until the switch has succeeded or failed.
+      if (this.#runningSwitch !== undefined) this.#gate.hold()
+      else this.#gate.down()
+      const ending = this.#exits.handle(host, exit, true)
+      this.#serving = undefined
+      this.#init.log.warn(
+        { plan: host.plan.plan, code: exit.code, signal: exit.signal, cause: ending.cause },
+        'the host process ended unexpectedly'
+      )
+      this.#init.onExit({ ...exit, plan: host.plan, ending })
+    })
+  }
+
+  /**
+   * Returns the error from `init.refuseCommands`, unless the call is a query. While no host is running, queries are refused too, because
+   * only a host knows which methods are queries.
+   */
+  #refuseCommand({ revision, method }: HostCallHeader): CallError | undefined {
+    const refusal = this.#init.refuseCommands?.()
+    // Always allow reading the contract and opening a session, because a client may need both before it sends a query.
+    if (refusal === undefined || method === contractMethod || method === openSessionMethod) return undefined
+    const facade = this.#serving?.host.facades.find(each => each.revision === revision)
+    return facade?.methods.find(each => each.name === method)?.kind === 'query' ? undefined : refusal
+  }
+}

@@ -1,0 +1,387 @@
+import {
+  defined,
+  codeOfPlan,
+  InstarError,
+  messageOf,
+  type HostPlan,
+  type OldState,
+  type StateMeta,
+  type StateSpaces,
+  type SwitchStage
+} from '@instar/core'
+import type { Channel } from '@instar/rpc'
+import type { ConfigValues } from '@instar/simulator-runtime'
+import type {
+  BuildProgress,
+  CopiedState,
+  CopyProgress,
+  FacadeDescription,
+  QueuedCallQuery,
+  QueuedCallSelection,
+  RehearsalRun,
+  TakenOver,
+  TimerControl
+} from '@instar/simulator-runtime/host'
+import { replyTo } from '../protocol/program-link.js'
+import { createRedaction, type Redact } from '../protocol/redaction.js'
+import { closeMs, HostChild } from './host-child.js'
+import { moduleKey, type HostMeasures } from '../protocol/host-protocol.js'
+import { PeerEnd, toError } from '../protocol/host-requests.js'
+import { describeProcessExit, type ProcessExit } from '../protocol/process-exit.js'
+import type { HostProcessInit } from './host-process-init.js'
+import type { StageDetail } from '../protocol/switch-result.js'
+
+export interface CopyOptions {
+  readonly signal: AbortSignal
+  readonly onProgress: (progress: CopyProgress) => void
+}
+
+export interface OpenOptions {
+  readonly signal?: AbortSignal | undefined
+  readonly onStage?: (stage: SwitchStage, detail: StageDetail) => void
+}
+
+interface RehearsalOptions extends OpenOptions {
+  readonly first?: StateSpaces | undefined
+}
+
+/**
+ * The time limit for opening a state without a transform. LevelDB may have to recover its log, or wait for the old process to release the
+ * lock.
+ */
+const openMsDefault = 30_000
+/** Effectively no timeout: the longest delay that a timer accepts. Used for requests that run while the host keeps serving calls. */
+const anyMs = 2 ** 31 - 1
+/** How long to wait for the answer to a cancelled request before killing the process. Killing cannot damage the state (R13). */
+const cancelMs = 2_000
+/** The timeout for the `settle` request, which flushes the state. After a timeout, the host switch proceeds but takes longer. */
+const settleMs = 2_000
+/** The host enforces a deadline on running calls. The peer waits for the host's answer until this long after that deadline. */
+const answerMs = 1_000
+/** How long to wait for `keepStates`, which makes one durable write and measures the size of the remaining states. */
+const keepMs = 30_000
+
+/** Controls one host process, which runs the code of the service. All requests fail when the process ends. */
+export class HostProcess {
+  readonly pid: number
+  readonly channel: Channel
+  /**
+   * The progress of each state that the host is building, keyed by class revision. Each state is for a simulation object or for the next
+   * host process.
+   */
+  readonly building = new Map<number, BuildProgress>()
+  readonly exited: Promise<ProcessExit>
+  /** The timers of the object. All methods can throw InstarError Stopped or HostFailed. */
+  readonly timers: Omit<TimerControl, 'count'> = {
+    // These requests have no timeout, because they wait for earlier commands, which have their own deadlines.
+    takeDue: revisions => this.#control.ask('takeDueTimers', revisions, { task: 'find due timers', timeoutMs: anyMs }),
+    list: countMax => this.#control.ask('listTimers', countMax, { task: 'list its timers', timeoutMs: anyMs }),
+    clear: selection => this.#control.ask('clearTimers', selection, { task: 'clear timers', timeoutMs: anyMs })
+  }
+  /** The outbox of the object. All methods can throw InstarError Stopped or HostFailed. */
+  readonly outbox = {
+    list: (query: QueuedCallQuery) =>
+      this.#control.ask('listOutbox', query, { task: 'list its queued calls', timeoutMs: anyMs }),
+    clear: (selection: QueuedCallSelection) =>
+      this.#control.ask('clearOutbox', selection, { task: 'remove queued calls', timeoutMs: anyMs })
+  }
+  readonly #init: HostProcessInit
+  readonly #name: string
+  readonly #openMs: number
+  readonly #config: ConfigValues
+  readonly #redact: Redact
+  readonly #plans: readonly HostPlan[]
+  readonly #child: HostChild
+  #plan: HostPlan
+  #hasStarted = false
+  #facades: readonly FacadeDescription[] = []
+  readonly #control: PeerEnd
+  #preparedRevision: number | undefined
+
+  /**
+   * Starts a host process. Code of the service runs only after `load`.
+   *
+   * @throws InstarError ProcessNotStarted
+   */
+  constructor(init: HostProcessInit) {
+    const { plan, scratch, openMs = openMsDefault, config = {} } = init
+    this.#init = init
+    this.#name = `${plan.className} ${plan.object.version}`
+    this.#openMs = openMs
+    this.#config = config
+    this.#plan = plan
+    this.#plans = scratch?.back === undefined ? [plan] : [plan, scratch.back]
+    this.#redact = createRedaction(config)
+    this.#child = new HostChild({
+      ...init,
+      name: this.#name,
+      redact: this.#redact,
+      onMessage: message => this.#control.receive('failure' in message ? this.#redact(message) : message),
+      onEnded: exit => this.#control.ended(describeProcessExit(exit))
+    })
+    this.pid = this.#child.pid
+    this.channel = this.#child.channel
+    this.exited = this.#child.exited
+    this.#control = this.#connect()
+  }
+
+  get plan(): HostPlan {
+    return this.#plan
+  }
+
+  get alive(): boolean {
+    return !this.#child.gone.aborted
+  }
+
+  /** The object and the simulation objects, each with its version and methods. Empty before `load` has succeeded. */
+  get facades(): readonly FacadeDescription[] {
+    return this.#facades
+  }
+
+  /** @throws InstarError BundleLoadFailed, HostFailed, HostStartTimeout, ProcessNotStarted */
+  async load(signal?: AbortSignal): Promise<void> {
+    const { network, peer, stateDirectory, scratch, programs, locked, confined, dieAfterCommand } = this.#init
+    const modules: Record<string, string> = {}
+    for (const ref of this.#plans.flatMap(codeOfPlan)) modules[moduleKey(ref)] ??= await this.#init.modulePath(ref)
+    const request = {
+      plan: this.#plan,
+      network,
+      peer,
+      stateDirectory,
+      modules,
+      config: this.#config,
+      callsProgram: scratch?.callsProgram,
+      warmsUp: this.#init.warmsUp === true,
+      scratch: scratch?.isCopy === true ? 'copy' : scratch !== undefined,
+      hasPrograms: (await programs?.prepare(this.#plans)) ?? false,
+      locked: locked ?? confined !== undefined,
+      ...defined({ back: scratch?.back, dieAfterCommand })
+    } as const
+    try {
+      this.#facades = await this.#control.ask('load', request, {
+        task: 'load its code',
+        timeoutMs: this.#plan.limits.loadMs,
+        late: 'HostStartTimeout',
+        ended: 'BundleLoadFailed',
+        signal
+      })
+    } catch (cause) {
+      if (this.#hasStarted || signal?.aborted === true) throw cause
+      // Node itself can hang or abort if the machine lacks resources. The service's code has not run, so it must not be blamed.
+      throw new InstarError('ProcessNotStarted', `Node did not start on this machine. ${messageOf(cause)}`, { cause })
+    }
+  }
+
+  /**
+   * Opens the state. Resolves when the host can answer calls. @throws InstarError TransformFailed, TransformTimeout, StateDamaged,
+   * HostFailed, DiskFull, Stopped
+   */
+  open({ signal, onStage }: OpenOptions): Promise<StateMeta> {
+    const { steps, reverse, rollback, limits } = this.#plan
+    // A copy of the state takes longer for a larger state, just like a transform.
+    const copies = steps.length > 0 && rollback?.by === 'copy' ? 1 : 0
+    // A rollback may run a reverse transform, so it gets the same time limit as an upgrade's transform (§8).
+    const transforms = steps.filter(step => step.transform !== 'none').length + (reverse?.length ?? 0) + copies
+    const transforming = transforms > 0
+    this.building.clear()
+    return this.#control.ask('open', undefined, {
+      task: transforming ? 'transform its state' : 'open its state',
+      timeoutMs: Math.min(anyMs, this.#openMs + transforms * limits.transformMs + this.#programsMs()),
+      late: transforming ? 'TransformTimeout' : 'HostStartTimeout',
+      ended: transforming ? 'TransformFailed' : 'HostFailed',
+      signal,
+      graceMs: cancelMs,
+      onProgress: ({ stage, detail }) => onStage?.(stage, detail)
+    })
+  }
+
+  /**
+   * Changes the served versions without restarting the process. Resolves with `undefined` if the change needs a new process.
+   *
+   * @throws InstarError HostFailed
+   */
+  async takeOver(next: HostPlan): Promise<TakenOver | undefined> {
+    const taken = await this.#control.ask('takeOver', next, { task: 'take over its new plan', timeoutMs: this.#openMs })
+    if (taken === undefined) return undefined
+    this.#plan = next
+    this.#facades = taken.facades
+    return taken
+  }
+
+  /**
+   * Builds the new state for the next host process, while the current host keeps answering calls; see `HostRuntime.prepare`.
+   *
+   * @throws InstarError TransformFailed, HostFailed, Stopped
+   */
+  async prepare(next: HostPlan, signal: AbortSignal): Promise<void> {
+    this.#preparedRevision = next.steps.find(each => each.transform === 'entries')?.toRevision
+    // This request needs no timeout, because the host limits the duration of each call to the upgrade's code (§8).
+    await this.#control.ask('prepare', next, {
+      task: 'build the new state',
+      timeoutMs: anyMs,
+      signal,
+      graceMs: cancelMs
+    })
+  }
+
+  giveUp(): void {
+    if (this.#preparedRevision !== undefined) this.building.delete(this.#preparedRevision)
+    // Ignore errors. If the process has exited, the new state that it was building is already lost.
+    this.#control.ask('giveUp', undefined, { task: 'delete the new state', timeoutMs: closeMs }).catch(() => undefined)
+  }
+
+  /** See `HostRuntime.checkConfig`. @throws InstarError HostFailed */
+  checkConfig(values: ConfigValues): Promise<string | undefined> {
+    return this.#control.ask('checkConfig', values, { task: 'check the configuration', timeoutMs: this.#openMs })
+  }
+
+  /** See `HostRuntime.unreadConfig`. @throws InstarError HostFailed */
+  unreadConfig(values: ConfigValues): Promise<readonly string[]> {
+    return this.#control.ask('unreadConfig', values, { task: 'check the configuration', timeoutMs: this.#openMs })
+  }
+
+  /**
+   * Writes recent changes into table files, so that the next process can open the state faster; see `HostRuntime.settle`. Never rejects.
+   */
+  async settle(): Promise<void> {
+    // Ignore errors. The next process opens the state anyway, but takes longer.
+    await this.#control
+      .ask('settle', undefined, { task: 'settle its state', timeoutMs: settleMs })
+      .catch(() => undefined)
+  }
+
+  /**
+   * Copies the state while the host answers calls; see `HostRuntime.copyState`.
+   *
+   * @throws InstarError Stopped, DiskFull, StateDamaged, HostFailed
+   */
+  copyState(to: string, { signal, onProgress }: CopyOptions): Promise<CopiedState> {
+    return this.#control.ask('copyState', to, {
+      task: 'copy its state',
+      timeoutMs: anyMs,
+      signal,
+      graceMs: anyMs,
+      onProgress
+    })
+  }
+
+  /**
+   * Runs all transforms once, on a copy of the state; see `TransformRehearsal.run`.
+   *
+   * @throws InstarError TransformFailed, TransformTimeout, DiskFull, StateDamaged, Stopped
+   */
+  rehearse({ first, signal, onStage }: RehearsalOptions): Promise<RehearsalRun> {
+    const { steps, limits } = this.#plan
+    // The host enforces each transform's time limit itself. Allow twice that time here, to cover the author's checks and reading all
+    // entries.
+    const timeoutMs = Math.min(anyMs, this.#openMs + (2 * steps.length + 1) * limits.transformMs + this.#programsMs())
+    return this.#control.ask('rehearse', first, {
+      task: 'rehearse the transform',
+      timeoutMs,
+      late: 'TransformTimeout',
+      ended: 'TransformFailed',
+      signal,
+      onProgress: ({ stage, detail }) => onStage?.(stage, detail)
+    })
+  }
+
+  /**
+   * Repeats the last rehearsal, and resolves when the process has exited. The process kills itself after the fraction `share` (0 to 1) of
+   * the transform's operations. The peer kills a process that is still running after `timeoutMs`.
+   */
+  dieRehearsing(share: number, timeoutMs: number, signal: AbortSignal): Promise<void> {
+    return this.#endBy(
+      this.#control.ask('dieRehearsing', share, { task: 'simulate a crash in the transform', timeoutMs, signal })
+    )
+  }
+
+  /** Refuses new calls and waits for the running ones. @throws InstarError DrainTimeout if the host does not answer */
+  drain(): Promise<{ readonly cut: number }> {
+    const { drainMs } = this.#plan.limits
+    return this.#control.ask('drain', drainMs, {
+      task: 'end its calls',
+      timeoutMs: drainMs + answerMs,
+      late: 'DrainTimeout'
+    })
+  }
+
+  /** @throws InstarError HostFailed */
+  close(): Promise<void> {
+    return this.#control.ask('close', undefined, { task: 'close its state', timeoutMs: closeMs })
+  }
+
+  stats(): Promise<HostMeasures | undefined> {
+    // Ignore errors. If the host is too busy to answer, the status shows no measurements.
+    return this.#control.ask('stats', undefined, { task: 'measure itself', timeoutMs: answerMs }).catch(() => undefined)
+  }
+
+  /** Deletes old states; see `HostRuntime.keepStates`. Resolves with undefined if the host does not answer. */
+  keepStates(stay: readonly number[] | 'all'): Promise<readonly OldState[] | undefined> {
+    // Ignore errors, because the next cleanup deletes any remaining old states.
+    return this.#control
+      .ask('keepStates', stay, { task: 'delete old states', timeoutMs: keepMs })
+      .catch(() => undefined)
+  }
+
+  /** Asks the process to exit, and kills it after a timeout. Resolves when the process has exited. */
+  end(): Promise<void> {
+    return this.#endBy(this.#control.ask('exit', undefined, { task: 'end', timeoutMs: closeMs }))
+  }
+
+  /** Kills the process. Resolves when it has ended, so that another process can open the state. */
+  kill(): Promise<void> {
+    return this.#child.kill()
+  }
+
+  /** Kills the host process because the program that it serves has exited. `cause` is reported as the reason. */
+  endWithProgram(cause: string): void {
+    this.#child.programEnding = cause
+    void this.kill()
+  }
+
+  #connect(): PeerEnd {
+    const [init, child, redact, config] = [this.#init, this.#child, this.#redact, this.#config]
+    return new PeerEnd({
+      name: this.#name,
+      send: message => child.send(message),
+      events: {
+        started: () => void (this.#hasStarted = true),
+        built: revision => {
+          this.building.delete(revision)
+          init.onBuilt?.(revision)
+        },
+        building: progress => void this.building.set(progress.revision, progress),
+        broken: failure => init.onBroken?.(toError(redact(failure))),
+        simulationFailed: failed => init.onSimulationFailed?.({ ...failed, cause: redact(failed.cause) }),
+        unreadable: cause => init.onUnreadable?.(redact(cause)),
+        timers: revisions => init.onTimers?.(revisions),
+        program: asked =>
+          void replyTo(asked, async request =>
+            init.programs?.perform(request, {
+              plan: this.#plan,
+              back: init.scratch?.back,
+              config,
+              signal: this.#child.gone
+            })
+          )
+            .then(done => this.#control.ask('programDone', done, { task: 'take a reply', timeoutMs: anyMs }))
+            // A host that has ended needs no reply.
+            .catch(() => undefined),
+        crashed: message => {
+          child.crashMessage = redact(message)
+        }
+      }
+    })
+  }
+
+  #programsMs(): number {
+    return this.#plans.reduce((sum, each) => sum + (this.#init.programs?.timeLimitMs(each) ?? 0), 0)
+  }
+
+  /** Waits for a request that should make the process exit, and then kills the process if it is still alive. Resolves after the exit. */
+  async #endBy(request: Promise<unknown>): Promise<void> {
+    // If the request fails, the process has already ended, or `kill` ends it.
+    await request.catch(() => undefined)
+    await this.kill()
+  }
+}

@@ -1,0 +1,123 @@
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdir, readdir, readFile, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { setTimeout } from 'node:timers/promises'
+import { errorCodeOf, messageOf } from '@instar/core'
+import type { Logger } from 'pino'
+import { killHostAndHelpers } from '../process/kill-host.js'
+import { statFields } from '../process/proc-stat.js'
+
+interface Entry {
+  readonly boot: string
+  /** The time from the boot of the machine to the start of the process, in clock ticks. */
+  readonly startTicks: string
+}
+
+/**
+ * Records a peer's running host processes on disk. A host normally exits when its peer dies, but a suspended or hung host survives and
+ * keeps the state locked. When the peer restarts, it uses this record to kill such orphans.
+ *
+ * Process ids are reused, so a process is killed only if its id, its start time and the machine's boot id all match the record. Its command
+ * line must also be that of a host. On systems without /proc, nothing is recorded or killed.
+ */
+export class HostRecord {
+  readonly #directory: string
+  readonly #log: Logger
+
+  /** @param directory - is created when the first process is recorded */
+  constructor(directory: string, log: Logger) {
+    this.#directory = directory
+    this.#log = log
+  }
+
+  /** Records a new process. Call it before the process opens the state. */
+  started(pid: number): void {
+    const entry = entryOf(pid)
+    if (entry === undefined) return
+    try {
+      mkdirSync(this.#directory, { recursive: true, mode: 0o700 })
+      // This needs no fsync. If the machine crashes, its processes end too.
+      writeFileSync(join(this.#directory, String(pid)), JSON.stringify(entry), { mode: 0o600 })
+    } catch (thrown) {
+      // Continue without the record. It is needed only if the peer is killed and the host process keeps running.
+      this.#log.warn({ pid }, `could not record the host process: ${messageOf(thrown)}`)
+    }
+  }
+
+  ended(pid: number): void {
+    try {
+      rmSync(join(this.#directory, String(pid)), { force: true })
+    } catch (thrown) {
+      this.#log.warn({ pid }, `could not record the end of a host process: ${messageOf(thrown)}`)
+    }
+  }
+}
+
+/** How long to wait for a killed process to exit. Slow disk I/O can delay the exit. */
+const goneMs = 10_000
+const checkEveryMs = 20
+
+/**
+ * Kills host processes left over from an earlier run of the peer, and waits for them to exit. Call it before the peer starts a host.
+ *
+ * @param isHost - whether a process with this command line is a host
+ * @returns the ids of the killed processes
+ */
+export async function endOrphans(
+  directory: string,
+  isHost: (commandLine: readonly string[]) => boolean,
+  log: Logger
+): Promise<readonly number[]> {
+  await mkdir(directory, { recursive: true, mode: 0o700 })
+  const ended: number[] = []
+  for (const name of await readdir(directory)) {
+    const path = join(directory, name)
+    const pid = /^[1-9]\d*$/.test(name) ? Number(name) : undefined
+    const recorded = await readFile(path, 'utf8')
+    if (pid !== undefined && isSame(pid, recorded) && isHost(commandLineOf(pid))) {
+      log.warn({ pid }, 'stopping a host process that is left over from an earlier start')
+      await end(pid, recorded)
+      ended.push(pid)
+    }
+    await rm(path, { force: true })
+  }
+  return ended
+}
+
+async function end(pid: number, recorded: string): Promise<void> {
+  killHostAndHelpers(pid)
+  try {
+    process.kill(pid, 'SIGKILL')
+  } catch (thrown) {
+    if (errorCodeOf(thrown) !== 'ESRCH') throw thrown
+  }
+  for (let waitedMs = 0; waitedMs < goneMs && isSame(pid, recorded); waitedMs += checkEveryMs)
+    await setTimeout(checkEveryMs)
+}
+
+function isSame(pid: number, recorded: string): boolean {
+  const entry = entryOf(pid)
+  return entry !== undefined && JSON.stringify(entry) === recorded
+}
+
+/** Reads a process's identifying data from /proc. Undefined if the process does not exist or is a zombie. */
+function entryOf(pid: number): Entry | undefined {
+  try {
+    const stat = readFileSync(`/proc/${pid}/stat`, 'utf8')
+    const fields = statFields(stat)
+    const [state, startTicks] = [fields[0], fields[19]]
+    if (startTicks === undefined || state === 'Z' || state === 'X') return undefined
+    return { boot: readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim(), startTicks }
+  } catch {
+    // There is no such process, or the system has no /proc.
+    return undefined
+  }
+}
+
+function commandLineOf(pid: number): readonly string[] {
+  try {
+    return readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0')
+  } catch {
+    return []
+  }
+}

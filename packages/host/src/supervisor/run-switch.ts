@@ -1,0 +1,296 @@
+import { defined, InstarError, messageOf, type HostPlan, type StateMeta, type SwitchStage } from '@instar/core'
+import {
+  discardSnapshot,
+  isOccupant,
+  prepareSnapshot,
+  restFactor,
+  takesSnapshot,
+  unbuildable
+} from '@instar/simulator-runtime/host'
+import type { Logger } from 'pino'
+import type { ProgramRunner } from '../program/program-runner.js'
+import type { CallGate } from './call-gate.js'
+import type { HostProcess, OpenOptions } from './host-process.js'
+import { describeProcessExit } from '../protocol/process-exit.js'
+import type { StageDetail, SwitchResult, SwitchTimings } from '../protocol/switch-result.js'
+
+/**
+ * The maximum number of times that the state is flushed before a host switch. Without a limit, constant writes would delay the switch
+ * forever.
+ */
+const settleRoundsMax = 20
+/** Flushing stops once a round takes less than this, because little new data may have been written in that time. */
+const briefMs = 50
+
+/** The host process that is currently answering calls. */
+export interface Serving {
+  readonly host: HostProcess
+  readonly meta: StateMeta
+  readonly since: number
+}
+
+export interface SwitchInit {
+  readonly plan: HostPlan
+  readonly stateDirectory: string
+  readonly programs: ProgramRunner | undefined
+  readonly serving: () => Serving | undefined
+  /** Gives the switch control of the serving host process. The host manager then no longer reports that process's exit as unexpected. */
+  readonly take: () => Serving | undefined
+  readonly start: (plan: HostPlan) => HostProcess
+  /** Checks new table files of the state for damage; see `StateTables.look`. @throws InstarError StateDamaged */
+  readonly look: (restFactor: number) => Promise<void>
+  /** Whether the process was killed by a call or from outside. If so, the new code is not at fault. */
+  readonly endedByCall: (host: HostProcess) => boolean
+  readonly gate: CallGate
+  readonly now: () => number
+  readonly log: Logger
+  readonly signal: AbortSignal
+  /** Runs before the new host gets the waiting calls. */
+  readonly onServing: (serving: Serving) => void
+  readonly onEnding: (host: HostProcess) => void
+  readonly onStage: (stage: SwitchStage, detail: StageDetail) => void
+}
+
+/**
+ * Replaces the running host process by a new one. The stages are:
+ *
+ *     spawn → load → prepare → look → settle    the old process still answers calls
+ *     hold → drain → close                      calls wait; the old process closes the state, but stays alive in case the switch fails
+ *     open → activate                           the new process opens the state and runs the transforms
+ *     release → end                             the new process gets the waiting calls; the old one ends
+ *
+ * If a stage after `hold` fails, the new process is killed, and the old one opens the state again. If the old process is no longer alive,
+ * another process takes its place and serves the old version.
+ */
+export async function runSwitch(init: SwitchInit): Promise<SwitchResult> {
+  const { plan, gate, now, log, signal } = init
+  const startedAt = now()
+  const before = gate.counters()
+  const stagesMs: Partial<Record<SwitchStage, number>> = {}
+  let stage: SwitchStage | undefined
+  let heldAt: number | undefined
+  let stateVersion: number | undefined
+
+  function reached(next: SwitchStage, detail: StageDetail = {}): void {
+    stage = next
+    stagesMs[next] ??= round(now() - startedAt)
+    init.onStage(next, detail)
+  }
+
+  function timings(): SwitchTimings {
+    const after = gate.counters()
+    return {
+      stagesMs,
+      pauseMs: heldAt === undefined ? 0 : round(now() - heldAt),
+      held: after.heldTotal - before.heldTotal,
+      cut: after.cut - before.cut
+    }
+  }
+
+  function hold(): void {
+    gate.hold()
+    heldAt ??= now()
+  }
+
+  // If no host is serving, queue calls for the whole switch, so that callers need not retry.
+  const previous = init.serving()
+  if (previous === undefined) hold()
+
+  /**
+   * Flushes recent changes to table files and checks the new tables. Doing this before calls are paused keeps the pause short. Calls keep
+   * writing meanwhile, so the work repeats until a round finishes quickly. Each round is throttled less than the previous one, so that it
+   * catches up with the writes.
+   */
+  async function settle(): Promise<void> {
+    for (let round = 0; round < settleRoundsMax; round++) {
+      const serves = init.serving()
+      if (serves === undefined || signal.aborted) return
+      await serves.host.settle()
+      const begun = now()
+      await init.look(Math.max(0, restFactor - round))
+      if (now() - begun <= briefMs) return
+    }
+  }
+
+  /**
+   * Asks the running host to build the new state. If an unrelated call crashes that host, throws `Stopped` so that the new version is not
+   * blamed.
+   */
+  async function prepare(): Promise<void> {
+    const host = init.serving()?.host
+    try {
+      await host?.prepare(plan, signal)
+    } catch (thrown) {
+      if (host === undefined || host.alive || !init.endedByCall(host)) throw thrown
+      const cause = `The host that built the new state ended for another reason: ${describeProcessExit(await host.exited)}.`
+      throw new InstarError('Stopped', cause, { cause: thrown })
+    }
+  }
+
+  let next: HostProcess | undefined
+  try {
+    next = init.start(plan)
+    reached('spawned')
+    await next.load(signal)
+    reached('loaded')
+    // Build the new state as late as possible, so that few changes remain to be applied while calls are paused (§8).
+    if (plan.steps.some(each => each.transform === 'entries')) await prepare()
+    await init.look(init.serving() === undefined ? 0 : restFactor)
+    await copyFilesInAdvance(init)
+    await settle()
+    const mustEnd = await holdsFiles(init)
+    if (signal.aborted) throw new InstarError('Stopped', 'The switch was cancelled before calls were held.')
+
+    hold()
+    const old = init.take()
+    reached('holding')
+    if (old !== undefined) await quiet(old.host, log, reached)
+    if (mustEnd) await old?.host.end()
+
+    const serving = await open(next, { signal, onStage: reached })
+    init.onServing(serving)
+    reached('activated')
+    gate.open(next.channel)
+    const { facades, building } = next
+    const result: SwitchResult = { ok: true, meta: serving.meta, facades, building, timings: timings() }
+    // Stopping the old process is slow, so send the queued calls to the new process first.
+    if (old !== undefined) init.onEnding(old.host)
+    log.info({ plan: plan.plan, ...result.timings }, 'the host was switched')
+    return result
+  } catch (thrown) {
+    const error = toInstarError(thrown)
+    log.warn({ plan: plan.plan, stage, code: error.code }, `the host was not switched: ${error.message}`)
+    await next?.kill()
+    init.serving()?.host.giveUp()
+    // A host without a program cannot ask the peer to stop one, so stop the new version's program before that host gets its files back.
+    const isFirstProgram = previous?.host.plan.object.program === undefined && plan.steps.some(each => each.program)
+    await (isFirstProgram ? init.programs?.close() : init.programs?.idle())
+    await discardSnapshot(init.stateDirectory).catch((err: unknown) =>
+      log.warn({ err }, 'could not delete an unfinished snapshot')
+    )
+    return await recover(error)
+  }
+
+  async function recover(error: InstarError): Promise<SwitchResult> {
+    const reachedStage = stage
+    const untouched = init.serving()
+    const restored = untouched ?? (previous && (await restore(previous)))
+    // The new process upgraded the state, but exited before it answered. The old version cannot run on the new state, so start the new
+    // version again (R13).
+    if (
+      restored === undefined &&
+      stateVersion === plan.object.version &&
+      stateVersion !== previous?.host.plan.object.version
+    ) {
+      const again = await startAgain(plan)
+      if (again !== undefined) {
+        serve(again)
+        const { facades, building } = again.host
+        return { ok: true, meta: again.meta, facades, building, timings: timings() }
+      }
+    }
+    if (restored === undefined) gate.down()
+    else if (restored !== untouched) serve(restored)
+    return {
+      ok: false,
+      error,
+      ...defined({ stage: reachedStage }),
+      restored: restored !== undefined,
+      ...defined({ meta: restored?.meta, stateVersion }),
+      timings: timings()
+    }
+  }
+
+  function serve(host: Serving): void {
+    init.onServing(host)
+    gate.open(host.host.channel)
+  }
+
+  /** Puts the old process back into service. If that process has exited, starts a replacement with the same version. */
+  async function restore({ host }: Serving): Promise<Serving | undefined> {
+    if (host.alive) {
+      try {
+        return await open(host)
+      } catch (thrown) {
+        log.warn(`the previous host process could not open its state again: ${messageOf(thrown)}`)
+        await host.kill()
+      }
+    }
+    return stateVersion === undefined || stateVersion === host.plan.object.version ? startAgain(host.plan) : undefined
+  }
+
+  async function startAgain(last: HostPlan): Promise<Serving | undefined> {
+    let host: HostProcess | undefined
+    try {
+      host = init.start(last)
+      await host.load()
+      return await open(host)
+    } catch (thrown) {
+      log.error(`the host of plan ${last.plan} could not be started again: ${messageOf(thrown)}`)
+      await host?.kill()
+      return undefined
+    }
+  }
+
+  async function open(host: HostProcess, options: OpenOptions = {}): Promise<Serving> {
+    try {
+      const meta = await host.open(options)
+      stateVersion = meta.current
+      return { host, meta, since: now() }
+    } catch (thrown) {
+      // When a host refuses a state because of its version, the error contains the state's actual version.
+      const current = thrown instanceof InstarError ? thrown.detail['current'] : undefined
+      if (typeof current === 'number') stateVersion = current
+      throw thrown
+    }
+  }
+}
+
+/** Takes most of the snapshot while the old version still serves. @throws InstarError DiskFull, StateDamaged */
+async function copyFilesInAdvance({ plan, stateDirectory, serving, signal }: SwitchInit): Promise<void> {
+  const current = serving()?.meta.current
+  try {
+    await discardSnapshot(stateDirectory)
+    if (current !== undefined && takesSnapshot(plan, current)) await prepareSnapshot(stateDirectory, true, signal)
+  } catch (thrown) {
+    // The caller reports a cancelled switch.
+    if (!signal.aborted) throw unbuildable(thrown, stateDirectory)
+  }
+}
+
+/**
+ * Whether the serving process must end before another version gets the data folder. A class may keep its files open. If the process served
+ * again after a failed switch, it would write to files that the snapshot has replaced.
+ */
+async function holdsFiles({ plan, stateDirectory, serving }: SwitchInit): Promise<boolean> {
+  const old = serving()
+  if (old === undefined || old.host.plan.object.program !== undefined || old.meta.current === plan.object.version)
+    return false
+  return isOccupant(stateDirectory, old.meta.spaces.object)
+}
+
+/**
+ * Asks a host to finish its calls and close the state, and kills an unresponsive host. Killing cannot damage the state (R13). Interrupted
+ * calls fail with an error saying that they may have run.
+ */
+async function quiet(host: HostProcess, log: Logger, reached: (stage: SwitchStage) => void): Promise<void> {
+  try {
+    await host.drain()
+    reached('drained')
+    await host.close()
+  } catch (thrown) {
+    log.warn(`the old host is killed: ${messageOf(thrown)}`)
+    await host.kill()
+    log.info(`the old host ended: ${describeProcessExit(await host.exited)}`)
+  }
+  reached('closed')
+}
+
+function toInstarError(thrown: unknown): InstarError {
+  if (thrown instanceof InstarError) return thrown
+  return new InstarError('HostFailed', `The host failed: ${messageOf(thrown)}.`, { cause: thrown })
+}
+
+function round(ms: number): number {
+  return Math.round(ms * 100) / 100
+}

@@ -1,0 +1,159 @@
+import { defined } from '@instar/core'
+import { Session, type Runtime } from 'node:inspector'
+import { parentPort, workerData } from 'node:worker_threads'
+import { killHostAndHelpers } from '../process/kill-host.js'
+import { ownMemory } from './own-memory.js'
+import {
+  busyCheckMs,
+  framesMax,
+  servedCallName,
+  toFrames,
+  toServedCall,
+  watchIndex,
+  writeReport,
+  type StackSnapshot,
+  type WatchInit,
+  type WatchReport
+} from '../protocol/watch-report.js'
+
+/**
+ * The watchdog of a host process. It has its own thread, because the main thread may be stuck in a loop. It kills the process in three
+ * cases:
+ *
+ * - The peer has exited. An orphaned host would keep the state locked and block the next host (R13).
+ * - The event loop is blocked for too long.
+ * - The process uses too much memory.
+ *
+ * In the last two cases, the watchdog first pauses the main thread through V8 and reports its stack.
+ */
+const init = workerData as WatchInit
+const { shared, parent, stallMs, memoryMiB, heapMiB } = init
+
+/** How long to wait for the main thread to pause. Pausing is slow only if native code is running or the machine is busy. */
+const stackMs = { stalled: 5000, memory: 500 }
+/** The time limit for evaluating one expression in the paused thread. It is generous, because the machine may be busy. */
+const evaluationMs = 2000
+/** How much memory use must grow before the watchdog sends another memory warning (a `seen` report). */
+const seenStepMiB = 32
+const bytesPerMiB = 1024 * 1024
+
+let beats = -1
+let checkEveryMs = busyCheckMs
+let silentMs = 0
+let seenMiB = heapMiB - seenStepMiB
+let busy = false
+
+let timer = setInterval(check, checkEveryMs)
+parentPort?.on('message', (everyMs: number) => {
+  checkEveryMs = everyMs
+  clearInterval(timer)
+  timer = setInterval(check, checkEveryMs)
+})
+
+function check(): void {
+  if (process.ppid !== parent) kill()
+  if (busy) return
+  const usedMiB = ownMemory() / bytesPerMiB
+  if (isSilent()) {
+    end(stackMs.stalled, snapshot => ({ type: 'stalled', silentMs, ...snapshot }))
+  } else if (usedMiB > memoryMiB) {
+    end(stackMs.memory, snapshot => ({
+      type: 'memory',
+      usedMiB: Math.round(usedMiB),
+      limitMiB: memoryMiB,
+      ...snapshot
+    }))
+  } else if (usedMiB > seenMiB + seenStepMiB) {
+    seenMiB = usedMiB
+    busy = true
+    takeSnapshot(stackMs.memory, snapshot => {
+      writeReport({ type: 'seen', ...snapshot })
+      busy = false
+    })
+  }
+}
+
+function isSilent(): boolean {
+  const now = Atomics.load(shared, watchIndex.beats)
+  const isServing = Atomics.load(shared, watchIndex.serving) === 1
+  // Add up timer intervals instead of reading a clock. A clock keeps running while the machine is suspended, which would make the host look
+  // blocked.
+  silentMs = isServing && now === beats ? silentMs + checkEveryMs : 0
+  beats = now
+  return silentMs >= stallMs
+}
+
+function end(waitMs: number, toReport: (snapshot: StackSnapshot) => WatchReport): void {
+  busy = true
+  takeSnapshot(waitMs, snapshot => {
+    writeReport(toReport(snapshot))
+    kill()
+  })
+}
+
+/**
+ * Reads a class's `name` property, because the identifier that V8 reports may be minified. The options stop the service's code from causing
+ * side effects.
+ */
+const className = {
+  expression: 'this?.constructor?.name',
+  returnByValue: true,
+  silent: true,
+  throwOnSideEffect: true,
+  timeout: evaluationMs
+} as const
+
+/** Asks the main thread which call it is serving, through a global function that `Watch` defines. */
+const call = {
+  expression: `globalThis[Symbol.for('${servedCallName}')]()`,
+  returnByValue: true,
+  silent: true,
+  timeout: evaluationMs
+} as const
+
+/** Briefly pauses the main thread to read its stack and the call that it is serving. Calls `onSnapshot` exactly once. */
+function takeSnapshot(waitMs: number, onSnapshot: (snapshot: StackSnapshot) => void): void {
+  const session = new Session()
+  let isOver = false
+  let frames: Array<{ readonly function: string; of?: string | undefined }> = []
+  let served: ReturnType<typeof toServedCall>
+  const over = (): void => {
+    if (isOver) return
+    isOver = true
+    clearTimeout(timer)
+    // The main thread continues when the session is disconnected.
+    session.disconnect()
+    onSnapshot({ frames: toFrames(frames), ...defined({ call: served }) })
+  }
+  const timer = setTimeout(over, waitMs)
+  try {
+    session.connectToMainThread()
+    session.once('Debugger.paused', ({ params: { callFrames } }) => {
+      const innermost = callFrames.slice(0, framesMax)
+      frames = innermost.map(frame => ({ function: frame.functionName, of: frame.this.className ?? undefined }))
+      let asked = innermost.length + 1
+      // Evaluate in the global scope. With `evaluateOnCallFrame` on the innermost frame, the watchdog often failed to name the call.
+      session.post('Runtime.evaluate', call, (error: Error | null, answer: Runtime.EvaluateReturnType) => {
+        if (error === null && answer.exceptionDetails === undefined) served = toServedCall(answer.result.value)
+        if (--asked === 0) over()
+      })
+      for (const [i, { callFrameId }] of innermost.entries()) {
+        session.post('Debugger.evaluateOnCallFrame', { callFrameId, ...className }, (error, answer) => {
+          const name: unknown = error === null ? answer.result.value : undefined
+          if (typeof name === 'string' && frames[i] !== undefined) frames[i].of = name
+          if (--asked === 0) over()
+        })
+      }
+    })
+    session.post('Debugger.enable')
+    session.post('Debugger.pause')
+  } catch {
+    // A rehearsal process may not use the inspector, so its report has no stack trace.
+    over()
+  }
+}
+
+function kill(): void {
+  killHostAndHelpers(process.pid)
+  process.kill(process.pid, 'SIGKILL')
+}

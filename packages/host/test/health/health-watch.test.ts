@@ -1,0 +1,160 @@
+import {
+  appendVersion,
+  createPeerState,
+  defaultTiming,
+  findLineage,
+  type ClassUpgrade,
+  type Descriptor,
+  type Fact,
+  type PeerState,
+  type VersionProgress
+} from '@instar/core'
+import { afterEach, beforeEach, expect, it, vi } from 'vitest'
+import type { HostCallHeader } from '../../src/protocol/host-port.js'
+import { HealthWatch, type CallFailure } from '../../src/health/health-watch.js'
+
+const network = 'ab'.repeat(32)
+
+function upgradeTo(version: number): ClassUpgrade {
+  return {
+    ...(version === 1 ? {} : { oldClass: 'Counter' }),
+    newClass: 'Counter',
+    bundle: network,
+    entry: 'index.js',
+    compatible: false,
+    transform: 'none',
+    state: 'managed',
+    durability: 'os',
+    back: 'none',
+    schedule: { strategy: { type: 'eager' }, deadline: '2100-01-01T00:00:00.000Z', deadlineSpreadMs: 0 },
+    probationMs: 0,
+    stableMs: 0,
+    health: { waitMs: version === 3 ? 5000 : 0 },
+    retirement: { quietMs: 0 }
+  }
+}
+
+function stateOfNetwork(): PeerState {
+  const config = {
+    peer: 'me',
+    className: undefined,
+    groups: [],
+    instar: '0.0.0',
+    alone: true,
+    namedPeers: new Set(),
+    timing: defaultTiming
+  }
+  const state = createPeerState(config as unknown as PeerState['config'])
+  for (const version of [1, 2, 3]) {
+    const descriptor = {
+      format: 1,
+      network,
+      version,
+      previous: state.log.at(-1)?.chainId ?? network,
+      title: '',
+      notes: '',
+      createdAt: '2026-01-01T00:00:00.000Z',
+      runtime: '>=0.0.0',
+      supersedes: [],
+      classes: [upgradeTo(version)]
+    } as Descriptor
+    state.log = appendVersion(state.log, descriptor)
+  }
+  state.lineage = findLineage(state.log, 'Counter', 1)
+  state.running = 1
+  return state
+}
+
+const call = { revision: 1, method: 'add', caller: 'ada' }
+const threw = { code: 'OutOfContract' } as const
+
+let state: PeerState
+let facts: Fact[]
+let isDiskFull: boolean
+let watch: HealthWatch
+beforeEach(() => {
+  vi.useFakeTimers()
+  state = stateOfNetwork()
+  facts = []
+  isDiskFull = false
+  watch = new HealthWatch({
+    state: () => state,
+    input: fact => facts.push(fact),
+    isDiskFull: () => isDiskFull,
+    now: () => Date.now()
+  })
+  watch.changed()
+})
+afterEach(() => {
+  watch.stop()
+  vi.useRealTimers()
+})
+
+function answer(failure?: CallFailure, over: Partial<HostCallHeader> = {}): void {
+  watch.answered(watch.windowOf({ ...call, ...over }), { ...call, ...over }, failure)
+}
+
+function beginTrial(version: number, round = 0): void {
+  state.running = version
+  state.versions.set(version, { version, phase: 'trial', trial: { round } } as VersionProgress)
+  watch.changed()
+}
+
+function lastReport(): Fact | undefined {
+  vi.advanceTimersByTime(1000)
+  return facts.at(-1)
+}
+
+it('reports a trial with the calls of the old version, and with the last failed call', () => {
+  answer()
+  answer(threw)
+  expect(lastReport()).toBeUndefined()
+  const begunBefore = watch.windowOf(call)
+  beginTrial(2)
+  watch.answered(begunBefore, call)
+  answer(threw)
+  const before = { calls: 2, errors: 1 }
+  expect(lastReport()).toMatchObject({ version: 2, figures: { calls: 1, errors: 1 }, before, lastError: call })
+  beginTrial(2, 1)
+  expect(lastReport()).toMatchObject({ round: 1, figures: { calls: 0 }, before })
+})
+
+it.each<[CallFailure, number, number]>([
+  [threw, 1, 1],
+  [{ code: 'Failed' }, 1, 0],
+  [{ code: 'Failed', status: 503 }, 1, 1],
+  [{ code: 'InvalidInput' }, 0, 0],
+  [{ code: 'Disallowed' }, 0, 0],
+  [{ code: 'DeadlineExceeded', elapsedMs: 100 }, 0, 0],
+  [{ code: 'DeadlineExceeded', elapsedMs: 10_000 }, 1, 1]
+])('counts %j as %i calls and %i errors', (failure, calls, errors) => {
+  beginTrial(2)
+  answer(failure)
+  expect(lastReport()).toMatchObject({ figures: { calls, errors } })
+})
+
+it('counts neither probes, nor built-in methods, nor errors on a full disk', () => {
+  beginTrial(2)
+  answer(threw, { isProbe: true })
+  answer(undefined, { method: '$contract' })
+  isDiskFull = true
+  answer(threw)
+  expect(lastReport()).toMatchObject({ figures: { calls: 0 } })
+  expect(facts).toContainEqual({ fact: 'machineFault' })
+})
+
+it('compares the calls of a simulation object with those of the running version', () => {
+  state.versions.set(2, { version: 2, phase: 'waiting' } as VersionProgress)
+  watch.changed()
+  answer()
+  answer(threw, { revision: 2 })
+  expect(lastReport()).toMatchObject({ version: 2, figures: { calls: 1, errors: 1 }, before: { calls: 1, errors: 0 } })
+})
+
+it("starts counting only after the policy's waiting time", () => {
+  beginTrial(3)
+  answer(threw)
+  vi.advanceTimersByTime(5000)
+  answer()
+  expect(lastReport()).toMatchObject({ figures: { calls: 1, errors: 0 } })
+})

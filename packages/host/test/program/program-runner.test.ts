@@ -1,0 +1,215 @@
+import { once } from 'node:events'
+import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { createServer } from 'node:net'
+import { homedir, tmpdir } from 'node:os'
+import { join } from 'node:path'
+import type { HostPlan, ProgramPlan } from '@instar/core'
+import { pino } from 'pino'
+import { beforeEach, expect, it, onTestFinished, vi } from 'vitest'
+import { whyNotIsolated } from '../../src/program/isolation.js'
+import { Launcher } from '../../src/process/launcher.js'
+import type { ProgramLease } from '../../src/program/program-gate.js'
+import { ProgramRunner, type Requester } from '../../src/program/program-runner.js'
+
+const server = `require('node:http').createServer((_, response) =>
+  response.end(JSON.stringify({ pid: process.pid, argv: process.argv.slice(1), env: process.env }))
+).listen(process.env.PORT, '127.0.0.1')`
+const run = ['{node}', '-e', server, '{data}', '--name={NAME}', '{OTHER}']
+const start = { action: 'start', version: 1, space: 'old' } as const
+
+const onFailed = vi.fn()
+let folder: string
+let runner: ProgramRunner
+beforeEach(async () => {
+  folder = await mkdtemp(join(tmpdir(), 'instar-runner-'))
+  await mkdir(join(folder, 'files/old'), { recursive: true })
+  await writeFile(join(folder, 'files/old/data'), 'old')
+  const launcher = new Launcher({ directory: join(folder, 'commands'), log: pino({ level: 'silent' }) })
+  runner = new ProgramRunner({
+    launcher,
+    onFailed,
+    folderOf: () => Promise.resolve(folder),
+    stateDirectory: folder
+  })
+  return async () => {
+    await runner.close()
+    await rm(folder, { recursive: true })
+  }
+})
+
+function hostWith(options: Partial<ProgramPlan> = {}, drainMs = 60_000): Requester {
+  const program = { bundle: '', run, ready: '/', config: ['NAME'], ...options }
+  const plan: HostPlan = {
+    ...{
+      format: 1,
+      plan: 1,
+      className: 'Test',
+      past: [],
+      future: [],
+      steps: [],
+      rollBack: undefined,
+      durability: 'os'
+    },
+    object: { bundle: '', entry: '', version: 1, revision: 1, chainId: '', program },
+    limits: { loadMs: 0, drainMs, transformMs: 0, heapMiB: 0 }
+  }
+  return { plan, back: undefined, config: { NAME: 'a b', OTHER: 'secret' }, signal: new AbortController().signal }
+}
+
+async function started(host: Requester) {
+  const port = (await runner.perform(start, host))!
+  const answer = await fetch(`http://127.0.0.1:${port}`)
+  return { port, ...((await answer.json()) as { pid: number; argv: string[]; env: Record<string, string> }) }
+}
+
+it('gives a program only the values that it declares, and restarts it only if one of them changes', async () => {
+  const { pid, argv, env } = await started(hostWith())
+  expect(argv).toEqual([join(folder, 'data'), '--name=a b', '{OTHER}'])
+  expect(['NAME', 'OTHER', 'VITEST'].filter(name => name in env)).toEqual(['NAME'])
+  expect(await started({ ...hostWith(), config: { NAME: 'a b' } })).toMatchObject({ pid })
+  expect(await started({ ...hostWith(), config: { NAME: 'c' } })).toMatchObject({ env: { NAME: 'c' } })
+  expect(() => process.kill(pid, 0)).toThrow('ESRCH')
+})
+
+it('holds requests until a host serves; when stopping, it closes streams but waits for other requests', async () => {
+  const host = hostWith()
+  const { port } = await started(host)
+  const onCut = vi.fn()
+  expect(runner.gate.enter(1, onCut)).toBe('wait')
+  const opened = runner.gate.opened(host.signal)
+  runner.serve({ ...host, endWithProgram: onCut })
+  await opened
+  expect(runner.gate.enter(2, onCut)).toBeUndefined()
+  const request = runner.gate.enter(1, onCut) as ProgramLease
+  const streamCut = new Promise<void>(resolve => (runner.gate.enter(1, resolve) as ProgramLease).streaming())
+  const stopped = runner.perform({ action: 'stop' }, host)
+  await streamCut
+  expect((await fetch(`http://127.0.0.1:${port}`)).ok).toBe(true)
+  request.release()
+  await stopped
+  expect(onCut).not.toHaveBeenCalled()
+})
+
+it('ends the host of a program that dies, and aborts a request that is never released', async () => {
+  const host = hostWith({}, 1)
+  const { pid } = await started(host)
+  const cause = new Promise(endWithProgram => runner.serve({ ...host, endWithProgram }))
+  const onCut = vi.fn()
+  runner.gate.enter(1, onCut)
+  process.kill(pid, 'SIGKILL')
+  expect(await cause).toBe('the program of version 1 ended: SIGKILL')
+  expect((await started(host)).pid).not.toBe(pid)
+  expect(onCut).toHaveBeenCalledOnce()
+})
+
+it.runIf(process.platform === 'linux')('resumes a program if the host that suspended it ends', async () => {
+  const { pid } = await started(hostWith())
+  const ended = new AbortController()
+  await runner.perform({ action: 'suspend' }, { ...hostWith(), signal: ended.signal })
+  await expect.poll(() => readFile(`/proc/${pid}/status`, 'utf8')).toContain('(stopped)')
+  ended.abort()
+  expect(await started(hostWith())).toMatchObject({ pid })
+})
+
+it('says why a program did not get ready', async () => {
+  await expect(started(hostWith({ run: ['sleep', '600'], readyMs: 50 }))).rejects.toMatchObject({
+    message: expect.stringContaining('not ready within 50 ms') as string,
+    detail: { timeoutMs: 50 }
+  })
+  await expect(started(hostWith({ run: ['sh', '-c', 'echo bad flag >&2; exit 3'] }))).rejects.toThrow(
+    'ended before it was ready: exit code 3, bad flag'
+  )
+})
+
+it('keeps the last lines of a failed start, also from stdout, and hides secrets', async () => {
+  const host = hostWith({ run: ['sh', '-c', 'seq 30; echo "bad key $NAME"; exit 1'] })
+  await expect(started({ ...host, config: { NAME: 'a-long-secret' } })).rejects.toThrow('exit code 1, bad key')
+  const [{ lines }] = onFailed.mock.lastCall as [{ lines: string[] }]
+  expect(lines.join()).toMatch(/^12,13,.*,30,bad key (?!a-long-secret)/)
+})
+
+const askServer = ['{node}', '-e', 'fetch("http://127.0.0.1:{port}")']
+
+it.for([{ ready: '/' }, { ready: askServer }])('the check $ready notices a frozen program', async options => {
+  const { pid } = await started(hostWith(options))
+  expect(await runner.check(60_000)).toBeUndefined()
+  process.kill(pid, 'SIGSTOP')
+  expect(await runner.check(500)).toMatchObject({ isSilent: true })
+})
+
+it('waits for an open port', async () => {
+  await expect(started(hostWith({ ready: 'port', run: ['sleep', '600'], readyMs: 50 }))).rejects.toThrow(
+    'accepted no connection'
+  )
+  expect(await started(hostWith({ ready: 'port' }))).toHaveProperty('pid')
+})
+
+it('a `ready` command that fails is an answer, and a suspended program is not checked', async () => {
+  const host = hostWith({ ready: ['sh', '-c', '! cat {data}/complaint'] })
+  const { argv } = await started(host)
+  await writeFile(join(argv[0]!, 'complaint'), 'still loading')
+  expect(await runner.check(60_000)).toEqual({
+    words: 'its `ready` command failed with exit code 1, still loading',
+    isSilent: false
+  })
+  await runner.perform({ action: 'suspend' }, host)
+  await expect(runner.check()).rejects.toThrow('does not run now')
+})
+
+it('restores the snapshot after a failed migration', async () => {
+  const host = hostWith({ migrate: ['sh', '-c', 'echo new > "$0/data"; exit 1', '{data}'] })
+  await runner.perform({ action: 'occupy', space: 'old' }, host)
+  await expect(runner.perform({ action: 'migrate', version: 1, from: 'old', to: 'new' }, host)).rejects.toMatchObject({
+    code: 'TransformFailed'
+  })
+  expect(await readdir(join(folder, 'files'))).toEqual([])
+  expect(await readFile(join(folder, 'data/data'), 'utf8')).toBe('old')
+})
+
+it('refuses a version outside the plan, and a directory outside the state', async () => {
+  await expect(runner.perform({ ...start, version: 2 }, hostWith())).rejects.toThrow('its plan has none')
+  await expect(runner.perform({ ...start, space: '..' }, hostWith())).rejects.toThrow('not a valid directory name')
+})
+
+it.runIf(whyNotIsolated() === undefined)(
+  'rehearses on a copy at the real path and port, and reaches neither the real files nor the network',
+  async () => {
+    const { port } = await started(hostWith())
+    await mkdir(join(folder, 'copy/files/old'), { recursive: true })
+    const rehearsal = runner.forRehearsal(join(folder, 'copy'))
+    const harm = `fetch('http://127.0.0.1:${port}').then(() => 'online', () => 'offline').then(text => {
+    require('node:fs').writeFileSync('${folder}/data/data', text); ${server} })`
+    try {
+      const bridged = await rehearsal.perform(
+        start,
+        hostWith({ port, ready: 'port', rehearse: ['{node}', '-e', harm, '{data}'] })
+      )
+      expect(await (await fetch(`http://127.0.0.1:${bridged}`)).json()).toMatchObject({
+        argv: [join(folder, 'data')],
+        env: { INSTAR_REHEARSAL: '1', PORT: String(port) }
+      })
+    } finally {
+      await rehearsal.close()
+    }
+    expect(await readFile(join(folder, 'copy/data/data'), 'utf8')).toBe('offline')
+    expect(await readFile(join(folder, 'data/data'), 'utf8')).toBe('old')
+  }
+)
+
+it.runIf(whyNotIsolated() === undefined)(
+  'keeps a rehearsed migration from the Unix sockets of other services',
+  async () => {
+    const path = join(homedir(), `.instar-test-${process.pid}.sock`)
+    const database = createServer(socket => socket.end()).listen(path)
+    onTestFinished(() => void database.close())
+    await once(database, 'listening')
+    const host = hostWith({ migrate: ['{node}', '-e', `require('node:net').connect('${path}').resume()`] })
+    const migrate = async (at: ProgramRunner) => {
+      await at.perform({ action: 'occupy', space: 'old' }, host)
+      await at.perform({ action: 'migrate', version: 1, from: 'old', to: 'new' }, host)
+    }
+    await migrate(runner)
+    await mkdir(join(folder, 'copy/files/old'), { recursive: true })
+    await expect(migrate(runner.forRehearsal(join(folder, 'copy')))).rejects.toThrow(/connect E/)
+  }
+)

@@ -1,0 +1,127 @@
+import { InstarError } from '@instar/core'
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
+import { createHostEnd, PeerEnd, type FromHost } from '../../src/protocol/host-requests.js'
+
+type Handlers = Parameters<typeof createHostEnd>[0]
+
+const events: unknown[] = []
+const note = (value: unknown): void => void events.push(value)
+const task = { task: 'do it', timeoutMs: 1000 }
+
+beforeEach(() => void vi.useFakeTimers())
+afterEach(() => {
+  vi.useRealTimers()
+  events.length = 0
+})
+
+/** Connects the peer's end and the host's end within one process. `emit` sends an event of the host. */
+function connect(handlers: Partial<Handlers>) {
+  const hear = createHostEnd(handlers as Handlers, message => peer.receive(message))
+  const peer = new PeerEnd({
+    name: 'Set 1',
+    send: message => hear(message),
+    events: {
+      built: note,
+      building: note,
+      broken: note,
+      simulationFailed: note,
+      unreadable: note,
+      timers: note,
+      program: () => undefined,
+      started: note,
+      crashed: note
+    }
+  })
+  return { peer, emit: (message: FromHost) => peer.receive(message) }
+}
+
+const never = (): Promise<never> => new Promise(() => undefined)
+
+describe('requests to a host process', () => {
+  it('get the right answers in any order', async () => {
+    const first = Promise.withResolvers<{ cut: number }>()
+    const { peer } = connect({
+      drain: ms => (ms === 1 ? first.promise : { cut: ms })
+    })
+    const slow = peer.ask('drain', 1, task)
+    expect(await peer.ask('drain', 2, task)).toEqual({ cut: 2 })
+    first.resolve({ cut: 1 })
+    expect(await slow).toEqual({ cut: 1 })
+  })
+
+  it('report their progress', async () => {
+    const { peer } = connect({
+      copyState: (to, { report }) => {
+        report({ entries: 1, bytes: to.length } as never)
+        return { entries: 1 } as never
+      }
+    })
+    await peer.ask('copyState', 'here', { ...task, onProgress: note })
+    await peer.ask('copyState', 'there', task)
+    expect(events).toEqual([{ entries: 1, bytes: 4 }])
+  })
+
+  it('fail with the error of the host, even if its code is unknown', async () => {
+    const failures = [
+      new InstarError('DiskFull', 'No room.', { detail: { freeBytes: 0 } }),
+      Object.assign(new InstarError('DiskFull', 'Something new.'), { code: 'NewCode' }),
+      new TypeError('a mistake')
+    ]
+    const { peer } = connect({
+      close: () => {
+        throw failures.shift() as Error
+      }
+    })
+    const close = () => peer.ask('close', undefined, task)
+    await expect(close()).rejects.toMatchObject({ code: 'DiskFull', message: 'No room.', detail: { freeBytes: 0 } })
+    await expect(close()).rejects.toMatchObject({ code: 'HostFailed', message: 'Something new.' })
+    await expect(close()).rejects.toMatchObject({ code: 'HostFailed', message: 'a mistake' })
+  })
+
+  it('fail after their timeout, and ignore a late answer', async () => {
+    const late = Promise.withResolvers<never[]>()
+    const { peer } = connect({ load: () => late.promise })
+    const load = peer.ask('load', {} as never, { task: 'load its code', timeoutMs: 50, late: 'HostStartTimeout' })
+    const failed = expect(load).rejects.toMatchObject({
+      code: 'HostStartTimeout',
+      message: 'The host of Set 1 did not load its code within 50 ms.'
+    })
+    await vi.advanceTimersByTimeAsync(50)
+    await failed
+    late.resolve([])
+    await vi.runAllTimersAsync()
+  })
+
+  it('fail when the process has ended, also if they are sent later', async () => {
+    const { peer } = connect({ close: never })
+    const ended = { code: 'HostFailed', message: 'The host of Set 1 ended before it could do it: exit code 7.' }
+    const close = expect(peer.ask('close', undefined, task)).rejects.toMatchObject(ended)
+    peer.ended('exit code 7')
+    await close
+    await expect(peer.ask('settle', undefined, task)).rejects.toMatchObject(ended)
+  })
+
+  it('can be cancelled, but succeed if the host finishes them anyway', async () => {
+    const { peer } = connect({
+      open: (_, { signal }) =>
+        new Promise(resolve => signal.addEventListener('abort', () => resolve({ current: 2 } as never)))
+    })
+    const cancel = new AbortController()
+    const open = peer.ask('open', undefined, { ...task, signal: cancel.signal, graceMs: 100 })
+    cancel.abort()
+    expect(await open).toEqual({ current: 2 })
+  })
+
+  it('fail if the host does not answer soon after a cancellation', async () => {
+    const { peer } = connect({ open: never })
+    const open = peer.ask('open', undefined, { ...task, signal: AbortSignal.abort(), graceMs: 100 })
+    const stopped = expect(open).rejects.toMatchObject({ code: 'Stopped' })
+    await vi.advanceTimersByTimeAsync(100)
+    await stopped
+  })
+})
+
+it('passes on events of the host process', () => {
+  connect({}).emit({ event: 'built', value: 3 })
+  expect(events).toEqual([3])
+})

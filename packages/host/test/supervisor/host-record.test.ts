@@ -1,0 +1,65 @@
+import { spawn, type ChildProcess } from 'node:child_process'
+import { once } from 'node:events'
+import { existsSync } from 'node:fs'
+import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { pino } from 'pino'
+import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { HostRecord, endOrphans } from '../../src/supervisor/host-record.js'
+
+const log = pino({ enabled: false })
+let directory: string
+let child: ChildProcess
+
+beforeEach(async () => {
+  directory = await mkdtemp(join(tmpdir(), 'instar-hosts-'))
+  child = spawn('sleep', ['1000'])
+  // The `spawn` event can come before /proc shows the new command line.
+  await expect.poll(() => readFile(`/proc/${child.pid!}/cmdline`, 'utf8'), { timeout: 10_000 }).toMatch(/^sleep/)
+})
+
+afterEach(async () => {
+  child.kill('SIGKILL')
+  await rm(directory, { recursive: true })
+})
+
+const isSleep = (commandLine: readonly string[]): boolean => commandLine[0] === 'sleep'
+
+describe.runIf(existsSync('/proc/self/stat'))('a host process that outlives its peer', () => {
+  it('is killed at the next start, even if it is suspended', async () => {
+    child.kill('SIGSTOP')
+    const exited = once(child, 'exit')
+    new HostRecord(directory, log).started(child.pid!)
+    expect(await endOrphans(directory, isSleep, log)).toEqual([child.pid])
+    expect(await exited).toEqual([null, 'SIGKILL'])
+    expect(await readdir(directory)).toEqual([])
+  })
+
+  it.each([
+    ['was started at another time', { startTicks: '1' }],
+    ['is of another boot', { boot: 'd0a7ab1e-0000-4000-8000-000000000000' }]
+  ])('is not confused with a process that %s, which keeps running', async (_, other) => {
+    new HostRecord(directory, log).started(child.pid!)
+    const path = join(directory, String(child.pid))
+    await writeFile(path, JSON.stringify({ ...(JSON.parse(await readFile(path, 'utf8')) as object), ...other }))
+    expect(await endOrphans(directory, isSleep, log)).toEqual([])
+    expect(child.exitCode ?? child.signalCode).toBeNull()
+  })
+
+  it('is not killed if it is not a host', async () => {
+    new HostRecord(directory, log).started(child.pid!)
+    expect(await endOrphans(directory, () => false, log)).toEqual([])
+    expect(child.exitCode ?? child.signalCode).toBeNull()
+  })
+
+  it('is removed from the records once the peer has seen it exit; other files are ignored', async () => {
+    const record = new HostRecord(directory, log)
+    record.started(child.pid!)
+    record.ended(child.pid!)
+    await writeFile(join(directory, 'notes'), '1')
+    await writeFile(join(directory, String(child.pid)), 'cut off')
+    expect(await endOrphans(directory, isSleep, log)).toEqual([])
+    expect(child.exitCode ?? child.signalCode).toBeNull()
+  })
+})

@@ -1,0 +1,92 @@
+import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import type { CodeRef, HostPlan } from '@instar/core'
+import { encodeValue } from '@instar/simulator-runtime/codec'
+import { pino } from 'pino'
+import { afterEach, beforeEach, expect } from 'vitest'
+import { faultyCounter } from './faulty-counter.js'
+import type { Fault } from '../src/supervisor/fault-record.js'
+import { HostManager } from '../src/supervisor/host-manager.js'
+import type { HostExit } from '../src/supervisor/host-manager-init.js'
+
+let folder: string
+/** The manager that `start` has created. */
+export let manager: HostManager
+/** The exits and faults that the manager has reported in the current test. */
+export let exits: HostExit[]
+export let faults: Array<Omit<Fault, 'count' | 'lastWallMs'>>
+let plans = 0
+
+export const refOf = (entry: string): CodeRef => ({ bundle: 'b'.repeat(64), entry })
+export const planOf = (change: Partial<HostPlan> = {}): HostPlan => ({
+  format: 1,
+  plan: ++plans,
+  className: 'Counter',
+  object: { ...refOf('counter'), version: 1, chainId: '0'.repeat(16), revision: 1 },
+  past: [],
+  future: [],
+  steps: [],
+  rollBack: undefined,
+  durability: 'os',
+  limits: { loadMs: 10_000, drainMs: 300, transformMs: 500, heapMiB: 64 },
+  ...change
+})
+
+/** Gives each test of the calling file a new folder with the faulty counter, and stops the host afterwards. */
+export function useWatchedHost(): void {
+  beforeEach(async () => {
+    folder = await mkdtemp(join(tmpdir(), 'instar-watch-'))
+    await mkdir(join(folder, 'modules'))
+    await writeFile(join(folder, 'modules', 'counter.mjs'), faultyCounter)
+    await writeFile(join(folder, 'modules', 'upgrade.mjs'), `export { upgrade as default } from './counter.mjs'`)
+    exits = []
+    faults = []
+  })
+  afterEach(async () => {
+    await manager.stop()
+    await rm(folder, { recursive: true, force: true })
+  })
+}
+
+export async function start(change: Partial<HostPlan> = {}, watch = { stallMs: 1000, memoryMiB: 400 }): Promise<void> {
+  manager = new HostManager({
+    stateDirectory: join(folder, 'state'),
+    modulePath: ({ entry }) => join(folder, 'modules', `${entry}.mjs`),
+    network: 'ab'.repeat(32),
+    outgoing: () => Promise.reject(new Error('this test calls no other peer')),
+    log: pino({ level: 'silent' }),
+    now: () => performance.now(),
+    watch,
+    isVouched: caller => caller === 'member',
+    onFault: fault => faults.push(fault),
+    onExit: exit => exits.push(exit)
+  })
+  expect(await manager.switchHost(planOf(change))).toMatchObject({ ok: true })
+}
+
+export const never = new AbortController().signal
+
+export function call(
+  method: string,
+  args: readonly unknown[] = [],
+  remainingMs = 30_000,
+  session?: string,
+  caller = 'me'
+) {
+  const header = {
+    version: 1,
+    revision: 1,
+    className: 'Counter',
+    method,
+    seq: 0,
+    doneBelow: 0,
+    remainingMs,
+    caller
+  }
+  const whole = session === undefined ? header : { ...header, session, seq: 1, doneBelow: 1 }
+  return manager.call(whole, encodeValue(args), never).then(
+    () => 'answered',
+    (error: unknown) => error
+  )
+}

@@ -1,0 +1,87 @@
+import { messageOf, setNewest } from '@instar/core'
+import { isRevoked, verifyCertificate, type Certificate, type TrustState } from '@instar/signer'
+import type { Logger } from 'pino'
+import type { Store } from '../store/store.js'
+
+export interface MailboxInit {
+  readonly trusted: () => TrustState
+  readonly store: Pick<Store, 'readValue' | 'writeValue'>
+  readonly now: () => number
+  readonly log: Logger
+}
+
+const storeKey = 'certificates-to-hand-on'
+const waitingMax = 256
+
+/** Queues certificates on disk until they can be sent to their peers. Keeps only the latest-expiring certificate for each peer. */
+export class Mailbox {
+  readonly #init: MailboxInit
+  #waiting = new Map<string, { readonly certificate: Certificate; readonly bytes: Uint8Array }>()
+
+  constructor(init: MailboxInit) {
+    this.#init = init
+  }
+
+  async start(): Promise<void> {
+    try {
+      for (const bytes of await readCertificates(this.#init, storeKey)) {
+        const verified = verifyCertificate(this.#init.trusted(), bytes)
+        if (verified.verdict === 'accept')
+          this.#waiting.set(verified.value.peer, { certificate: verified.value, bytes })
+      }
+    } catch (thrown) {
+      this.#init.log.error({ cause: messageOf(thrown) }, 'the stored certificates for other peers cannot be read')
+    }
+  }
+
+  /** Stores a verified certificate. Resolves when it is on disk. */
+  async put(certificate: Certificate, bytes: Uint8Array): Promise<void> {
+    const known = this.#waiting.get(certificate.peer)
+    if (known !== undefined && known.certificate.expiresMs >= certificate.expiresMs && this.#counts(known)) return
+    this.#waiting = new Map(
+      [...this.#waiting].filter(([peer, each]) => peer !== certificate.peer && this.#counts(each))
+    )
+    setNewest(this.#waiting, certificate.peer, { certificate, bytes }, waitingMax)
+    await this.#save()
+  }
+
+  /** Returns the certificate queued for the given peer, unless the certificate has expired or been revoked. */
+  of(peer: string): Uint8Array | undefined {
+    const found = this.#waiting.get(peer)
+    return found !== undefined && this.#counts(found) ? found.bytes : undefined
+  }
+
+  /** Records that a peer has announced a certificate. Deletes the certificate queued for that peer if it expires by `expiresMs`. */
+  seen(peer: string, expiresMs: number): void {
+    const found = this.#waiting.get(peer)
+    if (found !== undefined && found.certificate.expiresMs <= expiresMs) this.#forget(peer)
+  }
+
+  peers(): readonly string[] {
+    return [...this.#waiting].filter(([, each]) => this.#counts(each)).map(([peer]) => peer)
+  }
+
+  #counts({ certificate }: { readonly certificate: Certificate }): boolean {
+    return this.#init.now() < certificate.expiresMs && !isRevoked(this.#init.trusted(), certificate)
+  }
+
+  async #save(): Promise<void> {
+    const texts = [...this.#waiting.values()].map(({ bytes }) => Buffer.from(bytes).toString('base64'))
+    await this.#init.store.writeValue(storeKey, Buffer.from(JSON.stringify(texts)))
+  }
+
+  #forget(peer: string): void {
+    if (!this.#waiting.delete(peer)) return
+    this.#save().catch((thrown: unknown) => {
+      // A failed deletion is harmless: the certificate is only sent again after a restart.
+      this.#init.log.warn({ cause: messageOf(thrown) }, 'could not delete a certificate that was delivered')
+    })
+  }
+}
+
+/** Reads a list of certificates from the store, without verifying them. */
+export async function readCertificates({ store }: MailboxInit, key: string): Promise<Uint8Array[]> {
+  const stored = await store.readValue(key)
+  const texts: unknown = stored === undefined ? [] : JSON.parse(Buffer.from(stored).toString('utf8'))
+  return Array.isArray(texts) ? texts.map(text => new Uint8Array(Buffer.from(String(text), 'base64'))) : []
+}

@@ -1,0 +1,233 @@
+import { mkdir, readdir, rename, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { InstarError, messageOf, parseManifest, type CodeRef, type Manifest } from '@instar/core'
+import { onDisk, syncDirectory } from '@instar/disk'
+import { chunkOf, pathInside, readChunkAt, readRange, sha256 } from './bundle-folder.js'
+import type { LocalCopies } from './lay-out-files.js'
+import { PartialBundle } from './partial-bundle.js'
+import { readIfThere, StoredBundle } from './stored-bundle.js'
+
+/** A manifest is sent in parts of this size. Only the last part is shorter. */
+export const manifestPartBytes = 1024 * 1024
+
+export interface BundleStoreInit {
+  /** The folder for bundles. It must contain nothing else. */
+  readonly directory: string
+  /** Runs when a stored bundle was found damaged and has to be fetched again. */
+  readonly onDamaged?: (bundle: string, detail: string) => void
+}
+
+const bundlePattern = /^[0-9a-f]{64}$/
+
+/**
+ * Stores bundles on disk, as `<id>/manifest.json` and `<id>/files/…`. The folder `<id>` exists only if the bundle is complete and verified.
+ * Until then, its files are in `.partial/<id>`.
+ */
+export class BundleStore {
+  readonly #init: BundleStoreInit
+  readonly #partials: string
+  readonly #stored = new Map<string, StoredBundle>()
+  readonly #removing = new Map<string, Promise<void>>()
+  readonly #opened = new Map<string, Promise<PartialBundle>>()
+
+  constructor(init: BundleStoreInit) {
+    this.#init = init
+    this.#partials = join(init.directory, '.partial')
+  }
+
+  /** Creates the folder if necessary, and finds the bundles in it. @throws InstarError DiskFull, DataDirectoryDamaged */
+  async start(): Promise<void> {
+    const { directory } = this.#init
+    await onDisk(directory, async () => {
+      await mkdir(this.#partials, { recursive: true, mode: 0o700 })
+      for (const name of await readdir(directory)) {
+        if (!bundlePattern.test(name)) continue
+        const found = new StoredBundle(directory, name)
+        if ((await found.manifestBytes()) === undefined) await this.#setAside(name, 'its manifest is damaged')
+        else this.#stored.set(name, found)
+      }
+    })
+  }
+
+  list(): readonly string[] {
+    return [...this.#stored.keys()]
+  }
+
+  has(bundle: string): boolean {
+    return this.#stored.has(bundle)
+  }
+
+  /**
+   * Returns the path of a module in a stored bundle. Verifies every file first, because the code is about to run. A damaged bundle reverts
+   * to an unfinished download, and the next fetch replaces only the damaged chunks.
+   *
+   * @throws InstarError BundleUnavailable if the bundle is missing, damaged or unreadable
+   */
+  async modulePath({ bundle, entry }: CodeRef): Promise<string> {
+    const found = await this.#verified(bundle)
+    if ((await found.file(entry)) === undefined)
+      throw new InstarError('BundleInvalid', `The bundle ${bundle} has no file ${entry}.`, {
+        detail: { bundle, entry }
+      })
+    return pathInside(found.folder, entry)
+  }
+
+  /**
+   * Returns the folder with the files of a program. Verifies the files like {@link modulePath}, but skips files that are unchanged since
+   * this process last verified them.
+   *
+   * @throws InstarError BundleUnavailable if the bundle is missing, damaged or unreadable
+   */
+  async programFolder(bundle: string): Promise<string> {
+    return join((await this.#verified(bundle)).folder, 'files')
+  }
+
+  /** Reads one part of a manifest for another peer. The default is the first part. */
+  async manifestBytes(bundle: string, part = 0): Promise<Uint8Array | undefined> {
+    if (!this.#stored.has(bundle)) return undefined
+    return readRange(join(this.#finalFolderOf(bundle), 'manifest.json'), part * manifestPartBytes, manifestPartBytes)
+  }
+
+  /** Reads one part (chunk) of a file for another peer. It is not verified here, because the other peer verifies it. */
+  async readChunk(bundle: string, path: string, chunk: number): Promise<Uint8Array | undefined> {
+    const file = await this.#stored.get(bundle)?.file(path)
+    const ref = file && chunkOf(file, chunk)
+    return ref && readChunkAt(this.#finalFolderOf(bundle), ref)
+  }
+
+  /** Stores a complete bundle, which was imported or comes from its author. @throws InstarError BundleInvalid, DiskFull */
+  async put(manifestBytes: Uint8Array, files: ReadonlyMap<string, Uint8Array>): Promise<string> {
+    const bundle = sha256(manifestBytes)
+    if (this.#stored.has(bundle)) return bundle
+    const partial = await this.openPartial(manifestBytes)
+    for (const ref of partial.missing()) {
+      const bytes = files.get(ref.path)?.subarray(ref.offset, ref.offset + ref.bytes)
+      if (bytes === undefined || !(await partial.write(ref, bytes)))
+        throw new InstarError('BundleInvalid', `The file ${ref.path} does not match the manifest of the bundle.`)
+    }
+    await partial.finish()
+    return bundle
+  }
+
+  /**
+   * Starts or continues a download. Verifies the chunks that are already on disk, and keeps the correct ones. If `copies` has a local copy
+   * of a program's file, that file is copied instead of downloaded. By default, `copies` lists the files of the stored bundles.
+   *
+   * @throws InstarError BundleInvalid, DiskFull
+   */
+  openPartial(manifestBytes: Uint8Array, copies?: LocalCopies): Promise<PartialBundle> {
+    const bundle = sha256(manifestBytes)
+    // A concurrent fetch and import of the same bundle must share one object, because they write the same files.
+    const known = this.#opened.get(bundle)
+    if (known !== undefined) return known
+    const opening = this.#openNew(manifestBytes, copies)
+    this.#opened.set(bundle, opening)
+    opening.catch(() => this.#opened.delete(bundle))
+    return opening
+  }
+
+  /** Returns the manifest of an unfinished download, so that it need not be fetched again. */
+  partialManifest(bundle: string): Promise<Uint8Array | undefined> {
+    return bundlePattern.test(bundle)
+      ? readIfThere(join(this.#partials, bundle, 'manifest.json'))
+      : Promise.resolve(undefined)
+  }
+
+  /** Returns the ids of all bundles on disk, including unfinished downloads. */
+  async onDisk(): Promise<readonly string[]> {
+    const partial = await onDisk(this.#partials, () => readdir(this.#partials))
+    return [...new Set([...this.#stored.keys(), ...partial.filter(name => bundlePattern.test(name))])]
+  }
+
+  folderOf(bundle: string): string {
+    return this.#stored.has(bundle) ? this.#finalFolderOf(bundle) : join(this.#partials, bundle)
+  }
+
+  /** Removes a bundle or an unfinished download. A crash during the removal leaves the bundle either complete or gone. */
+  async remove(bundle: string): Promise<void> {
+    if (!bundlePattern.test(bundle)) return
+    // Remove the bundle from the list before deleting its files, so that later callers know that the bundle must be fetched again.
+    const isComplete = this.#stored.delete(bundle)
+    this.#opened.delete(bundle)
+    const removal = onDisk(this.#init.directory, () => this.#removeFiles(bundle, isComplete))
+    this.#removing.set(bundle, removal)
+    await removal.finally(() => this.#removing.delete(bundle))
+  }
+
+  #finalFolderOf(bundle: string): string {
+    return join(this.#init.directory, bundle)
+  }
+
+  async #setAside(bundle: string, detail: string): Promise<void> {
+    this.#stored.delete(bundle)
+    const partial = join(this.#partials, bundle)
+    await onDisk(partial, async () => {
+      await rm(partial, { recursive: true, force: true })
+      await rename(this.#finalFolderOf(bundle), partial)
+      await syncDirectory(this.#init.directory)
+    })
+    this.#init.onDamaged?.(bundle, detail)
+  }
+
+  async #verified(bundle: string): Promise<StoredBundle> {
+    const found = this.#stored.get(bundle)
+    if (found === undefined)
+      throw new InstarError('BundleUnavailable', `The bundle ${bundle} is not on this peer.`, { detail: { bundle } })
+    // A disk error must get this code. Otherwise the rehearsal or the switch would blame the version.
+    const flaw = await found.flaw().catch((thrown: unknown) => {
+      const message = `The bundle ${bundle} cannot be read now: ${messageOf(thrown)}.`
+      throw new InstarError('BundleUnavailable', message, { detail: { bundle }, cause: thrown })
+    })
+    if (flaw !== undefined) {
+      // A concurrent check may have found the damage first.
+      if (this.#stored.get(bundle) === found) await this.#setAside(bundle, flaw)
+      throw new InstarError(
+        'BundleUnavailable',
+        `The bundle ${bundle} was damaged on disk (${flaw}): it is fetched again.`,
+        {
+          detail: { bundle }
+        }
+      )
+    }
+    return found
+  }
+
+  /** Renames the folder before deleting it, so that a crash during the deletion cannot leave a partial bundle that looks complete. */
+  async #removeFiles(bundle: string, isComplete: boolean): Promise<void> {
+    const partial = join(this.#partials, bundle)
+    await rm(partial, { recursive: true, force: true })
+    if (!isComplete) return
+    await rename(this.#finalFolderOf(bundle), partial)
+    await rm(partial, { recursive: true, force: true })
+  }
+
+  async #openNew(manifestBytes: Uint8Array, copies?: LocalCopies): Promise<PartialBundle> {
+    const { directory } = this.#init
+    const parsed = parseManifest(manifestBytes)
+    if (parsed.verdict !== 'accept')
+      throw new InstarError('BundleInvalid', `The manifest is invalid: ${parsed.detail}.`)
+    await this.#removing.get(sha256(manifestBytes))
+    return PartialBundle.open({
+      manifest: parsed.value,
+      manifestBytes,
+      partials: this.#partials,
+      directory,
+      copies: copies ?? (await findCopies(parsed.value, [...this.#stored.values()])),
+      onFinished: (bundle, files) => {
+        this.#opened.delete(bundle)
+        if (files !== undefined) this.#stored.set(bundle, new StoredBundle(directory, bundle, files))
+      }
+    })
+  }
+}
+
+/** Finds the files of a program that stored bundles already contain, under any name. */
+async function findCopies({ format, files }: Manifest, others: readonly StoredBundle[]): Promise<LocalCopies> {
+  const copies = new Map<string, string>()
+  if (format === 1) return copies
+  const wanted = new Set(files.map(file => file.sha256))
+  for (const other of others)
+    for (const file of (await other.readManifest())?.files ?? [])
+      if (wanted.has(file.sha256)) copies.set(file.sha256, pathInside(other.folder, file.path))
+  return copies
+}

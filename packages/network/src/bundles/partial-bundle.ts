@@ -1,0 +1,144 @@
+import { mkdir, open, readdir, rename, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { bundleBytes, closing, InstarError, type Manifest, type ManifestFile } from '@instar/core'
+import { onDisk, replaceFile, syncDirectory } from '@instar/disk'
+import {
+  firstFlawOfProgram,
+  forEachFile,
+  pathInside,
+  sha256,
+  type ChunkRef,
+  type VerifiedFiles
+} from './bundle-folder.js'
+import { assertRoom, layOutFiles, type LocalCopies } from './lay-out-files.js'
+
+export interface PartialBundleInit {
+  readonly manifest: Manifest
+  readonly manifestBytes: Uint8Array
+  readonly partials: string
+  readonly directory: string
+  readonly copies: LocalCopies
+  /**
+   * Runs when the download ends. If `verified` is given, the bundle is in its final folder. If not, the bundle was invalid and has been
+   * deleted.
+   */
+  readonly onFinished: (bundle: string, verified?: VerifiedFiles) => void
+}
+
+/** An unfinished download of a bundle. It can continue after the process was killed, because the next start verifies the files on disk. */
+export class PartialBundle {
+  readonly bundle: string
+  readonly bytesTotal: number
+  readonly #init: PartialBundleInit
+  readonly #folder: string
+  readonly #files: ReadonlyMap<string, ManifestFile>
+  readonly #missingByFile: Map<string, Map<number, ChunkRef>>
+  #missingBytes: number
+  #finishing: Promise<void> | undefined
+
+  private constructor(init: PartialBundleInit, bundle: string, missingByFile: Map<string, Map<number, ChunkRef>>) {
+    this.bundle = bundle
+    this.bytesTotal = bundleBytes(init.manifest)
+    this.#init = init
+    this.#folder = join(init.partials, bundle)
+    this.#files = new Map(init.manifest.files.map(file => [file.path, file]))
+    this.#missingByFile = missingByFile
+    this.#missingBytes = this.missing().reduce((sum, ref) => sum + ref.bytes, 0)
+  }
+
+  static async open(init: PartialBundleInit): Promise<PartialBundle> {
+    const { manifest, manifestBytes, partials } = init
+    const bundle = sha256(manifestBytes)
+    const folder = join(partials, bundle)
+    const missingByFile = await onDisk(folder, async () => {
+      await assertRoom(folder, manifest)
+      await mkdir(folder, { recursive: true, mode: 0o700 })
+      await replaceFile(join(folder, 'manifest.json'), manifestBytes, 0o600)
+      return layOutFiles(folder, manifest, init.copies)
+    })
+    return new PartialBundle(init, bundle, missingByFile)
+  }
+
+  file(path: string): ManifestFile | undefined {
+    return this.#files.get(path)
+  }
+
+  missing(): readonly ChunkRef[] {
+    return [...this.#missingByFile.values()].flatMap(chunks => [...chunks.values()])
+  }
+
+  missingBytes(): number {
+    return this.#missingBytes
+  }
+
+  /** The missing chunks of each incomplete file, by path and chunk number. */
+  get missingByFile(): ReadonlyMap<string, ReadonlyMap<number, ChunkRef>> {
+    return this.#missingByFile
+  }
+
+  /**
+   * Verifies the bytes of a chunk, and then writes them (R19). If they are wrong, returns false and writes nothing.
+   *
+   * @throws InstarError DiskFull
+   */
+  async write(ref: ChunkRef, bytes: Uint8Array): Promise<boolean> {
+    if (bytes.byteLength !== ref.bytes || sha256(bytes) !== ref.sha256) return false
+    await onDisk(this.#folder, async () => {
+      await closing(await open(pathInside(this.#folder, ref.path), 'r+'), async file => {
+        for (let at = 0; at < bytes.byteLength;) {
+          at += (await file.write(bytes, at, bytes.byteLength - at, ref.offset + at)).bytesWritten
+        }
+      })
+    })
+    const chunks = this.#missingByFile.get(ref.path)
+    if (chunks?.delete(ref.chunk) === true) this.#missingBytes -= ref.bytes
+    if (chunks?.size === 0) this.#missingByFile.delete(ref.path)
+    return true
+  }
+
+  /**
+   * Waits until the bundle is on disk, and then moves it to its final folder.
+   *
+   * @throws InstarError BundleInvalid if the manifest contradicts itself
+   */
+  finish(): Promise<void> {
+    this.#finishing ??= this.#moveIntoPlace().catch((thrown: unknown) => {
+      this.#finishing = undefined
+      throw thrown
+    })
+    return this.#finishing
+  }
+
+  /** Completes the download. After an error it can be called again, for example when the disk has space again. */
+  async #moveIntoPlace(): Promise<void> {
+    const { manifest, partials, directory, onFinished } = this.#init
+    const { bundle } = this
+    const folder = this.#folder
+    const verified: VerifiedFiles = new Map()
+    const flaw = await onDisk(folder, () => firstFlawOfProgram(folder, manifest, verified))
+    if (flaw !== undefined) {
+      await rm(folder, { recursive: true, force: true })
+      onFinished(bundle)
+      throw new InstarError('BundleInvalid', `The bundle ${bundle} cannot be used: ${flaw}.`, { detail: { bundle } })
+    }
+    await onDisk(folder, async () => {
+      await forEachFile(manifest.files, async file =>
+        closing(await open(pathInside(folder, file.path), 'r'), each => each.sync())
+      )
+      await syncTree(folder)
+      await rm(join(directory, bundle), { recursive: true, force: true })
+      await rename(folder, join(directory, bundle))
+      await syncDirectory(partials)
+      await syncDirectory(directory)
+    })
+    onFinished(bundle, verified)
+  }
+}
+
+/** Flushes a directory tree to disk, innermost directories first, so that a power cut leaves no entry that points to missing files. */
+async function syncTree(folder: string): Promise<void> {
+  for (const entry of await readdir(folder, { withFileTypes: true })) {
+    if (entry.isDirectory()) await syncTree(join(folder, entry.name))
+  }
+  await syncDirectory(folder)
+}

@@ -1,0 +1,384 @@
+import {
+  admittedMax,
+  ignore,
+  isAdmitted,
+  isNewer,
+  isReachable,
+  messageOf,
+  type Admission,
+  type Announcement,
+  type AnnouncementContent,
+  type RosterEntry,
+  type Verdict,
+  type Fact,
+  type PeerState
+} from '@instar/core'
+import { countsAt, type Announcer } from '../admission/admission-checker.js'
+import type { StoredAnnouncement } from '../store/store.js'
+import { envelopeBytesMax, openAnnouncement, readStoredAnnouncement, toReceivedAtMs } from './announcement-envelope.js'
+import { AnnouncementPace, defaultRates, type AnnouncementRates } from './announcement-pace.js'
+import type { Topic } from './gossip.js'
+import { believedAgeMs, listensTo, mayGossip, type Relayer } from './hearsay.js'
+import type { Overlay } from './overlay.js'
+import { AnnouncementPublisher, type AnnouncementPublisherInit } from './announcement-publisher.js'
+import { announcementTopicName } from './topics.js'
+
+interface HeardAnnouncement {
+  /** The decoded announcement. Its certificate may have been stripped to save memory. */
+  readonly statement: Announcement
+  /** When the announcement was made, by this peer's clock: its arrival time minus its age, as reported by the relaying neighbour (§13). */
+  readonly receivedAtMs: number
+  readonly envelope: Uint8Array
+  readonly admission: Admission
+}
+
+type HeardListener = (statement: Announcement, from: string, admission: Admission) => void
+
+export interface AnnouncementsInit extends Pick<
+  AnnouncementPublisherInit,
+  'identity' | 'network' | 'bootEpoch' | 'keepEpoch' | 'run' | 'log' | 'ownCertificate'
+> {
+  readonly overlay: Overlay
+  /** Gives access to the core, which decides which announcements to keep and which may influence decisions. */
+  readonly engine: { readonly state: Readonly<PeerState>; input(fact: Fact): void }
+  /** Returns the engine's monotonic time in milliseconds. */
+  readonly monoMs: () => number
+  /**
+   * Runs after this process has replied to another running copy of this peer (§13). The callback should sync with the neighbours, so that
+   * they relay the reply to that copy.
+   */
+  readonly onAnswer?: () => void
+  readonly store: {
+    readAnnouncements(): Promise<readonly StoredAnnouncement[]>
+    writeAnnouncement(announcement: StoredAnnouncement): Promise<void>
+    dropAnnouncement(peer: string): Promise<void>
+  }
+  readonly rates?: Partial<AnnouncementRates>
+  readonly now?: () => number
+  readonly random?: () => number
+  /** Decides whether the author of an announcement is an admitted peer, and why (R21). */
+  readonly judge: (announcer: Announcer) => Admission
+  /** The peers in the operator's bootstrap list. They are trusted to relay announcements even without a certificate. */
+  readonly namedPeers: ReadonlySet<string>
+  /** Runs for each new announcement from a peer, and for each announcement restored at startup. */
+  onAnnouncement(statement: Announcement): void
+}
+
+const alreadyKnown = ignore('Known', 'the same or a newer announcement of this peer is known')
+
+/** `rejudge` yields to the event loop after checking this many announcements. */
+const judgedAtOnce = 64
+/**
+ * The rate limit for announcements received from one peer. A correct peer sends at most 12 urgent and 6 other announcements a minute (§13).
+ */
+const acceptedRates: AnnouncementRates = { ...defaultRates, urgentPerMinute: 30 }
+
+/** Extra data about an announcement. It is kept here because the core does not need it. */
+interface Signed extends Pick<HeardAnnouncement, 'envelope' | 'receivedAtMs'> {
+  readonly certificate: string | undefined
+  readonly paces: Paces
+  /** When the announcement reached this process. Undefined if it was restored from the disk. */
+  readonly arrivedAtMs: number | undefined
+}
+
+/**
+ * The rate limits for the announcements of one peer. `direct` applies if that peer or a trusted neighbour sends them. Other neighbours have
+ * a separate limit. Otherwise they could use up the limit with old announcements, and so block the newest one.
+ */
+type Paces = Partial<Record<'direct' | 'hearsay', AnnouncementPace>>
+
+/**
+ * Publishes this peer's announcements, and keeps the signed originals of other peers' announcements. An announcement is a signed message
+ * with which a peer describes its own state (§13).
+ */
+export class Announcements {
+  readonly #init: AnnouncementsInit
+  /**
+   * The signed form of each announcement that the core keeps. The keys are weak, so an entry is freed when the core drops its announcement.
+   */
+  readonly #signed = new WeakMap<Announcement, Signed>()
+  readonly #listeners = new Set<HeardListener>()
+  readonly #topic: Topic
+  readonly #publisher: AnnouncementPublisher
+  readonly #now: () => number
+
+  constructor(init: AnnouncementsInit) {
+    this.#init = init
+    this.#now = init.now ?? Date.now
+    this.#topic = init.overlay.topic({
+      topic: announcementTopicName(init.network),
+      bytesMax: envelopeBytesMax,
+      mayRelay: (data, from) => this.#mayGossip(data, from),
+      validate: (data, from) => this.submit(data, from)
+    })
+    this.#publisher = new AnnouncementPublisher({
+      ...init,
+      peer: init.overlay.peerId,
+      rates: Object.freeze({ ...defaultRates, ...init.rates }),
+      livePeers: () => [...this.#roster.values()].filter(entry => this.#counts(entry) && this.#isLive(entry)).length,
+      now: this.#now,
+      random: init.random ?? Math.random,
+      publish: envelope => this.#topic.publish(envelope)
+    })
+  }
+
+  /** Restores the stored announcements. Call it before the overlay starts. */
+  async start(): Promise<void> {
+    for (const { peer, envelope, receivedAtMs } of await this.#init.store.readAnnouncements()) {
+      const statement = readStoredAnnouncement(envelope)
+      if (statement === undefined || peer === this.#init.overlay.peerId) continue
+      this.#remember({ statement, receivedAtMs, envelope, admission: this.#init.judge(statement) })
+    }
+    this.#publisher.start()
+  }
+
+  stop(): Promise<void> {
+    return this.#publisher.stop()
+  }
+
+  /**
+   * Announces this peer's state. Changes that affect other peers' decisions are sent immediately. These are changes to the running version,
+   * the oldest possible rollback target, or the served versions and their phases. Other changes are batched.
+   */
+  announce(content: AnnouncementContent): void {
+    this.#publisher.announce(content)
+  }
+
+  certificateChanged(): void {
+    this.#publisher.certificateChanged()
+  }
+
+  /** Rechecks whether each known peer is admitted. Call it when certificates or revocations have changed. */
+  async rejudge(): Promise<void> {
+    const peers = Array.from(this.#roster.values(), ({ announcement }) => announcement.peer)
+    for (let from = 0; from < peers.length; from += judgedAtOnce) {
+      // There may be thousands of signatures to verify. Let other work run in between.
+      if (from > 0) await new Promise(resolve => setImmediate(resolve))
+      const known = peers.slice(from, from + judgedAtOnce).flatMap(peer => this.heardOf(peer) ?? [])
+      const admissions = new Map(known.map(({ statement: { peer } }) => [peer, this.#judge(peer)]))
+      this.#init.engine.input({ fact: 'admissions', admissions })
+      // A new peer cannot store announcements until it knows the admission rules. Store them now if their senders have turned out to be
+      // admitted.
+      for (const { statement, admission } of known) if (admission.by === 'nothing') await this.#keep(statement.peer)
+    }
+  }
+
+  /** Returns the newest signed announcement of this peer, which is sent on a new connection. */
+  own(): Uint8Array | undefined {
+    return this.#publisher.envelope
+  }
+
+  /**
+   * Returns the epoch of this peer's announcements. This number increases at each start, and whenever the peer detects another process with
+   * the same key.
+   */
+  ownEpoch(): number {
+    return this.#publisher.currentEpoch
+  }
+
+  /** Records that the operator has chosen this copy of a duplicated peer to accept commands. @returns false if no other copy is known */
+  async chooseThisCopy(): Promise<boolean> {
+    if (!(await this.#init.run.choose())) return false
+    this.#publisher.announceAnew()
+    this.#init.onAnswer?.()
+    return true
+  }
+
+  heard(): readonly HeardAnnouncement[] {
+    return this.#roster.newestFirst().flatMap(entry => this.#withEnvelope(entry) ?? [])
+  }
+
+  /** Returns the announcements that this peer relays: the sufficiently recent announcements of admitted peers. */
+  passedOn(): readonly HeardAnnouncement[] {
+    return this.#roster
+      .newestFirst()
+      .filter(entry => this.#counts(entry))
+      .flatMap(entry => this.#withEnvelope(entry) ?? [])
+  }
+
+  heardOf(peer: string): HeardAnnouncement | undefined {
+    const entry = this.#roster.get(peer)
+    return entry === undefined ? undefined : this.#withEnvelope(entry)
+  }
+
+  /** Whether a peer is known and has announced itself recently. */
+  isLive(peer: string): boolean {
+    const entry = this.#roster.get(peer)
+    return entry !== undefined && this.#isLive(entry)
+  }
+
+  followers(): readonly string[] {
+    return this.#topic.subscribers()
+  }
+
+  /** The peers in the operator's bootstrap list. */
+  get namedPeers(): ReadonlySet<string> {
+    return this.#init.namedPeers
+  }
+
+  /** Deletes the stored announcements of peers that the core has forgotten. Never rejects. */
+  async forget(peers: readonly string[]): Promise<void> {
+    try {
+      // Skip peers that have reappeared since the core forgot them.
+      for (const peer of peers) if (this.#roster.get(peer) === undefined) await this.#init.store.dropAnnouncement(peer)
+    } catch (thrown) {
+      // A failed deletion is harmless, because it is repeated after the next restart.
+      this.#init.log.warn({ cause: messageOf(thrown) }, 'could not delete a stored announcement')
+    }
+  }
+
+  /** Adds a listener for newer announcements. It also gets the id of the neighbour that sent the announcement. */
+  onHeard(listener: HeardListener): () => void {
+    this.#listeners.add(listener)
+    return () => this.#listeners.delete(listener)
+  }
+
+  /**
+   * Verifies, stores and reports one signed announcement from gossip or sync. The announcement is accepted if it is the newest one from an
+   * admitted peer.
+   *
+   * Announcements from peers that are not admitted appear in the status but are not relayed. They are ignored rather than rejected, because
+   * newer trust documents may admit the peer (§13).
+   *
+   * @param ageMs - how long ago the sender received the announcement. Without the age, a relayed announcement would make a silent peer look
+   *   active.
+   */
+  async submit(envelope: Uint8Array, from: string, ageMs = 0): Promise<Verdict<Announcement>> {
+    const opened = await openAnnouncement(envelope, this.#init.network)
+    if (opened.verdict !== 'accept') return opened
+    const statement = opened.value
+    const nowMs = this.#now()
+    if (statement.peer === this.#init.overlay.peerId) return this.#publisher.receiveOwn(statement)
+    const before = this.#roster.get(statement.peer)
+    if (before !== undefined && !isNewer(statement, before.announcement)) return alreadyKnown
+    const signed = this.#signedOf(statement.peer)
+    const paces = signed?.paces ?? {}
+    const source = from === statement.peer || this.isVouched(from) ? 'direct' : 'hearsay'
+    const pace = (paces[source] ??= new AnnouncementPace(acceptedRates, nowMs))
+    if (pace.waitMs(true, nowMs) > 0) return ignore('TooOften', 'its peer announces too often')
+    pace.sent(true, nowMs)
+    const admission = this.#init.judge(statement)
+    // The relaying neighbour can lie about the age. So ignore the age while the peer's announcements keep arriving, and never date a new
+    // announcement earlier than the previous one.
+    const sinceArrivalMs = nowMs - (signed?.arrivedAtMs ?? -Infinity)
+    const keepsArriving =
+      before !== undefined && this.#isLive({ ...before, heardMonoMs: this.#init.monoMs() - sinceArrivalMs })
+    const claimedAtMs = keepsArriving ? nowMs : toReceivedAtMs(ageMs, nowMs)
+    const receivedAtMs = Math.min(nowMs, Math.max(claimedAtMs, signed?.receivedAtMs ?? -Infinity))
+    const entry = this.#remember({ statement, receivedAtMs, envelope, admission }, paces, nowMs)
+    if (entry === undefined && admission.by !== 'nothing') return ignore('Full', `${admittedMax} peers are known`)
+    await this.#keep(statement.peer)
+    for (const listener of this.#listeners) listener(statement, from, admission)
+    if (admission.by === 'nothing') return ignore(admission.code, admission.reason)
+    return entry !== undefined && this.#counts(entry) ? opened : ignore('NotAdmitted', 'its peer is not admitted now')
+  }
+
+  /** Like `submit`, for an announcement received during a sync. See {@link believedAgeMs} for those that a neighbour only passes on. */
+  async hearFrom(neighbour: string, envelope: Uint8Array, ageMs: number): Promise<Verdict<Announcement>> {
+    const { engine, namedPeers, overlay } = this.#init
+    const claimed = readStoredAnnouncement(envelope)
+    const known = claimed && this.#roster.get(claimed.peer)?.announcement
+    // In a large network, each sync repeats up to a thousand known announcements. Checking their signatures would keep an idle peer busy.
+    if (claimed !== undefined && known !== undefined && !isNewer(claimed, known)) return alreadyKnown
+    const isOwn = claimed?.peer === overlay.peerId
+    if (!isOwn && !listensTo(engine.state, neighbour))
+      return ignore('Hearsay', 'this peer waits for a peer of its ticket')
+    const believedMs =
+      claimed === undefined || isOwn || claimed.peer === neighbour
+        ? ageMs
+        : believedAgeMs(engine.state, this.#relayer(neighbour), { ageMs, isOfNamedPeer: namedPeers.has(claimed.peer) })
+    if (believedMs === undefined) return ignore('Hearsay', 'its sender is not trusted to report about this peer')
+    const verdict = await this.submit(envelope, neighbour, believedMs)
+    if (verdict.verdict === 'accept' && verdict.value.peer === neighbour) await this.#relay(envelope)
+    return verdict
+  }
+
+  #mayGossip(envelope: Uint8Array, from: string): boolean {
+    const { engine, overlay } = this.#init
+    if (mayGossip(engine.state, this.#relayer(from))) return true
+    const about = readStoredAnnouncement(envelope)?.peer
+    return about === undefined || about === overlay.peerId || (about === from && listensTo(engine.state, from))
+  }
+
+  /**
+   * Gossips an announcement that a neighbour sent about itself during a sync (decision 102). This is needed because the neighbour's own
+   * gossip arrives later, and this peer drops it as a duplicate without relaying it.
+   */
+  async #relay(envelope: Uint8Array): Promise<void> {
+    await this.#topic.publish(envelope).catch((thrown: unknown) => {
+      this.#init.log.debug({ cause: messageOf(thrown) }, 'could not relay an announcement')
+    })
+  }
+
+  get #roster() {
+    return this.#init.engine.state.roster
+  }
+
+  #counts(entry: RosterEntry): boolean {
+    return isAdmitted(this.#init.engine.state, entry, { wallMs: this.#now(), monoMs: this.#init.monoMs() })
+  }
+
+  #isLive(entry: RosterEntry): boolean {
+    return isReachable(entry, this.#init.monoMs(), this.#init.engine.state.config.timing.unreachableAfterMs)
+  }
+
+  /** Whether a neighbour is trusted: it is admitted, and has a certificate or is in the operator's bootstrap list. */
+  isVouched(neighbour: string): boolean {
+    return this.#relayer(neighbour).isVouched
+  }
+
+  #relayer(neighbour: string): Relayer {
+    // Recheck the neighbour's admission. The cached result may be outdated, or missing if the neighbour has not announced anything yet.
+    const admission = this.#judge(neighbour)
+    const isAdmitted = countsAt(admission, this.#now())
+    const isApproved = admission.by === 'certificate' || this.#init.namedPeers.has(neighbour)
+    return { isAdmitted, isVouched: isAdmitted && isApproved }
+  }
+
+  #judge(peer: string): Admission {
+    const epoch = this.#roster.get(peer)?.announcement.epoch ?? 1
+    return this.#init.judge({ peer, epoch, certificate: this.#signedOf(peer)?.certificate })
+  }
+
+  #signedOf(peer: string): Signed | undefined {
+    const entry = this.#roster.get(peer)
+    return entry === undefined ? undefined : this.#signed.get(entry.announcement)
+  }
+
+  #withEnvelope({ announcement, admission }: RosterEntry): HeardAnnouncement | undefined {
+    const signed = this.#signed.get(announcement)
+    if (signed === undefined) return undefined
+    return { statement: announcement, admission, envelope: signed.envelope, receivedAtMs: signed.receivedAtMs }
+  }
+
+  /** Passes an announcement to the core. Returns the core's entry for that peer, or undefined if the core did not keep the announcement. */
+  #remember(
+    { statement, receivedAtMs, envelope, admission }: HeardAnnouncement,
+    paces: Paces = {},
+    arrivedAtMs?: number
+  ): RosterEntry | undefined {
+    const nowMs = this.#now()
+    // The certificate is large and already checked. The core does not need it.
+    const { certificate, ...announcement } = statement
+    this.#init.engine.input({ fact: 'announcement', announcement, ageMs: Math.max(0, nowMs - receivedAtMs), admission })
+    const entry = this.#roster.get(statement.peer)
+    if (entry === undefined || this.#signed.has(entry.announcement)) return undefined
+    this.#signed.set(entry.announcement, { envelope, receivedAtMs, certificate, paces, arrivedAtMs })
+    this.#init.onAnnouncement(statement)
+    return entry
+  }
+
+  async #keep(peer: string): Promise<void> {
+    const heard = this.heardOf(peer)
+    // Store only announcements from admitted peers. Unadmitted peers could fill the disk, and they repeat their announcements anyway.
+    if (heard === undefined || heard.admission.by === 'nothing') return
+    const { statement, receivedAtMs, envelope } = heard
+    const { version, chainId } = statement.running
+    try {
+      await this.#init.store.writeAnnouncement({ peer, envelope, version, chainId, receivedAtMs })
+    } catch (thrown) {
+      // A failed write is harmless: the announcement is in memory, and its sender will repeat it.
+      this.#init.log.warn({ cause: messageOf(thrown) }, 'could not store an announcement')
+    }
+  }
+}

@@ -1,0 +1,111 @@
+import { chmod, mkdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { defined, InstarError } from '@instar/core'
+import { dataPaths, type DataPaths, isLocked, onDisk, toDiskError, syncDirectory, assertNotRootIn } from '@instar/disk'
+import type { PrivateKey } from '@libp2p/interface'
+import { AuditLog } from './audit-log.js'
+import { readOrMakeIdentity } from './identity.js'
+import { Store } from './store.js'
+
+/** An open data directory, locked by this process. */
+export interface DataDirectory {
+  readonly paths: DataPaths
+  /** The Ed25519 key of the peer. The peer id is made from its public half. */
+  readonly identity: PrivateKey
+  /**
+   * The number of times that this directory has been opened, including now. Other peers use it to recognize announcements from this peer's
+   * latest run (§13).
+   */
+  readonly bootEpoch: number
+  /** Stores the epoch, so that the next startup uses a higher epoch. Resolves when the value is on disk. */
+  keepEpoch(epoch: number): Promise<void>
+  readonly store: Store
+  readonly audit: AuditLog
+  close(): Promise<void>
+}
+
+const bootEpochKey = 'boot-epoch'
+
+/**
+ * Locks and opens the data directory of a peer. Creates the directory (mode 0700) and the identity key (0600) if they are missing.
+ *
+ * The lock is an operating system lock on `store/LOCK`, so it is released when the process is killed. The pid file is used only to identify
+ * the process in error messages.
+ *
+ * @throws InstarError DataDirectoryInUse, DataDirectoryDamaged, KeyUnsafe, DiskFull, AccessDenied
+ */
+export async function openDataDirectory(
+  root: string,
+  options: { readonly now?: () => number } = {}
+): Promise<DataDirectory> {
+  const paths = dataPaths(root)
+  await onDisk(root, () => makeDirectory(root))
+  assertNotRootIn(root, paths.identityKey)
+  const store = await lockedStore(paths)
+  try {
+    await onDisk(pidPath(paths), () => writeFile(pidPath(paths), `${process.pid}\n`, { mode: 0o600 }))
+    const identity = await readOrMakeIdentity(paths.identityKey)
+    const bootEpoch = await nextBootEpoch(store)
+    const audit = await AuditLog.open({ directory: paths.audit, store, now: options.now ?? Date.now })
+    return {
+      ...{ paths, identity, bootEpoch, store, audit },
+      keepEpoch: epoch => writeBootEpoch(store, epoch),
+      close: () => close(paths, store, audit)
+    }
+  } catch (thrown) {
+    await store.close()
+    throw thrown
+  }
+}
+
+async function makeDirectory(root: string): Promise<void> {
+  const made = await mkdir(root, { recursive: true, mode: 0o700 })
+  if (made === undefined) await chmod(root, 0o700)
+  else await syncDirectory(dirname(made))
+}
+
+async function lockedStore(paths: DataPaths): Promise<Store> {
+  try {
+    return await Store.open(paths.store)
+  } catch (thrown) {
+    // If another process is writing to the database, files can disappear while this process reads them.
+    const isInUse = isLocked(thrown) || (thrown instanceof InstarError && thrown.code === 'DataDirectoryInUse')
+    if (!isInUse) throw toDiskError(paths.store, thrown)
+    const owner = await readFile(pidPath(paths), 'utf8').then(
+      text => text.trim(),
+      () => ''
+    )
+    const who = /^\d+$/.test(owner) ? `process ${owner}` : 'another process'
+    throw new InstarError(
+      'DataDirectoryInUse',
+      `The data directory ${paths.root} is in use by ${who}: stop that peer first, or give this one a directory of its own.`,
+      { detail: { path: paths.root, ...defined({ pid: owner === '' ? undefined : owner }) }, cause: thrown }
+    )
+  }
+}
+
+/**
+ * Increments the epoch (the count of starts), and stores it before use. If two runs shared an epoch, other peers could not tell their
+ * announcements apart.
+ */
+async function nextBootEpoch(store: Store): Promise<number> {
+  const stored = await store.readValue(bootEpochKey)
+  const epoch = (stored === undefined ? 0 : Number(Buffer.from(stored).toString('utf8'))) + 1
+  await writeBootEpoch(store, epoch)
+  return epoch
+}
+
+function writeBootEpoch(store: Store, epoch: number): Promise<void> {
+  return store.writeValue(bootEpochKey, Buffer.from(String(epoch)))
+}
+
+async function close(paths: DataPaths, store: Store, audit: AuditLog): Promise<void> {
+  await audit.close()
+  // Delete the pid file before releasing the lock, because the next process may write its own pid file as soon as the lock is free.
+  await rm(pidPath(paths), { force: true })
+  await store.close()
+}
+
+function pidPath(paths: DataPaths): string {
+  return join(paths.root, 'pid')
+}

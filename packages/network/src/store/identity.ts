@@ -1,0 +1,47 @@
+import { readFile, stat } from 'node:fs/promises'
+import { InstarError, unlessMissing } from '@instar/core'
+import { onDisk, replaceFile } from '@instar/disk'
+import { generateKeyPair, privateKeyFromProtobuf, privateKeyToProtobuf } from '@libp2p/crypto/keys'
+import type { PrivateKey } from '@libp2p/interface'
+
+/**
+ * Reads the Ed25519 identity key of a peer, or creates it (mode 0600) if the file is missing.
+ *
+ * @throws InstarError KeyUnsafe, DataDirectoryDamaged, DiskFull
+ */
+export async function readOrMakeIdentity(identityKey: string): Promise<PrivateKey> {
+  const found = await onDisk(identityKey, () => stat(identityKey).catch(unlessMissing))
+  if (found === undefined) {
+    const made = await generateKeyPair('Ed25519')
+    await onDisk(identityKey, () => replaceFile(identityKey, privateKeyToProtobuf(made), 0o600))
+    return made
+  }
+  if ((found.mode & 0o077) !== 0) {
+    throw new InstarError(
+      'KeyUnsafe',
+      `Other users may read the identity key ${identityKey}: run chmod 600 on it. If another user may have read it, start a new peer with an empty data directory.`,
+      { detail: { path: identityKey } }
+    )
+  }
+  const bytes = await onDisk(identityKey, () => readFile(identityKey))
+  try {
+    const identity = privateKeyFromProtobuf(bytes)
+    if (identity.type === 'Ed25519' && (await isPair(identity))) return identity
+  } catch {
+    // An unreadable key falls through to the error below, like a key of the wrong type.
+  }
+  throw new InstarError(
+    'DataDirectoryDamaged',
+    `${identityKey} is not an Ed25519 key: restore it from a backup, or start a new peer with an empty data directory.`,
+    { detail: { path: identityKey } }
+  )
+}
+
+/**
+ * Whether the public key matches the private key. Without this check, a damaged key file would go unnoticed, and all other peers would
+ * refuse this peer's signatures.
+ */
+async function isPair(identity: PrivateKey): Promise<boolean> {
+  const message = new Uint8Array(1)
+  return identity.publicKey.verify(message, await identity.sign(message))
+}

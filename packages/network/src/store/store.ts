@@ -1,0 +1,211 @@
+import { InstarError, sha256Hex } from '@instar/core'
+import { onDisk } from '@instar/disk'
+import { openVerified, syncOlderLogs, TableVerifier } from '@instar/simulator-runtime/host'
+import { Level } from 'level'
+import type { AuditHead } from './audit-line.js'
+import { damaged, decodeRecord, encodeRecord } from './stored-record.js'
+
+/** One trusted document: TUF metadata or a descriptor. */
+interface StoredDocument {
+  readonly hash: string
+  readonly role: string
+  /** For metadata, the number of the document. For a descriptor, the version that it defines. */
+  readonly version: number
+  readonly bytes: Uint8Array
+}
+
+/** The trust documents of a peer, in the form that `restoreTrust` of the signer package needs. */
+export interface StoredTrust {
+  /** The verified documents, in the order in which they were stored. */
+  readonly documents: readonly StoredDocument[]
+  /**
+   * The network's newest version according to these documents, and its chain id, the hash of its history (R1). Before version 1, these are
+   * 0 and the network id.
+   */
+  readonly version: number
+  readonly chainId: string
+  /** A number that grows with each change of the trust documents. If a store returns a lower number than before, it has lost data. */
+  readonly set: number
+}
+
+export interface StoredAnnouncement {
+  readonly peer: string
+  readonly envelope: Uint8Array
+  /** The version that the peer says it runs, and a prefix of that version's chain id, the hash of its history (R1). */
+  readonly version: number
+  readonly chainId: string
+  /** When the announcement arrived, by the clock of this peer (§13). */
+  readonly receivedAtMs: number
+}
+
+export interface KnownPeer {
+  readonly peer: string
+  readonly addresses: readonly string[]
+  readonly lastSeenMs: number
+}
+
+interface TrustedSet {
+  readonly documents: readonly string[]
+  readonly version: number
+  readonly chainId: string
+  readonly set?: number
+}
+
+const trustedSetKey = 'set'
+const knownPeersKey = 'all'
+const auditHeadKey = 'audit-head'
+
+function damagedFile(path: string, what: string): InstarError {
+  return new InstarError(
+    'DataDirectoryDamaged',
+    `${path} is damaged (${what}): restore the data directory from a backup, or start a new peer with an empty one.`,
+    { detail: { path } }
+  )
+}
+
+type Table = 'trust' | 'announcements' | 'values' | 'peers'
+
+/** The database of a peer. Every record has a format number and a checksum. If a record is damaged, the error names it. */
+export class Store {
+  readonly #path: string
+  readonly #db: Level<string, Uint8Array>
+  readonly #tables
+
+  private constructor(path: string, db: Level<string, Uint8Array>) {
+    this.#path = path
+    this.#db = db
+    const table = (name: Table) => db.sublevel<string, Uint8Array>(name, { valueEncoding: 'view' })
+    this.#tables = {
+      trust: table('trust'),
+      announcements: table('announcements'),
+      values: table('values'),
+      peers: table('peers')
+    }
+  }
+
+  /**
+   * Opens the database, or creates it. First reads and checks all of its files, which is fast because they are small.
+   *
+   * @throws InstarError DataDirectoryDamaged, DataDirectoryInUse; errors of Level pass through, and the data directory converts them
+   */
+  static async open(path: string): Promise<Store> {
+    const make = () => new Level<string, Uint8Array>(path, { valueEncoding: 'view' })
+    return new Store(
+      path,
+      await openVerified({ directory: path, make, damaged: damagedFile, tables: new TableVerifier() })
+    )
+  }
+
+  /** @throws InstarError DataDirectoryDamaged if a trust document is missing or damaged */
+  async readTrust(): Promise<StoredTrust | undefined> {
+    const set = await this.#get('trust', trustedSetKey)
+    if (set === undefined) return undefined
+    const { documents, ...fields } = set.fields as unknown as TrustedSet
+    const read = documents.map(async hash => {
+      const document = await this.#get('trust', hash)
+      // Check that every listed document exists, because LevelDB can silently lose records if its log is damaged.
+      if (document === undefined) throw damaged(this.#path, `trust document ${hash}`, 'it is missing')
+      if (sha256Hex(document.body) !== hash)
+        throw damaged(this.#path, `trust document ${hash}`, 'its hash does not match')
+      const { role, version } = document.fields as unknown as Pick<StoredDocument, 'role' | 'version'>
+      return { hash, role, version, bytes: document.body }
+    })
+    // Default to 0, because earlier releases did not store the sequence number `set`.
+    return { documents: await Promise.all(read), ...fields, set: fields.set ?? 0 }
+  }
+
+  /**
+   * Replaces all trust documents in one atomic write. After a crash or power cut, the store contains either the old or the new documents,
+   * never a mixture.
+   *
+   * @returns the new value of `StoredTrust.set`
+   */
+  async writeTrust({ documents, version, chainId }: Omit<StoredTrust, 'set'>): Promise<number> {
+    const before = await this.#get('trust', trustedSetKey)
+    const fieldsBefore = before?.fields as TrustedSet | undefined
+    const leaving = new Set(fieldsBefore?.documents)
+    const batch = this.#db.batch()
+    for (const { hash, bytes, ...fields } of documents) {
+      if (!leaving.delete(hash)) batch.put(hash, encodeRecord(hash, fields, bytes), { sublevel: this.#tables.trust })
+    }
+    for (const hash of leaving) batch.del(hash, { sublevel: this.#tables.trust })
+    const set = (fieldsBefore?.set ?? 0) + 1
+    const trusted: TrustedSet = { documents: documents.map(each => each.hash), version, chainId, set }
+    const record = encodeRecord(trustedSetKey, { ...trusted }, new Uint8Array())
+    batch.put(trustedSetKey, record, { sublevel: this.#tables.trust })
+    await onDisk(this.#path, () => batch.write({ sync: true }).then(() => syncOlderLogs(this.#db)))
+    return set
+  }
+
+  /** Returns the stored announcements. Skips damaged records, because peers repeat their announcements anyway. */
+  async readAnnouncements(): Promise<readonly StoredAnnouncement[]> {
+    const read: StoredAnnouncement[] = []
+    for await (const [peer, bytes] of this.#tables.announcements.iterator()) {
+      const record = decodeRecord(peer, bytes)
+      if (typeof record === 'string') continue
+      const { version, chainId, receivedAtMs } = record.fields as Omit<StoredAnnouncement, 'peer' | 'envelope'>
+      read.push({ peer, envelope: record.body, version, chainId, receivedAtMs })
+    }
+    return read
+  }
+
+  async writeAnnouncement({ peer, envelope, ...fields }: StoredAnnouncement): Promise<void> {
+    await this.#put('announcements', peer, encodeRecord(peer, fields, envelope), false)
+  }
+
+  async dropAnnouncement(peer: string): Promise<void> {
+    await onDisk(this.#path, () => this.#tables.announcements.del(peer))
+  }
+
+  async readKnownPeers(): Promise<readonly KnownPeer[]> {
+    // Ignore a damaged list. The peer finds addresses in other ways too.
+    const record = await this.#get('peers', knownPeersKey).catch(() => undefined)
+    return (record?.fields['peers'] as KnownPeer[] | undefined) ?? []
+  }
+
+  async writeKnownPeers(peers: readonly KnownPeer[]): Promise<void> {
+    const fields = { peers: peers.map(peer => ({ ...peer, addresses: [...peer.addresses] })) }
+    await this.#put('peers', knownPeersKey, encodeRecord(knownPeersKey, fields, new Uint8Array()), false)
+  }
+
+  async readValue(key: string): Promise<Uint8Array | undefined> {
+    return (await this.#get('values', key))?.body
+  }
+
+  /** Returns the number and hash of the audit log's newest line, as last stored by {@link writeAuditHead}. */
+  async readAuditHead(): Promise<AuditHead | undefined> {
+    return (await this.#get('values', auditHeadKey))?.fields as AuditHead | undefined
+  }
+
+  /**
+   * Stores the number and hash of the audit log's newest line, without flushing. After a power cut, the stored value may lag behind the
+   * log, but it is never ahead.
+   */
+  async writeAuditHead({ seq, hash }: AuditHead): Promise<void> {
+    await this.#put('values', auditHeadKey, encodeRecord(auditHeadKey, { seq, hash }, new Uint8Array()), false)
+  }
+
+  /** Resolves when the value is on disk. */
+  async writeValue(key: string, value: Uint8Array): Promise<void> {
+    await this.#put('values', key, encodeRecord(key, {}, value), true)
+  }
+
+  async close(): Promise<void> {
+    await this.#db.close()
+  }
+
+  async #get(table: Table, key: string) {
+    const bytes = await onDisk(this.#path, () => this.#tables[table].get(key))
+    if (bytes === undefined) return undefined
+    const record = decodeRecord(key, bytes)
+    if (typeof record === 'string') throw damaged(this.#path, `${key} in ${table}`, record)
+    return record
+  }
+
+  #put(table: Table, key: string, record: Uint8Array, sync: boolean): Promise<void> {
+    return onDisk(this.#path, async () => {
+      await this.#db.batch().put(key, record, { sublevel: this.#tables[table] }).write({ sync })
+      if (sync) await syncOlderLogs(this.#db)
+    })
+  }
+}

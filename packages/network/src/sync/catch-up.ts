@@ -1,0 +1,37 @@
+import { messageOf, unlessAborted } from '@instar/core'
+import type { Heads } from '@instar/signer'
+import type { Overlay } from '../overlay/overlay.js'
+import type { Sync } from './sync.js'
+
+/** The versions and hashes of a neighbour's newest trust documents, or why they are unknown. */
+interface NeighbourHeads {
+  readonly peer: string
+  readonly heads?: Record<string, { readonly version: number; readonly hash: string }>
+  readonly failure?: string
+}
+
+export interface CatchUpInit {
+  readonly overlay: Pick<Overlay, 'neighbours'>
+  readonly sync: Pick<Sync, 'pullFrom'>
+}
+
+/** Fetches missing trust documents from all neighbours at the same time, and waits for all of them. */
+export async function catchUp({ overlay, sync }: CatchUpInit, signal: AbortSignal): Promise<readonly NeighbourHeads[]> {
+  signal.throwIfAborted()
+  const asked = [...overlay.neighbours()].map(async (peer): Promise<NeighbourHeads> => {
+    try {
+      return { peer, heads: headsByRole(await sync.pullFrom(peer)) }
+    } catch (thrown) {
+      // Report the error of this neighbour, and still return the results of the others.
+      return { peer, failure: messageOf(thrown) }
+    }
+  })
+  return unlessAborted(Promise.all(asked), signal)
+}
+
+function headsByRole(heads: Heads): NonNullable<NeighbourHeads['heads']> {
+  const roles = Object.entries(heads).flatMap(([role, head]) =>
+    typeof head === 'object' && 'version' in head ? [[role, head] as const] : []
+  )
+  return Object.fromEntries(roles)
+}

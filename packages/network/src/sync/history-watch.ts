@@ -1,0 +1,38 @@
+import { type VersionLog, type VersionRef, createThrottle } from '@instar/core'
+
+export interface HistoryWatchInit {
+  readonly log: () => VersionLog
+  /** Exchanges missing trust documents with the peer, in both directions. */
+  readonly pullFrom: (peer: string) => void
+  /** Returns monotonic milliseconds. */
+  readonly now: () => number
+}
+
+const spanMs = 10_000
+
+/** Detects peers that have a different descriptor than this peer for the same version number (§6). */
+export class HistoryWatch {
+  readonly #init: HistoryWatchInit
+  readonly #isPullDue: (peer: string) => boolean
+
+  /**
+   * Syncs with any peer whose version history differs from this peer's. The documents of the two peers together prove that a version was
+   * signed twice (a fork, R20).
+   */
+  constructor(init: HistoryWatchInit) {
+    this.#init = init
+    this.#isPullDue = createThrottle<string>({ spanMs, now: init.now })
+  }
+
+  /** Checks the versions listed in another peer's hello or announcement. */
+  check(peer: string, versions: readonly VersionRef[]): void {
+    const known = this.#init.log()
+    const isOther = versions.some(({ version, chainId }) => known[version - 1]?.chainId.startsWith(chainId) === false)
+    if (isOther) this.refused(peer)
+  }
+
+  /** Call it when another peer has refused a call because the two peers' version histories differ. */
+  refused(peer: string): void {
+    if (this.#isPullDue(peer)) this.#init.pullFrom(peer)
+  }
+}

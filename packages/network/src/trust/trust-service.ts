@@ -1,0 +1,243 @@
+import { InstarError, parseDescriptor, type Descriptor, type ErrorDetail, type Verdict } from '@instar/core'
+import {
+  documentsMissingFrom,
+  documentsOf,
+  emptyTrust,
+  freshUntilMs,
+  headsOf,
+  isBehind,
+  missingDescriptors,
+  restoreTrust,
+  trust,
+  type DocumentInfo,
+  type Heads,
+  type NamedUpgrade,
+  type TrustState
+} from '@instar/signer'
+import type { Logger } from 'pino'
+import type { AuditLog } from '../store/audit-log.js'
+import { auditOf, newestOf } from './audit-entries.js'
+import type { StoredTrust } from '../store/store.js'
+import { TrustChangeReporter, type TrustFact } from './trust-change-reporter.js'
+
+export interface TrustServiceInit {
+  readonly network: string
+  /** The documents that `instar network create` wrote, in any order. Empty for a peer that gets its documents from other peers. */
+  readonly documents?: readonly Uint8Array[]
+  readonly store: {
+    readTrust(): Promise<StoredTrust | undefined>
+    writeTrust(trust: Omit<StoredTrust, 'set'>): Promise<number>
+  }
+  readonly audit: Pick<AuditLog, 'append' | 'refused' | 'setAtStart'>
+  readonly now?: () => number
+  readonly log: Logger
+  onFact(fact: TrustFact): void
+}
+
+/** Verifies and stores all trust documents and descriptors, regardless of their source (§5). */
+export class TrustService {
+  readonly #init: TrustServiceInit
+  #trusted: TrustState
+  readonly #news: TrustChangeReporter
+  #last: Promise<unknown> = Promise.resolve()
+  readonly #listeners = new Set<(info: DocumentInfo, from: string) => void>()
+  readonly #now: () => number
+
+  constructor(init: TrustServiceInit) {
+    this.#init = init
+    this.#trusted = emptyTrust(init.network)
+    this.#news = new TrustChangeReporter({ network: init.network, log: init.log, onFact: fact => init.onFact(fact) })
+    this.#now = init.now ?? Date.now
+  }
+
+  /** Reads the trust documents from disk and reports their content. @throws InstarError DataDirectoryDamaged, WrongNetwork */
+  async start(): Promise<void> {
+    const stored = await this.#init.store.readTrust()
+    this.#assertNewest(stored?.set ?? 0)
+    if (stored !== undefined) {
+      this.#restore(stored)
+      await this.#recover(stored.set)
+    }
+    await this.#submitFirst(this.#init.documents ?? [])
+  }
+
+  /**
+   * Verifies a document. A valid new document is stored and its changes are reported before the promise resolves. Calls are serialized.
+   *
+   * If the result is `accept`, the caller should relay the document. A known document gives `ignore` with the code `Known`.
+   */
+  submit(document: Uint8Array, from: string): Promise<Verdict<DocumentInfo>> {
+    const judge = () => this.#judge(document, from)
+    const verdict = this.#last.then(judge, judge)
+    this.#last = verdict.catch(() => undefined)
+    return verdict
+  }
+
+  /** Returns the trusted documents. Functions of the signer package such as `trustedUpgrades` and `propose` need them. */
+  state(): TrustState {
+    return this.#trusted
+  }
+
+  /** Returns the newest version n such that this peer has all descriptors from 1 to n. Before version 1, returns 0 and the network id. */
+  newest(): { version: number; chainId: string } {
+    return this.#news.newest()
+  }
+
+  missingDescriptors(): readonly NamedUpgrade[] {
+    return missingDescriptors(this.#trusted)
+  }
+
+  /**
+   * Returns the stored descriptors that are not part of the network's history. A peer that followed the rejected side of a fork may still
+   * run such a version (§6).
+   */
+  otherDescriptors(): readonly Descriptor[] {
+    const { named, descriptors } = this.#trusted
+    const counts = new Set(named.run.map(each => each.hash))
+    return [...descriptors.values()].flatMap(({ hash, bytes }) => {
+      const parsed = counts.has(hash) ? undefined : parseDescriptor(bytes)
+      return parsed?.verdict === 'accept' ? [parsed.value] : []
+    })
+  }
+
+  freshUntilMs(): number {
+    return freshUntilMs(this.#trusted)
+  }
+
+  heads(): Heads {
+    return headsOf(this.#trusted)
+  }
+
+  /** Whether another peer may have a document that this peer lacks. `theirs` identifies the other peer's newest documents. */
+  isBehind(theirs: Heads): boolean {
+    return isBehind(this.#trusted, theirs, this.#now())
+  }
+
+  /** Returns the documents that another peer does not have yet, in the order in which it can verify them. */
+  documentsMissingFrom(theirs: Heads): readonly Uint8Array[] {
+    return documentsMissingFrom(this.#trusted, theirs, this.#now())
+  }
+
+  /** Calls the listener for each change, after `onFact` has been called. Returns a function that removes the listener. */
+  onChange(listener: (info: DocumentInfo, from: string) => void): () => void {
+    this.#listeners.add(listener)
+    return () => this.#listeners.delete(listener)
+  }
+
+  /**
+   * Refuses to start if the stored trust documents are older than this peer's earlier documents (R19). That can happen when a damaged
+   * LevelDB silently loses records. The check compares the documents' sequence number (`set`) with the highest number in the audit log.
+   */
+  #assertNewest(set: number): void {
+    const { setAtStart } = this.#init.audit
+    if (set >= setAtStart) return
+    throw damagedTrust(`the audit log names trusted set ${setAtStart}, but the store has set ${set}`, {
+      stored: set,
+      audited: setAtStart
+    })
+  }
+
+  /** Adds the missing audit entry if the peer crashed between storing new documents and logging them. */
+  async #recover(set: number): Promise<void> {
+    const { audit } = this.#init
+    if (set === audit.setAtStart) return
+    const { root, targets, halt, admission, snapshot, timestamp } = headsOf(this.#trusted)
+    const numbers = Object.entries({ root, targets, halt, admission, snapshot, timestamp }).flatMap(([role, head]) =>
+      head === undefined ? [] : [[role, head.version] as const]
+    )
+    await audit.append({ event: 'recovered', set, ...Object.fromEntries(numbers), ...newestOf(this.#trusted) })
+  }
+
+  #restore(stored: StoredTrust): void {
+    // Verify all documents again, because the files may have been tampered with.
+    this.#trusted = restoreTrust(
+      this.#init.network,
+      stored.documents.map(each => each.bytes)
+    )
+    const kept = new Set(documentsOf(this.#trusted).map(({ info }) => info.hash))
+    const dropped = stored.documents.find(each => !kept.has(each.hash))
+    if (dropped !== undefined)
+      throw damagedTrust(`${dropped.role} ${dropped.version} does not verify any more`, {
+        role: dropped.role,
+        version: dropped.version
+      })
+    this.#news.reportAll(this.#trusted)
+  }
+
+  /**
+   * Submits the network's initial documents, in any order, until all are accepted. Runs at every startup, because the first startup may
+   * have been interrupted.
+   */
+  async #submitFirst(documents: readonly Uint8Array[]): Promise<void> {
+    let left = documents
+    for (let before = Infinity; left.length < before;) {
+      before = left.length
+      const early: Uint8Array[] = []
+      for (const document of left) {
+        const verdict = await this.submit(document, 'the network file')
+        if (verdict.verdict === 'reject') throw wrongNetwork(this.#init.network, verdict.detail)
+        if (verdict.verdict === 'ignore' && verdict.code === 'NeedsNewerTrust') early.push(document)
+      }
+      left = early
+    }
+    if (documents.length > 0 && this.#trusted.roots.length === 0)
+      throw wrongNetwork(this.#init.network, 'its first root is missing')
+  }
+
+  async #judge(document: Uint8Array, from: string): Promise<Verdict<DocumentInfo>> {
+    const { verdict, state, facts } = trust(this.#trusted, document, this.#now())
+    if (verdict.verdict !== 'accept') {
+      const { code, detail } = verdict
+      // A rejected document can never become valid, so log its sender. The overlay bans a peer that sends several rejected documents.
+      if (verdict.verdict === 'reject') {
+        this.#init.log.warn({ from, code, detail }, 'a trust document was refused')
+        this.#init.audit.refused(from, code, detail)
+      } else if (code !== 'Known') this.#init.log.debug({ from, code, detail }, 'a trust document was ignored')
+      return verdict
+    }
+    // Store the document before this peer acts on it or sends it on (R19). If the write fails, nothing has changed.
+    const set = await this.#init.store.writeTrust(toStored(state))
+    const { role, version, hash, as } = verdict.value
+    await this.#init.audit.append(
+      { event: 'trusted', role, number: version, document: hash, as, from, set, ...newestOf(state) },
+      ...facts.flatMap(fact => auditOf(fact, state))
+    )
+    const before = this.#trusted
+    this.#trusted = state
+    this.#init.log.info({ role, version, hash, as, from }, 'a trust document was accepted')
+    this.#news.report(facts, before, state)
+    for (const listener of this.#listeners) listener(verdict.value, from)
+    return verdict
+  }
+}
+
+function wrongNetwork(network: string, detail: string): InstarError {
+  return new InstarError(
+    'WrongNetwork',
+    `The trust documents do not belong to the network ${network.slice(0, 16)}…: ${detail}. Use the documents that were created with it.`,
+    { detail: { network } }
+  )
+}
+
+function damagedTrust(flaw: string, detail: ErrorDetail): InstarError {
+  return new InstarError(
+    'DataDirectoryDamaged',
+    `The trust documents in the data directory are damaged or older than before (${flaw}): restore the whole directory from one backup, or start a new peer with an empty one.`,
+    { detail }
+  )
+}
+
+function toStored(state: TrustState): Omit<StoredTrust, 'set'> {
+  const newest = heldRun(state).at(-1)
+  return {
+    documents: documentsOf(state).map(({ info: { hash, role, version }, bytes }) => ({ hash, role, version, bytes })),
+    version: newest?.version ?? 0,
+    chainId: newest?.chainId ?? state.network
+  }
+}
+
+/** Returns the consecutive versions from version 1, stopping at the first missing descriptor. */
+function heldRun({ named: { run }, descriptors }: TrustState): readonly NamedUpgrade[] {
+  const firstMissing = run.findIndex(({ hash }) => !descriptors.has(hash))
+  return firstMissing === -1 ? run : run.slice(0, firstMissing)
+}

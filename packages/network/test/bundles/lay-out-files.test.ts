@@ -1,0 +1,69 @@
+import { chmod, mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { encodeManifest, sha256Hex } from '@instar/core'
+import { beforeEach, describe, expect, it } from 'vitest'
+import { BundleStore } from '../../src/bundles/bundle-store.js'
+
+function programOf(texts: Readonly<Record<string, string>>): [Uint8Array, Map<string, Uint8Array>] {
+  const entries = Object.entries(texts)
+  const files = entries.map(([path, text]) => ({
+    ...{ path, bytes: text.length, sha256: sha256Hex(text), chunks: text === '' ? [] : [sha256Hex(text)] },
+    ...(path === 'serve' ? { executable: true as const } : {})
+  }))
+  const manifest = encodeManifest({ format: 2, files, links: [{ path: '.bin/serve', target: 'serve' }] })
+  return [manifest, new Map(entries.map(([path, text]) => [path, Buffer.from(text)]))]
+}
+
+const first = programOf({ '@lib/__init__.py': '', '@lib/a b': 'library', serve: 'one' })
+const second = programOf({ moved: 'library', serve: 'two' })
+
+let store: BundleStore
+let id: string
+let folder: string
+beforeEach(async () => {
+  const directory = await mkdtemp(join(tmpdir(), 'instar-program-files-'))
+  store = new BundleStore({ directory })
+  await store.start()
+  id = await store.put(...first)
+  folder = await store.programFolder(id)
+  return () => rm(directory, { recursive: true })
+})
+
+describe('the files of a program', () => {
+  it('have their executable bits and links', async () => {
+    expect((await stat(join(folder, '.bin/serve'))).mode & 0o777).toBe(0o700)
+    expect((await stat(join(folder, '@lib/__init__.py'))).mode & 0o777).toBe(0o600)
+  })
+
+  it('are copied from another version, and changing the copy does not affect that version', async () => {
+    expect([...(await store.openPartial(second[0])).missingByFile.keys()]).toEqual(['serve'])
+    await writeFile(join(await store.programFolder(await store.put(...second)), 'moved'), 'changed')
+    expect(await store.programFolder(id)).toBe(folder)
+  })
+
+  it('are fetched if the file of the other version is damaged', async () => {
+    await writeFile(join(folder, '@lib/a b'), 'LIBRARY')
+    expect([...(await store.openPartial(second[0])).missingByFile.keys()]).toEqual(['moved', 'serve'])
+  })
+
+  it('stay usable when the program adds a file', async () => {
+    await writeFile(join(folder, 'cache'), 'x')
+    expect(await store.programFolder(id)).toBe(folder)
+  })
+
+  it.each([
+    ['changed bytes', () => writeFile(join(folder, 'serve'), 'ONE')],
+    ['a lost executable bit', () => chmod(join(folder, 'serve'), 0o600)],
+    ['a lost link', () => rm(join(folder, '.bin/serve'))]
+  ])('are refused and then repaired after %s', async (_what, damage) => {
+    await damage()
+    const refusal = { reason: { code: 'BundleUnavailable' } }
+    expect(await Promise.allSettled([store.programFolder(id), store.programFolder(id)])).toMatchObject([
+      refusal,
+      refusal
+    ])
+    await store.put(...first)
+    expect(await readFile(join(await store.programFolder(id), '.bin/serve'), 'utf8')).toBe('one')
+  })
+})

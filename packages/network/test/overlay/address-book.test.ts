@@ -1,0 +1,47 @@
+import { expect, it } from 'vitest'
+import { AddressBook } from '../../src/overlay/address-book.js'
+
+const peer = '12D3KooWBCzMwr7gvMoZoGSEHbv1J4n29pyo4Mr3cncZgHFV6aqL'
+const at = (port: number): string => `/ip4/127.0.0.1/tcp/${port}/p2p/${peer}`
+const heard = (...ports: number[]) => [{ peer, addresses: ports.map(at), lastSeenMs: 0 }]
+
+it('keeps all addresses that others reported for a peer, until the peer reports its own', () => {
+  const book = new AddressBook(
+    'self',
+    () => 0,
+    () => 0
+  )
+  book.hear(heard(1))
+  book.hear(heard(2))
+  expect(book.addressesOf(peer)).toEqual([at(2), at(1)])
+  book.hear(heard(...Array.from({ length: 20 }, (_, i) => 100 + i)))
+  expect(book.addressesOf(peer)).toHaveLength(8)
+  book.meet(peer, [at(3)])
+  book.hear(heard(4))
+  expect(book.addressesOf(peer)).toEqual([at(3)])
+})
+
+it('a peer counts as lost after it has disconnected and a dial has failed, until it is reached again', () => {
+  let nowMs = 0
+  const book = new AddressBook(
+    'self',
+    () => nowMs,
+    () => 0
+  )
+  book.hear(heard(1))
+  book.failed(peer)
+  expect([...book.lost()], 'it was never here').toEqual([])
+  nowMs = 60_000
+  book.reached(peer)
+  expect(book.unsure()).toBeUndefined()
+  nowMs = 70_000
+  book.left(peer)
+  expect(book.unsure()).toMatchObject({ peer })
+  expect([...book.lost()], 'it may be running').toEqual([])
+  nowMs = 71_000
+  book.failed(peer)
+  expect(book.unsure()).toBeUndefined()
+  expect([...book.lost()]).toEqual([[peer, 70_000]])
+  book.reached(peer)
+  expect([...book.lost()]).toEqual([])
+})

@@ -1,0 +1,35 @@
+import { expect, test } from 'vitest'
+import { AnnouncementPace, defaultRates, longRepeatMs } from '../../src/overlay/announcement-pace.js'
+
+test('urgent changes go out at once, but at most twelve a minute', () => {
+  const pace = new AnnouncementPace(defaultRates, 0)
+  for (let i = 0; i < 12; i++) {
+    expect(pace.waitMs(true, i)).toBe(0)
+    pace.sent(true, i)
+  }
+  const waitMs = pace.waitMs(true, 12)
+  expect(waitMs).toBeGreaterThan(4900)
+  expect(waitMs).toBeLessThanOrEqual(5000)
+  expect(pace.waitMs(true, 12 + waitMs)).toBe(0)
+})
+
+test('other changes go out ten seconds after the last announcement', () => {
+  const pace = new AnnouncementPace(defaultRates, 0)
+  expect(pace.waitMs(false, 0)).toBe(0)
+  pace.sent(true, 1000)
+  expect(pace.waitMs(false, 2000)).toBe(9000)
+  expect(pace.waitMs(true, 2000)).toBe(0)
+  expect(pace.waitMs(false, 11_000)).toBe(0)
+})
+
+test('setting the clock back allows no additional announcements', () => {
+  const pace = new AnnouncementPace({ ...defaultRates, urgentPerMinute: 1 }, 10_000)
+  pace.sent(true, 10_000)
+  expect(pace.waitMs(true, 0)).toBe(60_000)
+})
+
+test('all peers together repeat at most one announcement a second, up to 10,800 peers', () => {
+  const perMinute = (peers: number) => (60_000 * peers) / (longRepeatMs(peers) ?? defaultRates.refreshMs)
+  expect([100, 600, 5000, 10_800, 21_600].map(perMinute)).toEqual([10, 60, 60, 60, 120])
+  expect(longRepeatMs(600)).toBeUndefined()
+})

@@ -1,0 +1,71 @@
+import fc from 'fast-check'
+import { describe, expect, test } from 'vitest'
+import { excessConnections, Handshakes, type OpenConnection } from '../../src/overlay/excess-connections.js'
+
+const limits = { openMax: 10, perPeerMax: 2, protectedMax: 3 }
+let ids = 0
+function connection(more: Partial<OpenConnection> = {}): OpenConnection {
+  const id = String(++ids)
+  return { id, peer: `peer ${id}`, host: `host ${id}`, inbound: true, openedAtMs: ids, neighbour: false, ...more }
+}
+const closed = (open: readonly OpenConnection[]) =>
+  excessConnections(open, limits).map(({ connection: { id }, reason }) => [id, reason])
+
+describe('a connection flood', () => {
+  test('from one host closes only the newest connections of that host, even if it connected first', () => {
+    const flood = Array.from({ length: 9 }, () => connection({ host: 'attacker' }))
+    const late = [connection(), connection(), connection()]
+    expect(closed([...flood, ...late])).toEqual([
+      [flood[8]!.id, 'TooManyConnections'],
+      [flood[7]!.id, 'TooManyConnections']
+    ])
+  })
+
+  test('from one peer id closes the oldest connections of that peer', () => {
+    const flood = Array.from({ length: 5 }, () => connection({ peer: 'attacker' }))
+    expect(closed([connection(), ...flood])).toEqual(flood.slice(0, 3).map(({ id }) => [id, 'TooManyOfOnePeer']))
+  })
+
+  test('from the host that all peers share closes neither outgoing connections nor those of earlier neighbours', () => {
+    const host = 'one machine'
+    const dialled = Array.from({ length: 3 }, () => connection({ host, inbound: false }))
+    const neighbours = Array.from({ length: 3 }, () => connection({ host, neighbour: true }))
+    const flood = Array.from({ length: 50 }, () => connection({ host, neighbour: true }))
+    const gone = closed([...flood, ...dialled, ...neighbours].reverse())
+    expect(gone).toHaveLength(46)
+    for (const { id } of dialled) expect(gone).not.toContainEqual([id, 'TooManyConnections'])
+    // These neighbours connected before the flood.
+    for (const { id } of neighbours) expect(gone).not.toContainEqual([id, 'TooManyConnections'])
+  })
+
+  test('leaves no more connections than the limits allow, and closes none unnecessarily', () => {
+    const each = fc.record({
+      peer: fc.constantFrom('a', 'b', 'c', 'd', 'e', 'f', 'g', 'h'),
+      host: fc.constantFrom('x', 'y', 'z'),
+      inbound: fc.constant(true),
+      openedAtMs: fc.nat(1000),
+      neighbour: fc.boolean()
+    })
+    fc.assert(
+      fc.property(fc.array(each, { maxLength: 40 }), made => {
+        const all = made.map((more, i) => ({ ...more, id: String(i) }))
+        const gone = excessConnections(all, limits)
+        const left = all.filter(({ id }) => !gone.some(each => each.connection.id === id))
+        expect(left.length).toBeLessThanOrEqual(limits.openMax)
+        for (const ofPeer of Map.groupBy(left, ({ peer }) => peer).values())
+          expect(ofPeer.length).toBeLessThanOrEqual(limits.perPeerMax)
+        if (gone.some(({ reason }) => reason === 'TooManyConnections')) expect(left).toHaveLength(limits.openMax)
+      })
+    )
+  })
+})
+
+test('a host with unfinished handshakes does not delay other hosts', () => {
+  const handshakes = new Handshakes(2)
+  const [a, b, c] = [{}, {}, {}]
+  expect([a, b, c].map(each => handshakes.begin('attacker', each))).toEqual([true, true, false])
+  expect(handshakes.begin('other', {})).toBe(true)
+  handshakes.end('attacker', a)
+  expect(handshakes.begin('attacker', c)).toBe(true)
+  expect(handshakes.size).toBe(3)
+})

@@ -1,0 +1,93 @@
+import { afterEach, expect, test } from 'vitest'
+import { contentAt, startPeer, stopPeers, until, type TestPeer } from '../peers.js'
+
+const network = 'ab'.repeat(32)
+afterEach(stopPeers)
+
+test('names the address whose port is in use', async () => {
+  const first = await startPeer({ network })
+  const listen = first.address.replace(/\/p2p\/.*/, '')
+  await expect(startPeer({ network, listen })).rejects.toMatchObject({ code: 'PortInUse', detail: { address: listen } })
+})
+
+test("other peers store and relay a peer's announced address before its other addresses", async () => {
+  const announced = '/dns4/peer.example.org/tcp/4001'
+  const behind = await startPeer({ network, announce: [announced] })
+  const [first, second] = behind.overlay.addresses()
+  expect(first).toBe(`${announced}/p2p/${behind.id}`)
+  const other = await startPeer({ network, bootstrap: [second!] })
+  const passedOn = () => other.overlay.knownPeers(1).flatMap(({ addresses }) => addresses)
+  await until(() => passedOn().length === 2, 'the other peer learns both addresses')
+  expect(passedOn()).toEqual([first, second])
+})
+
+test('explains why it cannot listen on an address of another machine', async () => {
+  const listen = '/ip4/192.0.2.1/tcp/0'
+  await expect(startPeer({ network, listen })).rejects.toMatchObject({
+    code: 'BadConfig',
+    message: expect.stringContaining('this machine does not have that IP address') as string
+  })
+})
+
+test('peers find each other through one peer, and stay connected when it stops', async () => {
+  const first = await startPeer({ network })
+  const others: TestPeer[] = []
+  for (let i = 0; i < 4; i++) others.push(await startPeer({ network, bootstrap: [first.address] }))
+  const all = [first, ...others]
+  await until(() => all.every(each => each.overlay.neighbours().size === 4), 'everyone meets everyone')
+  await first.stop()
+  await until(() => others.every(each => each.overlay.neighbours().size === 3), 'the bootstrap peer has left')
+  const late = await startPeer({ network, bootstrap: [others[0]!.address] })
+  await until(() => late.overlay.neighbours().size === 4, 'a late one meets everyone')
+})
+
+test('finds known peers after a restart without a bootstrap address', async () => {
+  const first = await startPeer({ network })
+  const second = await startPeer({ network, bootstrap: [first.address] })
+  await until(() => second.overlay.neighbours().size === 1, 'they meet')
+  await second.stop()
+  const again = await startPeer({ network, root: second.directory.paths.root })
+  await until(() => again.overlay.neighbours().has(first.id), 'they meet again')
+})
+
+test('disconnects peers of another network', async () => {
+  const first = await startPeer({ network })
+  const stranger = await startPeer({ network: 'cd'.repeat(32), bootstrap: [first.address] })
+  await stranger.overlay.connect(first.address).catch(() => undefined)
+  await until(() => first.overlay.connected().size === 0, 'the peer of the other network is disconnected')
+  expect(stranger.overlay.neighbours().size).toBe(0)
+})
+
+test('20 peers on one host receive all announcements and subscriptions of each other', async () => {
+  const first = await startPeer({ network })
+  const rest = await Promise.all(Array.from({ length: 19 }, () => startPeer({ network, bootstrap: [first.address] })))
+  const all = [first, ...rest]
+  await until(() => all.every(each => each.overlay.neighbours().size >= 8), 'everyone has neighbours', 60_000)
+  for (const each of all) each.announcements.announce(contentAt(1))
+  await until(() => all.every(each => each.statements.size === 19), 'everyone hears everyone', 60_000)
+  for (const each of all) each.announcements.announce(contentAt(2))
+  await until(
+    () => all.every(each => [...each.statements.values()].every(statement => statement.running.version === 2)),
+    'everyone hears the change',
+    60_000
+  )
+  // With its default settings, gossipsub would ignore most of the peers, because they share one IP address.
+  const unheard = () => all.filter(each => each.announcements.followers().length !== each.overlay.neighbours().size)
+  await until(() => unheard().length === 0, 'every neighbour follows the topic')
+}, 240_000)
+
+test('reports a stopped neighbour as lost, and itself as alone, until they reconnect', async () => {
+  const first = await startPeer({ network })
+  const second = await startPeer({ network, bootstrap: [first.address] })
+  await until(() => first.overlay.contacts().aloneSinceMs === undefined, 'they have met')
+  const { root } = second.directory.paths
+  const beforeMs = Date.now()
+  await second.stop()
+  await until(() => first.overlay.contacts().lost.has(second.id), 'it cannot be dialled any more')
+  const { lost, aloneSinceMs } = first.overlay.contacts()
+  expect(lost.get(second.id)).toBeGreaterThanOrEqual(beforeMs)
+  expect(aloneSinceMs).toBeGreaterThanOrEqual(beforeMs)
+  await startPeer({ network, root, bootstrap: [first.address] })
+  await until(() => first.overlay.contacts().aloneSinceMs === undefined, 'they have met again')
+  expect([...first.overlay.contacts().lost]).toEqual([])
+})

@@ -1,0 +1,159 @@
+import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http'
+import { CallError } from '@instar/core'
+import { httpCaller } from '@instar/host'
+import type { Cancellation } from '@instar/rpc'
+import { isLoopback } from './listen-address.js'
+import type { ShownToken } from './token-schema.js'
+import { Refusal, type Answer } from './problem.js'
+import type { Quota } from './quota.js'
+import { reply, writeHead } from './reply.js'
+import type { RequestHead } from './request-head.js'
+import type { HttpSettings } from './settings.js'
+
+interface ExchangeInit {
+  readonly response: ServerResponse
+  readonly head: RequestHead
+  readonly token: ShownToken | undefined
+  readonly isWebSocket: boolean
+  readonly settings: HttpSettings
+  readonly memory: Quota
+}
+
+const noBytes = Buffer.alloc(0)
+/** Headers in which a proxy describes its caller. CGI and WSGI treat `_` like `-`. */
+const proxyHeader = /^(forwarded$|x.forwarded.|x.real.ip$)/
+
+/** One authorized HTTP request and its response. It is also a `Cancellation`, which aborts when the caller disconnects. */
+export class Exchange implements Cancellation {
+  readonly request: IncomingMessage
+  readonly response: ServerResponse
+  readonly head: RequestHead
+  readonly token: ShownToken | undefined
+  readonly caller: string
+  /** Whether the request has no token and came through a public listener. */
+  readonly isPublic: boolean
+  /** The name under which quotas count the request. Public callers count by address, so that one cannot lock out the others. */
+  readonly account: string
+  readonly isWebSocket: boolean
+  /** The whole body, once it is in memory. */
+  body: Buffer | undefined
+  /** Whether the request can be sent again. Becomes false once part of its body or of the response has been forwarded. */
+  canRepeat = true
+  readonly #init: ExchangeInit
+  #parts: Buffer[] = []
+  #heldBytes = 0
+
+  constructor(init: ExchangeInit) {
+    this.#init = init
+    this.response = init.response
+    this.request = init.response.req
+    this.head = init.head
+    this.token = init.token
+    this.isPublic = init.token === undefined && init.settings.public === true
+    this.caller = httpCaller(this.isPublic ? '(public)' : init.token?.name)
+    this.account = this.isPublic ? (this.request.socket.remoteAddress ?? this.caller) : this.caller
+    this.isWebSocket = init.isWebSocket
+    if (this.announcedBytes === 0 || init.isWebSocket) this.body = noBytes
+  }
+
+  /** The size of the body according to the headers. Undefined if the body is chunked. */
+  get announcedBytes(): number | undefined {
+    const { headers } = this.head
+    return headers['transfer-encoding'] === undefined ? Number(headers['content-length'] ?? 0) : undefined
+  }
+
+  /** The beginning of a body that was too large to read completely. */
+  get firstParts(): readonly Buffer[] {
+    return this.#parts
+  }
+
+  get aborted(): boolean {
+    return this.response.destroyed
+  }
+
+  addEventListener(_type: 'abort', listener: () => void): void {
+    this.response.on('close', listener)
+  }
+
+  removeEventListener(_type: 'abort', listener: () => void): void {
+    this.response.off('close', listener)
+  }
+
+  /** Reads the body until it ends or exceeds `bytesMax`. Sets `body` if it has ended. @throws CallError Busy, InvalidInput */
+  async read(bytesMax: number): Promise<void> {
+    if (this.body !== undefined || (this.announcedBytes ?? this.#heldBytes) > bytesMax) return
+    const { request } = this
+    if (request.readable)
+      await new Promise<void>((resolve, reject) => {
+        const stop = (refusal?: CallError): void => {
+          request.pause().off('data', onData).off('end', stop).off('close', stop)
+          if (refusal === undefined) resolve()
+          else reject(refusal)
+        }
+        const onData = (part: Buffer): void => {
+          // Join the parts if there are many tiny ones, because each buffer has a memory overhead.
+          if (this.#parts.push(part) > 1024) this.#parts = [Buffer.concat(this.#parts)]
+          this.#hold(part.byteLength)
+          const refusal = this.#init.memory.refusal(this.account)
+          if (refusal !== undefined || this.#heldBytes > bytesMax) stop(refusal)
+        }
+        request.on('data', onData).on('end', stop).on('close', stop).resume()
+      })
+    if (this.#heldBytes > bytesMax) return
+    if (!request.readableEnded) throw new CallError('InvalidInput', { message: 'The body is incomplete.' })
+    this.body = Buffer.concat(this.#parts.splice(0))
+  }
+
+  /** Returns the whole body. @throws Refusal TooLarge, and the errors of {@link read} */
+  async readAll(bytesMax: number): Promise<Buffer> {
+    await this.read(bytesMax)
+    if (this.body !== undefined) return this.body
+    throw new Refusal('TooLarge', `The body of this request can have at most ${bytesMax} bytes.`)
+  }
+
+  /**
+   * Returns the headers to send to the service, as alternating names and values. Omits the headers in `dropped`, and adds the caller's name
+   * and address.
+   */
+  headersWithout(dropped: ReadonlySet<string>): string[] {
+    const headers = this.isPublic ? this.#publicHeaders() : this.head.headers
+    const kept: string[] = []
+    for (const name in headers) {
+      const value = headers[name]
+      if (typeof value === 'string' && !dropped.has(name) && name !== 'x-forwarded-for') kept.push(name, value)
+    }
+    const before = headers['x-forwarded-for']?.toString()
+    const address = this.request.socket.remoteAddress ?? 'unknown'
+    kept.push('x-forwarded-for', before === undefined ? address : `${before}, ${address}`)
+    kept.push('instar-caller', this.caller)
+    return kept
+  }
+
+  writeHead(status: number, headers: readonly string[]): void {
+    this.canRepeat = false
+    writeHead(this.response, this.#init.settings, status, headers)
+  }
+
+  reply(answer: Answer): void {
+    this.#hold(answer.body.byteLength)
+    reply(this.response, this.#init.settings, answer)
+  }
+
+  /** Releases this request's share of the memory quota. Call it when the response is sent or the caller has disconnected. */
+  release(): void {
+    this.#hold(-this.#heldBytes)
+  }
+
+  /** Services believe the headers of a local proxy. So a stranger on another machine must not choose its own address or scheme in them. */
+  #publicHeaders(): IncomingHttpHeaders {
+    const { headers } = this.head
+    const isLocal = isLoopback(this.request.socket.remoteAddress)
+    const believed = Object.entries(headers).filter(([name]) => isLocal || !proxyHeader.test(name))
+    return { 'x-forwarded-proto': 'http', 'x-forwarded-host': headers.host, ...Object.fromEntries(believed) }
+  }
+
+  #hold(bytes: number): void {
+    this.#heldBytes += bytes
+    this.#init.memory.add(this.account, bytes)
+  }
+}

@@ -1,0 +1,119 @@
+import { validateHeaderName, validateHeaderValue } from 'node:http'
+import { CallError, messageOf } from '@instar/core'
+import { fromEnvelope, toEnvelope } from '@instar/host'
+import type { CallHeader } from '@instar/rpc'
+import { callWithValues, fromHttpRequest } from '@instar/simulator-runtime/codec'
+import { toJsonText } from './reply.js'
+import type { Router } from '../rpc/router.js'
+import type { RoutedMethod } from './contract-routes.js'
+import type { Exchange } from './exchange.js'
+import { bodyHeaders, without } from './headers.js'
+import { Refusal, toProblem, type Answer } from './problem.js'
+import type { RequestHead } from './request-head.js'
+
+const never = new AbortController().signal
+/**
+ * The headers to drop from queries. They include conditional headers: a simulation object needs the program's data, and cannot translate
+ * "304 Not Modified".
+ */
+const droppedFromQueries = new Set([...bodyHeaders, 'if-none-match', 'if-modified-since'])
+const droppedFromRefusals = new Set([...bodyHeaders].filter(name => name !== 'content-type'))
+
+interface HostResult {
+  readonly value: unknown
+  /** The status and headers of the program's response, if the call reached a program. */
+  readonly status: number | undefined
+  readonly headers: readonly string[]
+}
+
+/** Calls a method in the host process. If the call has a session, it keeps running after its caller disconnects. @throws CallError */
+export async function callHost(
+  router: Router,
+  exchange: Exchange,
+  header: CallHeader,
+  args: readonly unknown[]
+): Promise<HostResult> {
+  const verb = exchange.head.verb === 'HEAD' ? 'GET' : exchange.head.verb
+  const sent = exchange.headersWithout(verb === 'GET' ? droppedFromQueries : bodyHeaders)
+  const call = { signal: header.session === undefined ? exchange : never, remainingMs: header.remainingMs }
+  let head: Omit<HostResult, 'value'> = { status: undefined, headers: [] }
+  const value = await callWithValues(header.method, args, async bytes => {
+    const answer = await router(exchange.caller, header, toEnvelope(verb, sent, bytes), call)
+    const [status, headers, result] = fromEnvelope(answer)
+    head = { status, headers }
+    return result
+  })
+  return { value, ...head }
+}
+
+/**
+ * Waits for a call, and converts its result to an HTTP response. The service's own errors (`Failed`) become responses too. @throws
+ * CallError
+ */
+export async function answerOf(call: Promise<HostResult>, method: RoutedMethod, version: number): Promise<Answer> {
+  const { status, headers, body } = await call.then(result => toSuccess(result, method), toFailure)
+  return { status, headers: [...headers, 'instar-version', `${version}`], body }
+}
+
+function toSuccess({ value, status, headers }: HostResult, { http }: RoutedMethod): Answer {
+  const passed = without(headers, bodyHeaders)
+  if (value === undefined) return { status: http?.status ?? status ?? 204, headers: passed, body: new Uint8Array() }
+  return {
+    status: http?.status ?? (status === undefined || status === 204 ? 200 : status),
+    headers: [...passed, 'content-type', 'application/json'],
+    body: Buffer.from(toJsonText(value))
+  }
+}
+
+function toFailure(thrown: unknown): Answer {
+  if (!(thrown instanceof CallError) || thrown.code !== 'Failed') throw thrown
+  const { status = 0, headers = [], body } = thrown.detail.http ?? {}
+  if (body === undefined || !areValid(headers)) return toProblem(thrown)
+  return { status, headers: without(headers, droppedFromRefusals), body: Buffer.from(body) }
+}
+
+/** Whether all header names and values are valid HTTP. The author's code can put any text into the headers of an `HttpFailed`. */
+function areValid(headers: readonly string[]): boolean {
+  try {
+    headers.forEach((text, at) => (at % 2 === 0 ? validateHeaderName(text) : validateHeaderValue('value', text)))
+    return true
+  } catch {
+    return false
+  }
+}
+
+/** Converts a request into the arguments of its method. @throws CallError InvalidInput, Refusal NotJson */
+export function argumentsOf({ verb, url, path, headers }: RequestHead, method: RoutedMethod, body: Buffer): unknown[] {
+  const isJson = /^application\/([\w.-]+\+)?json\s*(;|$)/i.test(headers['content-type'] ?? '')
+  if ((headers['content-encoding'] ?? 'identity') !== 'identity')
+    throw new Refusal('NotJson', 'This route takes JSON without compression: remove Content-Encoding.')
+  // Require JSON from web pages, because any site can submit a form. The service cannot detect a form itself, because a simulation object
+  // replaces the content type.
+  if (!isJson && body.byteLength > 0 && headers.origin !== undefined)
+    throw new Refusal('NotJson', 'A web page must send the header "Content-Type: application/json".')
+  if (method.http !== undefined) {
+    const argument = fromHttpRequest(method.pattern, url, toValue(body, isJson))
+    if (argument === undefined) throw invalid('The path has an invalid percent-encoding.')
+    return [argument]
+  }
+  const inQuery = verb === 'POST' ? undefined : (new URLSearchParams(url.slice(path.length)).get('args') ?? '')
+  const args = (inQuery === undefined ? toValue(body, isJson) : toValue(Buffer.from(inQuery), true)) ?? []
+  if (!Array.isArray(args)) throw invalid(`Send the arguments of ${method.name} as a JSON array, such as ["a", 1].`)
+  return args
+}
+
+const utf8 = new TextDecoder('utf-8', { fatal: true })
+
+/** Parses a body as JSON whatever its content type, because `curl -d` labels JSON as a form. */
+function toValue(bytes: Buffer, isLabelledJson: boolean): unknown {
+  try {
+    return bytes.byteLength === 0 ? undefined : JSON.parse(utf8.decode(bytes))
+  } catch (thrown) {
+    const message = `This route needs a JSON body, but the request has none: ${messageOf(thrown)}.`
+    throw isLabelledJson ? invalid(message) : new Refusal('NotJson', message)
+  }
+}
+
+function invalid(message: string): CallError {
+  return new CallError('InvalidInput', { message })
+}

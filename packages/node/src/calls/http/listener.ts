@@ -1,0 +1,183 @@
+import { createServer, ServerResponse, type IncomingMessage, type Server } from 'node:http'
+import type { Socket } from 'node:net'
+import { CallError, InFlightMap, messageOf } from '@instar/core'
+import { httpCaller } from '@instar/host'
+import { boundConnections } from './bound-connections.js'
+import { listenAt, parseListenAddress } from './listen-address.js'
+import { allowedOrigin, authenticate } from './access.js'
+import { Dispatcher, type DispatcherInit } from './dispatcher.js'
+import { Exchange } from './exchange.js'
+import { Refusal, toProblem, type Answer } from './problem.js'
+import { Quota } from './quota.js'
+import { isPreflight, reply } from './reply.js'
+import { parseRequestHead } from './request-head.js'
+import type { Tokens } from './tokens.js'
+
+export interface ListenerInit extends DispatcherInit {
+  readonly tokens: Pick<Tokens, 'find' | 'onRevoked'>
+}
+
+interface Connection {
+  /** The request that is being answered. */
+  exchange: Exchange | undefined
+  /** The number of pipelined requests that are queued behind the current one. */
+  pipelined: number
+}
+
+/** The HTTP server for callers of the service. It limits connections and checks tokens. The `Dispatcher` answers the requests. */
+export class Listener {
+  readonly #init: ListenerInit
+  readonly #server: Server
+  readonly #dispatcher: Dispatcher
+  readonly #connections = new InFlightMap<Socket, Connection>()
+  readonly #unauthorized: Set<Socket>
+  readonly #requests: Quota
+  readonly #memory: Quota
+
+  constructor(init: ListenerInit) {
+    const { limits, tokens } = init
+    this.#init = init
+    this.#dispatcher = new Dispatcher(init)
+    this.#requests = new Quota('open requests', limits.requestsMax)
+    this.#memory = new Quota('bodies in memory', limits.memoryBytesMax)
+    const server = (this.#server = createServer({
+      headersTimeout: limits.headersMs,
+      connectionsCheckingInterval: Math.ceil(limits.headersMs / 4),
+      keepAliveTimeout: limits.stallMs,
+      // Set no request timeout: an upload may take any time as long as it makes progress.
+      requestTimeout: 0,
+      // Allow only the WebSocket protocol upgrade. Others, such as h2c, could tunnel further requests that bypass the token's scope.
+      shouldUpgradeCallback: ({ method, headers }) => method === 'GET' && headers.upgrade?.toLowerCase() === 'websocket'
+    }))
+    server.maxConnections = limits.connectionsMax
+    this.#unauthorized = boundConnections(server, limits.unknownConnectionsMax)
+    server.on('connection', socket => {
+      this.#connections.set(socket, { exchange: undefined, pipelined: 0 })
+      socket.once('close', () => this.#connections.delete(socket))
+    })
+    server.setTimeout(limits.stallMs, socket => this.#onSilence(socket))
+    server.on('request', (request, response) => this.#onRequest(request, response))
+    server.on('upgrade', (request, _, first) => this.#onWebSocket(request, first))
+    tokens.onRevoked(name => this.#revoke(httpCaller(name)))
+  }
+
+  /** Returns the URL of the listener. @throws InstarError PortInUse, BadConfig */
+  async start(): Promise<string> {
+    const url = await listenAt(this.#server, parseListenAddress(this.#init.settings.address, 'http'), 'http')
+    this.#server.on('error', error => this.#init.log.warn(`an HTTP connection was not accepted: ${error.message}`))
+    return url
+  }
+
+  /** Gives open requests a short time to end, and then closes all connections. */
+  async stop(): Promise<void> {
+    const timer = setTimeout(() => {
+      for (const [socket] of this.#connections) socket.destroy()
+    }, this.#init.limits.stopMs)
+    await new Promise(resolve => this.#server.close(resolve))
+    clearTimeout(timer)
+    this.#dispatcher.stop()
+  }
+
+  #onRequest({ socket }: IncomingMessage, response: ServerResponse): void {
+    const connection = this.#connections.get(socket)
+    if (connection === undefined) return
+    if (response.socket !== null) return void this.#answer(connection, response, false)
+    // Start a pipelined request only once Node assigns it the socket. Before that, Node does not notify the request if the connection
+    // closes.
+    if (++connection.pipelined > this.#init.limits.pipelinedMax) socket.destroy()
+    response.once('socket', () => {
+      connection.pipelined--
+      queueMicrotask(() => void this.#answer(connection, response, false))
+    })
+  }
+
+  /** For a WebSocket, Node provides only the socket. Create a response object, so that all other code can treat the request as usual. */
+  #onWebSocket(request: IncomingMessage, first: Buffer): void {
+    const { socket } = request
+    const connection = this.#connections.get(socket)
+    const response = new ServerResponse(request)
+    socket.on('error', () => socket.destroy())
+    try {
+      response.assignSocket(socket)
+    } catch {
+      // The answer to an earlier request still uses the connection.
+      socket.destroy()
+    }
+    if (connection === undefined || socket.destroyed) return
+    response.shouldKeepAlive = false
+    response.on('finish', () => socket.destroySoon())
+    socket.on('drain', () => response.emit('drain')).on('timeout', () => this.#onSilence(socket))
+    socket.on('end', () => {
+      // Do not destroy an established WebSocket here, because its last bytes must still reach the program.
+      if (response.statusCode !== 101) socket.destroy()
+    })
+    socket.unshift(first)
+    void this.#answer(connection, response, true)
+  }
+
+  async #answer(connection: Connection, response: ServerResponse, isWebSocket: boolean): Promise<void> {
+    const exchange = this.#admit(response, isWebSocket)
+    if (exchange === undefined) return
+    const { account, request } = exchange
+    connection.exchange = exchange
+    this.#requests.add(account, 1)
+    try {
+      const refusal = this.#requests.refusal(account) ?? this.#memory.refusal(account)
+      if (refusal !== undefined) throw refusal
+      await this.#dispatcher.answer(exchange)
+    } catch (thrown) {
+      exchange.reply(this.#problemOf(thrown))
+    }
+    // Read and discard the rest of the body, because many clients do not read the response until they have sent the whole request.
+    if (exchange.body === undefined) request.resume()
+    const release = (): void => {
+      exchange.release()
+      this.#requests.add(account, -1)
+      if (connection.exchange === exchange) connection.exchange = undefined
+      if (!this.#server.listening) request.socket.destroySoon()
+    }
+    if (exchange.aborted) release()
+    else response.on('close', release)
+  }
+
+  /** Returns the `Exchange` of an authorized request. Answers all other requests itself, and returns undefined for them. */
+  #admit(response: ServerResponse, isWebSocket: boolean): Exchange | undefined {
+    const { settings, tokens } = this.#init
+    const { req: request } = response
+    try {
+      if (isPreflight(request) && allowedOrigin(request.headers, settings) !== undefined) {
+        reply(response, settings, { status: 204, headers: [], body: new Uint8Array() })
+        return undefined
+      }
+      const head = parseRequestHead(request)
+      const token = authenticate(head, request.socket.remoteAddress, settings, tokens)
+      this.#unauthorized.delete(request.socket)
+      return new Exchange({ response, head, token, isWebSocket, settings, memory: this.#memory })
+    } catch (thrown) {
+      response.shouldKeepAlive = false
+      reply(response, settings, this.#problemOf(thrown))
+      return undefined
+    }
+  }
+
+  #problemOf(thrown: unknown): Answer {
+    if (thrown instanceof CallError || thrown instanceof Refusal) return toProblem(thrown)
+    this.#init.log.warn({ err: thrown }, `an HTTP request has failed: ${messageOf(thrown)}`)
+    const message = 'The peer could not answer the request. Its log has the reason.'
+    return toProblem(new CallError('OutOfContract', { message, executed: 'unknown' }))
+  }
+
+  /** Closes an inactive connection, unless the caller is waiting for the service's response. */
+  #onSilence(socket: Socket): void {
+    const request = this.#connections.get(socket)?.exchange?.request
+    const isWaiting = request !== undefined && (request.complete || request.readableFlowing !== true)
+    if (!isWaiting || socket.writableLength > 0) socket.destroy()
+    // TCP keepalive detects a caller that vanishes while a stream is quiet.
+    else socket.setKeepAlive(true, this.#init.limits.stallMs).setTimeout(this.#init.limits.stallMs)
+  }
+
+  async #revoke(caller: string): Promise<void> {
+    for (const [socket, { exchange }] of this.#connections) if (exchange?.caller === caller) socket.destroy()
+    await this.#init.keys.forget(caller)
+  }
+}

@@ -1,0 +1,63 @@
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import { allowedOrigin } from './access.js'
+import { without } from './headers.js'
+import type { Answer } from './problem.js'
+import type { HttpSettings } from './settings.js'
+
+const corsHeaders = { has: (name: string) => name.startsWith('access-control-') }
+
+/** Writes the status and the headers of an answer, and adds the headers that caches and browsers need. */
+export function writeHead(
+  response: ServerResponse,
+  settings: HttpSettings,
+  status: number,
+  headers: readonly string[]
+): void {
+  const origin = allowedOrigin(response.req.headers, settings)
+  const all = origin === undefined ? [...headers] : withCors(headers, origin, response.req)
+  all.push('vary', settings.origins === undefined ? 'Instar-Version' : 'Instar-Version, Origin')
+  response.writeHead(status, all)
+}
+
+/**
+ * Sends a complete response. If a response has already started, closes the connection instead, so that the caller sees it as incomplete.
+ */
+export function reply(response: ServerResponse, settings: HttpSettings, { status, headers, body }: Answer): void {
+  if (response.headersSent) {
+    if (!response.writableEnded) response.destroy()
+    return
+  }
+  const hasBody = status !== 204 && status !== 304
+  writeHead(response, settings, status, hasBody ? [...headers, 'content-length', `${body.byteLength}`] : headers)
+  response.end(hasBody ? body : undefined)
+}
+
+/** Whether this is a browser's CORS preflight request. Browsers send no token with a preflight. */
+export function isPreflight({ method, headers }: IncomingMessage): boolean {
+  return method === 'OPTIONS' && headers['access-control-request-method'] !== undefined
+}
+
+/** Replaces the service's own CORS headers, because browsers reject a response with duplicate CORS headers. */
+function withCors(headers: readonly string[], origin: string, request: IncomingMessage): string[] {
+  const all = without(headers, corsHeaders)
+  const permissions = isPreflight(request)
+    ? {
+        'allow-methods': request.headers['access-control-request-method'],
+        'allow-headers': request.headers['access-control-request-headers'],
+        'max-age': '600'
+      }
+    : { 'expose-headers': all.filter((_, at) => at % 2 === 0).join(', ') }
+  for (const [name, value] of Object.entries({ 'allow-origin': origin, 'allow-credentials': 'true', ...permissions }))
+    if (value !== undefined) all.push(`access-control-${name}`, value)
+  return all
+}
+
+/** Encodes a result as JSON. `undefined` becomes null, bytes become base64, and bigints become strings. */
+export function toJsonText(value: unknown): string {
+  return JSON.stringify(value ?? null, function (this: Record<string, unknown>, key, converted: unknown) {
+    // Check the original value, because `Buffer.toJSON` has already turned a Buffer into a plain object.
+    const original = this[key]
+    if (original instanceof Uint8Array) return Buffer.from(original).toString('base64')
+    return typeof converted === 'bigint' ? converted.toString() : converted
+  })
+}

@@ -1,0 +1,188 @@
+import { defined, CallError, InstarError, messageOf, type Routes, type VersionLog } from '@instar/core'
+import type { HostPort } from '@instar/host'
+import type { Overlay, Refusals } from '@instar/network'
+import {
+  CallerQuotas,
+  ChannelPool,
+  encodeHello,
+  Libp2pTransport,
+  greet,
+  rpcProtocol,
+  type CallerLimits,
+  type ChannelLimits,
+  type Greeted,
+  type Hello,
+  type RetryCounters
+} from '@instar/rpc'
+import type { Stream } from '@libp2p/interface'
+import type { Logger } from 'pino'
+import { CallCounters } from './call-counters.js'
+import { Outgoing, type CallOut } from './outgoing.js'
+import { createCountCall, createRouter, type CountCall, type Router, type RouterInit } from './router.js'
+
+export interface RpcInit extends Pick<
+  RouterInit,
+  'onOutcome' | 'onHigherVersion' | 'onUse' | 'onCaller' | 'notYetRetryAfterMs'
+> {
+  readonly overlay: Pick<Overlay, 'peerId' | 'openStream' | 'handle'>
+  /** Returns this peer's current hello, the first message on each connection. The remote hello must have the same network id. */
+  readonly hello: () => Hello
+  readonly routes: () => Routes
+  readonly versionLog: () => VersionLog
+  readonly host: Pick<HostPort, 'call'>
+  /** Runs when another peer or client sends its hello: once after connecting, and again after each change. */
+  readonly onHello?: (peer: string, hello: Hello) => void
+  readonly onOtherHistory?: (peer: string) => void
+  readonly limits?: Partial<ChannelLimits>
+  readonly callerLimits?: Partial<CallerLimits>
+  readonly refusals?: Refusals
+  /** Returns monotonic milliseconds. */
+  readonly now: () => number
+  readonly log: Pick<Logger, 'debug' | 'info'>
+}
+
+/** Two peers need only one stream. There can be more if both connect at the same time, or if a broken connection is still undetected. */
+const streamsPerConnectionMax = 8
+const channelsMax = 4096
+const helloSpanMs = 100
+
+/** Sends and receives calls. Two peers use one stream for the calls in both directions. */
+export class Rpc {
+  readonly received = new CallCounters()
+  /** Counts a call that does not pass through the router. */
+  readonly countCall: CountCall
+  /** Handles a call that did not arrive over a libp2p stream, such as an HTTP call. */
+  readonly router: Router
+  readonly counters: Readonly<RetryCounters>
+  readonly #init: RpcInit
+  readonly #quotas: CallerQuotas
+  readonly #pool: ChannelPool
+  readonly #outgoing: Outgoing
+  #helloTimer: NodeJS.Timeout | undefined
+  #sentHello = ''
+
+  constructor(init: RpcInit) {
+    this.#init = init
+    const { overlay } = init
+    this.#quotas = new CallerQuotas({
+      ...defined({ limits: init.callerLimits }),
+      onRefused: (caller, reason) => init.refusals?.count('call', reason, caller)
+    })
+    this.countCall = createCountCall({ ...init, counters: this.received })
+    this.router = createRouter({ ...init, counters: this.received }, this.countCall)
+    this.#pool = new ChannelPool({
+      open: async (peer, signal) => this.#greet(await overlay.openStream(peer, rpcProtocol, { signal }), peer, signal)
+    })
+    this.#outgoing = new Outgoing({
+      self: overlay.peerId,
+      pool: this.#pool,
+      router: this.router,
+      routes: init.routes,
+      versionLog: init.versionLog,
+      ...defined({ onOtherHistory: init.onOtherHistory })
+    })
+    this.counters = this.#outgoing.counters
+  }
+
+  /** See `Outgoing.call`. */
+  call(call: CallOut): Promise<Uint8Array> {
+    return this.#outgoing.call(call)
+  }
+
+  /** Call it before the overlay starts. */
+  start(): Promise<void> {
+    return this.#init.overlay.handle(rpcProtocol, (stream, peer) => this.#accept(stream, peer), {
+      maxInboundStreams: streamsPerConnectionMax
+    })
+  }
+
+  /** Closes all connections for calls. Running calls get a short time to finish. */
+  async stop(): Promise<void> {
+    clearTimeout(this.#helloTimer)
+    await this.#pool.close()
+  }
+
+  /** Resends this peer's hello to all connected peers if the hello has changed. Calls in quick succession cause only one resend. */
+  helloChanged(): void {
+    this.#helloTimer ??= setTimeout(() => this.#sendToAll(), helloSpanMs).unref()
+  }
+
+  /** Resends the hello to all connected peers. Call it when the hello's list of other peers' addresses has a new entry. */
+  addressesChanged(): void {
+    this.#sentHello = ''
+    this.helloChanged()
+  }
+
+  /** Returns the hello of a peer. Connects to it first if needed. @throws CallError Unreachable */
+  async helloOf(peer: string, options?: { signal?: AbortSignal }): Promise<Hello> {
+    if (peer === this.#init.overlay.peerId) return this.#init.hello()
+    const greeted = await this.#pool.get(peer, options)
+    if (!greeted.channel.open) throw new CallError('Unreachable', { message: `${peer} has just disconnected` })
+    return greeted.hello
+  }
+
+  connected(): readonly string[] {
+    return this.#pool.peers()
+  }
+
+  #greet(stream: Stream, peer: string, signal?: AbortSignal): Promise<Greeted> {
+    const hello = this.#init.hello()
+    return greet({
+      transport: new Libp2pTransport(stream),
+      name: peer,
+      quotas: this.#quotas,
+      hello,
+      now: this.#init.now,
+      // `peer` is the connection's authenticated identity. The caller named in the header can be forged.
+      onCall: (header, body, { cancellation, remainingMs }) =>
+        this.router(peer, header, body, { signal: cancellation, remainingMs }),
+      onUpdate: hello => this.#init.onHello?.(peer, hello),
+      ...defined({ limits: this.#init.limits, signal })
+    }).then(greeted => {
+      this.#noteFaults(peer, greeted)
+      // Resend the hello if it changed while the connection was being opened.
+      const newest = this.#init.hello()
+      if (withoutAddresses(newest) !== withoutAddresses(hello)) greeted.channel.sendHello(encodeHello(newest))
+      this.#init.onHello?.(peer, greeted.hello)
+      return greeted
+    })
+  }
+
+  #noteFaults(peer: string, { channel }: Greeted): void {
+    void channel.closed.then(({ code, message }) => {
+      if (code === 'protocol' || code === 'silent' || code === 'stalled')
+        this.#init.refusals?.count('call', code, peer, message)
+    })
+  }
+
+  async #accept(stream: Stream, peer: string): Promise<void> {
+    if (this.#pool.all().length >= channelsMax) {
+      this.#init.refusals?.count('call', 'TooManyChannels', peer)
+      stream.abort(new Error('too many connections'))
+      return
+    }
+    try {
+      this.#pool.add(peer, await this.#greet(stream, peer))
+    } catch (thrown) {
+      // The remote end has already received the error. Tell the local operator only if the remote peer belongs to another network.
+      const level = thrown instanceof InstarError && thrown.code === 'WrongNetwork' ? 'info' : 'debug'
+      this.#init.log[level]({ peer, cause: messageOf(thrown) }, 'refused a connection for calls')
+    }
+  }
+
+  #sendToAll(): void {
+    this.#helloTimer = undefined
+    const hello = this.#init.hello()
+    const content = withoutAddresses(hello)
+    // Send nothing if only the addresses in the hello have changed, which happens often.
+    if (content === this.#sentHello) return
+    this.#sentHello = content
+    const payload = encodeHello(hello)
+    for (const { channel } of this.#pool.all()) channel.sendHello(payload)
+  }
+}
+
+/** Leaves out the addresses, because every hello contains a new random selection of them. */
+function withoutAddresses({ addresses: _, ...rest }: Hello): string {
+  return JSON.stringify(rest)
+}

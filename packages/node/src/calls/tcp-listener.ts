@@ -1,0 +1,182 @@
+// Passes TCP connections to the running program, for servers that do not speak HTTP/1.1.
+//
+// The peer does not know the protocol, so it never repeats bytes and cannot move a connection to the next version. During a switch, a new
+// connection waits until the next program is ready. An open connection is closed at a quiet moment, and its client must connect again.
+
+import { once } from 'node:events'
+import { connect, createServer, type Server, type Socket } from 'node:net'
+import { setTimeout as pause } from 'node:timers/promises'
+import { InstarError } from '@instar/core'
+import type { ProgramGate, ProgramLease } from '@instar/host'
+import type { Logger } from 'pino'
+import * as z from 'zod'
+import { isLoopbackHost, listenAt, parseListenAddress } from './http/listen-address.js'
+
+/** The field `tcp` of `config.json`. */
+export const tcpSettingsSchema = z.strictObject({
+  /** `host:port`, or only `port` for loopback. */
+  address: z.string(),
+  /** Whether the address may be one that other machines can reach. */
+  public: z.boolean().optional()
+})
+
+/** The operator's settings for the TCP listener. */
+export type TcpSettings = z.infer<typeof tcpSettingsSchema>
+
+/** Returns the TCP settings given at startup, or else the stored settings. `false` disables the listener. @throws InstarError BadConfig */
+export function settleTcp(
+  given: TcpSettings | false | undefined,
+  stored: TcpSettings | undefined
+): TcpSettings | undefined {
+  const settings = given === false ? undefined : (given ?? stored)
+  if (settings === undefined) return undefined
+  if (isLoopbackHost(parseListenAddress(settings.address, 'tcp').host) || settings.public === true) return settings
+  throw new InstarError(
+    'BadConfig',
+    `--tcp ${settings.address} would let other machines reach the service without a token: set a password in the service, then add --tcp-public.`
+  )
+}
+
+export interface TcpListenerInit {
+  readonly settings: TcpSettings
+  readonly gate: Pick<ProgramGate, 'enter' | 'opened'>
+  /** How long a new connection may wait for the program. */
+  readonly holdMs: number
+  /** Returns the reason why the peer must not pass connections on, if there is one. */
+  readonly refusal: () => string | undefined
+  readonly log: Pick<Logger, 'warn'>
+}
+
+const connectionsMax = 8192
+const retryMs = 50
+/** At a switch, a connection is closed once the program has sent the last bytes and this time has passed. */
+const quietMs = 250
+/** At a switch, a connection that never becomes quiet is closed after this time. */
+const closingMs = 1000
+/** How long a caller may take to read the last bytes after the program's connection has closed. */
+const lingerMs = 60_000
+const socketOptions = { allowHalfOpen: true, noDelay: true, keepAlive: true, keepAliveInitialDelay: 60_000 }
+
+/** The TCP server for callers of a program. */
+export class TcpListener {
+  readonly #init: TcpListenerInit
+  readonly #server: Server
+  readonly #callers = new Set<Socket>()
+  #lastRefusal: string | undefined
+  /** The address as `tcp://host:port`, once the listener has started. */
+  url: string | undefined
+
+  constructor(init: TcpListenerInit) {
+    this.#init = init
+    this.#server = createServer(socketOptions, caller => void this.#accept(caller))
+    this.#server.maxConnections = connectionsMax
+  }
+
+  /** @throws InstarError PortInUse, BadConfig */
+  async start(): Promise<void> {
+    this.url = await listenAt(this.#server, parseListenAddress(this.#init.settings.address, 'tcp'), 'tcp')
+    this.#server.on('error', error => this.#init.log.warn(`a TCP connection was not accepted: ${error.message}`))
+  }
+
+  /** Gives open connections a short time to end, and then closes them. */
+  async stop(): Promise<void> {
+    const timer = setTimeout(() => {
+      for (const caller of this.#callers) caller.destroy()
+    }, closingMs)
+    await new Promise(resolve => this.#server.close(resolve))
+    clearTimeout(timer)
+  }
+
+  async #accept(caller: Socket): Promise<void> {
+    const waiting = new AbortController()
+    const timer = setTimeout(() => waiting.abort(), this.#init.holdMs)
+    this.#callers.add(caller)
+    caller.on('error', () => caller.destroy())
+    caller.on('close', () => {
+      this.#callers.delete(caller)
+      waiting.abort()
+    })
+    const refusal = await this.#passOn(caller, waiting.signal)
+    clearTimeout(timer)
+    if (caller.destroyed) return
+    // Log a reason only once in a row, so that callers cannot fill the log.
+    if (refusal !== undefined && refusal !== this.#lastRefusal)
+      this.#init.log.warn(`closing TCP connections: ${refusal}`)
+    this.#lastRefusal = refusal
+    if (refusal !== undefined) caller.destroy()
+  }
+
+  /** Connects the caller with the program. Returns the reason if that has failed. */
+  async #passOn(caller: Socket, signal: AbortSignal): Promise<string | undefined> {
+    const { gate, holdMs } = this.#init
+    while (!signal.aborted) {
+      const refusal = this.#init.refusal()
+      if (refusal !== undefined) return refusal
+      const relay = new Relay(caller)
+      const lease = gate.enter(
+        'any',
+        () => relay.cut(),
+        () => relay.closeWhenQuiet()
+      )
+      if (lease === 'wait') await gate.opened(signal)
+      else if (lease !== undefined && (await relay.open(lease, signal))) return undefined
+      // The program has not started yet, or has just ended. No byte has been sent, so another attempt is safe.
+      else await pause(retryMs)
+    }
+    return `no program was ready within ${holdMs} ms`
+  }
+}
+
+/** One connection to the program on behalf of a caller. Backpressure and half-closing work in both directions. */
+class Relay {
+  readonly #caller: Socket
+  #program: Socket | undefined
+  /** When the program last sent bytes. Infinity if the caller has sent bytes since then, and may be waiting for an answer. */
+  #quietSinceMs = performance.now()
+  #closing: NodeJS.Timeout | undefined
+
+  constructor(caller: Socket) {
+    this.#caller = caller
+  }
+
+  /** Returns whether the program has accepted the connection. Releases the lease when that connection closes. */
+  async open(lease: ProgramLease, signal: AbortSignal): Promise<boolean> {
+    const caller = this.#caller
+    const program = (this.#program = connect({ host: '127.0.0.1', port: lease.port, ...socketOptions }))
+    program.on('error', () => program.destroy())
+    program.on('close', () => {
+      clearInterval(this.#closing)
+      lease.release()
+    })
+    try {
+      await once(program, 'connect', { signal })
+    } catch {
+      // The listener tries again, and reports a lasting failure.
+      program.destroy()
+      return false
+    }
+    caller.pipe(program).pipe(caller)
+    caller.on('data', () => (this.#quietSinceMs = Infinity))
+    program.on('data', () => {
+      this.#quietSinceMs = performance.now()
+      lease.answered()
+    })
+    // After an orderly end, the caller's last bytes must still reach the program.
+    caller.on('close', () =>
+      caller.readableEnded && program.readableEnded ? program.destroySoon() : program.destroy()
+    )
+    program.on('close', () => caller.setTimeout(lingerMs, () => caller.destroy()).destroySoon())
+    return true
+  }
+
+  closeWhenQuiet(): void {
+    const latestMs = performance.now() + closingMs
+    this.#closing ??= setInterval(() => {
+      if (performance.now() >= Math.min(latestMs, this.#quietSinceMs + quietMs)) this.cut()
+    }, quietMs / 10)
+  }
+
+  cut(): void {
+    this.#program?.destroy(new Error('the program is being stopped'))
+  }
+}

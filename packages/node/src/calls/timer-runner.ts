@@ -1,0 +1,105 @@
+import { CallError, findSameContract, messageOf, type Route } from '@instar/core'
+import type { HostManager } from '@instar/host'
+import { encodeValue } from '@instar/simulator-runtime/codec'
+import { anyRevision, type TimerInfo } from '@instar/simulator-runtime/host'
+import type { Logger } from 'pino'
+import type { Engine } from '../engine/engine.js'
+
+export interface TimerRunnerInit {
+  readonly engine: Pick<Engine, 'state' | 'routes' | 'input'>
+  readonly host: Pick<HostManager, 'timers' | 'call' | 'serving' | 'broken'>
+  /** Returns an error if the peer refuses commands at the moment. */
+  readonly refuseCommands: () => CallError | undefined
+  readonly wallMs: () => number
+  readonly log: Logger
+  /** Stops the runner. */
+  readonly signal: AbortSignal
+}
+
+/**
+ * The maximum interval between polls for due timers. Polling detects clock jumps. It also finds blocked timers whose version is being
+ * served again.
+ */
+const pollEveryMs = 1000
+/** The timeout for a command that a timer triggers. It matches the default timeout of client calls. */
+const commandMsMax = 10_000
+
+/**
+ * Runs the commands of due timers, one at a time. These commands are treated like client calls. They wait during a host switch, count in a
+ * version's health statistics, and are temporarily banned if they crash the host.
+ */
+export class TimerRunner {
+  readonly #init: TimerRunnerInit
+  #revisions: readonly number[] = []
+  #timeout: NodeJS.Timeout | undefined
+  #isRunning = false
+  #reports = 0
+
+  constructor(init: TimerRunnerInit) {
+    this.#init = init
+  }
+
+  /** Handles the host's report of which revisions (versions of the contract) have timers. */
+  changed(reported: readonly number[]): void {
+    if (this.#init.signal.aborted) return
+    if (reported.join() !== this.#revisions.join()) this.#init.engine.input({ fact: 'timers', revisions: reported })
+    this.#revisions = reported
+    this.#reports++
+    void this.#poll()
+  }
+
+  async #poll(): Promise<void> {
+    clearTimeout(this.#timeout)
+    if (this.#isRunning || this.#init.signal.aborted || this.#revisions.length === 0) return
+    this.#isRunning = true
+    const seen = this.#reports
+    const nextMs = await this.#runDue().catch((thrown: unknown) => {
+      // The host has exited or is being replaced. Timers are persistent, so the next poll finds them.
+      this.#init.log.debug({ err: thrown }, 'the host did not return its due timers')
+      return Infinity
+    })
+    this.#isRunning = false
+    const waitMs = this.#reports === seen ? Math.min(nextMs - this.#init.wallMs(), pollEveryMs) : 0
+    this.#timeout = setTimeout(() => void this.#poll(), Math.max(0, waitMs)).unref()
+  }
+
+  /** Runs the due timers, and returns the time at which the next timer is due. */
+  async #runDue(): Promise<number> {
+    const { host, engine } = this.#init
+    if (!host.serving || host.broken() !== undefined || this.#init.refuseCommands() !== undefined) return Infinity
+    const { due, nextMs } = await host
+      .timers()
+      .takeDue(this.#revisions.filter(each => routeOf(engine, each) !== undefined))
+    for (const timer of due) await this.#run(timer)
+    return nextMs
+  }
+
+  async #run({ name, method, caller, attempts, revision: asked }: TimerInfo): Promise<void> {
+    const { engine, signal, host, log } = this.#init
+    const route = routeOf(engine, asked)
+    if (route?.revision === undefined || signal.aborted) return
+    const { version, className, revision } = route
+    const header = { version, className, revision, method, caller, seq: 0, doneBelow: 0 }
+    try {
+      await host.call({ ...header, remainingMs: commandMsMax }, encodeValue(name), signal)
+    } catch (thrown) {
+      const level = thrown instanceof CallError && thrown.code === 'Failed' ? 'info' : 'warn'
+      log[level]({ timer: name, method, version, attempts }, `the command of a timer failed: ${messageOf(thrown)}`)
+    }
+  }
+}
+
+/** Returns the route for the timers of a revision, or undefined if the peer does not serve that revision now. */
+export function routeOf(
+  engine: Pick<Engine, 'routes'> & { readonly state: Pick<Engine['state'], 'log' | 'running'> },
+  revision: number
+): Route | undefined {
+  const { entries, served: range } = engine.routes()
+  const { log, running } = engine.state
+  const served = entries.filter(each => each.state === 'served')
+  if (revision === anyRevision) return served.find(each => each.version === running)
+  // A repair can keep the contract of a version that it supersedes, and still have another revision number.
+  const superseded = entries.find(each => each.version === revision && each.state === 'superseded')
+  const repair = superseded && range && findSameContract(log, superseded, range)
+  return served.find(each => each.revision === revision || each.version === repair?.version)
+}

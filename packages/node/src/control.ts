@@ -1,0 +1,54 @@
+/** The exports of `@instar/node/control`, for programs that control a running peer. Importing them does not load the peer itself. */
+export { fromBase64, toBase64 } from './operator/schema/base64.js'
+export { readControlAccess, type ControlAccess } from './operator/control/control-access.js'
+export type {
+  BundleState,
+  CallAnswer,
+  CallRequest,
+  CarriedAnnouncement,
+  CertificateAnswer,
+  ContractRequest,
+  DescribedContract,
+  DocumentVerdict,
+  Garbage,
+  GarbageReport,
+  HoldTarget,
+  NeighbourHeads,
+  PeerQuery,
+  Submission,
+  TrustDocuments
+} from './operator/schema/control-types.js'
+export type { RehearsalReport } from './engine/state-rehearsals.js'
+export type { PeerControl } from './operator/control/peer-control.js'
+export { isTimeZone } from './operator/schema/policy-schema.js'
+export type { PolicyRule, ShownRule } from './operator/settings/shown-policy.js'
+export type { QueuedCallTarget, ShownQueuedCall } from './operator/schema/outbox.js'
+export type { PolicyChange } from './operator/schema/policy.js'
+export {
+  configCharactersMax,
+  configNamePattern,
+  type ConfigChange,
+  type ConfigReport
+} from './operator/schema/service-config.js'
+export type { ShownTimer, TimerTarget } from './operator/schema/timers.js'
+export { tokenNamePattern, type NewToken, type ShownToken, type TokenRequest } from './calls/http/token-schema.js'
+export type { ControlEvent } from './operator/schema/events.js'
+export type {
+  CallCounts,
+  CertificateStatus,
+  HostStatus,
+  NeededVersion,
+  NeighbourStatus,
+  PeerCounts,
+  PeerPage,
+  PeerStatus,
+  TrustStatus,
+  VersionStatus
+} from './operator/schema/status.js'
+export type { FaultReason, GateName, GateReason, VersionReason, Why } from './operator/schema/why.js'
+export { auditTail, checkAudit, type AuditHead } from '@instar/network/store'
+export { createFirstIdentity } from './storage/first-peer.js'
+export { readGenesisSeed, writeGenesisSeed, type GenesisSeed, type SeedBundle } from './storage/genesis-seed.js'
+export { storeProgramFiles } from './storage/store-program-files.js'
+export { bundleFolderOf, bundlesFolderOf, stateFolderOf, isThere, toPathError } from '@instar/disk'
+export { instarVersion } from './version.js'

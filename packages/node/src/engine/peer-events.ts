@@ -1,0 +1,33 @@
+import { EventEmitter } from 'node:events'
+import type { Announcement, Effect } from '@instar/core'
+import type { Fault, StageDetail, StateRehearsalProgress } from '@instar/host'
+
+/**
+ * The events that a peer's components exchange. Using events avoids circular dependencies, so the components can be created in sequence.
+ */
+interface Events {
+  /** The core has decided on an action (an effect), which is carried out now. */
+  readonly effect: [effect: Effect]
+  readonly stateChanged: []
+  /** The status has changed for a reason other than a change in the core's state. */
+  readonly statusChanged: []
+  /** A new problem needs the operator's attention. The event describes the problem in one sentence. */
+  readonly problem: [sentence: string]
+  /** A second copy of this peer is running. The two copies must agree on which of them accepts commands. */
+  readonly copyAnswered: []
+  /** Another peer's announcement has arrived, or was restored at startup. */
+  readonly announcement: [statement: Announcement]
+  readonly hostBroken: []
+  /** A simulation object has failed because the database is damaged. */
+  readonly stateDamaged: [plan: number]
+  readonly fault: [fault: Omit<Fault, 'count' | 'lastWallMs'>]
+  /** The host reports which contract revisions have timers. */
+  readonly timers: [revisions: readonly number[]]
+  readonly stage: [version: number | undefined, detail: StageDetail]
+  /** Reports how long calls were paused during a host switch. */
+  readonly pause: [version: number | undefined, pauseMs: number]
+  readonly rehearsing: [version: number, progress: StateRehearsalProgress]
+  readonly stopRequested: []
+}
+
+export class PeerEvents extends EventEmitter<{ [Name in keyof Events]: [...Events[Name]] }> {}

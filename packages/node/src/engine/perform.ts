@@ -1,0 +1,248 @@
+import { readFile } from 'node:fs/promises'
+import {
+  defined,
+  messageOf,
+  type CodeRef,
+  type Effect,
+  type ErrorCode,
+  type Fact,
+  type HostPlan,
+  type InstarError,
+  type MachineFacts,
+  type Outcome,
+  type ProbeOutcome,
+  type ScheduleDecision,
+  type ScheduleInputs
+} from '@instar/core'
+import type { HostManager, RehearsalResult, StageDetail } from '@instar/host'
+import type { BundleExchange, FetchProgress, Announcements } from '@instar/network'
+import type { BundleStore } from '@instar/network/store'
+import type { Logger } from 'pino'
+import type { Cleaner } from '../storage/cleaner.js'
+import { evaluateSchedule } from './schedule/evaluate-schedule.js'
+import { ScheduleSandbox } from './schedule/sandbox.js'
+import { toOutcome, type StateRehearsals } from './state-rehearsals.js'
+
+export interface PerformInit {
+  readonly bundles: BundleStore
+  readonly exchange: BundleExchange
+  readonly providers: (bundle: string) => readonly string[]
+  readonly searchProviders: () => void
+  readonly host: HostManager
+  /** Measures the disk and memory of this machine. Never rejects. */
+  readonly measure: () => Promise<MachineFacts>
+  readonly rehearse: (plans: readonly HostPlan[], signal: AbortSignal) => Promise<RehearsalResult>
+  readonly cleaner: Cleaner
+  readonly compactJournal: () => void
+  readonly probe: (probe: Extract<Effect, { effect: 'probe' }>) => Promise<ProbeOutcome>
+  readonly stateRehearsals: Pick<StateRehearsals, 'run'>
+  readonly announcements: Pick<Announcements, 'announce' | 'forget'>
+  readonly input: (fact: Fact) => void
+  readonly log: Logger
+  readonly wallMs: () => number
+  readonly signal: AbortSignal
+  readonly onStage: (version: number | undefined, detail: StageDetail) => void
+  readonly onPause: (version: number | undefined, pauseMs: number) => void
+}
+
+/**
+ * Carries out the actions (effects) that the core has decided on (§11). Every action can safely be repeated. If the peer is stopping,
+ * results are dropped.
+ */
+export class Performer {
+  readonly #init: PerformInit
+  readonly #fetches = new Map<string, FetchProgress>()
+  /** The running actions that the core can cancel, by id. */
+  readonly #underWay = new Map<number, AbortController>()
+  readonly #sandbox = new ScheduleSandbox()
+
+  constructor(init: PerformInit) {
+    this.#init = init
+  }
+
+  get fetches(): ReadonlyMap<string, FetchProgress> {
+    return this.#fetches
+  }
+
+  /** Starts an action that the core has decided on. When it is finished, `input` gets its result. */
+  perform(effect: Effect): void {
+    this.#start(effect)?.catch((thrown: unknown) => {
+      // This error is a bug, because expected failures are reported as results. End the process, or the core would wait for the result for
+      // ever.
+      this.#init.log.fatal({ err: thrown, effect: effect.effect }, 'an effect failed because of a bug')
+      throw thrown
+    })
+  }
+
+  /** Returns undefined for an effect that has no result. */
+  #start(effect: Effect): Promise<void> | undefined {
+    const { probe, compactJournal, cleaner, announcements } = this.#init
+    switch (effect.effect) {
+      case 'fetchBundle':
+        return this.#fetchBundle(effect.id, effect.bundle)
+      case 'preflight':
+        return this.#preflight(effect.id, effect.code)
+      case 'rehearse':
+        return this.#cancellable(effect.id, cancelled => this.#rehearse(effect.id, effect.plans, cancelled))
+      case 'rehearseState':
+        return this.#cancellable(effect.id, cancelled => this.#rehearseState(effect, cancelled))
+      case 'switchHost':
+        return this.#cancellable(effect.id, cancelled => this.#switchHost(effect, cancelled))
+      case 'cancelSwitch':
+      case 'cancelRehearsal':
+        this.#underWay.get(effect.id)?.abort()
+        return undefined
+      case 'evaluateSchedule':
+        return evaluateSchedule(effect.schedule.strategy, effect.inputs, this.#decide).then(outcome =>
+          this.#done(effect.id, outcome)
+        )
+      case 'probe':
+        return probe(effect).then(outcome => this.#done(effect.id, outcome))
+      case 'clean':
+        compactJournal()
+        return cleaner.clean(effect).then(() => this.#done(effect.id, { of: 'clean', ok: true }))
+      case 'announce':
+        announcements.announce(effect.content)
+        return undefined
+      case 'forgetPeers':
+        void announcements.forget(effect.peers)
+        return undefined
+      case 'persist':
+      case 'wake':
+        // The engine performs these effects itself.
+        return undefined
+    }
+  }
+
+  #done(id: number, outcome: Outcome): void {
+    if (!this.#init.signal.aborted) this.#init.input({ fact: 'done', id, outcome })
+  }
+
+  async #cancellable<T>(id: number, work: (cancelled: AbortSignal) => Promise<T>): Promise<T> {
+    const cancel = new AbortController()
+    this.#underWay.set(id, cancel)
+    return work(cancel.signal).finally(() => this.#underWay.delete(id))
+  }
+
+  async #fetchBundle(id: number, bundle: string): Promise<void> {
+    const { cleaner, bundles, exchange, providers, searchProviders, signal, log } = this.#init
+    cleaner.wanted(bundle)
+    if (bundles.has(bundle)) {
+      this.#done(id, { of: 'fetchBundle', ok: true })
+      return
+    }
+    try {
+      await exchange.fetch(bundle, {
+        providers: () => providers(bundle),
+        search: searchProviders,
+        signal,
+        onProgress: progress => this.#fetches.set(bundle, progress),
+        onLiar: (peer, detail) => log.warn({ peer, bundle, detail }, 'a peer sent bytes that are not the bundle')
+      })
+      this.#done(id, { of: 'fetchBundle', ok: true })
+    } catch (thrown) {
+      this.#done(id, { of: 'fetchBundle', ok: false, cause: messageOf(thrown), transient: true })
+    } finally {
+      this.#fetches.delete(bundle)
+    }
+  }
+
+  async #preflight(id: number, code: readonly CodeRef[]): Promise<void> {
+    for (const ref of code) {
+      // If a bundle is damaged, the store moves it aside and reports it as lost. The core then fetches it again.
+      await this.#init.bundles
+        .modulePath(ref)
+        .catch((thrown: unknown) => this.#init.log.warn({ err: thrown }, 'a bundle is damaged'))
+    }
+    this.#done(id, { of: 'preflight', ok: true, facts: await this.#init.measure() })
+  }
+
+  async #rehearse(id: number, plans: readonly HostPlan[], cancelled: AbortSignal): Promise<void> {
+    const result = await this.#init.rehearse(plans, AbortSignal.any([this.#init.signal, cancelled]))
+    if (cancelled.aborted) return
+    if (result.ok) {
+      this.#done(id, { of: 'rehearse', ok: true })
+      return
+    }
+    const { error } = result
+    this.#done(id, { of: 'rehearse', ok: false, ...failureOf(error) })
+  }
+
+  async #rehearseState(
+    { id, version, plan, back, roundTrip }: Extract<Effect, { effect: 'rehearseState' }>,
+    cancelled: AbortSignal
+  ): Promise<void> {
+    const result = await this.#init.stateRehearsals.run(
+      version,
+      { plan, ...defined({ back, roundTrip }) },
+      AbortSignal.any([this.#init.signal, cancelled])
+    )
+    if (!cancelled.aborted) this.#done(id, toOutcome(result, this.#init.wallMs()))
+  }
+
+  async #switchHost(
+    { id, plan, version }: Extract<Effect, { effect: 'switchHost' }>,
+    cancelled: AbortSignal
+  ): Promise<void> {
+    const { host, onStage, onPause, signal, input, log } = this.#init
+    const result = await host.switchHost(plan, {
+      // A stopping peer does not cancel the switch here, because `HostManager.stop` does so.
+      signal: cancelled,
+      onStage: (stage, detail) => {
+        onStage(version, detail)
+        if (!signal.aborted) input({ fact: 'switchStage', id, stage })
+      }
+    })
+    onPause(version, result.timings.pauseMs)
+    if (result.ok) {
+      const building = [...result.building.keys()]
+      this.#done(id, { of: 'switchHost', ok: true, stateVersion: result.meta.current, building })
+      // Report the old states after the switch result, because measuring their sizes is slow.
+      const states = await host.keepStates('all')
+      if (states !== undefined && !signal.aborted) input({ fact: 'oldStates', states })
+      return
+    }
+    log.warn({ plan: plan.plan, stage: result.stage, err: result.error }, 'the host could not be switched')
+    const { error, stage, restored } = result
+    const stateVersion = result.stateVersion ?? result.meta?.current
+    this.#done(id, { of: 'switchHost', ok: false, stage, restored, stateVersion, ...failureOf(error) })
+  }
+
+  readonly #decide = async (code: CodeRef, inputs: ScheduleInputs): Promise<ScheduleDecision> =>
+    this.#sandbox.decide(await readFile(await this.#init.bundles.modulePath(code), 'utf8'), inputs)
+}
+
+/** Returns the version whose transform failed, if the error specifies it. */
+function stepOf({ detail }: InstarError): { readonly step?: number } {
+  const { step } = detail
+  return typeof step === 'number' ? { step } : {}
+}
+
+/**
+ * Errors that are not the new version's fault, so this peer does not warn other peers. Some errors go away by themselves: damaged bundles
+ * are fetched again, and disk space may free up. This peer's operator must fix the rest.
+ */
+const transient: ReadonlySet<ErrorCode> = new Set([
+  'DiskFull',
+  'Stopped',
+  'BundleUnavailable',
+  'ProcessNotStarted',
+  'StateDamaged',
+  'DataDirectoryDamaged',
+  'DataDirectoryInUse',
+  'AccessDenied',
+  'ConfigNeeded'
+])
+
+/** Describes a failed rehearsal or switch for the core. */
+function failureOf(error: InstarError) {
+  const { code, message, detail } = error
+  const wasKilled = /^SIG(KILL|TERM)/.test(String(detail['how']))
+  return {
+    cause: message,
+    wasKilled,
+    transient: transient.has(code),
+    needsConfig: code === 'ConfigNeeded',
+    ...stepOf(error)
+  }
+}

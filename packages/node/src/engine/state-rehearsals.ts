@@ -1,0 +1,152 @@
+import {
+  haltOrForkOf,
+  defined,
+  InstarError,
+  nextVersion,
+  rehearsalPlan,
+  type PeerState,
+  type RehearsedPlans,
+  type RehearsalOutcome
+} from '@instar/core'
+import type { StateRehearsalProgress, StateRehearsalResult, StateRehearsalReport } from '@instar/host'
+import { assertKnown } from './operator-commands.js'
+import type { Engine } from './engine.js'
+import { readNow, wallMs } from '../clock.js'
+
+type Plans = Pick<RehearsedPlans, 'plan' | 'back' | 'roundTrip'>
+
+export interface StateRehearsalsInit {
+  readonly rehearse: (
+    plans: Plans,
+    signal: AbortSignal,
+    onProgress: (progress: StateRehearsalProgress) => void
+  ) => Promise<StateRehearsalResult>
+  readonly onProgress: (version: number, progress: StateRehearsalProgress) => void
+}
+
+interface UnderWay {
+  readonly version: number
+  /** Identifies the upgrade. The version number is not enough, because two descriptors can share a number after a fork. */
+  readonly chainId: string
+  readonly cancel: AbortController
+  readonly result: Promise<StateRehearsalResult>
+  waiting: number
+  progress: StateRehearsalProgress | undefined
+}
+
+/** Tries upgrades on a copy of the state, one at a time. Several callers can wait for the same rehearsal. */
+export class StateRehearsals {
+  readonly #init: StateRehearsalsInit
+  #underWay: UnderWay | undefined
+
+  constructor(init: StateRehearsalsInit) {
+    this.#init = init
+  }
+
+  /**
+   * Starts a rehearsal, or joins a running rehearsal of the same upgrade. Never rejects.
+   *
+   * @param signal - aborts when this caller no longer needs the result. The rehearsal is cancelled once all callers have aborted.
+   */
+  async run(version: number, plans: Plans, signal: AbortSignal): Promise<StateRehearsalResult> {
+    const other = this.#underWay
+    if (other !== undefined && (other.chainId !== plans.plan.object.chainId || other.cancel.signal.aborted))
+      return notNow(`The upgrade to version ${other.version} is being rehearsed: try again when that has ended.`)
+    const mine = other ?? this.#begin(version, plans)
+    mine.waiting++
+    const gone = Promise.withResolvers<StateRehearsalResult>()
+    const leave = (): void => {
+      if (--mine.waiting === 0) mine.cancel.abort()
+      gone.resolve(notNow(`The rehearsal of version ${version} was cancelled.`))
+    }
+    if (signal.aborted) leave()
+    else signal.addEventListener('abort', leave, { once: true })
+    try {
+      return await Promise.race([mine.result, gone.promise])
+    } finally {
+      signal.removeEventListener('abort', leave)
+    }
+  }
+
+  get underWay(): { readonly version: number; readonly progress: StateRehearsalProgress | undefined } | undefined {
+    return this.#underWay
+  }
+
+  /** Cancels the running rehearsal if `isUnwanted` is true for its version. */
+  end(isUnwanted: (version: number) => boolean): void {
+    if (this.#underWay !== undefined && isUnwanted(this.#underWay.version)) this.#underWay.cancel.abort()
+  }
+
+  async stop(): Promise<void> {
+    this.#underWay?.cancel.abort()
+    await this.#underWay?.result
+  }
+
+  #begin(version: number, plans: Plans): UnderWay {
+    const cancel = new AbortController()
+    const result = this.#init
+      .rehearse(plans, cancel.signal, progress => {
+        begun.progress = progress
+        this.#init.onProgress(version, progress)
+      })
+      .finally(() => {
+        if (this.#underWay === begun) this.#underWay = undefined
+      })
+    const begun: UnderWay = {
+      version,
+      chainId: plans.plan.object.chainId,
+      cancel,
+      result,
+      waiting: 0,
+      progress: undefined
+    }
+    this.#underWay = begun
+    return begun
+  }
+}
+
+/**
+ * Runs a rehearsal for the operator. @throws InstarError `UnknownVersion`, `BadInput` if no upgrade can be tried now, or the error of the
+ * rehearsal
+ */
+export async function rehearseForOperator(
+  { engine, stateRehearsals }: { readonly engine: Engine; readonly stateRehearsals: StateRehearsals },
+  asked: number | undefined,
+  signal: AbortSignal
+): Promise<RehearsalReport> {
+  const version = asked ?? nextVersion(engine.state)
+  if (version === undefined) throw new InstarError('BadInput', 'No version is known that this peer could upgrade to.')
+  assertKnown(engine, version)
+  const plan = rehearsalPlan(engine.state, version, readNow())
+  if ('refused' in plan)
+    throw new InstarError('BadInput', `The upgrade to version ${version} cannot be rehearsed now: ${plan.refused}.`)
+  const result = await stateRehearsals.run(version, plan, signal)
+  engine.input({ fact: 'stateRehearsed', version, outcome: toOutcome(result, wallMs()) })
+  if (!result.ok) throw result.error
+  return { version, ...result.report }
+}
+
+/** Whether this peer is forbidden to run a version's code, for example because the version is halted (§4, R20). */
+export function isStopped(state: Readonly<PeerState>, version: number): boolean {
+  return haltOrForkOf(state, version) !== undefined || state.versions.get(version)?.phase === 'superseded'
+}
+
+/** Converts the result of a rehearsal to the form that the core expects. */
+export function toOutcome(result: StateRehearsalResult, wallMs: number): RehearsalOutcome {
+  if (!result.ok) return { of: 'rehearseState', ok: false, cause: result.error.message, transient: result.transient }
+  const { stateVersion, pauseMs, transformMs, entries, files, bytesBefore, bytesAfter, diskBytes } = result.report
+  const rounded = { pauseMs: Math.ceil(pauseMs), transformMs: Math.ceil(transformMs) }
+  const rehearsed = { stateVersion, atMs: wallMs, ...rounded, entries, files, bytesBefore, bytesAfter, diskBytes }
+  return {
+    of: 'rehearseState',
+    ok: true,
+    rehearsed: { ...rehearsed, ...defined({ roundTrip: result.report.roundTrip, skipped: result.report.skipped }) }
+  }
+}
+
+function notNow(sentence: string): StateRehearsalResult {
+  return { ok: false, error: new InstarError('Stopped', sentence), transient: true }
+}
+
+/** The result of a rehearsal. */
+export type RehearsalReport = StateRehearsalReport & { readonly version: number }

@@ -1,0 +1,35 @@
+import type { Announcement, Verdict } from '@instar/core'
+import type { Announcements } from '@instar/network'
+import type { CarriedAnnouncement, DocumentVerdict } from '../schema/control-types.js'
+import { toDocumentVerdict } from './trust-documents.js'
+
+/**
+ * The maximum number of announcements in an export. A sample is enough: the importing peer needs commit reports from only half of a class's
+ * peers to treat a version as committed (§14).
+ */
+export const carriedAnnouncementsMax = 1000
+
+/** Selects the announcements to export: first this peer's own, then the announcements that it would relay to neighbours. */
+export function announcementsToCarry(
+  { own, passedOn }: { readonly own: Uint8Array | undefined; readonly passedOn: ReturnType<Announcements['passedOn']> },
+  nowMs: number
+): readonly CarriedAnnouncement[] {
+  const others = passedOn.map(({ envelope, receivedAtMs }) => ({
+    envelope,
+    ageMs: Math.max(0, Math.floor(nowMs - receivedAtMs))
+  }))
+  return [...(own === undefined ? [] : [{ envelope: own, ageMs: 0 }]), ...others].slice(0, carriedAnnouncementsMax)
+}
+
+/** Submits announcements one after the other. Returns whether each one was accepted. */
+export async function submitAnnouncements(
+  submit: (envelope: Uint8Array, ageMs: number) => Promise<Verdict<Announcement>>,
+  announcements: readonly CarriedAnnouncement[]
+): Promise<readonly DocumentVerdict[]> {
+  const verdicts: DocumentVerdict[] = []
+  for (const [i, { envelope, ageMs }] of announcements.entries()) {
+    const verdict = await submit(envelope, ageMs)
+    verdicts.push(toDocumentVerdict(verdict, ({ peer }) => `announcement of ${peer}`, `announcement ${i + 1}`))
+  }
+  return verdicts
+}

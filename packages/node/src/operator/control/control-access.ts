@@ -1,0 +1,44 @@
+import { randomBytes } from 'node:crypto'
+import { readFile, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { onDisk, replaceFile } from '@instar/disk'
+import { findControlSocket } from './control-socket.js'
+
+/** The address and the secret of a peer's control API. */
+export interface ControlAccess {
+  readonly socketPath: string
+  /** The value of the `Authorization` header for each request. Keep it secret: do not write it on a command line or into a log. */
+  readonly authorization: string
+}
+
+/**
+ * The file contains the whole header line, so that `curl --header @control.auth` can send the secret without exposing it on the command
+ * line.
+ */
+const secretName = 'control.auth'
+const headerName = 'Authorization: '
+
+/**
+ * Reads the address and the secret of the control API from a data directory, even if the peer is not running.
+ *
+ * @throws Error `ENOENT` if the directory has no secret because no peer runs there, `EACCES` if the peer belongs to another user
+ */
+export async function readControlAccess(dataDirectory: string): Promise<ControlAccess> {
+  const header = await readFile(join(dataDirectory, secretName), 'utf8')
+  return { socketPath: await findControlSocket(dataDirectory), authorization: header.slice(headerName.length).trim() }
+}
+
+/** Creates a new secret, in the form of an `Authorization` header. */
+export function createAuthorization(): string {
+  return `Bearer ${randomBytes(32).toString('base64url')}`
+}
+
+/** Writes the secret into the data directory. @throws InstarError `DiskFull` */
+export async function writeAuthorization(dataDirectory: string, authorization: string): Promise<void> {
+  const path = join(dataDirectory, secretName)
+  await onDisk(path, () => replaceFile(path, Buffer.from(`${headerName}${authorization}\n`), 0o600))
+}
+
+export async function removeAuthorization(dataDirectory: string): Promise<void> {
+  await rm(join(dataDirectory, secretName), { force: true })
+}

@@ -1,0 +1,123 @@
+import type { ServerResponse } from 'node:http'
+import { InstarError } from '@instar/core'
+import { fastify, type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify'
+import type { Logger } from 'pino'
+import type { z } from 'zod'
+import { metricsType } from '../metrics/metrics-server.js'
+import { answer, toErrorAnswer } from './error-answer.js'
+import { streamEvents, type EventStream } from './event-stream.js'
+import { toOpenApi } from './openapi.js'
+import type { PeerControl } from './peer-control.js'
+import type { Route } from './route.js'
+import { routes } from './routes/table.js'
+import { components } from '../schema/components.js'
+
+/** The maximum size of a request body. It is large enough for all root and targets documents at their maximum size, in base64. */
+const bodyBytesMax = 8 * 1024 * 1024
+const readersMax = 64
+
+/** Routes check their input with zod. Without this option, Fastify would load its own large schema compilers at every start. */
+const schemaController = { compilersFactory: { buildValidator: noCompiler, buildSerializer: noCompiler } }
+
+function noCompiler(): never {
+  throw new Error('routes of the control API have no Fastify schemas')
+}
+
+export interface ControlAppInit {
+  readonly control: PeerControl
+  readonly instar: string
+  readonly log: Logger
+  /** Returns the wall clock in milliseconds since 1970. */
+  readonly now: () => number
+}
+
+/** The sets of long-lived HTTP responses. A response is removed from its set when its connection closes. */
+interface OpenAnswers {
+  readonly streams: Set<EventStream>
+  readonly untilEnded: Set<ServerResponse>
+}
+
+/** Creates the HTTP server of the control API. */
+export function createControlApp(init: ControlAppInit, { streams, untilEnded }: OpenAnswers): FastifyInstance {
+  const app = fastify({ logger: false, bodyLimit: bodyBytesMax, requestTimeout: 0, schemaController })
+  app.addContentTypeParser('application/octet-stream', (_request, payload, done) => done(null, payload))
+  for (const route of routes) register(app, route, init.control, untilEnded)
+
+  app.get('/openapi.json', () => toOpenApi(routes, init.instar))
+  app.get('/metrics', async (_request, reply) => reply.type(metricsType).send(await init.control.metrics()))
+  app.get('/v1/events', (_request, reply) => {
+    if (streams.size >= readersMax)
+      throw new InstarError(
+        'BadInput',
+        `More than ${readersMax} programs read the events of this peer: end one of them first.`
+      )
+    reply.hijack()
+    const stream = streamEvents(init.control, reply.raw, init.now)
+    streams.add(stream)
+    reply.raw.on('close', () => streams.delete(stream))
+  })
+
+  app.setErrorHandler((error, request, reply) => {
+    const { status, body } = toErrorAnswer(error)
+    if (body.error.code === 'Internal') init.log.error({ err: error, route: request.url }, 'control call failed')
+    return reply.status(status).send(body)
+  })
+  app.setNotFoundHandler((request, reply) => {
+    const message = `${request.method} ${request.url} is not part of this API; GET /openapi.json describes it.`
+    const { status, body } = answer(404, 'BadInput', message, {})
+    return reply.status(status).send(body)
+  })
+  return app
+}
+
+function register(
+  app: FastifyInstance,
+  route: Route,
+  control: PeerControl,
+  untilEnded: OpenAnswers['untilEnded']
+): void {
+  app.route({
+    method: route.method,
+    url: route.path.replaceAll(/\{(\w+)\}/g, ':$1'),
+    handler: async (request, reply) => {
+      const given = await route.handle(control, {
+        params: route.params && parse(route.params, request.params, 'path'),
+        query: route.query && parse(route.query, request.query, 'query'),
+        body: bodyOf(route, request),
+        signal: signalOf(reply)
+      })
+      if (route.untilEnded !== true) return given
+      reply.hijack()
+      const { raw } = reply
+      untilEnded.add(raw)
+      raw.on('close', () => untilEnded.delete(raw))
+      // Send neither a content length nor chunked encoding. The response then lasts until this process exits and the connection closes.
+      raw.removeHeader('transfer-encoding')
+      raw.writeHead(200, { 'content-type': 'application/json; charset=utf-8', connection: 'close' })
+      raw.write(JSON.stringify(given))
+      return undefined
+    }
+  })
+}
+
+function bodyOf(route: Route, request: FastifyRequest): unknown {
+  if (route.body === undefined) return undefined
+  if (route.body !== 'bytes') return parse(components[route.body], request.body, 'body')
+  if (request.headers['content-type'] === 'application/octet-stream') return request.body
+  throw new InstarError('BadInput', 'The body must be sent as application/octet-stream.')
+}
+
+function parse(schema: z.ZodType, value: unknown, part: string): unknown {
+  const parsed = schema.safeParse(value)
+  if (parsed.success) return parsed.data
+  const flaws = parsed.error.issues.map(({ path, message }) => `${[part, ...path].join('.')}: ${message}`)
+  throw new InstarError('BadInput', `The request is not valid: ${flaws.slice(0, 3).join('; ')}.`)
+}
+
+function signalOf(reply: FastifyReply): AbortSignal {
+  const controller = new AbortController()
+  reply.raw.once('close', () => {
+    if (!reply.raw.writableFinished) controller.abort()
+  })
+  return controller.signal
+}

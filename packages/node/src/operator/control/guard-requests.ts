@@ -1,0 +1,40 @@
+import { timingSafeEqual } from 'node:crypto'
+import type { FastifyInstance } from 'fastify'
+import { boundConnections } from '../../calls/http/bound-connections.js'
+import { answer } from './error-answer.js'
+import { crossSiteReason } from '../../calls/http/cross-site-request.js'
+
+const unauthorizedMax = 64
+
+/**
+ * Allows only the operator to use the control API. Two kinds of requests are refused before their body is read:
+ *
+ * - Requests without the secret. Any process of the same user can open the socket, including a host process that runs an author's code.
+ * - Requests from web pages of other sites. These are refused even with the secret, because a proxy may have added the secret.
+ */
+export function guardRequests(app: FastifyInstance, authorization: string): void {
+  const unauthorized = boundConnections(app.server, unauthorizedMax)
+  const expected = Buffer.from(authorization)
+  const isOperator = (given = ''): boolean => {
+    const bytes = Buffer.from(given)
+    return bytes.byteLength === expected.byteLength && timingSafeEqual(bytes, expected)
+  }
+
+  app.addHook('onRequest', async ({ raw }, reply) => {
+    const foreign = crossSiteReason(raw.headers)
+    if (foreign === undefined && isOperator(raw.headers.authorization)) {
+      unauthorized.delete(raw.socket)
+      return undefined
+    }
+    const { status, body } =
+      foreign === undefined
+        ? answer(
+            401,
+            'AccessDenied',
+            'The control API is for the operator of this peer: send the header from the file control.auth in its data directory.',
+            {}
+          )
+        : answer(403, 'AccessDenied', `The control API refuses this request: ${foreign}.`, {})
+    return reply.status(status).header('connection', 'close').send(body)
+  })
+}

@@ -1,0 +1,81 @@
+import { CallError, InstarError, isAdmitted, type Json } from '@instar/core'
+import type { Overlay } from '@instar/network'
+import { callWithValues, contractMethod, parseServedContract } from '@instar/simulator-runtime/codec'
+import type { CallAnswer, CallRequest, ContractRequest, DescribedContract } from '../schema/control-types.js'
+import type { Engine } from '../../engine/engine.js'
+import type { Rpc } from '../../calls/rpc/rpc.js'
+import { monoMs, readNow } from '../../clock.js'
+import { toJsonText } from '../../calls/http/reply.js'
+
+export interface OperatorCallInit {
+  readonly engine: Engine
+  readonly overlay: Pick<Overlay, 'peerId'>
+  readonly rpc: Rpc
+}
+
+/** Calls a service method on the operator's behalf, with the usual retry rules (§12). @throws CallError, InstarError BadInput */
+export async function callForOperator(
+  init: OperatorCallInit,
+  request: CallRequest,
+  signal: AbortSignal
+): Promise<CallAnswer> {
+  const { value, ...answer } = await ask(init, request, signal)
+  return { ...answer, result: JSON.parse(toJsonText(value)) as Json }
+}
+
+/** Asks a peer for the contract (the methods) of a version. @throws CallError, InstarError BadInput */
+export async function describeForOperator(
+  init: OperatorCallInit,
+  request: ContractRequest,
+  signal: AbortSignal
+): Promise<DescribedContract> {
+  const { value, peer } = await ask(init, { ...request, method: contractMethod, args: [] }, signal)
+  const contract = parseServedContract(value)
+  if (contract !== undefined) return { ...contract, peer }
+  throw new CallError('OutOfContract', { message: `${peer} returned a contract that is not valid` })
+}
+
+async function ask(
+  { engine, overlay, rpc }: OperatorCallInit,
+  request: CallRequest,
+  signal: AbortSignal
+): Promise<Omit<CallAnswer, 'result'> & { readonly value: unknown }> {
+  const peer =
+    request.peer ?? (request.class === undefined ? overlay.peerId : anyPeerOf(engine, overlay.peerId, request.class))
+  const version = request.version ?? engine.state.running
+  if (version === 0)
+    throw new CallError('NotYet', {
+      message: 'This peer has not joined the network yet, so it runs no version: wait, or name a version to call',
+      retryAfterMs: 1000
+    })
+  const className = request.class ?? (await classOf({ engine, rpc }, peer, version, signal))
+  const startedMs = monoMs()
+  const { method, timeoutMs: remainingMs } = request
+  const value = await callWithValues(`${className}.${method}`, request.args, args =>
+    rpc.call({ peer, className, version, method, args, remainingMs, hops: 0, trail: '', signal })
+  )
+  return { value, peer, version, durationMs: monoMs() - startedMs }
+}
+
+/** Returns the id of a peer that runs this class. Prefers this peer. @throws InstarError BadInput */
+function anyPeerOf(engine: Engine, self: string, className: string): string {
+  if (engine.routes().entries.some(entry => entry.state === 'served' && entry.className === className)) return self
+  for (const entry of engine.state.roster.values()) {
+    if (isAdmitted(engine.state, entry, readNow()) && entry.announcement.class === className)
+      return entry.announcement.peer
+  }
+  throw new InstarError('BadInput', `No known peer runs the class ${className}.`)
+}
+
+async function classOf(
+  { engine, rpc }: Pick<OperatorCallInit, 'engine' | 'rpc'>,
+  peer: string,
+  version: number,
+  signal: AbortSignal
+): Promise<string> {
+  const here = engine.routes().entries.find(entry => entry.version === version)
+  if (here !== undefined) return here.className
+  const hello = await rpc.helloOf(peer, { signal })
+  if (hello.class !== undefined) return hello.class
+  throw new CallError('NotYet', { message: `${peer} has not joined the network yet`, retryAfterMs: 1000 })
+}

@@ -1,0 +1,328 @@
+import { encodeTicket } from '@instar/core'
+import type { FaultRecord } from '@instar/host'
+import {
+  type AdmissionService,
+  toAdmission,
+  type Announcements,
+  type Overlay,
+  type Sync,
+  type TrustService,
+  catchUp
+} from '@instar/network'
+import type { BundleStore } from '@instar/network/store'
+import { certificateStatus } from '../status/admission-status.js'
+import type { GarbageCollection } from './collect-garbage.js'
+import { readNow, wallMs } from '../../clock.js'
+import type { Tokens } from '../../calls/http/tokens.js'
+import type { PeerMetrics } from '../metrics/peer-metrics.js'
+import { tailOf } from './log.js'
+import type { PeerConfiguration } from '../settings/options.js'
+import { rehearseForOperator, type StateRehearsals, type RehearsalReport } from '../../engine/state-rehearsals.js'
+import { toOverrides } from '../schema/policy-schema.js'
+import { assertMayGoNow, shownPolicy, type ShownRule } from '../settings/shown-policy.js'
+import type { Rpc } from '../../calls/rpc/rpc.js'
+import { ConfigControl, type ConfigControlInit } from '../settings/config-control.js'
+import { pageOfPeers } from '../status/known-peers.js'
+import type { StatusReporter } from '../status/status-reporter.js'
+import { whyOf } from '../status/why.js'
+import { toShownQueuedCall } from '../status/outbox-status.js'
+import { toShownTimer } from '../status/timer-status.js'
+import { BundleUpload } from './bundle-upload.js'
+import { announcementsToCarry, submitAnnouncements } from './carried-announcements.js'
+import type {
+  BundleState,
+  CallAnswer,
+  CallRequest,
+  CarriedAnnouncement,
+  CertificateAnswer,
+  ContractRequest,
+  DescribedContract,
+  DocumentVerdict,
+  GarbageReport,
+  HoldTarget,
+  NeighbourHeads,
+  PeerQuery,
+  Submission,
+  TrustDocuments
+} from '../schema/control-types.js'
+import { callForOperator, describeForOperator } from './operator-call.js'
+import { assertCanRollBack, operate } from '../../engine/operator-commands.js'
+import type { ControlEvent } from '../schema/events.js'
+import type { PolicyChange } from '../schema/policy.js'
+import type { ConfigChange, ConfigReport } from '../schema/service-config.js'
+import type { PeerPage, PeerStatus } from '../schema/status.js'
+import type { QueuedCallTarget, ShownQueuedCall } from '../schema/outbox.js'
+import type { ShownTimer, TimerTarget } from '../schema/timers.js'
+import type { Why } from '../schema/why.js'
+import { submitAll, trustDocumentsOf } from './trust-documents.js'
+
+export interface PeerControllerInit extends ConfigControlInit {
+  readonly config: PeerConfiguration
+  readonly logPath: string
+  readonly reporter: StatusReporter
+  readonly tokens: Tokens
+  readonly trust: TrustService
+  readonly admission: AdmissionService
+  readonly overlay: Overlay
+  readonly announcements: Announcements
+  readonly sync: Sync
+  readonly rpc: Rpc
+  readonly bundles: BundleStore
+  readonly stateRehearsals: StateRehearsals
+  readonly garbage: GarbageCollection
+  readonly faultRecord: FaultRecord
+  readonly metrics: PeerMetrics
+}
+
+/** The public members of {@link PeerController}. The control server takes this type, so that tests can give it a fake. */
+export type PeerControl = Pick<PeerController, keyof PeerController>
+
+/**
+ * The operations that other processes can use through a peer's control API. The peer implements them, and {@link ControlServer} serves them
+ * over HTTP.
+ *
+ * Operations throw `InstarError`. Only `call` and `contract` can also throw `CallError`. The API client receives the thrown error. Each
+ * `signal` aborts when the client disconnects.
+ */
+export class PeerController {
+  /** The bearer tokens of the HTTP listener. `create` (name taken) and `revoke` (name unknown) can throw InstarError `BadInput`. */
+  readonly tokens: Pick<Tokens, 'list' | 'create' | 'revoke'>
+  readonly #init: PeerControllerInit
+  readonly #serviceConfig: ConfigControl
+  readonly #upload: BundleUpload
+
+  constructor(init: PeerControllerInit) {
+    this.tokens = init.tokens
+    this.#init = init
+    this.#serviceConfig = new ConfigControl(init)
+    this.#upload = new BundleUpload(init.bundles)
+  }
+
+  /** Returns the peer's status. To stay small in a large network, the status lists only the most important other peers. */
+  status(): PeerStatus {
+    return this.#init.reporter.status()
+  }
+
+  peers(query: PeerQuery): PeerPage {
+    const { engine, overlay } = this.#init
+    return pageOfPeers(engine.state, overlay.contacts(), readNow(), query)
+  }
+
+  /** Explains what this peer or another one is waiting for. @throws InstarError `BadInput` for an unknown peer */
+  why(peer: string | undefined, limit: number): Why {
+    const { engine, faultRecord, admission } = this.#init
+    const now = readNow()
+    const why = whyOf(engine.state, now, faultRecord.list(), admission.ownAdmission(), { peer, limit })
+    const { output } = faultRecord
+    return why.self && output !== undefined && output.version >= engine.state.running ? { ...why, output } : why
+  }
+
+  /**
+   * Approves this peer's upgrade to a version. The schedule `manual` waits for this approval. With `now`, the peer skips its schedule. All
+   * other conditions still apply: for example, the version must be healthy at other peers (§1).
+   *
+   * @throws InstarError `BadInput` if `now` is set and the version is on hold or above the highest allowed version
+   */
+  async approve(version: number, { now = false }: { readonly now?: boolean } = {}): Promise<void> {
+    if (now) assertMayGoNow(this.#init.engine.state, version)
+    await operate(this.#init.engine, now ? 'goNow' : 'approve', version)
+  }
+
+  /** Blocks this peer's upgrade to one version or to all versions, even after the deadline. Resolves when the hold is stored. */
+  hold(target: HoldTarget): Promise<void> {
+    return operate(this.#init.engine, 'hold', target === 'all' ? undefined : target)
+  }
+
+  /**
+   * Ends an operator's hold on upgrades, and retries versions that failed at this peer. Also restarts a host process that was left stopped
+   * after too many crashes.
+   */
+  async resume(target: HoldTarget): Promise<void> {
+    const { engine, announcements } = this.#init
+    if (target === 'all') await announcements.chooseThisCopy()
+    const { host, running } = engine.state
+    if (host.keptDown !== undefined && (target === 'all' || target === running)) engine.input({ fact: 'restartHost' })
+    await operate(engine, 'resume', target === 'all' ? undefined : target)
+  }
+
+  policy(): readonly ShownRule[] {
+    return shownPolicy(this.#init.engine.state, this.#init.config.policy)
+  }
+
+  /** Changes rules of the operator's policy. Resolves when the change is stored. */
+  async changePolicy({ set = {}, unset = [] }: PolicyChange): Promise<readonly ShownRule[]> {
+    this.#init.engine.input({ fact: 'policy', set: toOverrides(set), unset })
+    await this.#init.engine.kept()
+    return this.policy()
+  }
+
+  /** Lists the names of the service's configuration values. */
+  config(): ConfigReport {
+    return this.#serviceConfig.report()
+  }
+
+  /**
+   * Changes the service's configuration, and waits up to 20 seconds until a host process runs with the new values.
+   *
+   * @throws InstarError `BadInput` if the running code refuses the values. The configuration stays unchanged.
+   */
+  changeConfig(change: ConfigChange): Promise<ConfigReport> {
+    return this.#serviceConfig.change(change)
+  }
+
+  /** Lists the next timers of the object. @throws InstarError `Stopped` if no host is running */
+  async timers(countMax: number): Promise<ShownTimer[]> {
+    return (await this.#init.host.timers().list(countMax)).map(toShownTimer)
+  }
+
+  /** Removes timers, and returns their number. @throws InstarError `Stopped` if no host is running */
+  async clearTimers(target: TimerTarget): Promise<number> {
+    const { host, log, reporter } = this.#init
+    const cleared = await host.timers().clear('name' in target ? target : { revision: target.version })
+    log.info({ target, cleared }, 'the operator has cleared timers')
+    reporter.refreshHostStats()
+    return cleared
+  }
+
+  /** Lists the oldest calls in the outbox, optionally those to one receiver. @throws InstarError `Stopped` if no host is running */
+  async queuedCalls(countMax: number, peer?: string): Promise<ShownQueuedCall[]> {
+    return (await this.#init.host.outbox().list({ countMax, peer })).map(toShownQueuedCall)
+  }
+
+  /** Removes calls from the outbox, and returns them. @throws InstarError `Stopped` if no host is running */
+  async clearQueuedCalls(target: QueuedCallTarget): Promise<ShownQueuedCall[]> {
+    const cleared = await this.#init.host.outbox().clear(target)
+    this.#init.reporter.refreshHostStats()
+    return cleared.map(toShownQueuedCall)
+  }
+
+  /** Rolls back a version that is on trial. @throws InstarError `BadInput` if it is not on trial at this peer or cannot be rolled back */
+  async rollBack(version: number): Promise<void> {
+    assertCanRollBack(this.#init.engine, version)
+    await operate(this.#init.engine, 'rollBack', version)
+  }
+
+  /**
+   * Rehearses the upgrade to a version (default: the next) on a copy of the state (R13). The peer treats the result like that of an
+   * automatic rehearsal. `signal` cancels the rehearsal, unless the peer itself is waiting for the result.
+   *
+   * @throws InstarError `BadInput` if no upgrade can be tried now; `Stopped`, `DiskFull`, or the error of the upgrade
+   */
+  rehearse(version: number | undefined, signal: AbortSignal): Promise<RehearsalReport> {
+    return rehearseForOperator(this.#init, version, signal)
+  }
+
+  /**
+   * Removes unused bundles, states and files immediately. With `dryRun`, only lists them.
+   *
+   * @throws InstarError `BadInput` if a cleanup is not possible now, for example while the peer is replacing its host process
+   */
+  collectGarbage(options: { readonly dryRun: boolean }, signal: AbortSignal): Promise<GarbageReport> {
+    return this.#init.garbage.collect(options, signal)
+  }
+
+  /**
+   * Verifies trust documents as if a neighbour had sent them. Valid documents are stored and relayed (R19). Invalid documents are reported
+   * in the result instead of causing an exception.
+   */
+  submit(submission: Submission): Promise<readonly DocumentVerdict[]> {
+    return submitAll(this.#init.trust, submission)
+  }
+
+  /**
+   * Fetches missing trust documents from all connected peers now, and returns one entry for each peer. Call it before you create or publish
+   * a proposal. Otherwise the proposal could conflict with documents that this peer has missed.
+   */
+  catchUp(signal: AbortSignal): Promise<readonly NeighbourHeads[]> {
+    return catchUp(this.#init, signal)
+  }
+
+  /**
+   * Accepts an admission certificate (§5). This peer stores and uses a certificate issued to itself. A certificate for another peer is
+   * forwarded once that peer is connected.
+   *
+   * @throws InstarError `BadInput`, or `NotTrusted` for an invalid certificate
+   */
+  async submitCertificate(bytes: Uint8Array): Promise<CertificateAnswer> {
+    const { certificate, outcome } = await this.#init.admission.submit(bytes)
+    return { peer: certificate.peer, certificate: certificateStatus(toAdmission(certificate)), outcome }
+  }
+
+  /** Returns the trust documents of this peer. Tools create proposals from them. */
+  async trustDocuments(): Promise<TrustDocuments> {
+    return trustDocumentsOf(this.#init.trust.state())
+  }
+
+  /**
+   * Returns the announcements of this peer and of other admitted peers, newest first. They can be copied to a peer that has no network
+   * connection.
+   */
+  async announcements(): Promise<readonly CarriedAnnouncement[]> {
+    const { announcements } = this.#init
+    return announcementsToCarry({ own: announcements.own(), passedOn: announcements.passedOn() }, wallMs())
+  }
+
+  /**
+   * Handles announcements as if a neighbour had sent them (§13). Invalid announcements are reported in the result instead of causing an
+   * exception.
+   */
+  hear(announcements: readonly CarriedAnnouncement[]): Promise<readonly DocumentVerdict[]> {
+    return submitAnnouncements(
+      (envelope, ageMs) => this.#init.announcements.submit(envelope, 'operator', ageMs),
+      announcements
+    )
+  }
+
+  bundle(id: string): Promise<BundleState> {
+    return this.#upload.bundle(id)
+  }
+
+  /** Starts or continues the upload of a bundle. @throws InstarError `BundleInvalid` if the manifest does not match `id` */
+  putManifest(id: string, manifest: Uint8Array): Promise<BundleState> {
+    return this.#upload.putManifest(id, manifest)
+  }
+
+  /**
+   * Uploads one file of a bundle. The manifest must be uploaded first. Each part of the file is verified when it arrives (R19). If the
+   * whole bundle is already stored, the file is not read.
+   *
+   * @throws InstarError `BundleInvalid` if the file does not match the manifest
+   */
+  putFile(id: string, path: string, bytes: AsyncIterable<Uint8Array>): Promise<BundleState> {
+    return this.#upload.putFile(id, path, bytes)
+  }
+
+  /** Creates a ticket, with which another peer can join. It contains the network id, the hash of the trust root, and addresses. */
+  ticket(): string {
+    return encodeTicket({ network: this.#init.config.network, addresses: this.#init.overlay.addresses().slice(0, 16) })
+  }
+
+  /** Calls a service method at any peer on the operator's behalf. Follows the same retry rules as the client library (§12). */
+  call(request: CallRequest, signal: AbortSignal): Promise<CallAnswer> {
+    return callForOperator(this.#init, request, signal)
+  }
+
+  /** Lists the methods of a version at a peer, and marks those that the peer refuses to run (R8). @throws CallError */
+  contract(request: ContractRequest, signal: AbortSignal): Promise<DescribedContract> {
+    return describeForOperator(this.#init, request, signal)
+  }
+
+  metrics(): Promise<string> {
+    return this.#init.metrics.text()
+  }
+
+  /** Returns the last lines of the peer's log, oldest first. */
+  log(linesMax: number): Promise<readonly string[]> {
+    return tailOf(this.#init.logPath, linesMax)
+  }
+
+  /** Begins the peer's shutdown. Must return before connections are closed, so that the caller gets an answer. */
+  stop(): void {
+    this.#init.events.emit('stopRequested')
+  }
+
+  /** Subscribes to events, including rate-limited status updates. Returns a function that unsubscribes. The listener must not throw. */
+  subscribe(listener: (event: ControlEvent) => void): () => void {
+    return this.#init.reporter.subscribe(listener)
+  }
+}

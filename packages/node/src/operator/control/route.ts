@@ -1,0 +1,60 @@
+import type { Readable } from 'node:stream'
+import type { z } from 'zod'
+import type { PeerControl } from './peer-control.js'
+import type { Component, ComponentName } from '../schema/components.js'
+
+/** One operation of the control API. The server and the OpenAPI document are both created from these routes, so they always agree. */
+export interface Route {
+  readonly method: 'GET' | 'POST' | 'PUT'
+  readonly path: string
+  readonly name: string
+  readonly summary: string
+  readonly params?: z.ZodObject | undefined
+  readonly query?: z.ZodObject | undefined
+  /** `bytes` means binary data, which the handler reads as a stream. */
+  readonly body?: ComponentName | 'bytes' | undefined
+  readonly answer: ComponentName
+  /** If true, the response is sent immediately but the connection stays open, so that the caller can wait for the peer to exit. */
+  readonly untilEnded?: true
+  readonly handle: (control: PeerControl, input: RouteInput<unknown, unknown, unknown>) => unknown
+}
+
+interface RouteInput<Params, Query, Body> {
+  readonly params: Params
+  readonly query: Query
+  readonly body: Body
+  readonly signal: AbortSignal
+}
+
+/** An answer is only serialized, so its lists may be read-only. */
+type Answered<Answer> = {
+  readonly [Field in keyof Answer]: Answer[Field] extends Array<infer Each> ? readonly Each[] : Answer[Field]
+}
+
+type BodyOf<Body> = Body extends 'bytes' ? Readable : Body extends ComponentName ? Component<Body> : undefined
+
+interface TypedRoute<
+  Answer extends ComponentName,
+  Params extends z.ZodObject,
+  Query extends z.ZodObject,
+  Body extends ComponentName | 'bytes' | undefined
+> extends Omit<Route, 'handle'> {
+  readonly params?: Params
+  readonly query?: Query
+  readonly body?: Body
+  readonly answer: Answer
+  readonly handle: (
+    control: PeerControl,
+    input: RouteInput<z.output<Params>, z.output<Query>, BodyOf<Body>>
+  ) => Answered<Component<Answer>> | Promise<Answered<Component<Answer>>>
+}
+
+/** Defines a route. The compiler checks that the handler fits the schemas. The handler gets only valid input. */
+export function defineRoute<
+  Answer extends ComponentName,
+  Params extends z.ZodObject,
+  Query extends z.ZodObject,
+  Body extends ComponentName | 'bytes' | undefined = undefined
+>(route: TypedRoute<Answer, Params, Query, Body>): Route {
+  return route as unknown as Route
+}

@@ -1,0 +1,70 @@
+import * as z from 'zod'
+import { defineRoute, type Route } from '../route.js'
+import { contractQuerySchema } from '../../schema/requests.js'
+
+/** The routes that only read the state of the peer. */
+export const observeRoutes: readonly Route[] = [
+  defineRoute({
+    method: 'GET',
+    path: '/v1/status',
+    name: 'status',
+    summary: 'The status of this peer, with a summary of the other peers.',
+    answer: 'PeerStatus',
+    handle: control => control.status()
+  }),
+  defineRoute({
+    method: 'GET',
+    path: '/v1/peers',
+    name: 'peers',
+    summary: 'All other known peers, page by page.',
+    query: z.object({
+      after: z
+        .string()
+        .min(1)
+        .optional()
+        .describe('The value of `next` from the previous page. Absent: the first page.'),
+      limit: z.coerce.number().int().min(1).max(500).default(100)
+    }),
+    answer: 'PeerPage',
+    handle: (control, { query }) => control.peers(query)
+  }),
+  defineRoute({
+    method: 'GET',
+    path: '/v1/why',
+    name: 'why',
+    summary:
+      'Why a peer does not upgrade: each failing check (closed gate), its rule, and the peers that it waits for.',
+    query: z.object({
+      peer: z.string().min(1).optional().describe('A peer id; absent: this peer.'),
+      limit: z.coerce.number().int().min(1).max(100_000).default(20).describe('How many peers to list for each gate.')
+    }),
+    answer: 'Why',
+    handle: (control, { query }) => control.why(query.peer, query.limit)
+  }),
+  defineRoute({
+    method: 'GET',
+    path: '/v1/contract',
+    name: 'contract',
+    summary: 'The contract of a version at a peer: its methods, and which of them the peer disallows and why.',
+    query: contractQuerySchema,
+    answer: 'Contract',
+    handle: (control, { query, signal }) => control.contract(query, signal)
+  }),
+  defineRoute({
+    method: 'GET',
+    path: '/v1/ticket',
+    name: 'ticket',
+    summary: 'A ticket with which another peer can join the network.',
+    answer: 'Ticket',
+    handle: control => ({ ticket: control.ticket() })
+  }),
+  defineRoute({
+    method: 'GET',
+    path: '/v1/log',
+    name: 'log',
+    summary: "The last lines of the peer's log, oldest first.",
+    query: z.object({ lines: z.coerce.number().int().min(1).max(10_000).default(100) }),
+    answer: 'Log',
+    handle: async (control, { query }) => ({ lines: await control.log(query.lines) })
+  })
+]

@@ -1,0 +1,167 @@
+import * as z from 'zod'
+import { fromBase64 } from '../../schema/base64.js'
+import { defineRoute, type Route } from '../route.js'
+
+const done = { done: true } as const
+
+/** The routes for this peer's operator. The operator can override an upgrade's schedule, but not halts or limits. */
+export const operateRoutes: readonly Route[] = [
+  defineRoute({
+    method: 'POST',
+    path: '/v1/approve',
+    name: 'approve',
+    summary:
+      'Approve a version at this peer, or skip the wait for its schedule. The trust, health and limit checks still apply.',
+    body: 'Approval',
+    answer: 'Done',
+    handle: (control, { body }) => control.approve(body.version, { now: body.now ?? false }).then(() => done)
+  }),
+  defineRoute({
+    method: 'POST',
+    path: '/v1/hold',
+    name: 'hold',
+    summary: 'Hold a version or all versions: this peer does not upgrade until it is resumed, even after a deadline.',
+    body: 'HoldTarget',
+    answer: 'Done',
+    handle: (control, { body }) => control.hold(body.version ?? 'all').then(() => done)
+  }),
+  defineRoute({
+    method: 'POST',
+    path: '/v1/resume',
+    name: 'resume',
+    summary: 'End a hold, and retry versions that failed at this peer.',
+    body: 'HoldTarget',
+    answer: 'Done',
+    handle: (control, { body }) => control.resume(body.version ?? 'all').then(() => done)
+  }),
+  defineRoute({
+    method: 'GET',
+    path: '/v1/policy',
+    name: 'policy',
+    summary: 'The rules of the local policy, and where each comes from.',
+    answer: 'Policy',
+    handle: control => ({ rules: control.policy() })
+  }),
+  defineRoute({
+    method: 'POST',
+    path: '/v1/policy',
+    name: 'changePolicy',
+    summary: 'Set rules of the local policy, or unset them. The change survives a restart.',
+    body: 'PolicyChange',
+    answer: 'Policy',
+    handle: async (control, { body }) => ({ rules: await control.changePolicy(body) })
+  }),
+  defineRoute({
+    method: 'GET',
+    path: '/v1/config',
+    name: 'config',
+    summary: "The names of the service's configuration values.",
+    answer: 'ConfigReport',
+    handle: control => control.config()
+  }),
+  defineRoute({
+    method: 'POST',
+    path: '/v1/config',
+    name: 'changeConfig',
+    summary:
+      'Set or remove configuration values of the service, and replace the host process. The running code must accept the values.',
+    body: 'ConfigChange',
+    answer: 'ConfigReport',
+    handle: (control, { body }) => control.changeConfig(body)
+  }),
+  defineRoute({
+    method: 'GET',
+    path: '/v1/timers',
+    name: 'timers',
+    summary: 'The timers of the object, the next one first.',
+    query: z.object({ limit: z.coerce.number().int().min(1).max(10_000).default(100) }),
+    answer: 'TimerList',
+    handle: async (control, { query }) => ({ timers: await control.timers(query.limit) })
+  }),
+  defineRoute({
+    method: 'POST',
+    path: '/v1/clear-timers',
+    name: 'clearTimers',
+    summary: 'Remove one timer, or all timers of a version. Their commands do not run.',
+    body: 'TimerTarget',
+    answer: 'TimersCleared',
+    handle: async (control, { body }) => ({ cleared: await control.clearTimers(body) })
+  }),
+  defineRoute({
+    method: 'GET',
+    path: '/v1/outbox',
+    name: 'queuedCalls',
+    summary: 'The calls that the object has queued for other peers, the oldest one first.',
+    query: z.object({ limit: z.coerce.number().int().min(1).max(10_000).default(100), peer: z.string().optional() }),
+    answer: 'QueuedCallList',
+    handle: async (control, { query }) => ({ calls: await control.queuedCalls(query.limit, query.peer) })
+  }),
+  defineRoute({
+    method: 'POST',
+    path: '/v1/clear-outbox',
+    name: 'clearQueuedCalls',
+    summary: 'Remove queued calls by id, or all calls to one receiver. The answer lists the removed calls.',
+    body: 'QueuedCallTarget',
+    answer: 'QueuedCallList',
+    handle: async (control, { body }) => ({ calls: await control.clearQueuedCalls(body) })
+  }),
+  defineRoute({
+    method: 'POST',
+    path: '/v1/roll-back',
+    name: 'rollBack',
+    summary: 'Roll back a version that is on trial at this peer (§15).',
+    body: 'Trial',
+    answer: 'Done',
+    handle: (control, { body }) => control.rollBack(body.version).then(() => done)
+  }),
+  defineRoute({
+    method: 'POST',
+    path: '/v1/rehearsals',
+    name: 'rehearse',
+    summary:
+      'Try the upgrade to a version on a copy of the state, while the peer answers calls (R13). The answer comes when the rehearsal has ended. It is cancelled if the caller disconnects.',
+    body: 'RehearsalRequest',
+    answer: 'Rehearsal',
+    handle: (control, { body, signal }) => control.rehearse(body.version, signal)
+  }),
+  defineRoute({
+    method: 'POST',
+    path: '/v1/gc',
+    name: 'collectGarbage',
+    summary:
+      'Remove unused bundles, states and files at once, without waiting until they are old enough. With `dryRun`, only list them.',
+    body: 'GarbageRequest',
+    answer: 'Garbage',
+    handle: (control, { body, signal }) => control.collectGarbage({ dryRun: body.dryRun ?? false }, signal)
+  }),
+  defineRoute({
+    method: 'POST',
+    path: '/v1/certificates',
+    name: 'submitCertificate',
+    summary: 'Submit an admission certificate. If it is for another peer, this peer forwards it.',
+    body: 'Certificate',
+    answer: 'CertificateAnswer',
+    handle: (control, { body }) => control.submitCertificate(fromBase64(body.certificate))
+  }),
+  defineRoute({
+    method: 'POST',
+    path: '/v1/calls',
+    name: 'call',
+    summary: 'Call a method of an object in the network.',
+    body: 'CallRequest',
+    answer: 'CallAnswer',
+    handle: (control, { body, signal }) => control.call(body, signal)
+  }),
+  defineRoute({
+    method: 'POST',
+    path: '/v1/stop',
+    name: 'stop',
+    summary: 'Stop the peer. The response starts at once, and stays open until the peer process has exited.',
+    answer: 'Done',
+    untilEnded: true,
+    handle: control => {
+      control.stop()
+      return done
+    }
+  })
+]

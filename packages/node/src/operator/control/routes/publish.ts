@@ -1,0 +1,108 @@
+import type { Readable } from 'node:stream'
+import { bundlePathLengthMax, InstarError, manifestBytesMax } from '@instar/core'
+import * as z from 'zod'
+import { fromBase64, toBase64 } from '../../schema/base64.js'
+import { defineRoute, type Route } from '../route.js'
+
+const bundleParams = z.object({ id: z.string().regex(/^[0-9a-f]{64}$/, 'a bundle id is 64 hexadecimal digits') })
+
+/** The routes that an author uses to publish an upgrade through this peer. */
+export const publishRoutes: readonly Route[] = [
+  defineRoute({
+    method: 'GET',
+    path: '/v1/trust',
+    name: 'trustDocuments',
+    summary: 'The trust documents and descriptors of this peer, as the base of a proposal.',
+    answer: 'TrustDocuments',
+    handle: async control => {
+      const trusted = await control.trustDocuments()
+      return { documents: trusted.documents.map(toBase64), descriptors: trusted.descriptors.map(toBase64) }
+    }
+  }),
+  defineRoute({
+    method: 'POST',
+    path: '/v1/catch-up',
+    name: 'catchUp',
+    summary: 'Pull missing trust documents from all connected peers now, and list the newest documents of each.',
+    answer: 'CaughtUp',
+    handle: async (control, { signal }) => ({ peers: await control.catchUp(signal) })
+  }),
+  defineRoute({
+    method: 'POST',
+    path: '/v1/documents',
+    name: 'submit',
+    summary: 'Submit trust documents. They are verified like those from neighbours; valid ones are stored and relayed.',
+    body: 'Submission',
+    answer: 'Verdicts',
+    handle: async (control, { body }) => {
+      const descriptor = body.descriptor === undefined ? {} : { descriptor: fromBase64(body.descriptor) }
+      return { verdicts: await control.submit({ documents: body.documents.map(fromBase64), ...descriptor }) }
+    }
+  }),
+  defineRoute({
+    method: 'GET',
+    path: '/v1/announcements',
+    name: 'announcements',
+    summary:
+      'The signed announcements of this peer and of other admitted peers. They can be copied to a peer without a network connection.',
+    answer: 'Announcements',
+    handle: async control => {
+      const announcements = await control.announcements()
+      return { announcements: announcements.map(({ envelope, ageMs }) => ({ envelope: toBase64(envelope), ageMs })) }
+    }
+  }),
+  defineRoute({
+    method: 'POST',
+    path: '/v1/announcements',
+    name: 'hear',
+    summary: 'Submit announcements. They are verified like those from neighbours; valid and newer ones are used.',
+    body: 'Announcements',
+    answer: 'Verdicts',
+    handle: async (control, { body }) => {
+      const heard = body.announcements.map(({ envelope, ageMs }) => ({ envelope: fromBase64(envelope), ageMs }))
+      return { verdicts: await control.hear(heard) }
+    }
+  }),
+  defineRoute({
+    method: 'GET',
+    path: '/v1/bundles/{id}',
+    name: 'bundle',
+    summary: 'Which files of a bundle are still missing at this peer.',
+    params: bundleParams,
+    answer: 'BundleState',
+    handle: (control, { params }) => control.bundle(params.id)
+  }),
+  defineRoute({
+    method: 'PUT',
+    path: '/v1/bundles/{id}/manifest',
+    name: 'putManifest',
+    summary: 'Begin or continue the upload of a bundle with its manifest.',
+    params: bundleParams,
+    body: 'bytes',
+    answer: 'BundleState',
+    handle: async (control, { params, body }) => control.putManifest(params.id, await readAll(body, manifestBytesMax))
+  }),
+  defineRoute({
+    method: 'PUT',
+    path: '/v1/bundles/{id}/file',
+    name: 'putFile',
+    summary:
+      'Upload one file of a bundle. Each chunk is verified when it arrives. The answer names up to 10 missing files.',
+    params: bundleParams,
+    query: z.object({ path: z.string().min(1).max(bundlePathLengthMax) }),
+    body: 'bytes',
+    answer: 'BundleState',
+    handle: (control, { params, query, body }) => control.putFile(params.id, query.path, body)
+  })
+]
+
+async function readAll(body: Readable, bytesMax: number): Promise<Uint8Array> {
+  const parts: Uint8Array[] = []
+  let bytes = 0
+  for await (const part of body as AsyncIterable<Uint8Array>) {
+    bytes += part.byteLength
+    if (bytes > bytesMax) throw new InstarError('BundleInvalid', `The manifest is larger than ${bytesMax} bytes.`)
+    parts.push(part)
+  }
+  return new Uint8Array(Buffer.concat(parts))
+}

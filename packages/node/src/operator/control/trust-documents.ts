@@ -1,0 +1,42 @@
+import type { Verdict } from '@instar/core'
+import type { TrustService } from '@instar/network'
+import { documentsOf, type DocumentInfo, type TrustState } from '@instar/signer'
+import type { DocumentVerdict, Submission, TrustDocuments } from '../schema/control-types.js'
+
+/** Returns all trusted documents. Tools copy them to other peers, or create the next documents from them. */
+export function trustDocumentsOf(state: TrustState): TrustDocuments {
+  const documents = documentsOf(state)
+  return {
+    documents: documents.filter(({ info }) => info.role !== 'descriptor').map(({ bytes }) => bytes),
+    descriptors: documents
+      .filter(({ info }) => info.role === 'descriptor')
+      .sort((a, b) => a.info.version - b.info.version)
+      .map(({ bytes }) => bytes)
+  }
+}
+
+/** Submits documents one after the other. They are verified like documents from neighbours. */
+export async function submitAll(
+  trust: Pick<TrustService, 'submit'>,
+  { documents, descriptor }: Submission
+): Promise<readonly DocumentVerdict[]> {
+  const verdicts: DocumentVerdict[] = []
+  for (const [i, bytes] of [...documents, ...(descriptor === undefined ? [] : [descriptor])].entries()) {
+    const verdict = await trust.submit(bytes, 'operator')
+    const isDescriptor = i === documents.length
+    const accepted = ({ role, version }: DocumentInfo) =>
+      isDescriptor ? `descriptor of version ${version}` : `${role} ${version}`
+    verdicts.push(toDocumentVerdict(verdict, accepted, isDescriptor ? 'descriptor' : `document ${i + 1}`))
+  }
+  return verdicts
+}
+
+/** Converts a verdict for the control API. An accepted document is named by its content, and a refused one by `refused`. */
+export function toDocumentVerdict<T>(
+  verdict: Verdict<T>,
+  accepted: (value: T) => string,
+  refused: string
+): DocumentVerdict {
+  if (verdict.verdict === 'accept') return { document: accepted(verdict.value), verdict: 'accept' }
+  return { document: refused, verdict: verdict.verdict, code: verdict.code, detail: verdict.detail }
+}

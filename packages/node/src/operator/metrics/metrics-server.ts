@@ -1,0 +1,89 @@
+import { once } from 'node:events'
+import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { defined, messageOf } from '@instar/core'
+import type { Logger } from 'pino'
+import { boundConnections } from '../../calls/http/bound-connections.js'
+import { crossSiteReason } from '../../calls/http/cross-site-request.js'
+import { isLoopback, listenAt, type ListenAddress } from '../../calls/http/listen-address.js'
+
+/** The text format of Prometheus. */
+export const metricsType = 'text/plain; version=0.0.4; charset=utf-8'
+
+const connectionsMax = 64
+
+export interface MetricsServerInit {
+  readonly address: ListenAddress
+  readonly metrics: () => Promise<string>
+  readonly log: Logger
+}
+
+/**
+ * Serves only `GET /metrics`, over HTTP and without authentication.
+ *
+ * On loopback, the server refuses cross-site browser requests, as the control API does. On other addresses this check is impossible,
+ * because the peer does not know its machine's host names.
+ */
+export class MetricsServer {
+  readonly #init: MetricsServerInit
+  /** The metrics response in progress. Concurrent requests share it, so frequent requests stay cheap. */
+  #reading: Promise<string> | undefined
+  readonly #server: Server
+
+  constructor(init: MetricsServerInit) {
+    this.#init = init
+    this.#server = createServer((request, response) => {
+      const refusal = refusalOf(request, isLoopback(this.#addressNow()?.address))
+      if (refusal !== undefined) return end(response, ...refusal)
+      this.#reading ??= init.metrics().finally(() => (this.#reading = undefined))
+      this.#reading.then(
+        text => end(response, 200, text, metricsType),
+        (thrown: unknown) => {
+          init.log.error({ err: thrown }, 'the metrics could not be read')
+          end(response, 500, `The metrics could not be read: ${messageOf(thrown)}.\n`)
+        }
+      )
+    })
+    boundConnections(this.#server, connectionsMax)
+  }
+
+  /** The address for Prometheus. Undefined if the server is not running. */
+  get url(): string | undefined {
+    const bound = this.#addressNow()
+    if (bound === null) return undefined
+    return `http://${bound.family === 'IPv6' ? `[${bound.address}]` : bound.address}:${bound.port}/metrics`
+  }
+
+  /** @throws InstarError PortInUse, BadConfig */
+  async start(): Promise<void> {
+    await listenAt(this.#server, this.#init.address, 'metrics')
+  }
+
+  async stop(): Promise<void> {
+    if (!this.#server.listening) return
+    const closed = once(this.#server, 'close')
+    this.#server.close()
+    this.#server.closeAllConnections()
+    await closed
+  }
+
+  #addressNow(): AddressInfo | null {
+    return this.#server.address() as AddressInfo | null
+  }
+}
+
+type Refusal = readonly [status: number, sentence: string]
+
+function refusalOf({ method = '', url = '', headers }: IncomingMessage, onLoopback: boolean): Refusal | undefined {
+  const foreign = onLoopback ? crossSiteReason(headers) : undefined
+  if (foreign !== undefined) return [403, `The metrics are refused: ${foreign}.\n`]
+  const only = 'This address serves GET /metrics and nothing else.\n'
+  if (url.split('?')[0] !== '/metrics') return [404, only]
+  return method === 'GET' ? undefined : [405, only]
+}
+
+function end(response: ServerResponse, status: number, text: string, type = 'text/plain; charset=utf-8'): void {
+  response
+    .writeHead(status, { 'content-type': type, ...defined({ allow: status === 405 ? 'GET' : undefined }) })
+    .end(text)
+}

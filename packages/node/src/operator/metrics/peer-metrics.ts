@@ -1,0 +1,191 @@
+import { divergedAt, servedRange, type PeerState, type Routes } from '@instar/core'
+import type { Fault, HostStats } from '@instar/host'
+import type { Refusal } from '@instar/network'
+import type { RetryCounters } from '@instar/rpc'
+import { committedMethod, contractMethod, openSessionMethod } from '@instar/simulator-runtime/codec'
+import type { FacadeDescription } from '@instar/simulator-runtime/host'
+import type * as Prometheus from 'prom-client'
+import type { CallTally } from '../../calls/rpc/call-tally.js'
+
+export interface MetricsInit {
+  readonly state: () => Readonly<PeerState>
+  readonly routes: () => Routes
+  readonly hostStats: () => Promise<HostStats>
+  readonly calls: CallTally
+  readonly refusals: () => readonly Refusal[]
+  readonly outgoing: () => Readonly<RetryCounters>
+}
+
+/** The built-in methods that every service has, each with the `kind` that the metrics show for it. */
+const ownKinds: ReadonlyMap<string, string> = new Map([
+  [contractMethod, 'describe'],
+  [committedMethod, 'describe'],
+  [openSessionMethod, 'session']
+])
+
+/** The maximum number of failure counters (one per class, version, method and kind). Further methods are counted as `others`. */
+const faultsMax = 1000
+
+interface FaultCount {
+  readonly labels: { class: string; version: number; method: string; kind: string }
+  readonly count: number
+}
+
+/** The metrics of the peer in the text format of Prometheus. Counters continue when the host process is replaced. */
+export class PeerMetrics {
+  readonly #init: MetricsInit
+  readonly #faults = new Map<string, FaultCount>()
+  #reader: Promise<() => Promise<string>> | undefined
+
+  constructor(init: MetricsInit) {
+    this.#init = init
+  }
+
+  fault({ className, revision, method, kind }: Pick<Fault, 'className' | 'revision' | 'method' | 'kind'>): void {
+    const labels = { class: className, version: revision, method, kind }
+    if (this.#faults.size >= faultsMax && !this.#faults.has(JSON.stringify(labels))) labels.method = 'others'
+    const key = JSON.stringify(labels)
+    this.#faults.set(key, { labels, count: (this.#faults.get(key)?.count ?? 0) + 1 })
+  }
+
+  async text(): Promise<string> {
+    // Many peers are never asked for metrics, so the library is loaded at the first request.
+    this.#reader ??= import('prom-client').then(library => createReader(library.default, this.#init, this.#faults))
+    return (await this.#reader)()
+  }
+}
+
+/** Defines all metrics, and returns a function that prints their current values. */
+function createReader(
+  { Counter, Gauge, Registry }: Pick<typeof Prometheus, 'Counter' | 'Gauge' | 'Registry'>,
+  init: MetricsInit,
+  faultCounts: ReadonlyMap<string, FaultCount>
+): () => Promise<string> {
+  const registry = new Registry()
+  const registers = [registry]
+  const faults = counter(
+    'instar_faults_total',
+    'Failed methods and withdrawn simulation objects, by kind of fault: see `instar why`.',
+    ['class', 'version', 'method', 'kind']
+  )
+  const calls = counter('instar_calls_total', 'Calls from other peers and clients, by outcome.', [
+    'class',
+    'version',
+    'kind',
+    'outcome'
+  ])
+  const disallowed = counter('instar_disallowed_total', 'Calls that a simulation object disallowed (R8).', [
+    'class',
+    'version',
+    'method'
+  ])
+  const resent = counter(
+    'instar_calls_resent_total',
+    'Calls that were sent to a second host because the first one ended.'
+  )
+  const held = counter('instar_calls_held_total', 'Calls that waited during a switch of hosts.')
+  const outgoing = counter('instar_outgoing_calls_total', 'Calls that the object made to other peers.')
+  const retries = counter('instar_outgoing_retries_total', 'Retries of calls that the object made to other peers.')
+  const restarts = counter('instar_host_restarts_total', 'Host processes that crashed.')
+  const refusals = counter(
+    'instar_refusals_total',
+    'Refused connections, messages and calls, by kind and reason: see docs/protocol/limits.md.',
+    ['kind', 'reason']
+  )
+  const queue = gauge('instar_queue_calls', 'Calls that are waiting for a host now.')
+  const running = gauge('instar_running_calls', 'Calls that a host is running now.')
+  const memory = gauge('instar_host_memory_bytes', 'Memory of the host process, without memory-mapped files.')
+  const version = gauge('instar_version', 'Version numbers of this peer: running, newest, lowest and highest served.', [
+    'is'
+  ])
+  const phases = gauge(
+    'instar_version_phase',
+    'Always 1. Labels: each version that is not committed or retired, and its phase.',
+    ['version', 'phase']
+  )
+
+  const fresh = gauge(
+    'instar_trust_fresh_until_seconds',
+    'Until when the trust documents count as fresh, as a unix time. 0 if no valid timestamp covers them.'
+  )
+  const stopped = gauge(
+    'instar_stopped_version',
+    'Always 1. Labels: each halted or forked version, and which of the two applies.',
+    ['version', 'by']
+  )
+  const diverged = gauge(
+    'instar_diverged_version',
+    'The lowest version at which this peer refuses all calls, because the root keys decided against a version that it has committed. 0 if there is none.'
+  )
+
+  function counter<L extends string>(name: string, help: string, labelNames: readonly L[] = []) {
+    return new Counter({ name, help, labelNames, registers })
+  }
+
+  function gauge<L extends string>(name: string, help: string, labelNames: readonly L[] = []) {
+    return new Gauge({ name, help, labelNames, registers })
+  }
+
+  function readCalls(facades: readonly FacadeDescription[]): void {
+    const routes = new Map(init.routes().entries.map(entry => [entry.version, entry]))
+    calls.reset()
+    disallowed.reset()
+    for (const each of init.calls.entries()) {
+      // Use only existing versions and methods as labels. Callers can send arbitrary values, and each label costs memory.
+      const route = routes.get(each.version)
+      const found = facades
+        .find(({ revision }) => revision === route?.revision)
+        ?.methods.find(({ name }) => name === each.method)
+      const labels = { class: route?.className ?? 'unknown', version: route === undefined ? 'unknown' : each.version }
+      const kind = ownKinds.get(each.method) ?? found?.kind ?? 'unknown'
+      calls.inc({ ...labels, kind, outcome: each.outcome }, each.count)
+      if (each.outcome === 'Disallowed') disallowed.inc({ ...labels, method: found?.name ?? 'unknown' }, each.count)
+    }
+  }
+
+  function readState(state: Readonly<PeerState>): void {
+    const served = servedRange(state)
+    version.set({ is: 'running' }, state.running)
+    version.set({ is: 'newest' }, state.log.length)
+    version.set({ is: 'lowest_served' }, served?.[0] ?? 0)
+    version.set({ is: 'highest_served' }, served?.[1] ?? 0)
+    phases.reset()
+    for (const { version, phase } of state.versions.values()) {
+      if (phase !== 'retired' && !(phase === 'committed' && version < state.running)) phases.set({ version, phase }, 1)
+    }
+    fresh.set(state.freshUntilMs / 1000)
+    stopped.reset()
+    for (const each of state.halted.keys()) stopped.set({ version: each, by: 'halt' }, 1)
+    for (const each of state.forked) stopped.set({ version: each, by: 'fork' }, 1)
+    diverged.set(divergedAt(state) ?? 0)
+    set(restarts, state.host.crashes)
+  }
+
+  function readHost(stats: HostStats): void {
+    set(resent, stats.calls.resent)
+    set(held, stats.held.total)
+    queue.set(stats.held.calls)
+    running.set(stats.calls.running)
+    memory.set(stats.memory?.used ?? 0)
+  }
+
+  return async () => {
+    const stats = await init.hostStats()
+    const { calls, retries: again } = init.outgoing()
+    readCalls(stats.facades)
+    readState(init.state())
+    readHost(stats)
+    faults.reset()
+    for (const { labels, count } of faultCounts.values()) faults.inc(labels, count)
+    refusals.reset()
+    for (const { kind, reason, count } of init.refusals()) refusals.inc({ kind, reason }, count)
+    set(outgoing, calls)
+    set(retries, again)
+    return registry.metrics()
+  }
+}
+
+function set(counter: Prometheus.Counter, count: number): void {
+  counter.reset()
+  counter.inc(count)
+}

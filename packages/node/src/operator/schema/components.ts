@@ -1,0 +1,58 @@
+import type { z } from 'zod'
+import { controlEventSchema } from './events.js'
+import * as requests from './requests.js'
+import { queuedCallListSchema, queuedCallTargetSchema } from './outbox.js'
+import { policyChangeSchema, policySchema } from './policy.js'
+import { configChangeSchema, configReportSchema } from './service-config.js'
+import { neighbourStatusSchema, peerPageSchema, peerStatusSchema } from './status.js'
+import { timerListSchema, timersClearedSchema, timerTargetSchema } from './timers.js'
+import { newTokenSchema, tokenListSchema, tokenNameSchema, tokenRequestSchema } from '../../calls/http/token-schema.js'
+import { whySchema } from './why.js'
+
+/** The schemas of all requests and answers of the control API, by their names in the OpenAPI document. */
+export const components = {
+  PeerStatus: peerStatusSchema,
+  NeighbourStatus: neighbourStatusSchema,
+  PeerPage: peerPageSchema,
+  Why: whySchema,
+  ControlEvent: controlEventSchema,
+  Approval: requests.approvalSchema,
+  HoldTarget: requests.holdTargetSchema,
+  Policy: policySchema,
+  PolicyChange: policyChangeSchema,
+  ConfigChange: configChangeSchema,
+  ConfigReport: configReportSchema,
+  TokenList: tokenListSchema,
+  TokenRequest: tokenRequestSchema,
+  TokenName: tokenNameSchema,
+  NewToken: newTokenSchema,
+  TimerList: timerListSchema,
+  TimerTarget: timerTargetSchema,
+  TimersCleared: timersClearedSchema,
+  QueuedCallList: queuedCallListSchema,
+  QueuedCallTarget: queuedCallTargetSchema,
+  Trial: requests.trialSchema,
+  RehearsalRequest: requests.rehearsalRequestSchema,
+  Rehearsal: requests.rehearsalSchema,
+  GarbageRequest: requests.garbageRequestSchema,
+  Garbage: requests.garbageSchema,
+  Submission: requests.submissionSchema,
+  Announcements: requests.announcementsSchema,
+  Verdicts: requests.verdictsSchema,
+  Certificate: requests.certificateSchema,
+  CertificateAnswer: requests.certificateAnswerSchema,
+  TrustDocuments: requests.trustDocumentsSchema,
+  CaughtUp: requests.caughtUpSchema,
+  BundleState: requests.bundleStateSchema,
+  CallRequest: requests.callRequestSchema,
+  CallAnswer: requests.callAnswerSchema,
+  Contract: requests.contractSchema,
+  Ticket: requests.ticketSchema,
+  Log: requests.logSchema,
+  Done: requests.doneSchema,
+  Error: requests.errorSchema,
+  Json: requests.jsonSchema
+} as const satisfies Record<string, z.ZodType>
+
+export type ComponentName = keyof typeof components
+export type Component<Name extends ComponentName> = z.output<(typeof components)[Name]>

@@ -1,0 +1,64 @@
+import type { Json } from '@instar/core'
+import type { ServedContract } from '@instar/simulator-runtime/codec'
+import type { Component } from './components.js'
+
+export interface PeerQuery {
+  /** Returns only peers whose id comes after this text in alphabetical order. */
+  readonly after?: string | undefined
+  readonly limit: number
+}
+
+/** The result of a cleanup. `later` lists data that will be removed automatically once it is old enough. */
+export type GarbageReport = Component<'Garbage'>
+
+export type Garbage = GarbageReport['removed'][number]
+
+export type HoldTarget = number | 'all'
+
+export interface Submission {
+  readonly documents: readonly Uint8Array[]
+  readonly descriptor?: Uint8Array
+}
+
+/** A signed announcement and its age. The age (`ageMs`) is reported by the peer that relayed the announcement (§13). */
+export interface CarriedAnnouncement {
+  readonly envelope: Uint8Array
+  readonly ageMs: number
+}
+
+/** Whether a submitted document or announcement was accepted. Results are listed in submission order, but descriptors come last. */
+export type DocumentVerdict = Component<'Verdicts'>['verdicts'][number]
+
+/** The versions and hashes of a connected peer's newest trust documents. */
+export type NeighbourHeads = Component<'CaughtUp'>['peers'][number]
+
+export interface TrustDocuments {
+  /** All documents except descriptors, in verification order, starting with the root documents. */
+  readonly documents: readonly Uint8Array[]
+  /** The trusted descriptors of all versions, from version 1 on. */
+  readonly descriptors: readonly Uint8Array[]
+}
+
+export type CertificateAnswer = Component<'CertificateAnswer'>
+
+export type BundleState = Component<'BundleState'>
+
+export interface CallRequest {
+  /** The peer to call. Default: any reachable peer that runs `class`. If `class` is omitted too, this peer is called. */
+  readonly peer?: string | undefined
+  /** The class to call. Defaults to the class that the called peer runs. */
+  readonly class?: string | undefined
+  /** The version to call. Defaults to the version that this peer runs. */
+  readonly version?: number | undefined
+  readonly method: string
+  readonly args: readonly Json[]
+  readonly timeoutMs: number
+}
+
+export type ContractRequest = Omit<CallRequest, 'method' | 'args'>
+
+export interface DescribedContract extends ServedContract {
+  readonly peer: string
+}
+
+export type CallAnswer = Component<'CallAnswer'>

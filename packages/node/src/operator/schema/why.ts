@@ -1,0 +1,131 @@
+import { phases, simulationModels, stateKinds, waitKinds } from '@instar/core'
+import * as z from 'zod'
+import { trialReportSchema } from './trial.js'
+
+/** The four conditions for an upgrade, called gates (§1). A peer upgrades only if all four are met (open). */
+const gateNames = ['trust', 'health', 'limit', 'schedule'] as const
+
+const gateReasonSchema = z.object({
+  gate: z.enum(gateNames),
+  open: z.boolean(),
+  reason: z.string().describe('One sentence.'),
+  rule: z.string().optional().describe('The rule or section that closes the gate, for example `R17` or `§1`.'),
+  waitsForCount: z.int().min(0).describe('How many peers the gate waits for.'),
+  waitsFor: z.array(z.string()).describe('The first of these peers by id, up to the `limit` of the request.'),
+  kind: z
+    .enum(waitKinds)
+    .optional()
+    .describe('Why the gate is closed, in machine-readable form. Absent if it is open.'),
+  until: z.iso.datetime().optional().describe('When the wait ends, if it depends only on time.'),
+  chain: z
+    .array(
+      z.object({
+        peer: z.string(),
+        phase: z.enum(phases),
+        reason: z.string(),
+        kind: z.enum(waitKinds).optional(),
+        until: z.iso.datetime().optional()
+      })
+    )
+    .optional()
+    .describe(
+      'The chain of waiting peers, as they have announced it. It starts with the first of these peers, and each entry waits for the next. At most 5 entries.'
+    ),
+  ends: z
+    .string()
+    .optional()
+    .describe(
+      'What ends the wait for these peers: a time, or a command that excludes them. The text is a sentence fragment.'
+    ),
+  lookAgainAt: z.iso.datetime().optional()
+})
+
+const versionReasonSchema = z.object({
+  version: z.int().min(1),
+  title: z.string(),
+  phase: z.enum(phases),
+  summary: z.string().describe('One sentence: the state of the version at this peer, and what has to happen next.'),
+  gates: z.array(gateReasonSchema).describe('Empty for versions that wait for no gate, and for other peers.'),
+  deadline: z
+    .object({
+      at: z.iso.datetime(),
+      then: z.string().describe('What happens at the deadline. The text is a sentence fragment.')
+    })
+    .optional()
+    .describe('Absent if the peer has already upgraded to the version (R16).'),
+  trial: trialReportSchema
+    .optional()
+    .describe('Present while the version is on trial (§15). `judged` describes the criteria.'),
+  backLosesWrites: z.boolean().optional().describe('Whether the old version would lack some writes after a rollback.'),
+  judged: z.string().optional().describe('When the trial succeeds, and when it fails. Absent if `back` is absent.'),
+  back: z
+    .string()
+    .optional()
+    .describe(
+      'What a rollback of the version keeps and loses (R22). Absent for other peers, and if the version does not change the class.'
+    )
+})
+
+/** Describes a façade: the part of a peer that serves one version. It is either the running object or a simulation object. */
+const facadeReasonSchema = z.object({
+  version: z.int().min(1).describe('The version that introduced the contract. Later versions may have the same one.'),
+  role: z.enum(['object', 'past', 'future']),
+  state: z
+    .enum(stateKinds)
+    .optional()
+    .describe('Where the object keeps its state (§8). Absent for simulation objects.'),
+  model: z.enum(simulationModels).optional().describe('The model of a simulation object (R11). Absent for the object.')
+})
+
+const faultReasonSchema = z.object({
+  class: z.string(),
+  version: z.int().min(1).describe('The version that introduced the contract.'),
+  role: z.enum(['object', 'past', 'future']).optional(),
+  method: z
+    .string()
+    .describe('The name of the method, or empty if it is unknown. The name of a shadow method begins with `$`.'),
+  kind: z
+    .string()
+    .describe(
+      'The error code for the callers, `Withdrawn`, or how the host ended: `HostStalled`, `OutOfMemory`, `HostCrashed`.'
+    ),
+  count: z.int().min(1).describe('How often this has happened since the start of the peer.'),
+  last: z.iso.datetime(),
+  cause: z.string().describe('The cause of the last failure.'),
+  caller: z.string().optional().describe('The last caller whose call crashed the host process, if known.')
+})
+
+const programOutputSchema = z.object({
+  version: z.int().min(1),
+  source: z.enum(['program', 'migration']),
+  rehearsal: z.boolean().describe('Whether the failure happened in a rehearsal.'),
+  at: z.iso.datetime(),
+  lines: z.array(z.string())
+})
+
+/** Explains the state of a peer and its versions (R18). An explanation of another peer is based only on that peer's announcements. */
+export const whySchema = z.object({
+  peer: z.string(),
+  self: z.boolean(),
+  lastHeardMs: z.number().optional().describe('The age of the last announcement. Absent for this peer itself.'),
+  summary: z.string(),
+  facades: z
+    .array(facadeReasonSchema)
+    .describe(
+      'The contracts that the host serves, lowest version first. Empty for other peers, and while no host runs.'
+    ),
+  versions: z.array(versionReasonSchema),
+  faults: z
+    .array(faultReasonSchema)
+    .describe('Failures of methods at this peer, the newest first. Empty for other peers.'),
+  output: programOutputSchema
+    .optional()
+    .describe('The last lines of the program or migration that failed last. Absent for other peers.')
+})
+
+export type GateName = (typeof gateNames)[number]
+export type GateReason = z.infer<typeof gateReasonSchema>
+export type VersionReason = z.infer<typeof versionReasonSchema>
+export type FacadeReason = z.infer<typeof facadeReasonSchema>
+export type FaultReason = z.infer<typeof faultReasonSchema>
+export type Why = z.infer<typeof whySchema>

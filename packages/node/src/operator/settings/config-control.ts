@@ -1,0 +1,96 @@
+import { once } from 'node:events'
+import { isDeepStrictEqual } from 'node:util'
+import { defined, InstarError, type PeerState } from '@instar/core'
+import type { HostManager } from '@instar/host'
+import type { Logger } from 'pino'
+import type { ConfigChange, ConfigReport } from '../schema/service-config.js'
+import type { Engine } from '../../engine/engine.js'
+import type { PeerEvents } from '../../engine/peer-events.js'
+import type { ConfigFile } from './config-file.js'
+
+export interface ConfigControlInit {
+  readonly serviceConfig: ConfigFile
+  readonly engine: Engine
+  readonly host: HostManager
+  readonly events: PeerEvents
+  readonly log: Logger
+  /** Aborted when the peer stops. */
+  readonly signal: AbortSignal
+}
+
+/** How long a configuration change waits for the new host process. This is shorter than the default timeout of the `instar` command. */
+const switchMsMax = 20_000
+
+/** The operations behind `instar config` for a running peer. */
+export class ConfigControl {
+  readonly #init: ConfigControlInit
+  #lastChange: Promise<unknown> = Promise.resolve()
+
+  constructor(init: ConfigControlInit) {
+    this.#init = init
+  }
+
+  report(): ConfigReport {
+    return {
+      names: this.#init.serviceConfig.names(),
+      ...defined({ pending: whyPending(this.#init.engine.state) })
+    }
+  }
+
+  async change(change: ConfigChange): Promise<ConfigReport> {
+    const stored = this.#lastChange.then(() => this.#store(change))
+    // Keep the queue of changes going after a failure. The caller of the failed change still gets the error below.
+    this.#lastChange = stored.catch(() => undefined)
+    const unread = await stored
+    await this.#waitForSwitch()
+    return { ...this.report(), ...defined({ unread: unread.length === 0 ? undefined : unread }) }
+  }
+
+  /** Validates and stores a configuration change. Returns the names of any newly set values that the running code does not read. */
+  async #store(change: ConfigChange): Promise<string[]> {
+    const { serviceConfig, host, log, engine } = this.#init
+    const values = serviceConfig.after(change)
+    const flaw = await host.checkConfig(values)
+    if (flaw !== undefined)
+      throw new InstarError(
+        'BadInput',
+        `Nothing was changed, because with this change ${flaw}. Set values that the \`config\` validator of that class accepts: see its source, or ask its author. The validator's own message is hidden, because it can quote a secret.`
+      )
+    const unread = (await host.unreadConfig(values)).filter(name => Object.hasOwn(change.set ?? {}, name))
+    if (change.dryRun === true || isDeepStrictEqual(values, serviceConfig.values)) return unread
+    await serviceConfig.write(values)
+    log.info({ set: Object.keys(change.set ?? {}), unset: change.unset }, 'the operator has changed the configuration')
+    engine.input({ fact: 'configChanged' })
+    await engine.settled()
+    return unread
+  }
+
+  async #waitForSwitch(): Promise<void> {
+    const { engine, events } = this.#init
+    const late = AbortSignal.timeout(switchMsMax)
+    const signal = AbortSignal.any([this.#init.signal, late])
+    while (engine.state.host.switching !== undefined && whyPending(engine.state) !== undefined) {
+      // Ignore an abort: the change is already stored, and the response reports it as pending.
+      await once(events, 'stateChanged', { signal }).catch(() => undefined)
+      if (late.aborted || this.#init.signal.aborted) return
+    }
+  }
+}
+
+/**
+ * Returns configuration problems for the status: versions that are blocked because values are missing, and values that the running host has
+ * not applied.
+ */
+export function configProblems(state: Readonly<PeerState>): string[] {
+  const problems = [...state.versions.values()].flatMap(({ version, neededConfig }) =>
+    neededConfig === undefined ? [] : [`Version ${version} waits for its configuration: ${neededConfig}`]
+  )
+  const pending = state.host.status === 'up' && state.host.switching === undefined ? whyPending(state) : undefined
+  return pending === undefined ? problems : [...problems, `The service still uses its old configuration. ${pending}`]
+}
+
+function whyPending({ host }: Readonly<PeerState>): string | undefined {
+  if (host.status === 'up' && host.plan?.configChanges === host.configChanges) return undefined
+  if (host.switching !== undefined) return 'A new host process is starting.'
+  return host.lastError ?? 'No host process has started with the stored values.'
+}

@@ -1,0 +1,66 @@
+import { readFile } from 'node:fs/promises'
+import { InstarError } from '@instar/core'
+import { onDisk, replaceFile, isThere } from '@instar/disk'
+import type { ConfigValues } from '@instar/simulator-runtime'
+import { configValuesSchema, type ConfigChange } from '../schema/service-config.js'
+
+const valuesMax = 256
+
+/** The stored configuration values of the service. */
+export class ConfigFile {
+  readonly #path: string
+  #values: ConfigValues
+
+  private constructor(path: string, values: ConfigValues) {
+    this.#path = path
+    this.#values = values
+  }
+
+  /** Reads the file. A missing file contains no values. @throws InstarError BadConfig */
+  static async open(path: string): Promise<ConfigFile> {
+    const values = (await isThere(path)) ? toValues(await onDisk(path, () => readFile(path, 'utf8')), path) : {}
+    return new ConfigFile(path, values)
+  }
+
+  get values(): ConfigValues {
+    return this.#values
+  }
+
+  /** The names of the values, sorted. */
+  names(): string[] {
+    return Object.keys(this.#values).sort()
+  }
+
+  /** Returns the values after a change, without storing them. @throws InstarError BadInput */
+  after({ set = {}, unset = [] }: ConfigChange): ConfigValues {
+    const unknown = unset.find(name => !Object.hasOwn(this.#values, name))
+    if (unknown !== undefined)
+      throw new InstarError('BadInput', `${unknown} is not set at this peer: \`instar config list\` shows the names.`)
+    const entries = Object.entries({ ...this.#values, ...set }).filter(([name]) => !unset.includes(name))
+    if (entries.length > valuesMax)
+      throw new InstarError(
+        'BadInput',
+        `A peer stores at most ${valuesMax} values: remove some with \`instar config unset\`.`
+      )
+    return Object.fromEntries(entries)
+  }
+
+  /** Replaces all values in one atomic step. The caller must hold the lock of the data directory. */
+  async write(values: ConfigValues): Promise<void> {
+    const bytes = Buffer.from(`${JSON.stringify(values, undefined, 2)}\n`)
+    await onDisk(this.#path, () => replaceFile(this.#path, bytes, 0o600))
+    this.#values = values
+  }
+}
+
+function toValues(text: string, path: string): ConfigValues {
+  try {
+    return configValuesSchema.parse(JSON.parse(text))
+  } catch {
+    // Omit the cause, because `JSON.parse` errors quote the input, which may contain secrets.
+    throw new InstarError(
+      'BadConfig',
+      `${path} is not a JSON object of names and texts: correct the file, or delete it and set the values again.`
+    )
+  }
+}

@@ -1,0 +1,316 @@
+import { readFile } from 'node:fs/promises'
+import { isDeepStrictEqual } from 'node:util'
+import {
+  defaultTiming,
+  defined,
+  errorCodeOf,
+  flawOfLabels,
+  InstarError,
+  messageOf,
+  parseTicket,
+  type Labels,
+  type Ticket,
+  type TicketInvitation,
+  type Timing
+} from '@instar/core'
+import { dataPaths, onDisk, replaceFile, toPathError } from '@instar/disk'
+import {
+  defaultHoldLimits,
+  type HoldLimits,
+  canLockHosts,
+  limitsSchema,
+  mergeLimits,
+  type ProgramLimits
+} from '@instar/host'
+import { assertAddresses, isBootstrapAddress, type OnlineKeysOptions } from '@instar/network'
+import { parseInvitation, type BearerInvitation, type Invitation } from '@instar/signer'
+import type { Logger } from 'pino'
+import * as z from 'zod'
+import { httpSettingsSchema, settleHttp, type HttpSettings } from '../../calls/http/settings.js'
+import { settleTcp, tcpSettingsSchema, type TcpSettings } from '../../calls/tcp-listener.js'
+import { parseListenAddress, type ListenAddress } from '../../calls/http/listen-address.js'
+import { policyFileSchema } from '../schema/policy-schema.js'
+
+/**
+ * The options for starting a peer. Most are saved in `config.json`. An omitted option keeps its saved value, if any, or uses its default.
+ */
+export interface PeerOptions {
+  /** The directory for all data of the peer. It is created if needed. Only one process at a time can use it. */
+  readonly dataDirectory: string
+  /** The multiaddrs to listen on. Default: a free port on all interfaces. */
+  readonly listen?: readonly string[]
+  /** Further multiaddrs at which others can reach this peer, for example the address of a forwarded port. Default: none. */
+  readonly announce?: readonly string[]
+  /**
+   * Multiaddrs of other peers, in addition to those in the ticket. If this peer knows no address at all, it starts the network alone, at
+   * version 1.
+   */
+  readonly bootstrap?: readonly string[]
+  /**
+   * The join ticket, which identifies the network and lists addresses of its peers. Needed at the first start, unless this peer created the
+   * network.
+   */
+  readonly ticket?: string
+  /** The class that the peer runs. It can be left out if the network has only one. */
+  readonly className?: string
+  readonly groups?: readonly string[]
+  /** Labels that schedules can read, for example `{ region: 'eu' }`. They replace any previously saved labels. */
+  readonly labels?: Labels
+  /** Online keys with which this peer renews trust documents (§5). Pass them at each start, because they are never stored. */
+  readonly onlineKeys?: OnlineKeysOptions
+  /** Whether the service's code can access only its own files and its state. Default: false. */
+  readonly confineHosts?: boolean
+  /**
+   * Whether this peer may run programs (existing HTTP services). A program has all the permissions of the peer's user. The setting is
+   * saved.
+   */
+  readonly allowPrograms?: boolean
+  /**
+   * The memory and processor limits for each program and migration. They need a delegated cgroup. `false` removes a saved limit. Default:
+   * none.
+   */
+  readonly programLimits?: { readonly memoryMiB?: number | false; readonly cpus?: number | false }
+  /** The address for metrics: `host:port`, or only `port` for loopback. `false` switches them off. Default: false. */
+  readonly metrics?: string | false
+  /** The HTTP listener for callers of the service. `false` switches it off. Default: false. */
+  readonly http?: HttpSettings | false
+  /** The TCP listener for callers of a program. `false` switches it off. Default: false. */
+  readonly tcp?: TcpSettings | false
+  /** The logger. By default, JSON lines are written to the file `log` in the data directory. */
+  readonly log?: Logger
+  /** Overrides for the default timeouts and intervals; see `Timing`. */
+  readonly timing?: Partial<Timing>
+  /** Lifts the connection limits for peers that share one IP address. Default: true if the peer listens only on loopback. */
+  readonly sameHost?: boolean
+  /** For tests: kills the process at a chosen moment; see `parseFaults`. Default: the environment variable INSTAR_FAULTS. */
+  readonly faults?: string
+}
+
+const milliseconds = z.int().min(0)
+
+/** The content of `config.json`, where the peer saves its options at each start. All fields are optional. */
+const configSchema = z.strictObject({
+  format: z.literal(1).optional(),
+  network: z
+    .string()
+    .regex(/^[0-9a-f]{64}$/)
+    .optional(),
+  className: z.string().optional(),
+  groups: z.array(z.string()).optional(),
+  /** Key-value labels, such as a region, that upgrade schedules can read. */
+  labels: z.record(z.string(), z.string()).optional(),
+  listen: z.array(z.string()).min(1).optional(),
+  announce: z.array(z.string()).optional(),
+  bootstrap: z.array(z.string()).optional(),
+  /** Overrides for the default timeouts and intervals; see `Timing`. */
+  timing: z.partialRecord(z.enum(Object.keys(defaultTiming) as Array<keyof Timing>), milliseconds).optional(),
+  /** Overrides for the default limits on queued calls; see `HoldLimits`. */
+  queue: z
+    .strictObject({
+      callsMax: z.int().min(0).max(1_000_000).optional(),
+      bytesMax: z
+        .int()
+        .min(0)
+        .max(2 ** 32)
+        .optional(),
+      ageMaxMs: milliseconds.optional()
+    })
+    .optional(),
+  /** The operator's policy; see `LocalPolicy`. Rules that the operator sets while the peer runs take precedence over this file. */
+  policy: policyFileSchema.optional(),
+  /** Whether to keep all bundles for ever, so that peers with very old versions can still fetch them (§14). */
+  archive: z.boolean().optional(),
+  confineHosts: z.boolean().optional(),
+  allowPrograms: z.boolean().optional(),
+  programLimits: limitsSchema.optional(),
+  http: httpSettingsSchema.optional(),
+  tcp: tcpSettingsSchema.optional(),
+  metrics: z.string().optional()
+})
+
+/** The complete configuration of a peer. It combines the options, `config.json` and the defaults. */
+export interface PeerConfiguration {
+  readonly network: string
+  readonly className: string | undefined
+  readonly groups: readonly string[]
+  readonly labels: Labels
+  readonly listen: readonly string[]
+  readonly announce: readonly string[]
+  readonly bootstrap: readonly string[]
+  readonly timing: Timing
+  readonly queue: HoldLimits
+  readonly policy: z.output<typeof policyFileSchema>
+  readonly archive: boolean
+  readonly confineHosts: boolean
+  readonly allowPrograms: boolean
+  readonly programLimits: ProgramLimits
+  readonly http: HttpSettings | undefined
+  readonly tcp: TcpSettings | undefined
+  readonly metrics: ListenAddress | undefined
+  /** The invitation from the ticket, which the peer uses to create its own certificate (§5). The invitation itself is never stored. */
+  readonly invitation: BearerInvitation | undefined
+}
+
+const listenDefault = ['/ip4/0.0.0.0/tcp/0']
+
+/** A valid configuration. Call `save` to store it for the next start. */
+export interface SettledConfiguration extends PeerConfiguration {
+  readonly save: () => Promise<void>
+}
+
+/**
+ * Combines the options of this start with `config.json`. Writes nothing, so that a start with invalid options changes no files.
+ *
+ * @param seed - the network that was created in this data directory, if there is one
+ * @throws InstarError BadConfig for an invalid `config.json`, BadTicket, WrongNetwork if the directory belongs to another network, BadInput
+ * if the network is unknown
+ */
+export async function settleConfig(options: PeerOptions, seed: string | undefined): Promise<SettledConfiguration> {
+  const path = dataPaths(options.dataDirectory).config
+  const stored = await readConfig(path)
+  const ticket = options.ticket === undefined ? undefined : parseTicket(options.ticket)
+  const known = stored?.network ?? seed
+  if (known !== undefined && ticket !== undefined && known !== ticket.network) {
+    throw new InstarError(
+      'WrongNetwork',
+      `The data directory ${options.dataDirectory} belongs to network ${known.slice(0, 16)}…, the ticket to ${ticket.network.slice(0, 16)}…: use another directory for another network.`,
+      { detail: { stored: known, asked: ticket.network } }
+    )
+  }
+  const network = known ?? ticket?.network
+  if (network === undefined) {
+    throw new InstarError(
+      'BadInput',
+      `${options.dataDirectory} holds no peer yet: join a network with a ticket, or create one with \`instar network create\`.`
+    )
+  }
+  const invited = ticket?.invitation === undefined ? undefined : readInvitation(ticket.invitation, network)
+  const invitedTo = invited?.terms.class
+  if (options.className !== undefined && invitedTo !== undefined && options.className !== invitedTo)
+    throw new InstarError(
+      'BadTicket',
+      `The ticket is for class ${invitedTo}, not for ${options.className}: ask for another ticket (instar ticket --class ${options.className} --keys <dir>).`
+    )
+  const className = options.className ?? stored?.className ?? invitedTo
+  const { listen, announce, bootstrap } = settleAddresses(options, stored, ticket)
+  const labels = options.labels ?? stored?.labels ?? {}
+  const flaw = flawOfLabels(labels)
+  if (flaw !== undefined)
+    throw new InstarError(
+      options.labels === undefined ? 'BadConfig' : 'BadInput',
+      `The labels of the peer are wrong: ${flaw}`
+    )
+  const { metrics: storedMetrics, http, tcp, announce: _, labels: _labels, ...others } = stored ?? {}
+  const metrics = options.metrics ?? storedMetrics ?? false
+  const next: StoredConfig = {
+    ...others,
+    format: 1,
+    network,
+    ...defined({ className, http: settleHttp(options.http, http), tcp: settleTcp(options.tcp, tcp) }),
+    groups: [...(options.groups ?? stored?.groups ?? invited?.terms.groups ?? [])],
+    ...defined({ labels: Object.keys(labels).length === 0 ? undefined : labels }),
+    listen: [...listen],
+    ...defined({ announce: announce.length === 0 ? undefined : [...announce] }),
+    bootstrap: [...bootstrap],
+    ...defined({ programLimits: mergeLimits(stored?.programLimits, options.programLimits) }),
+    ...defined({ allowPrograms: options.allowPrograms }),
+    ...defined({ confineHosts: options.confineHosts, metrics: metrics === false ? undefined : metrics })
+  }
+  if (next.confineHosts === true && !canLockHosts(process.versions.node)) {
+    throw new InstarError(
+      'BadConfig',
+      `Confining host processes needs Node.js 24.20 or newer, but this is ${process.versions.node}: install a newer one, or start with --no-confine-hosts.`
+    )
+  }
+  return {
+    async save() {
+      // The file may be read-only. So write it only if something has changed.
+      if (isDeepStrictEqual(next, stored)) return
+      const bytes = new TextEncoder().encode(`${JSON.stringify(next, undefined, 2)}\n`)
+      await onDisk(path, () => replaceFile(path, bytes, 0o600))
+    },
+    network,
+    className: next.className,
+    groups: next.groups ?? [],
+    labels,
+    listen,
+    announce,
+    bootstrap,
+    invitation: invited?.bearer,
+    policy: next.policy ?? {},
+    archive: next.archive ?? false,
+    confineHosts: next.confineHosts ?? false,
+    programLimits: next.programLimits ?? {},
+    allowPrograms: next.allowPrograms ?? false,
+    metrics: metrics === false ? undefined : parseListenAddress(metrics),
+    http: next.http,
+    tcp: next.tcp,
+    queue: Object.freeze({ ...defaultHoldLimits, ...(next.queue as Partial<HoldLimits>) }),
+    timing: Object.freeze({ ...defaultTiming, ...(next.timing as Partial<Timing>), ...options.timing })
+  }
+}
+
+/** @throws InstarError BadConfig, BadTicket */
+function settleAddresses(
+  options: PeerOptions,
+  stored: StoredConfig | undefined,
+  ticket: Ticket | undefined
+): Pick<PeerConfiguration, 'listen' | 'announce' | 'bootstrap'> {
+  const listen = options.listen ?? stored?.listen ?? listenDefault
+  const announce = options.announce ?? stored?.announce ?? []
+  const invitedBy = ticket?.addresses.filter(isBootstrapAddress) ?? []
+  if (ticket !== undefined && ticket.addresses.length > 0 && invitedBy.length === 0)
+    throw new InstarError(
+      'BadTicket',
+      'The ticket names no address that this release can connect to: make a new one at another peer, or install the release of the peer that made it.'
+    )
+  const given = [...(options.bootstrap ?? []), ...invitedBy]
+  const bootstrap = given.length > 0 ? given : (stored?.bootstrap ?? [])
+  assertAddresses('listen', listen)
+  assertAddresses('announce', announce)
+  assertAddresses('bootstrap', bootstrap)
+  return { listen, announce, bootstrap }
+}
+
+interface Invited {
+  readonly terms: Invitation
+  readonly bearer: BearerInvitation
+}
+
+/** @throws InstarError BadTicket */
+function readInvitation({ document, secret }: TicketInvitation, network: string): Invited {
+  const bearer = { document: new Uint8Array(Buffer.from(document, 'base64')), secret }
+  const terms = parseInvitation(bearer.document, network)
+  if (terms.verdict === 'accept') return { terms: terms.value, bearer }
+  throw new InstarError(
+    'BadTicket',
+    `The invitation in the ticket is not valid: ${terms.detail}. Ask for a new ticket.`
+  )
+}
+
+type StoredConfig = z.infer<typeof configSchema>
+
+async function readConfig(path: string): Promise<StoredConfig | undefined> {
+  let text: string
+  try {
+    text = await readFile(path, 'utf8')
+  } catch (thrown) {
+    if (errorCodeOf(thrown) === 'ENOENT') return undefined
+    throw (
+      toPathError(path, thrown) ??
+      new InstarError('BadConfig', `${path} cannot be read: ${messageOf(thrown)}.`, { cause: thrown })
+    )
+  }
+  try {
+    const parsed = configSchema.safeParse(JSON.parse(text))
+    if (parsed.success) return parsed.data
+    throw new InstarError('BadConfig', `${path} is not a peer's configuration: ${flaws(parsed.error)}.`)
+  } catch (thrown) {
+    if (thrown instanceof InstarError) throw thrown
+    throw new InstarError('BadConfig', `${path} is not JSON: ${messageOf(thrown)}.`, { cause: thrown })
+  }
+}
+
+function flaws(error: z.ZodError): string {
+  return error.issues.map(({ path, message }) => `${path.join('.') || 'the file'}: ${message}`).join('; ')
+}

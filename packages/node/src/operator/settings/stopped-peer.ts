@@ -1,0 +1,28 @@
+import { InstarError } from '@instar/core'
+import { dataPaths, isThere } from '@instar/disk'
+import { openDataDirectory } from '@instar/network/store'
+import type { ConfigChange, ConfigReport } from '../schema/service-config.js'
+import { ConfigFile } from './config-file.js'
+
+/**
+ * Applies an optional change to a stopped peer's configuration, and then lists the values. The peer validates them at its next start.
+ *
+ * @throws InstarError BadInput, BadConfig, DataDirectoryInUse, DiskFull, AccessDenied
+ */
+export async function stoppedPeerConfig(dataDirectory: string, change?: ConfigChange): Promise<ConfigReport> {
+  const paths = dataPaths(dataDirectory)
+  if (!(await isThere(paths.identityKey)))
+    throw new InstarError(
+      'BadInput',
+      `${dataDirectory} holds no peer: create or join a network first, or choose another directory with --data.`
+    )
+  const locked = change === undefined || change.dryRun === true ? undefined : await openDataDirectory(dataDirectory)
+  try {
+    const file = await ConfigFile.open(paths.serviceConfig)
+    const values = file.after(change ?? {})
+    if (locked !== undefined) await file.write(values)
+    return { names: file.names(), pending: 'The peer is not running. It checks the values when it starts.' }
+  } finally {
+    await locked?.close()
+  }
+}

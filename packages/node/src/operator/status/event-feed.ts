@@ -1,0 +1,117 @@
+import { defined, setNewest, type PeerState, type Phase } from '@instar/core'
+import type { ControlEvent } from '../schema/events.js'
+import type { NeighbourStatus, PeerStatus } from '../schema/status.js'
+
+/** All changes within this interval are combined into one status event. */
+const statusEveryMs = 100
+/** Each known peer adds this much delay between status events, because the status takes longer to build in a large network. */
+const msForEachPeer = 1
+/**
+ * The minimum interval between events in which only the explanation of a phase has changed. That text can change with every announcement.
+ */
+const reasonsEveryMs = 5000
+/** To suppress duplicates, the feed remembers the last event about each peer, for at most this many peers. */
+const rememberedMax = 1000
+
+export interface EventFeedInit {
+  readonly state: () => Readonly<PeerState>
+  readonly status: () => PeerStatus
+  readonly wallMs: () => number
+  readonly monoMs: () => number
+}
+
+/**
+ * Sends events to the clients of the control API. Instead of reacting to each announcement, the feed builds one shared status at a limited
+ * rate and compares it with the previous status. This keeps the cost low even in a large network.
+ */
+export class EventFeed {
+  readonly #init: EventFeedInit
+  readonly #listeners = new Set<(event: ControlEvent) => void>()
+  readonly #phases = new Map<number, { readonly phase: Phase; readonly reason: string | undefined }>()
+  readonly #peers = new Map<string, string>()
+  #shape = ''
+  #dueMs = 0
+  #reasonsDueMs = 0
+  #timer: NodeJS.Timeout | undefined
+
+  constructor(init: EventFeedInit) {
+    this.#init = init
+  }
+
+  subscribe(listener: (event: ControlEvent) => void): () => void {
+    this.#listeners.add(listener)
+    // Send a new status soon. The client may have read the status before it subscribed, and that status may be outdated.
+    this.#shape = ''
+    return () => this.#listeners.delete(listener)
+  }
+
+  send(event: ControlEvent): void {
+    this.#send(event)
+    this.statusChanged()
+  }
+
+  changed(): void {
+    if (this.#listeners.size > 0) this.#reportPhases(false)
+    this.statusChanged()
+  }
+
+  statusChanged(): void {
+    if (this.#listeners.size > 0)
+      this.#timer ??= setTimeout(
+        () => this.#sendChanges(),
+        Math.max(statusEveryMs, this.#dueMs - this.#init.monoMs())
+      ).unref()
+  }
+
+  close(): void {
+    clearTimeout(this.#timer)
+  }
+
+  #send(event: ControlEvent): void {
+    for (const listener of this.#listeners) listener(event)
+  }
+
+  #now(): string {
+    return new Date(this.#init.wallMs()).toISOString()
+  }
+
+  #reportPhases(areReasonsDue: boolean): void {
+    for (const { version, phase, reason } of this.#init.state().versions.values()) {
+      const reported = this.#phases.get(version)
+      if (reported?.phase === phase && (reported.reason === reason || !areReasonsDue)) continue
+      if (reported?.phase === phase) this.#reasonsDueMs = this.#init.monoMs() + reasonsEveryMs
+      this.#phases.set(version, { phase, reason })
+      this.#send({ type: 'phase', at: this.#now(), version, phase, ...defined({ reason }) })
+    }
+  }
+
+  readonly #reportPeer = (peer: NeighbourStatus): void => {
+    const shown = newsOf(peer)
+    if (this.#peers.get(peer.peer) === shown) return
+    setNewest(this.#peers, peer.peer, shown, rememberedMax)
+    this.#send({ type: 'peer', at: this.#now(), peer })
+  }
+
+  #sendChanges(): void {
+    this.#timer = undefined
+    this.#dueMs = this.#init.monoMs() + Math.max(statusEveryMs, msForEachPeer * this.#init.state().roster.size)
+    this.#reportPhases(this.#init.monoMs() >= this.#reasonsDueMs)
+    const seen = this.#init.status()
+    seen.peers.forEach(this.#reportPeer)
+    const seenShape = shapeOf(seen)
+    if (seenShape === this.#shape) return
+    this.#shape = seenShape
+    this.#send({ type: 'status', at: this.#now(), status: seen })
+  }
+}
+
+/** Serializes another peer's fields for change detection. Explanatory texts are left out, because they change too often. */
+function newsOf({ running, versions, reachable, admitted }: NeighbourStatus): string {
+  return JSON.stringify([running, versions.map(({ version, phase }) => [version, phase]), reachable, admitted])
+}
+
+/** Serializes the status for change detection, without constantly changing values such as the uptime. */
+function shapeOf({ host, peers, callsPerVersion: _, audit: _audit, clock: _clock, ...rest }: PeerStatus): string {
+  const { uptimeMs: _uptime, heldCalls: _held, stateBytes: _bytes, ...steady } = host
+  return JSON.stringify([rest, steady, peers.map(({ lastHeardMs: _heard, ...peer }) => peer)])
+}

@@ -1,0 +1,203 @@
+import {
+  defined,
+  byPeer,
+  announcesCrashLoop,
+  isVouchedFor,
+  occupiesLimit,
+  reportsFailure,
+  serves,
+  supersederOf,
+  exclusionReason,
+  type Announcement,
+  type Now,
+  type PeerState,
+  type RosterEntry
+} from '@instar/core'
+import type { Contacts } from '@instar/network'
+import { certificateStatus } from './admission-status.js'
+import type { PeerQuery } from '../schema/control-types.js'
+import { silentSinceMs } from './silent-peers.js'
+import type { NeighbourStatus, PeerCounts, PeerPage, VersionStatus } from '../schema/status.js'
+
+/** The maximum number of peers listed in the status. The rest are only counted, to keep the status small. */
+const namedMax = 40
+/** The number of status entries reserved for each category of peer, so that many fake failing peers cannot hide the silent peers. */
+const namedOfEach = 5
+/** The maximum total length of the explanations (`reason`) shown for one peer. An announcement can contain up to 16 KiB of such text. */
+const reasonCharactersMax = 300
+
+const kinds = ['failing', 'waitedFor', 'upgrading', 'silent', 'neighbour', 'other', 'stranger'] as const
+type Kind = (typeof kinds)[number]
+
+type Spread = VersionStatus['spread']
+
+/** The parts of the status that describe other peers. */
+export interface PeerSurvey {
+  readonly peerCounts: PeerCounts
+  readonly peers: NeighbourStatus[]
+  /** The number of peers for each version. Old versions that this peer no longer serves are left out. */
+  readonly spread: ReadonlyMap<number, Spread>
+}
+
+/**
+ * Counts all known peers, and selects the peers to list in the status. Loops over the peers only a few times, because there can be
+ * thousands.
+ *
+ * @param awaited - the peers that this peer must wait for before it can upgrade (§1) or stop serving an old version (§14)
+ */
+export function surveyPeers(
+  state: Readonly<PeerState>,
+  now: Now,
+  contacts: Contacts,
+  awaited: ReadonlySet<string>
+): PeerSurvey {
+  const { roster, versions, config } = state
+  const { connected } = contacts
+  const isSilent = (entry: RosterEntry): boolean => silentSinceMs(state, entry, now, contacts) !== undefined
+  const isWaitedFor = waitedFor(state, awaited, isSilent)
+
+  const byKind = Map.groupBy(roster.values(), (entry): Kind => {
+    const { announcement } = entry
+    const shown = versionsShown(state, announcement)
+    if (exclusionReason(state, entry, now) !== undefined) return 'stranger'
+    if (shown.some(reportsFailure) || announcesCrashLoop(announcement)) return 'failing'
+    if (isWaitedFor(entry)) return 'waitedFor'
+    if (shown.some(({ phase }) => occupiesLimit(phase))) return 'upgrading'
+    if (isSilent(entry)) return 'silent'
+    return connected.has(announcement.peer) ? 'neighbour' : 'other'
+  })
+
+  const countOf = (kind: Kind): number => byKind.get(kind)?.length ?? 0
+  const counts = { admitted: roster.size - countOf('stranger'), failing: countOf('failing'), silent: 0, connected: 0 }
+  const spread = new Map<number, Spread>()
+  for (const { version, phase } of versions.values())
+    if (phase !== 'retired') spread.set(version, { known: 0, running: 0, failing: 0 })
+  for (const [kind, entries] of byKind) {
+    for (const entry of entries) {
+      if (connected.has(entry.announcement.peer)) counts.connected++
+      if (kind === 'stranger') continue
+      if (isSilent(entry)) counts.silent++
+      else addTo(spread, state, entry.announcement)
+    }
+  }
+
+  const named = pick(byKind, entry => isVouchedFor(config, entry))
+  const peers = named.map(entry => briefly(neighbourStatus(state, entry, now, contacts)))
+  return { peerCounts: { known: roster.size, ...counts }, peers, spread }
+}
+
+/**
+ * Returns a function that tests whether this peer is waiting for another peer. That is true if the other peer is in `awaited`, or does not
+ * serve the next version yet (§1).
+ */
+function waitedFor(
+  { versions, running }: Readonly<PeerState>,
+  awaited: ReadonlySet<string>,
+  isSilent: (entry: RosterEntry) => boolean
+): (entry: RosterEntry) => boolean {
+  const [next] = [...versions.values()]
+    .filter(({ version, phase }) => version > running && (phase === 'introduced' || phase === 'waiting'))
+    .sort((a, b) => a.version - b.version)
+  const isLate = (announcement: Announcement): boolean =>
+    next !== undefined && announcement.floor < next.version && !serves(announcement, next.version)
+  return entry => awaited.has(entry.announcement.peer) || (isLate(entry.announcement) && !isSilent(entry))
+}
+
+/** Returns the versions that a peer announces. Its past failures are included as long as they can block an upgrade or a commit here. */
+function versionsShown(
+  { log, running }: Readonly<PeerState>,
+  { versions, pastFailures }: Announcement
+): readonly Pick<Announcement['versions'][number], 'version' | 'phase' | 'reason' | 'hasFailed'>[] {
+  if (pastFailures === undefined) return versions
+  const failures = pastFailures.filter(
+    ({ version }) => version === running || (version > running && supersederOf(log, version) === undefined)
+  )
+  const others = versions.filter(({ version }) => !failures.some(each => each.version === version))
+  return [...failures, ...others].sort((a, b) => a.version - b.version)
+}
+
+function addTo(spread: ReadonlyMap<number, Spread>, state: Readonly<PeerState>, announcement: Announcement): void {
+  const [{ running }, versions] = [announcement, versionsShown(state, announcement)]
+  for (const [version, counts] of spread) {
+    const progress = versions.find(each => each.version === version)
+    if (running.version >= version) counts.running++
+    if (running.version >= version || progress !== undefined) counts.known++
+    if (progress !== undefined && reportsFailure(progress)) counts.failing++
+  }
+}
+
+/**
+ * Selects a few peers from each category, then fills the remaining slots from the most important categories. Within a category, peers with
+ * a certificate come first, because other identities are easy to fake.
+ */
+function pick(
+  byKind: ReadonlyMap<Kind, readonly RosterEntry[]>,
+  isVouched: (entry: RosterEntry) => boolean
+): readonly RosterEntry[] {
+  const groups = kinds.map(kind => byKind.get(kind) ?? [])
+  let room = namedMax - groups.reduce((sum, { length }) => sum + Math.min(length, namedOfEach), 0)
+  return groups.flatMap(entries => {
+    const few = Math.min(entries.length, namedOfEach)
+    const more = Math.min(entries.length - few, room)
+    room -= more
+    return [...entries.filter(isVouched), ...entries.filter(entry => !isVouched(entry))].slice(0, few + more)
+  })
+}
+
+/** Returns one page of the known peers, sorted by id. */
+export function pageOfPeers(
+  state: Readonly<PeerState>,
+  contacts: Contacts,
+  now: Now,
+  { after = '', limit }: PeerQuery
+): PeerPage {
+  const found = [...state.roster.values()].filter(({ announcement }) => announcement.peer > after).sort(byPeer)
+  const peers = found.slice(0, limit).map(entry => neighbourStatus(state, entry, now, contacts))
+  const last = peers.at(-1)
+  return { peers, ...defined({ next: last === undefined || found.length <= limit ? undefined : last.peer }) }
+}
+
+/** Shortens the reasons that a peer has announced. `GET /v1/peers` returns the complete text. */
+function briefly(peer: NeighbourStatus): NeighbourStatus {
+  let left = reasonCharactersMax
+  const versions = peer.versions.map(({ reason = '', ...each }) => {
+    const shown = reason.slice(0, left)
+    left -= shown.length
+    return shown === '' ? each : { ...each, reason: shown }
+  })
+  return { ...peer, versions }
+}
+
+function neighbourStatus(
+  state: Readonly<PeerState>,
+  entry: RosterEntry,
+  now: Now,
+  contacts: Contacts
+): NeighbourStatus {
+  const { announcement, admission } = entry
+  const strange = exclusionReason(state, entry, now)
+  return {
+    peer: announcement.peer,
+    class: announcement.class,
+    groups: [...announcement.groups],
+    labels: { ...announcement.labels },
+    instar: announcement.instar,
+    epoch: announcement.epoch,
+    running: announcement.running.version,
+    floor: announcement.floor,
+    ...defined({ served: announcement.served }),
+    versions: versionsShown(state, announcement).map(({ version, phase, reason, hasFailed }) => ({
+      version,
+      phase,
+      ...defined({ reason, hasFailed })
+    })),
+    lastHeardMs: Math.max(0, Math.round(now.monoMs - entry.heardMonoMs)),
+    reachable: silentSinceMs(state, entry, now, contacts) === undefined,
+    connected: contacts.connected.has(announcement.peer),
+    admitted: strange === undefined,
+    ...defined({
+      notAdmitted: strange,
+      certificate: admission.by === 'certificate' ? certificateStatus(admission) : undefined
+    })
+  }
+}

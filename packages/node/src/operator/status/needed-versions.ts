@@ -1,0 +1,48 @@
+import { defined, type Need, type Now, type PeerState } from '@instar/core'
+import type { NeededVersion } from '../schema/status.js'
+import type { CallerRecord } from '../../calls/rpc/caller-record.js'
+
+const shownMax = 10
+
+/** Lists the older versions that this peer still serves, and the peers and callers that need them (§14). */
+export function neededVersions(
+  state: Readonly<PeerState>,
+  now: Now,
+  callers: CallerRecord,
+  needs: readonly Need[]
+): NeededVersion[] {
+  return needs.map(need => neededVersion(state, now, callers, need))
+}
+
+function neededVersion(state: Readonly<PeerState>, now: Now, record: CallerRecord, need: Need): NeededVersion {
+  const { version, reason, peers, usedAtMs, quietLeftMs, notAfterMs } = need
+  const callers = record.of(version)
+  const classOf = (peer: string): { class?: string } => {
+    const known = state.roster.get(peer)?.announcement.class
+    return known === undefined ? {} : { class: known }
+  }
+  return {
+    version,
+    reason: reason ?? 'no peer or caller needs it any more, so it is being retired',
+    peersCount: peers.length,
+    peers: peers.slice(0, shownMax).map(({ peer, floor, countsUntilMs }) => ({
+      peer,
+      ...classOf(peer),
+      floor,
+      countsUntil: time(countsUntilMs)
+    })),
+    callersCount: callers.length,
+    callers: callers
+      .slice(0, shownMax)
+      .map(({ peer, lastMs, calls }) => ({ peer, ...classOf(peer), calls, last: time(lastMs) })),
+    ...defined({
+      lastUse: usedAtMs === undefined ? undefined : time(usedAtMs),
+      quietUntil: quietLeftMs === undefined ? undefined : time(now.wallMs + quietLeftMs),
+      retiredBy: notAfterMs === undefined ? undefined : time(notAfterMs)
+    })
+  }
+}
+
+function time(wallMs: number): string {
+  return new Date(Math.round(wallMs)).toISOString()
+}

@@ -1,0 +1,170 @@
+import {
+  isAdmitted,
+  isReachable,
+  namePeers,
+  type Need,
+  type Now,
+  type PeerState,
+  type PeerWait,
+  type RosterEntry
+} from '@instar/core'
+import type { Contacts } from '@instar/network'
+
+// Another peer counts as silent in two cases:
+//
+// - It has announced nothing for `unreachableAfterMs`. All peers eventually detect this, and only this case influences decisions.
+// - It has disconnected and cannot be redialled. Its neighbours detect this within `lostAfterMs`.
+//
+// The status reports a silent peer if this peer is waiting for it. Other silent peers are reported only if there are many, because some
+// machines are always down in a large network (decision 70).
+
+/** Silent peers that block nothing are reported only if they make up at least this fraction of the admitted peers. */
+const silentShare = 0.01
+
+/** If an announcement arrives within this time after its sender disconnected, it is assumed to predate the disconnection. */
+const lastAnnouncementMs = 1000
+
+/** Returns the wall-clock time at which another peer fell silent. Undefined if that peer is considered reachable. */
+export function silentSinceMs(
+  { config }: Readonly<PeerState>,
+  entry: RosterEntry,
+  now: Now,
+  { lost }: Pick<Contacts, 'lost'>
+): number | undefined {
+  const { unreachableAfterMs, lostAfterMs } = config.timing
+  const heardMs = now.wallMs - (now.monoMs - entry.heardMonoMs)
+  const leftMs = lost.get(entry.announcement.peer)
+  if (leftMs !== undefined && now.wallMs - leftMs >= lostAfterMs && heardMs <= leftMs + lastAnnouncementMs)
+    return leftMs
+  return isReachable(entry, now.monoMs, unreachableAfterMs) ? undefined : heardMs
+}
+
+/** Describes problems that silent peers cause, one sentence for each. */
+export function silenceProblems(
+  state: Readonly<PeerState>,
+  now: Now,
+  contacts: Contacts,
+  { waits, needs }: { readonly waits: readonly PeerWait[]; readonly needs: readonly Need[] }
+): string[] {
+  if (state.lineage === undefined) return []
+  const admitted = [...state.roster.values()].filter(entry => isAdmitted(state, entry, now))
+  const silent: Silent = new Map()
+  for (const entry of admitted) {
+    const sinceMs = silentSinceMs(state, entry, now, contacts)
+    if (sinceMs !== undefined) silent.set(entry.announcement.peer, sinceMs)
+  }
+  const alone = aloneProblem(state, admitted, now, contacts)
+  const awaited = [...waitProblem(state, waits, silent), ...needProblem(needs, silent)]
+  // If no other peer is reachable, the fault is probably local, so do not report the other peers as silent.
+  const others = alone.length > 0 ? [] : countProblem(admitted, silent, awaited, contacts)
+  return [...alone, ...awaited.map(({ words }) => words), ...others]
+}
+
+/** Maps the id of each silent admitted peer to the start of its silence, by the wall clock. */
+type Silent = Map<string, number>
+
+interface Awaited {
+  readonly peers: readonly string[]
+  readonly words: string
+}
+
+function aloneProblem(
+  { config }: Readonly<PeerState>,
+  admitted: readonly RosterEntry[],
+  now: Now,
+  { aloneSinceMs }: Contacts
+): string[] {
+  const knowsOthers = admitted.length > 0 || config.namedPeers.size > 0
+  if (aloneSinceMs === undefined || !knowsOthers) return []
+  if (now.wallMs - aloneSinceMs < config.timing.lostAfterMs) return []
+  return [
+    `This peer has reached no other peer since ${since(aloneSinceMs)}. If the others run, their addresses have changed: stop this peer, get a new ticket from one of them (\`instar ticket\`), and run \`instar join <ticket>\` here. The peer keeps its state.`
+  ]
+}
+
+function waitProblem({ versions }: Readonly<PeerState>, waits: readonly PeerWait[], silent: Silent): Awaited[] {
+  const held = waits.filter(({ peer }) => silent.has(peer))
+  const [first] = held
+  if (first === undefined) return []
+  const { version } = first
+  const peers = held.map(({ peer }) => peer)
+  const isRehearsed = versions.get(version)?.phase !== 'rehearsing'
+  const here = isRehearsed ? `, \`instar upgrade approve ${version} --now\` at this peer alone` : ''
+  const untilMs = Math.max(...held.map(each => each.untilMs))
+  const words = `Version ${version} waits here for ${silentWords(peers, silent)} The wait ends at ${until(untilMs)} at the latest. ${admissionCommand('gone', peers)} ends it now at every peer${here}.`
+  return [{ peers, words }]
+}
+
+function needProblem(needs: readonly Need[], silent: Silent): Awaited[] {
+  const held = needs.filter(({ reason, peers }) => reason !== undefined && peers.some(({ peer }) => silent.has(peer)))
+  const [first, last] = [held[0], held.at(-1)]
+  if (first === undefined || last === undefined) return []
+  // Check only the newest of these old versions. Its list of peers includes every peer that needs an older version.
+  const behind = last.peers.filter(({ peer }) => silent.has(peer))
+  const peers = behind.map(({ peer }) => peer)
+  const untilMs = Math.min(last.notAfterMs ?? Infinity, Math.max(...behind.map(each => each.countsUntilMs)))
+  const versions =
+    held.length === 1
+      ? `Version ${first.version} is still served here for`
+      : `Versions ${first.version} to ${last.version} are still served here for`
+  const words = `${versions} ${silentWords(peers, silent)} That ends at ${until(untilMs)} at the latest. ${admissionCommand('gone', peers)} ends it now.`
+  return [{ peers, words }]
+}
+
+function countProblem(
+  admitted: readonly RosterEntry[],
+  silent: Silent,
+  awaited: readonly Awaited[],
+  { connected }: Contacts
+): string[] {
+  if (silent.size < Math.max(1, silentShare * admitted.length)) return []
+  const named = new Set(awaited.flatMap(each => each.peers))
+  // Skip connected peers. They are alive even if their announcements look old, for example because of a wrong clock.
+  const peers = [...silent.keys()].filter(peer => !named.has(peer) && !connected.has(peer))
+  if (peers.length === 0) return []
+  const theyDo = peers.length === 1 ? 'it does' : 'they do'
+  return [
+    `This peer cannot reach ${silentWords(peers, silent)} If ${theyDo} not come back, ${admissionCommand('gone', peers)} stops the other peers from waiting.`
+  ]
+}
+
+function silentWords(peers: readonly string[], silent: Silent): string {
+  const sinceMs = Math.min(...peers.map(peer => silent.get(peer) ?? Infinity))
+  return peers.length === 1
+    ? `${namePeers(peers)}. It has been silent since ${since(sinceMs)}.`
+    : `${peers.length} peers (${namePeers(peers)}). They are silent, the first since ${since(sinceMs)}.`
+}
+
+/** The maximum number of peers listed in a suggested command, to keep the message readable. */
+const commandPeersMax = 20
+
+/** Formats an `instar gone` or `instar revoke` command line for the given peers, to suggest to the operator. */
+function admissionCommand(command: 'gone' | 'revoke', peers: readonly string[]): string {
+  const names = peers.slice(0, commandPeersMax).map(peer => `…${peer.slice(-8)}`)
+  return `\`instar ${command} ${names.join(' ')} --keys <dir>\``
+}
+
+/**
+ * Formats a command line that revokes the peers where a version failed. It lists `peers` if there are few, and otherwise uses `--failed`.
+ */
+export function revokeCommand(version: number, peers?: readonly string[]): string {
+  return peers !== undefined && peers.length <= commandPeersMax
+    ? admissionCommand('revoke', peers)
+    : `\`instar revoke --failed ${version} --keys <dir>\``
+}
+
+/** Formats a time, rounded down to the minute. Seconds would make the problem text change often, and each change triggers a new report. */
+function since(wallMs: number): string {
+  return minute(Math.floor(wallMs / minuteMs))
+}
+
+/** Formats a time, rounded up to the minute. */
+export function until(wallMs: number): string {
+  return minute(Math.ceil(wallMs / minuteMs))
+}
+
+const minuteMs = 60_000
+
+function minute(minutes: number): string {
+  return new Date(minutes * minuteMs).toISOString().replace(':00.000Z', 'Z')
+}

@@ -1,0 +1,202 @@
+import { defined } from '@instar/core'
+import {
+  type HostManager,
+  type StateRehearsalProgress,
+  type StageDetail,
+  whyNotIsolated,
+  type Launcher,
+  type Watchdog,
+  type StateSize
+} from '@instar/host'
+import {
+  type AdmissionService,
+  type Overlay,
+  type RunRecord,
+  clockProblem,
+  type NeighbourClocks,
+  type TrustService
+} from '@instar/network'
+import type { AuditLog } from '@instar/network/store'
+import { listSetAside } from '@instar/simulator-runtime/host'
+import type { Logger } from 'pino'
+import { admissionProblems, admissionStatus } from './admission-status.js'
+import { monoMs, readNow, wallMs } from '../../clock.js'
+import type { ControlEvent } from '../schema/events.js'
+import type { PeerStatus } from '../schema/status.js'
+import type { Engine } from '../../engine/engine.js'
+import type { PeerConfiguration } from '../settings/options.js'
+import type { Performer } from '../../engine/perform.js'
+import type { StateRehearsals } from '../../engine/state-rehearsals.js'
+import type { CallerRecord } from '../../calls/rpc/caller-record.js'
+import type { Rpc } from '../../calls/rpc/rpc.js'
+import { configProblems } from '../settings/config-control.js'
+import { timerProblems } from './timer-status.js'
+import { EventFeed } from './event-feed.js'
+import { HostStatsCache } from './host-stats-cache.js'
+import { outboxProblems } from './outbox-status.js'
+import { statusOf } from './status.js'
+import { trustStatus, type RenewalSource } from './trust-status.js'
+import { upgradeWarnings } from './upgrade-warnings.js'
+
+export interface StatusReporterInit {
+  readonly config: PeerConfiguration
+  readonly engine: Engine
+  readonly trust: TrustService
+  readonly admission: AdmissionService
+  /** The status of trust document renewal. Undefined if this peer has no renewal keys. */
+  readonly renewal: RenewalSource | undefined
+  readonly audit: Pick<AuditLog, 'head' | 'problem'>
+  readonly overlay: Overlay
+  readonly run: Pick<RunRecord, 'problem'>
+  readonly clocks: NeighbourClocks
+  readonly host: HostManager
+  readonly launcher: Launcher
+  readonly watchdog: Pick<Watchdog, 'problem'>
+  readonly rpc: Rpc
+  readonly performer: Performer
+  readonly stateRehearsals: StateRehearsals
+  readonly callers: CallerRecord
+  readonly stateSize: StateSize
+  readonly stateDirectory: string
+  readonly log: Logger
+}
+
+/** Collects the status from all parts of the peer, and sends their events to the clients of the control API. */
+export class StatusReporter {
+  readonly #init: StatusReporterInit
+  readonly #feed: EventFeed
+  readonly #hostStats: HostStatsCache
+  readonly #pausesMs = new Map<number, number>()
+  #isolation: { readonly obstacle: string | undefined; readonly untilMs: number } | undefined
+  #transform: StageDetail['transform']
+
+  constructor(init: StatusReporterInit) {
+    const { engine, host, log } = init
+    this.#init = init
+    this.#feed = new EventFeed({ state: () => engine.state, status: () => this.status(), wallMs, monoMs })
+    this.#hostStats = new HostStatsCache({ host, onUpdate: () => this.#feed.statusChanged(), now: monoMs, log })
+  }
+
+  status(): PeerStatus {
+    const init = this.#init
+    const { engine, trust, overlay, host, rpc, config } = init
+    const { host: hostState } = engine.state
+    const hostStats = this.#hostStats.stats
+    const problem = engine.problem()
+    const admission = admissionStatus(init.admission, trust.state(), engine.state, wallMs())
+    const stateBytes = init.stateSize.bytes()
+    const clock = init.clocks.difference()
+    const warnings = upgradeWarnings(engine.state, host.traces, () => this.#whyNotIsolated())
+    return statusOf(engine.state, {
+      network: config.network,
+      addresses: overlay.addresses(),
+      contacts: overlay.contacts(),
+      clock: { now: timeNow(), ...defined({ aheadMs: clock?.aheadMs, disagreeing: clock && [...clock.peers] }) },
+      trust: trustStatus(trust, init.renewal),
+      admission,
+      audit: init.audit.head(),
+      host: {
+        // Omit the cached statistics if they came from an earlier host process.
+        ...(hostStats?.pid === undefined || hostState.status === 'down' || hostStats.plan !== hostState.plan?.plan
+          ? {}
+          : {
+              pid: hostStats.pid,
+              ...defined({ outbox: hostStats.outbox, timers: hostStats.timers })
+            }),
+        uptimeMs: hostStats?.uptimeMs ?? 0,
+        heldCalls: hostStats?.held.calls ?? 0,
+        ...defined({ stateBytes, lastError: hostState.lastError })
+      },
+      programLimits: config.allowPrograms ? init.launcher.status() : undefined,
+      warnings: warnings.length === 0 ? undefined : warnings,
+      setAside: this.#setAside(),
+      callsPerVersion: rpc.received.perVersion(),
+      problems: [
+        init.audit.problem,
+        host.broken()?.message,
+        problem,
+        init.renewal?.status().problem,
+        clock === undefined ? undefined : clockProblem(clock),
+        init.run.problem(),
+        init.watchdog.problem,
+        ...outboxProblems(hostStats?.outbox),
+        ...timerProblems(engine),
+        ...configProblems(engine.state),
+        ...admissionProblems(admission, engine.state, readNow())
+      ].filter(each => each !== undefined),
+      banned: overlay.banned(),
+      fetches: init.performer.fetches,
+      callers: init.callers,
+      pausesMs: this.#pausesMs,
+      building: hostStats?.building ?? [],
+      transform: this.#transform,
+      rehearsal: init.stateRehearsals.underWay
+    })
+  }
+
+  /** The test starts a process, so its result is cached. A failure expires, because the operator may install bubblewrap. */
+  #whyNotIsolated(): string | undefined {
+    if (this.#isolation === undefined || monoMs() > this.#isolation.untilMs) {
+      const obstacle = whyNotIsolated()
+      this.#isolation = { obstacle, untilMs: obstacle === undefined ? Infinity : monoMs() + 60_000 }
+    }
+    return this.#isolation.obstacle
+  }
+
+  #setAside(): PeerStatus['setAside'] {
+    try {
+      const found = listSetAside(this.#init.stateDirectory)
+      return found.length === 0 ? undefined : found
+    } catch (error) {
+      // The operator needs the rest of the status most when the disk fails.
+      this.#init.log.warn({ err: error }, 'could not list the data that is set aside')
+      return undefined
+    }
+  }
+
+  subscribe(listener: (event: ControlEvent) => void): () => void {
+    return this.#feed.subscribe(listener)
+  }
+
+  refreshHostStats(): void {
+    this.#hostStats.wake()
+  }
+
+  changed(): void {
+    this.#hostStats.wake()
+    this.#feed.changed()
+  }
+
+  stage(version: number | undefined, { transform }: StageDetail): void {
+    this.#transform = transform
+    if (transform === undefined || version === undefined) return
+    const { done, total } = transform
+    this.#feed.send({ type: 'stage', at: timeNow(), version, stage: 'transforming', ...defined({ done, total }) })
+  }
+
+  rehearsing(version: number, { stage, done, total }: StateRehearsalProgress): void {
+    this.#feed.send({ type: 'stage', at: timeNow(), version, stage, ...defined({ done, total }) })
+  }
+
+  pause(version: number | undefined, pauseMs: number): void {
+    if (version !== undefined) this.#pausesMs.set(version, pauseMs)
+  }
+
+  /** Reports a new problem to clients immediately. The problem also appears in the next status. */
+  problem(sentence: string): void {
+    this.#feed.send({ type: 'problem', at: timeNow(), problem: sentence })
+  }
+
+  stopping(): void {
+    this.#feed.send({ type: 'stopping', at: timeNow() })
+  }
+
+  close(): void {
+    this.#hostStats.close()
+    this.#feed.close()
+  }
+}
+
+function timeNow(): string {
+  return new Date(wallMs()).toISOString()
+}

@@ -1,0 +1,294 @@
+import {
+  defined,
+  haltOrForkOf,
+  chainIdPrefix,
+  crashLoopOf,
+  crashLoopWords,
+  divergedAt,
+  effectivePolicy,
+  entryOf,
+  findLineage,
+  floorOf,
+  guides,
+  hasSyncedWithTrustedPeer,
+  waitsForTicketPeer,
+  waitsForUnknownVersion,
+  isAlone,
+  isSwitching,
+  servedOldVersions,
+  peerWaits,
+  servedRange,
+  trialReport,
+  classAt,
+  type PeerState,
+  type RehearsedState,
+  type TrialReport,
+  bundlesOfUpgrade,
+  refusedProgram,
+  type VersionProgress
+} from '@instar/core'
+import { fallbackProblems } from '@instar/host'
+import type { FetchProgress, BannedPeer, Contacts } from '@instar/network'
+import type { AuditHead } from '@instar/network/store'
+import type { BuildProgress } from '@instar/simulator-runtime/host'
+import type {
+  AdmissionStatus,
+  CallCounts,
+  HostStatus,
+  PeerStatus,
+  TrustStatus,
+  VersionStatus
+} from '../schema/status.js'
+import type { CallerRecord } from '../../calls/rpc/caller-record.js'
+import { monoMs, readNow } from '../../clock.js'
+import { heldBackProblems } from './held-back.js'
+import { surveyPeers } from './known-peers.js'
+import { silenceProblems } from './silent-peers.js'
+import type { StateRehearsals } from '../../engine/state-rehearsals.js'
+import { neededVersions } from './needed-versions.js'
+import { stopProblems } from './stops-shown.js'
+
+/** The status data that comes from outside the core. */
+export interface StatusSources {
+  readonly network: string
+  readonly addresses: readonly string[]
+  readonly contacts: Contacts
+  readonly trust: TrustStatus
+  readonly clock: PeerStatus['clock']
+  readonly admission: AdmissionStatus
+  readonly audit: AuditHead
+  readonly host: Omit<HostStatus, 'plan' | 'restarts'>
+  readonly programLimits?: PeerStatus['programLimits']
+  readonly warnings?: PeerStatus['warnings']
+  readonly setAside?: PeerStatus['setAside']
+  readonly callsPerVersion: Readonly<Record<string, CallCounts>>
+  readonly problems: readonly string[]
+  readonly banned: readonly BannedPeer[]
+  readonly fetches: ReadonlyMap<string, FetchProgress>
+  readonly callers: CallerRecord
+  readonly pausesMs: ReadonlyMap<number, number>
+  /** Simulation objects whose own state is still being built (§8). */
+  readonly building: readonly BuildProgress[]
+  readonly rehearsal: StateRehearsals['underWay']
+  readonly transform: { readonly to: number; readonly done?: number; readonly total?: number } | undefined
+}
+
+/** Creates the status that `instar status` shows. */
+export function statusOf(state: Readonly<PeerState>, from: StatusSources): PeerStatus {
+  const { config, lineage, log } = state
+  const running = Math.max(state.running, 1)
+  const served = servedRange(state)
+  const diverged = divergedAt(state)
+  const now = readNow()
+  const held = { waits: peerWaits(state, now), needs: servedOldVersions(state, now) }
+  const needed = neededVersions(state, now, from.callers, held.needs)
+  const awaited = new Set([...held.waits, ...needed.flatMap(({ peers }) => peers)].map(({ peer }) => peer))
+  const { spread, ...others } = surveyPeers(state, now, from.contacts, awaited)
+  return {
+    peer: config.peer,
+    network: from.network,
+    class: lineage === undefined ? (config.className ?? 'not chosen') : classAt(log, lineage, state.running).className,
+    groups: [...config.groups],
+    labels: { ...config.labels },
+    instar: config.instar,
+    epoch: Math.max(state.epoch, 1),
+    addresses: [...from.addresses],
+    joined: lineage !== undefined,
+    running: { version: running, chainId: chainIdPrefix(log, running) ?? '' },
+    newest: Math.max(log.length, 1),
+    floor: Math.max(lineage === undefined ? 1 : floorOf(state), 1),
+    ...defined({ served: served && ([...served] as [number, number]), diverged }),
+    clock: from.clock,
+    trust: from.trust,
+    admission: from.admission,
+    audit: { ...from.audit },
+    versions: [...state.versions.values()]
+      .filter(({ phase }) => phase !== 'retired')
+      .sort((a, b) => a.version - b.version)
+      .map(progress => versionStatus(state, progress, from, spread.get(progress.version))),
+    needed,
+    host: { ...from.host, plan: state.host.plan?.plan ?? 0, restarts: state.host.crashes, ...crashLoopStatus(state) },
+    ...defined({ programLimits: from.programLimits, setAside: from.setAside, warnings: from.warnings }),
+    ...others,
+    problems: [
+      ...problemsOf(state, from),
+      ...fallbackProblems(state),
+      ...heldBackProblems(state, now),
+      ...silenceProblems(state, now, from.contacts, held),
+      ...stopProblems(state, from.trust)
+    ],
+    ...defined({ banned: from.banned.length === 0 ? undefined : from.banned.slice(0, bannedShownMax).map(toBanned) }),
+    callsPerVersion: { ...from.callsPerVersion }
+  }
+}
+
+const bannedShownMax = 20
+
+function toBanned({ peer, reason, sinceMs, untilMs }: BannedPeer): NonNullable<PeerStatus['banned']>[number] {
+  return { peer, reason, since: new Date(sinceMs).toISOString(), until: new Date(untilMs).toISOString() }
+}
+
+function versionStatus(
+  state: Readonly<PeerState>,
+  progress: VersionProgress,
+  from: StatusSources,
+  spread: VersionStatus['spread'] = { known: 0, running: 0, failing: 0 }
+): VersionStatus {
+  const { version, phase } = progress
+  const pause = from.pausesMs.get(version)
+  const shown = progressShown(state, progress, from)
+  const trial = trialReport(state, version, monoMs())
+  const reason = progress.reason ?? progress.cause
+  const { passed } = progress.rehearsal
+  return {
+    version,
+    title: entryOf(state.log, version).descriptor.title,
+    phase,
+    ...defined({ reason }),
+    since: new Date(progress.sinceWallMs).toISOString(),
+    held: progress.held || effectivePolicy(state).hold,
+    ...defined({ progress: shown, trial: trial && toTrialStatus(trial), lastPauseMs: pause }),
+    spread,
+    ...defined({ rehearsed: passed === undefined || version <= state.running ? undefined : rehearsedShown(passed) })
+  }
+}
+
+/** Copies the report of a trial. The types of the control API need mutable arrays. */
+export function toTrialStatus(report: TrialReport): NonNullable<VersionStatus['trial']> {
+  return { ...report, remarks: [...report.remarks] }
+}
+
+function rehearsedShown({ atMs, stateVersion, ...rest }: RehearsedState): VersionStatus['rehearsed'] {
+  return { at: new Date(atMs).toISOString(), onVersion: stateVersion, ...rest }
+}
+
+function progressShown(
+  state: Readonly<PeerState>,
+  { version, phase }: VersionProgress,
+  from: StatusSources
+): VersionStatus['progress'] {
+  if (phase === 'fetching') {
+    const bundle = entryOf(state.log, version)
+      .descriptor.classes.flatMap(bundlesOfUpgrade)
+      .find(id => from.fetches.has(id))
+    const fetch = bundle === undefined ? undefined : from.fetches.get(bundle)
+    if (fetch === undefined) return undefined
+    return { stage: 'bytes', done: fetch.bytes, ...defined({ total: fetch.bytesTotal }) }
+  }
+  if (phase === 'introducing' && state.lineage !== undefined) {
+    const { revision } = classAt(state.log, state.lineage, version)
+    return buildingShown(from.building.find(each => each.revision === revision))
+  }
+  if (from.rehearsal?.version === version) {
+    const { stage = 'copying', done, total } = from.rehearsal.progress ?? {}
+    return { stage, ...defined({ done, total }) }
+  }
+  if (!isSwitching(phase)) return undefined
+  const { switching } = state.host
+  if (switching?.version !== version || switching.stage === undefined) return undefined
+  const { transform, building } = from
+  // Show the progress of building the new state, which can happen while the old version is still serving calls (§8).
+  if (switching.stage === 'loaded' && building[0] !== undefined) return buildingShown(building[0])
+  if (switching.stage !== 'transforming' || transform?.to !== version) return { stage: switching.stage }
+  return {
+    stage: switching.stage,
+    ...defined({ done: transform.done, total: transform.total })
+  }
+}
+
+function buildingShown(build: BuildProgress | undefined): VersionStatus['progress'] {
+  if (build === undefined) return undefined
+  const { entries: done, bytes, share, leftMs } = build
+  return {
+    ...{ stage: 'building', done, bytes },
+    ...defined({ share, leftMs })
+  }
+}
+
+function crashLoopStatus(state: Readonly<PeerState>): Pick<HostStatus, 'crashLoop'> {
+  const loop = crashLoopOf(state, monoMs())
+  return defined({ crashLoop: loop && crashLoopWords(loop) })
+}
+
+function problemsOf(state: Readonly<PeerState>, from: StatusSources): string[] {
+  const problems = [...from.problems]
+  if (state.damage !== undefined) problems.push(state.damage)
+  if (state.lineage === undefined) problems.push(whyNotJoined(state, from.admission))
+  if (!from.trust.fresh && state.log.length > 0) {
+    problems.push(`The trust metadata are stale: no upgrade starts until ${whoRenews(from.trust)}.`)
+  }
+  const { host } = state
+  const refused = refusedProgram(state)
+  if (refused !== undefined) problems.push(refused.words)
+  const loop = crashLoopOf(state, monoMs())
+  if (loop !== undefined) {
+    const help = loop.staysDown
+      ? ' `instar upgrade resume` starts it again.'
+      : ' Release a repair, or run `instar revert`.'
+    const phaseWords = state.versions.get(state.running)?.phase === 'trial' ? 'on trial' : 'committed'
+    problems.push(`Version ${state.running} is ${phaseWords}, and ${crashLoopWords(loop)}.${help}`)
+  } else if (host.status === 'down' && host.lastError !== undefined)
+    problems.push(`The host process is not running: ${host.lastError}`)
+  for (const [bundle, fetch] of from.fetches) {
+    if (fetch.reason !== undefined) problems.push(`Bundle ${bundle.slice(0, 12)}… is not here yet: ${fetch.reason}`)
+  }
+  for (const { version, phase, cause, lack, trial, attempt, reason, leftOut } of state.versions.values()) {
+    if (version > state.running && leftOut === 'untilUpgrade')
+      problems.push(
+        `Version ${version} is not served here until the upgrade, because its simulation object keeps failing.`
+      )
+    if (phase === 'introduceFailed' || phase === 'failed' || phase === 'rolledBack') {
+      problems.push(
+        `Version ${version} does not work here (${phase}): ${cause ?? 'no cause is known'}. \`instar upgrade resume ${version}\` tries it again.`
+      )
+    } else if (phase === 'rollingBack' && attempt > 0) {
+      problems.push(`Version ${version} cannot be rolled back here: ${reason ?? 'no cause is known'}.`)
+    } else if (trial?.failure !== undefined) {
+      problems.push(
+        `Version ${version} is on trial here and failed: ${trial.failure}. It needs a person: \`instar upgrade back ${version}\` rolls it back if that is possible; \`instar upgrade approve ${version}\` keeps it; a repair replaces it.`
+      )
+    } else if (lack !== undefined) {
+      problems.push(`Version ${version} is blocked at this peer: ${lack.words}.`)
+    } else if (phase === 'waiting' && cause !== undefined) {
+      problems.push(`The last attempt to upgrade to version ${version} failed: ${cause}`)
+    }
+  }
+  return problems
+}
+
+/**
+ * Says who must renew the expired documents. Peers with signing keys renew the snapshot and timestamp automatically. All other documents
+ * must be signed by hand.
+ */
+function whoRenews({ expired }: TrustStatus): string {
+  const byPeople = expired.filter(role => role !== 'snapshot' && role !== 'timestamp')
+  if (byPeople.length === 0) return 'a holder of the timestamp key signs a new timestamp'
+  return `the holders of the keys for ${byPeople.join(' and ')} sign the next document (instar network renew)`
+}
+
+function whyNotJoined(state: Readonly<PeerState>, { policy }: AdmissionStatus): string {
+  if (state.log.length === 0) return 'It has no trust documents yet: it waits for a neighbour to send them.'
+  if (!isAlone(state) && !state.synced)
+    return 'It has not joined yet: it waits for the first complete exchange with a neighbour.'
+  if (!isAlone(state) && waitsForTicketPeer(state))
+    return 'It has not joined yet: it waits for a peer that its ticket names. If those peers are gone, stop this peer and run `instar join` with a new ticket.'
+  const now = readNow()
+  if (!isAlone(state) && guides(state, now).length === 0)
+    return policy === 'open'
+      ? 'It has not joined yet: none of the peers that its ticket names has announced which version it runs. Stop this peer and start it with `instar join` and a ticket of a peer that runs.'
+      : 'It has not joined yet: no admitted peer has announced which version it runs. Check that the peers of the network have valid certificates (`instar status` at one of them).'
+  if (!isAlone(state) && !hasSyncedWithTrustedPeer(state, now))
+    return 'It has not joined yet: it waits for the first complete exchange with an admitted peer.'
+  if (waitsForUnknownVersion(state, now))
+    return 'It has not joined yet: other peers run a version that it does not know, so it waits for newer trust documents.'
+  const block = state.log.map(({ version }) => haltOrForkOf(state, version)).find(each => each !== undefined)
+  if (block !== undefined) return `It has not joined yet: there is no version to begin with, as ${block.reason}.`
+  const known = [...new Set(state.log.flatMap(({ descriptor }) => descriptor.classes.map(each => each.newClass)))]
+  const asked = state.config.className
+  const since = findLineage(state.log, asked ?? known[0] ?? '')?.since ?? 0
+  const { highestVersion = Infinity } = effectivePolicy(state)
+  if (highestVersion < since)
+    return `It has not joined yet: its class begins at version ${since}, and the policy of this peer allows no version above ${highestVersion}; \`instar policy set highest-version\` raises that.`
+  const flaw = asked === undefined ? 'The network has several classes' : `The network has no class ${asked}`
+  return `${flaw}; it knows ${known.join(', ')}: start the peer with --class and one of them.`
+}

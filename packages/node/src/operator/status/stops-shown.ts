@@ -1,0 +1,96 @@
+import { divergedAt, divergedWords, flawInHistory, isLeftBehind, supersederOf, type PeerState } from '@instar/core'
+import { decisionsOf, forksOf, haltsOf, type TrustState } from '@instar/signer'
+import type { TrustStatus } from '../schema/status.js'
+
+type Stops = Pick<TrustStatus, 'forks' | 'forkSides' | 'halts' | 'decisions'>
+
+/**
+ * Lists the halted versions, the forked versions and the fork decisions, each with its signing keys. Used for the status and for `instar
+ * network show`.
+ */
+export function stopsOf(trust: TrustState): Stops {
+  const forks = forksOf(trust)
+  const signedBy = trust.halt?.signatures.map(each => each.keyId) ?? []
+  return {
+    forks: forks.map(({ version }) => version),
+    forkSides: forks.flatMap(({ version, sides }) =>
+      sides.map(({ hash, revision, signedBy }) => ({ version, descriptor: hash, revision, signedBy: [...signedBy] }))
+    ),
+    halts: [...haltsOf(trust).values()]
+      .filter(({ order }) => order === 'halt')
+      .map(({ version, unload, reason, at }) => ({ version, unload, reason, at, signedBy })),
+    decisions: [...decisionsOf(trust)].map(([version, keep]) => ({ version, keep }))
+  }
+}
+
+/** Describes each halted or forked version in one sentence, and says what to do about it. */
+export function stopProblems(state: Readonly<PeerState>, stops: Stops): string[] {
+  const diverged = divergedAt(state)
+  return [
+    ...(diverged === undefined ? [] : [`This peer is diverged: ${divergedWords(state, diverged)}.`]),
+    ...flawedRepairs(state),
+    ...missingUpgrades(state),
+    ...stops.forks.map(version => forkProblem(version, stops)),
+    ...stops.halts
+      .filter(({ version }) => version === state.running || supersederOf(state.log, version) === undefined)
+      .map(halt => haltProblem(state, halt))
+  ]
+}
+
+/**
+ * Reports a version that supersedes a faulty version but leaves some peers without an upgrade path (§4). Instar never signs such a version,
+ * but other tools might.
+ */
+function flawedRepairs({ log }: Readonly<PeerState>): string[] {
+  return log.flatMap(({ version, descriptor }) => {
+    const flaw = descriptor.supersedes.length === 0 ? undefined : flawInHistory(log.slice(0, version - 1), descriptor)
+    return flaw === undefined
+      ? []
+      : [
+          `Version ${version} does not give every peer a valid upgrade path: ${flaw}. Its authors have to publish another one that supersedes it.`
+        ]
+  })
+}
+
+function missingUpgrades(state: Readonly<PeerState>): string[] {
+  const { log, running } = state
+  return log
+    .filter(({ version }) => isLeftBehind(state, version) && supersederOf(log, version) === undefined)
+    .map(
+      ({ version }) =>
+        `Version ${version} has no upgrade from version ${running}, which runs here. If this peer cannot roll back, ask the authors for a release with \`--supersedes ${running} --from ${running}=<module>\`.`
+    )
+}
+
+function forkProblem(version: number, { forkSides }: Stops): string {
+  const sides = forkSides.filter(each => each.version === version)
+  const words = sides.map(
+    ({ descriptor, revision, signedBy }) => `${short(descriptor)} in revision ${revision}, signed by ${keys(signedBy)}`
+  )
+  return `Version ${version} is forked: two valid descriptors of it are known (${words.join('; ')}). No peer upgrades to it until the root role decides: \`instar network resolve\`.`
+}
+
+function haltProblem(
+  state: Readonly<PeerState>,
+  { version, unload, reason, at, signedBy }: Stops['halts'][number]
+): string {
+  return `Version ${version} is halted${unload ? ' and unloaded' : ''} since ${at} by ${keys(signedBy)}: ${reason}. ${haltEffect(state, version)}`
+}
+
+/** Says what the halt of a version means for this peer. */
+function haltEffect({ versions, running }: Readonly<PeerState>, version: number): string {
+  const phase = versions.get(version)?.phase
+  if (version > running || phase === 'rollingBack')
+    return `The halt lasts until \`instar resume ${version} --reason <text> --keys <dir>\`.`
+  if (version < running) return 'This peer runs a later version.'
+  if (phase === 'trial') return 'Its trial here cannot be rolled back, so it stays and is not committed.'
+  return 'It is committed here, so this peer keeps running it until a later version supersedes or follows it.'
+}
+
+function keys(ids: readonly string[]): string {
+  return ids.length === 0 ? 'unknown keys' : `${ids.length === 1 ? 'key' : 'keys'} ${ids.map(short).join(', ')}`
+}
+
+function short(hex: string): string {
+  return hex.slice(0, 8)
+}

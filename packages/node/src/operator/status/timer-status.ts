@@ -1,0 +1,31 @@
+import { defined } from '@instar/core'
+import { anyRevision, type TimerInfo } from '@instar/simulator-runtime/host'
+import type { ShownTimer } from '../schema/timers.js'
+import type { Engine } from '../../engine/engine.js'
+import { routeOf } from '../../calls/timer-runner.js'
+
+/** Converts a timer to the form that `instar timer list` shows. */
+export function toShownTimer({ revision, nextMs, everyMs, name, method, attempts }: TimerInfo): ShownTimer {
+  return {
+    name,
+    method,
+    attempts,
+    next: new Date(nextMs).toISOString(),
+    ...defined({
+      version: revision === anyRevision ? undefined : revision,
+      everyMs: everyMs === 0 ? undefined : everyMs
+    })
+  }
+}
+
+/** Returns a warning for each version whose timers cannot run because the peer does not serve that version. */
+export function timerProblems(engine: Pick<Engine, 'state' | 'routes'>): string[] {
+  const { status, switching, timerRevisions } = engine.state.host
+  if (status === 'down' || switching !== undefined) return []
+  return timerRevisions
+    .filter(revision => revision !== anyRevision && routeOf(engine, revision) === undefined)
+    .map(
+      version =>
+        `The timers of version ${version} cannot run while this peer does not serve that version. \`instar timer list\` shows them, and \`instar timer clear --at-version ${version}\` removes them.`
+    )
+}

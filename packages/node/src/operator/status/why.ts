@@ -1,0 +1,243 @@
+import {
+  defined,
+  classAt,
+  deadlineOf,
+  divergedAt,
+  divergedWords,
+  effectivePolicy,
+  entryOf,
+  firstOf,
+  gatesInForce,
+  InstarError,
+  isFailurePhase,
+  isStopped,
+  supersederOf,
+  peerWaits,
+  exclusionReason,
+  refusedProgram,
+  trialReport,
+  upgradeAt,
+  upgradeWords,
+  type Admission,
+  waitedForBySchedule,
+  type GateState,
+  type Now,
+  type PeerState,
+  type VersionProgress
+} from '@instar/core'
+import { type Fault, fallbackReason } from '@instar/host'
+import { isNewcomer } from './admission-status.js'
+import type { FacadeReason, FaultReason, GateReason, VersionReason, Why } from '../schema/why.js'
+import { revokeCommand, until } from './silent-peers.js'
+import { toTrialStatus } from './status.js'
+import { untilOf, waitChain } from './wait-chain.js'
+
+/**
+ * Explains why this peer is in its current state. For another peer, uses what that peer has announced (R18). Each gate lists at most `limit`
+ * peers, because an upgrade may be waiting for thousands.
+ *
+ * @throws InstarError BadInput for an unknown peer
+ */
+export function whyOf(
+  state: Readonly<PeerState>,
+  now: Now,
+  faults: readonly Fault[],
+  own: Admission,
+  { peer, limit }: { readonly peer: string | undefined; readonly limit: number }
+): Why {
+  return peer === undefined || peer === state.config.peer
+    ? whyHere(state, now, faults, own, limit)
+    : whyThere(state, now, peer)
+}
+
+function whyHere(state: Readonly<PeerState>, now: Now, faults: readonly Fault[], own: Admission, limit: number): Why {
+  const versions = [...state.versions.values()]
+    .filter(({ version, phase }) => phase !== 'retired' && !(phase === 'committed' && version === state.running))
+    .sort((a, b) => a.version - b.version)
+    .map(progress => reasonHere(state, progress, now, limit))
+  const stranger =
+    own.by === 'nothing' && !isNewcomer(state)
+      ? ` It is not admitted (${own.reason}), so other peers ignore its announcements (R21).`
+      : ''
+  const summary = `${summaryHere(state, versions)}${stranger}`
+  const facades = facadesHere(state)
+  return { peer: state.config.peer, self: true, summary, facades, versions, faults: faults.map(toReason) }
+}
+
+function facadesHere({ host, log, lineage, running }: Readonly<PeerState>): FacadeReason[] {
+  if (host.status === 'down' || host.plan === undefined || lineage === undefined) return []
+  const { past, object, future } = host.plan
+  return [
+    ...past.toReversed().map(({ revision, model }): FacadeReason => ({ version: revision, role: 'past', model })),
+    { version: object.revision, role: 'object', state: classAt(log, lineage, running).upgrade.state },
+    ...future.map(({ revision, model }): FacadeReason => ({ version: revision, role: 'future', model }))
+  ]
+}
+
+/**
+ * Describes what the peer would lose if it rolled the version back, and which failures cause a rollback. Undefined if the version is
+ * committed.
+ */
+function rollback(
+  state: Readonly<PeerState>,
+  progress: VersionProgress
+): Pick<VersionReason, 'back' | 'backLosesWrites' | 'judged'> | undefined {
+  const { version, phase } = progress
+  if (state.lineage === undefined || phase === 'committed' || phase === 'retired') return undefined
+  const upgrade = upgradeAt(state.log, state.lineage, version)
+  if (upgrade === undefined) return undefined
+  const fallback = fallbackReason(state, progress)
+  const here = fallback === undefined ? upgrade : { ...upgrade, back: 'copy' as const }
+  const words = upgradeWords(here, { old: `version ${version - 1}`, new: `version ${version}` })
+  return {
+    back: fallback === undefined ? words.back : `${words.back}, because ${fallback}`,
+    backLosesWrites: here.back === 'exact' ? !here.compatible : here.back !== 'none',
+    judged: words.health
+  }
+}
+
+function toReason({ className, revision, role, method, kind, count, lastWallMs, cause, caller }: Fault): FaultReason {
+  return {
+    class: className,
+    version: revision,
+    ...defined({ role }),
+    method,
+    kind,
+    count,
+    last: new Date(lastWallMs).toISOString(),
+    cause,
+    ...defined({ caller })
+  }
+}
+
+function summaryHere(state: Readonly<PeerState>, versions: readonly VersionReason[]): string {
+  if (state.damage !== undefined) return state.damage
+  if (state.lineage === undefined) return 'It has not joined the network yet.'
+  const diverged = divergedAt(state)
+  if (diverged !== undefined) return `It is diverged: ${divergedWords(state, diverged)}.`
+  const refused = refusedProgram(state)
+  if (refused?.version === state.running) return refused.words
+  const pending = versions.filter(({ version }) => version > state.running)
+  const onTrial = state.versions.get(state.running)?.phase === 'trial'
+  if (onTrial) return `It runs version ${state.running}, which is still on trial.`
+  if (pending.length === 0) {
+    const held = effectivePolicy(state).hold ? ' Its operator has put all future versions on hold (policy `hold`).' : ''
+    return `It runs version ${state.running}, the newest that it knows.${held}`
+  }
+  return `It runs version ${state.running}; ${pending.length === 1 ? `version ${pending[0]?.version} is` : `${pending.length} versions are`} pending.`
+}
+
+function reasonHere(state: Readonly<PeerState>, progress: VersionProgress, now: Now, limit: number): VersionReason {
+  const { version, phase } = progress
+  const back = rollback(state, progress)
+  const trial = trialReport(state, version, now.monoMs)
+  const deadline = deadlineOf(state, progress, now)
+  return {
+    version,
+    title: entryOf(state.log, version).descriptor.title,
+    phase,
+    ...back,
+    ...defined({ trial: trial && toTrialStatus(trial) }),
+    summary: blockedWords(state, progress) ?? progress.reason ?? progress.cause ?? `It is ${phase}.`,
+    ...defined({ deadline: deadline && { at: new Date(deadline.atMs).toISOString(), then: deadline.then } }),
+    gates: gatesInForce(state, progress, now).map(gate => ({
+      ...gateReason(gate.name, withAllPeers(state, progress, gate.state, now), progress, limit),
+      ...(gate.state.open || (gate.name !== 'schedule' && gate.state.cause.kind !== 'failures')
+        ? {}
+        : waitChain(state, version, firstOf(gate.state.waitsFor, 1)[0], now)),
+      ...endOfWait(state, version, gate.state, now)
+    }))
+  }
+}
+
+/** Peers install versions in order (R4). Returns which earlier version keeps this one from being installed, if there is one. */
+function blockedWords(state: Readonly<PeerState>, { version, phase, reason }: VersionProgress): string | undefined {
+  if (version <= state.running || isStopped(phase) || isFailurePhase(phase)) return undefined
+  for (let earlier = state.running; earlier < version; earlier++) {
+    const progress = state.versions.get(earlier)
+    if (progress === undefined || progress.phase === 'committed' || supersederOf(state.log, earlier) !== undefined)
+      continue
+    const hasFailed = isFailurePhase(progress.phase) || progress.trial?.failure !== undefined
+    if (hasFailed || state.halted.has(earlier))
+      return `It is blocked by version ${earlier}, which ${hasFailed ? 'has failed here' : 'is halted'}. The authors can supersede both with \`instar release\`, or try again with \`instar resume ${earlier}\`.`
+    if (earlier > state.running && reason === undefined && state.walk === undefined)
+      return `Version ${earlier} comes first (${progress.reason ?? progress.phase}).`
+  }
+  return undefined
+}
+
+/** Replaces the sample of peers in a schedule's decision by all of these peers, so that one `instar revoke --blocking` excludes them. */
+function withAllPeers(state: Readonly<PeerState>, progress: VersionProgress, gate: GateState, now: Now): GateState {
+  if (gate.open || gate.rule !== 'R15' || progress.schedule?.decision !== 'wait') return gate
+  return { ...gate, waitsFor: waitedForBySchedule(state, progress, now) }
+}
+
+function gateReason(gate: GateReason['gate'], state: GateState, progress: VersionProgress, limit: number): GateReason {
+  if (state.open) return { gate, open: true, reason: 'open', waitsForCount: 0, waitsFor: [] }
+  const lookAgainAtMs = gate === 'schedule' ? progress.schedule?.lookAgainAtMs : undefined
+  return {
+    gate,
+    open: false,
+    reason: state.reason,
+    rule: state.rule,
+    kind: state.cause.kind,
+    ...untilOf(state.cause),
+    waitsForCount: state.waitsFor.length,
+    waitsFor: firstOf(state.waitsFor, limit),
+    ...defined({
+      lookAgainAt:
+        lookAgainAtMs === undefined || !Number.isFinite(lookAgainAtMs)
+          ? undefined
+          : new Date(lookAgainAtMs).toISOString()
+    })
+  }
+}
+
+/** Says when this peer will stop waiting for other peers. Announcements omit this deadline because it changes too often. */
+function endOfWait(state: Readonly<PeerState>, version: number, gate: GateState, now: Now): Pick<GateReason, 'ends'> {
+  if (gate.open) return {}
+  const peers = [...gate.waitsFor]
+  if (peers.length === 0 || peers.includes(state.config.peer)) return {}
+  if (gate.gate === 'health')
+    return gate.cause.kind === 'failures'
+      ? { ends: `if their reports are false, ${revokeCommand(version, peers)} excludes all of them` }
+      : {}
+  const waits = peerWaits(state, now).filter(each => each.version === version)
+  if (waits.length === 0) return {}
+  const untilMs = Math.max(...waits.map(each => each.untilMs))
+  return { ends: `for peers that stay silent it waits until ${until(untilMs)} at the latest` }
+}
+
+function whyThere(state: Readonly<PeerState>, now: Now, peer: string): Why {
+  const found = [...state.roster.values()].filter(
+    ({ announcement }) => announcement.peer === peer || announcement.peer.endsWith(peer)
+  )
+  const [entry] = found
+  if (entry === undefined || found.length > 1) {
+    const flaw =
+      found.length > 1
+        ? `${found.length} peers end in "${peer}"; give more of the id`
+        : `No peer "${peer}" is known here`
+    throw new InstarError('BadInput', `${flaw}. \`instar status --peers\` lists them.`)
+  }
+  const { announcement, heardMonoMs } = entry
+  const strange = exclusionReason(state, entry, now)
+  const stranger =
+    strange === undefined
+      ? ''
+      : ` It is not admitted (${strange}): this peer ignores its announcements in decisions (R21).`
+  const lastHeardMs = Math.max(0, Math.round(now.monoMs - heardMonoMs))
+  const versions = announcement.versions.map(({ version, phase, reason }): VersionReason => {
+    const title = state.log[version - 1]?.descriptor.title ?? 'not known here'
+    return {
+      version,
+      title,
+      phase,
+      summary: reason ?? (isFailurePhase(phase) ? `It failed there (${phase}).` : `It is ${phase} there.`),
+      gates: []
+    }
+  })
+  const silence = `last heard ${Math.round(lastHeardMs / 1000)} s ago`
+  const summary = `It has announced that it runs version ${announcement.running.version} and knows versions up to ${announcement.newest}; ${silence}.${stranger}`
+  return { peer: announcement.peer, self: false, lastHeardMs, summary, facades: [], versions, faults: [] }
+}

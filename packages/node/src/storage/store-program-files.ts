@@ -1,0 +1,24 @@
+import { join } from 'node:path'
+import type { Manifest } from '@instar/core'
+import { bundlesFolderOf } from '@instar/disk'
+import { BundleStore } from '@instar/network/store'
+
+/**
+ * Copies a program's files from the author's folder into the bundle store of a network's first peer. They are not put with the network's
+ * initial files (the genesis seed), because they can be large and the initial files are never deleted.
+ *
+ * @throws InstarError DiskFull, or BundleInvalid if a file has changed since the manifest was made
+ */
+export async function storeProgramFiles(
+  dataDirectory: string,
+  {
+    manifest,
+    manifestBytes,
+    folder
+  }: { readonly manifest: Manifest; readonly manifestBytes: Uint8Array; readonly folder: string }
+): Promise<void> {
+  const store = new BundleStore({ directory: bundlesFolderOf(dataDirectory) })
+  await store.start()
+  const copies = new Map(manifest.files.map(file => [file.sha256, join(folder, file.path)]))
+  await (await store.openPartial(manifestBytes, copies)).finish()
+}

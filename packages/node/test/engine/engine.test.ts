@@ -1,0 +1,85 @@
+import {
+  defaultPolicy,
+  defaultTiming,
+  InstarError,
+  openAdmission,
+  type Announcement,
+  type PeerConfig
+} from '@instar/core'
+import { pino } from 'pino'
+import { expect, test } from 'vitest'
+import { contentAt } from '../../../network/test/peers.js'
+import { Engine } from '../../src/engine/engine.js'
+
+const config: PeerConfig = {
+  peer: 'one',
+  className: undefined,
+  groups: [],
+  labels: {},
+  instar: '0.0.0',
+  alone: true,
+  namedPeers: new Set(),
+  timing: defaultTiming,
+  policy: defaultPolicy,
+  archive: false
+}
+
+test('a caller gets an error while the journal cannot be written, and the entry is written later', async () => {
+  const written: string[] = []
+  let full = true
+  const engine = new Engine({
+    config,
+    journal: {
+      bytes: 0,
+      async append(records) {
+        if (full) throw new InstarError('DiskFull', 'The disk is full.')
+        written.push(...records.map(each => each.type))
+      },
+      compact: async () => undefined
+    },
+    perform: () => undefined,
+    onChange: () => undefined,
+    wallMs: () => 0,
+    monoMs: () => 0,
+    log: pino({ enabled: false }),
+    journalRetryMs: 1
+  })
+  engine.input({ fact: 'start', epoch: 1, entries: [], found: undefined, bundles: [] })
+  engine.input({ fact: 'policy', set: { hold: true }, unset: [] })
+  await expect(engine.kept()).rejects.toMatchObject({
+    code: 'DiskFull',
+    message: expect.stringMatching(
+      /^The peer has accepted the request, but a restart would lose it.* The disk is full\.$/
+    ) as string
+  })
+  expect(engine.problem()).toMatch(/^the journal cannot be written/)
+  full = false
+  await engine.settled()
+  expect(written).toEqual(['policy'])
+  expect(engine.problem()).toBeUndefined()
+  await expect(engine.kept()).resolves.toBeUndefined()
+  await engine.stop()
+})
+
+test('an announcement that only repeats the previous one is not reported as a change', () => {
+  let changes = 0
+  const engine = new Engine({
+    config,
+    journal: { bytes: 0, append: async () => undefined, compact: async () => undefined },
+    ...{ perform: () => undefined, onChange: () => changes++ },
+    ...{ wallMs: () => 0, monoMs: () => 0, log: pino({ enabled: false }) }
+  })
+  const counts = [1, 1, 2].map((version, i) => {
+    const announcement: Announcement = {
+      ...contentAt(version),
+      format: 1,
+      network: '',
+      peer: 'two',
+      epoch: 1,
+      seq: i + 1
+    }
+    engine.input({ fact: 'announcement', announcement, ageMs: 0, admission: openAdmission })
+    return changes
+  })
+  expect(counts).toEqual([1, 1, 2])
+})

@@ -1,0 +1,44 @@
+import { mkdtemp, readdir, rm, stat } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { openLog, tailOf } from '../../../src/operator/control/log.js'
+
+const bytesMax = 2000
+
+test('a log keeps its last lines across restarts, and never exceeds twice its limit', async () => {
+  const directory = await mkdtemp(join(tmpdir(), 'instar-log-'))
+  try {
+    const path = join(directory, 'log')
+    const written: number[] = []
+    for (let start = 0; start < 5; start++) {
+      const log = openLog(path, bytesMax)
+      for (let i = 0; i < 20; i++) {
+        log.info({ n: written.length }, 'a line')
+        written.push(written.length)
+      }
+      const lines = (await tailOf(path, 10)).map(line => (JSON.parse(line) as { n: number }).n)
+      expect(lines).toEqual(written.slice(-10))
+    }
+    expect((await readdir(directory)).sort()).toEqual(['log', 'log.1'])
+    for (const name of ['log', 'log.1']) expect((await stat(join(directory, name))).size).toBeLessThanOrEqual(bytesMax)
+    expect((await tailOf(path, 1000)).length).toBeGreaterThan(20)
+    expect(await tailOf(join(directory, 'none'), 10)).toEqual([])
+  } finally {
+    await rm(directory, { recursive: true, force: true })
+  }
+})
+
+test('escape sequences in a line are stored as harmless text, and parse to the original', async () => {
+  const directory = await mkdtemp(join(tmpdir(), 'instar-log-'))
+  try {
+    const path = join(directory, 'log')
+    const cause = 'a\u001b[2J\u009b2J\n\u202eb'
+    openLog(path).info({ cause }, 'a line')
+    const [line = ''] = await tailOf(path, 1)
+    expect(line).not.toMatch(/[\p{Cc}\p{Bidi_Control}]/u)
+    expect(JSON.parse(line)).toMatchObject({ cause })
+  } finally {
+    await rm(directory, { recursive: true, force: true })
+  }
+})

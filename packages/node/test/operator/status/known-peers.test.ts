@@ -1,0 +1,127 @@
+import { defined, createPeerState, defaultPolicy, defaultTiming, type Announcement, type PeerState } from '@instar/core'
+import { expect, test } from 'vitest'
+import { contentAt } from '../../../../network/test/peers.js'
+import { pageOfPeers, surveyPeers } from '../../../src/operator/status/known-peers.js'
+
+const now = { wallMs: 0, monoMs: 10 ** 9 }
+const contactsOf = (...connected: string[]) => ({ connected: new Set(connected), lost: new Map<string, number>() })
+const noContacts = contactsOf()
+const noneAwaited: ReadonlySet<string> = new Set()
+const hour = 3_600_000
+
+/** Creates the state of a peer that runs version 1, has introduced version 2, and knows no other peers. */
+function stateOf(): PeerState {
+  const state = createPeerState({
+    ...{ peer: 'self', className: 'IntSet', groups: [], labels: {}, instar: '0.0.0', alone: false, archive: false },
+    timing: defaultTiming,
+    policy: defaultPolicy,
+    namedPeers: new Set()
+  })
+  state.running = 1
+  state.versions.set(2, { version: 2, phase: 'waiting' } as never)
+  return state
+}
+
+interface Other {
+  readonly announces?: Partial<Announcement>
+  readonly silentMs?: number
+  readonly isStranger?: boolean
+}
+
+/** Adds peers with the names `name 0001`, `name 0002` and so on. */
+function hear(
+  state: PeerState,
+  name: string,
+  count: number,
+  { announces, silentMs = 0, isStranger }: Other = {}
+): string[] {
+  const names = Array.from({ length: count }, (_, i) => `${name} ${String(i + 1).padStart(4, '0')}`)
+  for (const peer of names) {
+    const statement = { format: 1, network: '', peer, epoch: 1, seq: 1 } as const
+    state.roster.set(peer, {
+      announcement: { ...contentAt(1, { served: [1, 2] }), ...statement, ...announces },
+      heardMonoMs: now.monoMs - silentMs,
+      admission: isStranger === true ? { by: 'nothing', code: 'NotAdmitted', reason: 'no' } : { by: 'policy' },
+      troubleMonoMs: new Map()
+    })
+  }
+  return names
+}
+
+const inPhase = (phase: Announcement['versions'][number]['phase'], reason?: string): Other => ({
+  announces: { versions: [{ version: 2, chainId: '0'.repeat(16), phase, ...defined({ reason }) }] }
+})
+
+test('counts thousands of peers, and names some of each kind', () => {
+  const state = stateOf()
+  hear(state, 'well', 3000)
+  hear(state, 'done', 1000, { announces: { running: { version: 2, chainId: '0'.repeat(16) } } })
+  hear(state, 'stranger', 100, { isStranger: true })
+  const neighbours = hear(state, 'neighbour', 100)
+  hear(state, 'silent', 100, { silentMs: hour, announces: { served: [1, 1] } })
+  hear(state, 'upgrading', 100, inPhase('draining'))
+  hear(state, 'behind', 100, { announces: { served: [1, 1] } })
+  hear(state, 'failing', 100, inPhase('failed'))
+
+  const { peerCounts, peers, spread } = surveyPeers(state, now, contactsOf(...neighbours), noneAwaited)
+  expect(peerCounts).toEqual({ known: 4600, admitted: 4500, silent: 100, failing: 100, connected: 100 })
+  expect(spread).toEqual(new Map([[2, { known: 1200, running: 1000, failing: 100 }]]))
+  const kinds = Object.entries(Object.groupBy(peers, ({ peer }) => peer.split(' ')[0] ?? ''))
+  expect(kinds.map(([kind, named]) => [kind, named?.length])).toEqual([
+    ['failing', 10],
+    ['behind', 5],
+    ['upgrading', 5],
+    ['silent', 5],
+    ['neighbour', 5],
+    ['well', 5],
+    ['stranger', 5]
+  ])
+})
+
+test('long announcements and many failing peers neither fill the status nor hide a neighbour', () => {
+  const state = stateOf()
+  const reason = 'x'.repeat(300)
+  const versions = Array.from({ length: 16 }, (_, i) => ({ version: i + 2, chainId: '0'.repeat(16), reason }))
+  hear(state, 'liar', 5000, { announces: { versions: versions.map(each => ({ ...each, phase: 'failed' })) } })
+  hear(state, 'stranger', 1000, {
+    isStranger: true,
+    announces: { versions: versions.map(each => ({ ...each, phase: 'trial' })) }
+  })
+  const neighbours = hear(state, 'neighbour', 1)
+  const { peers } = surveyPeers(state, now, contactsOf(...neighbours), noneAwaited)
+  expect(JSON.stringify(peers).length).toBeLessThan(64 * 1024)
+  expect(peers.map(({ peer }) => peer)).toContain(neighbours[0])
+  expect(pageOfPeers(state, noContacts, now, { limit: 1 }).peers[0]?.versions[15]).toMatchObject({ reason })
+})
+
+test('the pages together contain each peer once, sorted by id', () => {
+  const state = stateOf()
+  const known = [...hear(state, 'b', 7), ...hear(state, 'a', 5)].sort()
+  for (const limit of [1, 5, 6, 11, 12, 13]) {
+    const seen: string[] = []
+    let after: string | undefined
+    do {
+      const { peers, next } = pageOfPeers(state, noContacts, now, { after, limit })
+      expect(peers.length).toBeGreaterThan(0)
+      expect(peers.length).toBeLessThanOrEqual(limit)
+      seen.push(...peers.map(({ peer }) => peer))
+      after = next
+    } while (after !== undefined)
+    expect(seen).toEqual(known)
+  }
+})
+
+test('shows a past failure of a version that is still pending here, so that `instar revoke --failed` finds its reporter', () => {
+  const state = stateOf()
+  const pastFailures = [{ version: 2, phase: 'rolledBack' as const }]
+  hear(state, 'ahead', 1, { announces: { ...inPhase('superseded').announces, pastFailures } })
+  const versionsShown = () => pageOfPeers(state, noContacts, now, { limit: 1 }).peers[0]?.versions
+  expect(versionsShown()).toEqual(pastFailures)
+  expect(surveyPeers(state, now, noContacts, noneAwaited).peerCounts.failing).toBe(1)
+  // Version 2 is on trial here, so the failure still blocks its commit, although the repair is known.
+  state.running = 2
+  state.log = [[], [], [2]].map(supersedes => ({ descriptor: { supersedes } })) as never
+  expect(versionsShown()).toEqual(pastFailures)
+  state.running = 3
+  expect(versionsShown()).toEqual([{ version: 2, phase: 'superseded' }])
+})

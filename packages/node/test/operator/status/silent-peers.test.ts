@@ -1,0 +1,99 @@
+import { createPeerState, defaultPolicy, defaultTiming, type Admission, type PeerState } from '@instar/core'
+import type { Contacts } from '@instar/network'
+import { expect, test } from 'vitest'
+import { contentAt } from '../../../../network/test/peers.js'
+import { silenceProblems, silentSinceMs } from '../../../src/operator/status/silent-peers.js'
+
+const second = 1000
+const minute = 60 * second
+const now = { wallMs: Date.parse('2026-03-01T12:00:00Z'), monoMs: 10 ** 9 }
+const year = 365 * 24 * 60 * minute
+const certificate: Admission = {
+  ...{ by: 'certificate', fromMs: 0, untilMs: now.wallMs + year, class: 'IntSet', groups: [], serial: '' }
+}
+
+/** Creates the state of a peer that knows some others. All of them announced something a minute ago. */
+function stateOf(others: number, admission = certificate): PeerState {
+  const state = createPeerState({
+    ...{ peer: 'self', className: 'IntSet', groups: [], labels: {}, instar: '0.0.0', alone: false, archive: false },
+    ...{ timing: defaultTiming, policy: defaultPolicy, namedPeers: new Set<string>() }
+  })
+  state.lineage = { since: 1, className: 'IntSet' }
+  for (let i = 1; i <= others; i++) {
+    const peer = nameOf(i)
+    const statement = { format: 1, network: '', peer, epoch: 1, seq: 1 } as const
+    const announcement = { ...contentAt(1), ...statement, class: 'IntSet' }
+    state.roster.set(peer, { announcement, heardMonoMs: now.monoMs - minute, admission, troubleMonoMs: new Map() })
+  }
+  return state
+}
+
+const nameOf = (i: number): string => `peer${String(i).padStart(4, '0')}`
+
+/** Returns the `Contacts` of a peer that has lost its connections to the first `count` other peers. */
+const lost = (count: number, agoMs: number): Contacts => ({
+  connected: new Set(),
+  lost: new Map(Array.from({ length: count }, (_, i) => [nameOf(i + 1), now.wallMs - agoMs]))
+})
+
+const nothing = { waits: [], needs: [] }
+
+test('a peer counts as silent if it cannot be dialled for half a minute, but not during a short restart', () => {
+  const state = stateOf(3)
+  expect(silenceProblems(state, now, lost(1, 10 * second), nothing)).toEqual([])
+  expect(silenceProblems(state, now, lost(1, 45 * second), nothing)).toEqual([
+    'This peer cannot reach …peer0001. It has been silent since 2026-03-01T11:59Z. If it does not come back, `instar gone …peer0001 --keys <dir>` stops the other peers from waiting.'
+  ])
+})
+
+test('a disconnected peer is reachable if its later announcements arrive through others', () => {
+  const state = stateOf(1)
+  const [entry] = state.roster.values()
+  expect(silentSinceMs(state, entry!, now, lost(1, 50 * second))).toBe(now.wallMs - 50 * second)
+  expect(silentSinceMs(state, entry!, now, lost(1, 5 * minute))).toBeUndefined()
+})
+
+test('in a large network, silent peers are reported only if they are many', () => {
+  const state = stateOf(5000)
+  expect(silenceProblems(state, now, lost(49, 45 * second), nothing)).toEqual([])
+  const [problem, ...others] = silenceProblems(state, now, lost(50, 45 * second), nothing)
+  expect(problem).toContain('cannot reach 50 peers (…peer0001, …peer0002, …peer0003 and 47 more). They are silent')
+  expect(others).toEqual([])
+})
+
+test('in an open network, a silent peer is reported too, and only once if something waits for it', () => {
+  const state = stateOf(3, { by: 'policy' })
+  const contacts = lost(1, 45 * second)
+  expect(silenceProblems(state, now, contacts, nothing).join()).toContain('cannot reach …peer0001')
+  const waits = [{ version: 2, peer: nameOf(1), untilMs: now.wallMs + 9 * minute }]
+  expect(silenceProblems(state, now, contacts, { waits, needs: [] })).toEqual([
+    'Version 2 waits here for …peer0001. It has been silent since 2026-03-01T11:59Z. The wait ends at 2026-03-01T12:09Z at the latest. `instar gone …peer0001 --keys <dir>` ends it now at every peer, `instar upgrade approve 2 --now` at this peer alone.'
+  ])
+})
+
+test('reports silent peers for which old versions are still served, and when that ends', () => {
+  const need = (version: number, ...peers: number[]) => ({
+    ...{ version, reason: 'some peers may still run it', notAfterMs: now.wallMs + 20 * minute },
+    peers: peers.map(i => ({ peer: nameOf(i), floor: version, countsUntilMs: now.wallMs + year }))
+  })
+  const needs = [need(1, 3), need(2, 3, 1), need(3, 3, 1, 2)]
+  expect(silenceProblems(stateOf(3), now, lost(2, 45 * second), { waits: [], needs })).toEqual([
+    'Versions 2 to 3 are still served here for 2 peers (…peer0001, …peer0002). They are silent, the first since 2026-03-01T11:59Z. That ends at 2026-03-01T12:20Z at the latest. `instar gone …peer0001 …peer0002 --keys <dir>` ends it now.'
+  ])
+})
+
+test('a peer that reaches no other peer reports that, and reports no others as silent', () => {
+  const state = stateOf(3)
+  const alone = (agoMs: number): Contacts => ({ ...lost(3, agoMs), aloneSinceMs: now.wallMs - agoMs })
+  expect(silenceProblems(state, now, alone(10 * second), nothing)).toEqual([])
+  expect(silenceProblems(state, now, alone(45 * second), nothing)).toEqual([
+    expect.stringMatching(/^This peer has reached no other peer since 2026-03-01T11:59Z\..*`instar join <ticket>`/)
+  ])
+  expect(silenceProblems(stateOf(0), now, alone(45 * second), nothing)).toEqual([])
+})
+
+test('does not suggest declaring a connected peer gone, even if its announcement looks old', () => {
+  const later = { wallMs: now.wallMs + 60 * minute, monoMs: now.monoMs + 60 * minute }
+  const contacts = { ...lost(0, 0), connected: new Set([nameOf(1)]) }
+  expect(silenceProblems(stateOf(2), later, contacts, nothing).join()).toContain('`instar gone …peer0002 --keys')
+})

@@ -1,0 +1,67 @@
+import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { openDataDirectory } from '@instar/network/store'
+import { afterEach, beforeEach, expect, it } from 'vitest'
+import { Journal } from '../../src/storage/journal.js'
+import { resetPeer } from '../../src/peer/reset-peer.js'
+
+const now = (): number => Date.parse('2026-02-01T10:20:30.000Z')
+let root: string
+
+beforeEach(async () => {
+  root = await mkdtemp(join(tmpdir(), 'instar-reset-'))
+})
+afterEach(async () => {
+  await rm(root, { recursive: true, force: true })
+})
+
+/** Creates the data directory of a peer that has run before and knows some others. */
+async function make(others: number): Promise<string> {
+  const dataDirectory = join(root, 'peer')
+  const directory = await openDataDirectory(dataDirectory, { now })
+  await directory.store.writeKnownPeers(
+    Array.from({ length: others }, (_, i) => ({ peer: `peer${i}`, addresses: [], lastSeenMs: 0 }))
+  )
+  const journal = await Journal.open(directory.paths.journal)
+  await journal.append([{ type: 'began', body: {} }])
+  await journal.close()
+  await mkdir(directory.paths.state)
+  await writeFile(join(directory.paths.state, 'orders'), 'all of them')
+  await directory.close()
+  return dataDirectory
+}
+
+it('moves state and journal to another folder, keeps the identity, and lets the peer wait for others', async () => {
+  const dataDirectory = await make(1)
+  const key = await readFile(join(dataDirectory, 'identity.key'))
+  const reset = await resetPeer({ dataDirectory, now })
+  expect(reset).toMatchObject({
+    aside: join(dataDirectory, 'aside', '2026-02-01T10-20-30.000Z'),
+    moved: ['state', 'journal'],
+    joinsAsNewcomer: true
+  })
+  expect(await readFile(join(reset.aside, 'state', 'orders'), 'utf8')).toBe('all of them')
+  expect(await readFile(join(dataDirectory, 'identity.key'))).toEqual(key)
+  expect(await readdir(dataDirectory)).not.toContain('state')
+  const journal = await Journal.open(join(dataDirectory, 'journal'))
+  expect(journal.records).toEqual([{ type: 'reset', body: { atMs: now() } }])
+  await journal.close()
+  // The first reset leaves only a new journal, so the second reset has only that journal to move.
+  expect((await resetPeer({ dataDirectory, now: () => now() + 1000 })).moved).toEqual(['journal'])
+})
+
+it('a peer that knows no other peer starts again with version 1', async () => {
+  const dataDirectory = await make(0)
+  expect((await resetPeer({ dataDirectory, now })).joinsAsNewcomer).toBe(false)
+  expect(await readdir(dataDirectory)).not.toContain('journal')
+})
+
+it('refuses the reset of a running peer, and of a folder without a peer', async () => {
+  const dataDirectory = await make(1)
+  const running = await openDataDirectory(dataDirectory, { now })
+  await expect(resetPeer({ dataDirectory, now })).rejects.toMatchObject({ code: 'DataDirectoryInUse' })
+  await running.close()
+  await expect(resetPeer({ dataDirectory: join(root, 'nothing'), now })).rejects.toMatchObject({ code: 'BadInput' })
+  expect(await readdir(root)).toEqual(['peer'])
+})
