@@ -1,18 +1,18 @@
 // Configures the API reference for the public packages. `npm run docs` writes the reference to reference/.
 // `npm run check` only verifies that every export is documented.
-// Each entry in the `exports` of a package.json becomes one module of the reference.
+// Each public entry in the `exports` of a package.json becomes one module of the reference.
 
 import { readFileSync } from 'node:fs'
 import { Converter } from 'typedoc'
 
-const packages = ['simulator-runtime', 'client', 'core', 'scheduler', 'signer']
+const packages = ['simulator-runtime', 'check', 'client', 'core', 'scheduler', 'signer']
 
 const entries = packages.flatMap(folder => {
   const { name, exports } = JSON.parse(
     readFileSync(new URL(`packages/${folder}/package.json`, import.meta.url), 'utf8')
   )
   return Object.entries(exports)
-    .filter(([, target]) => target.types !== undefined)
+    .filter(([entry, target]) => target.types !== undefined && entry !== './internal')
     .map(([entry, { types }]) => ({
       name: name + entry.slice(1),
       source: types.replace('./dist/', `packages/${folder}/src/`).replace(/\.d\.ts$/, '.ts')

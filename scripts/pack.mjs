@@ -1,10 +1,10 @@
 // Packs packages into files that npm can install alone. Writes the files to the folder in which npm was started.
 //
-//   npm run pack [client] [simulator-runtime] [scheduler] [cli]
+//   npm run pack [client] [simulator-runtime] [check] [scheduler] [cli]
 
 import { packPackage } from '../packages/cli/dist/project/pack-package.js'
 
-const known = ['client', 'simulator-runtime', 'scheduler', 'cli']
+const known = ['client', 'simulator-runtime', 'check', 'scheduler', 'cli']
 const asked = process.argv.slice(2)
 const unknown = asked.filter(name => !known.includes(name))
 if (unknown.length > 0) {

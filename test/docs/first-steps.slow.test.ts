@@ -25,7 +25,7 @@ test('the chat tutorial works as written, with the packed library and the packed
   const call = (module: string, name: string) =>
     terminal.run(`${node} -e "import('${module}').then(m => m.${name}({}))"`)
   await expect(terminal.run(`${node} check-node.js`)).rejects.toThrow(tooOld)
-  await expect(call('@instar/simulator-runtime/check', 'checkUpgrade')).rejects.toThrow(tooOld)
+  await expect(call('@instar/check', 'checkUpgrade')).rejects.toThrow(tooOld)
   await expect(call('@instar/simulator-runtime/testing', 'createTestObject')).rejects.toThrow(tooOld)
   await terminal.run('cd ../users')
   await expect(call('@instar/client', 'connect')).rejects.toThrow(tooOld)

@@ -9,12 +9,12 @@ import { onlyProjectFiles } from './project-files.js'
  * The module from which specification files import their check functions. It is not bundled, because the specification and the checker must
  * share one instance of it.
  */
-const checkKit = '@instar/simulator-runtime/check'
+const checkKit = '@instar/check'
 
 const provideCheckKit: Plugin = {
   name: 'check-kit',
   setup: build => {
-    build.onResolve({ filter: /^@instar\/simulator-runtime\/check$/ }, () => ({
+    build.onResolve({ filter: /^@instar\/check$/ }, () => ({
       path: import.meta.resolve(checkKit),
       external: true
     }))

@@ -30,17 +30,25 @@ it.each([
   })
 })
 
-it('installs the library from a file, and pins all other packages to the versions that Instar is tested with', async () => {
+it('installs the libraries from files, and pins all other packages to the versions that Instar is tested with', async () => {
   type Manifest = Record<
     'dependencies' | 'devDependencies' | 'optionalDependencies' | 'overrides',
     Record<string, string>
   >
   const own = JSON.parse(await readFile(new URL('../../../package.json', import.meta.url), 'utf8')) as Manifest
-  const settings = projectSettings('My Service', await findPackage('@instar/simulator-runtime'))
+  const settings = projectSettings(
+    'My Service',
+    await findPackage('@instar/simulator-runtime'),
+    await findPackage('@instar/check')
+  )
   const project = JSON.parse(settings['package.json']!) as Manifest
-  const { '@instar/simulator-runtime': library, ...others } = project.dependencies
-  expect(library).toMatch(/^file:.*\.tgz$/)
-  expect(own.devDependencies).toMatchObject({ ...others, ...project.devDependencies })
+  const {
+    '@instar/simulator-runtime': library,
+    '@instar/check': checker,
+    ...others
+  } = { ...project.dependencies, ...project.devDependencies }
+  for (const each of [library, checker]) expect(each).toMatch(/^file:.*\.tgz$/)
+  expect(own.devDependencies).toMatchObject(others)
   expect(project).toMatchObject({
     name: 'my-service',
     optionalDependencies: own.optionalDependencies,

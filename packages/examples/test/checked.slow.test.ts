@@ -1,5 +1,5 @@
 import type { SimulationDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
-import { checkUpgrade, describeReport, type CheckUpgradeInit } from '@instar/simulator-runtime/check'
+import { checkUpgrade, describeReport, type CheckUpgradeInit } from '@instar/check'
 import { describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
 import fileAccessSpecification from '../src/file-access/v2.specification.js'

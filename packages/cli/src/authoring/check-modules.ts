@@ -3,7 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { extname, join } from 'node:path'
 import { defined, InstarError } from '@instar/core'
-import type { CheckReport, CheckUpgradeInit } from '@instar/simulator-runtime/check'
+import type { CheckReport, CheckUpgradeInit } from '@instar/check'
 
 export interface CheckModulesInit extends Pick<
   CheckUpgradeInit,
@@ -28,7 +28,7 @@ export interface CheckedModules {
  */
 export async function checkModules(init: CheckModulesInit): Promise<CheckedModules> {
   const { buildBundle, buildSpecification, writeBundle } = await import('@instar/bundler')
-  const { checkUpgrade } = await import('@instar/simulator-runtime/check')
+  const { checkUpgrade } = await import('@instar/check')
   const specifications = init.specifications ?? init.entries.slice(1).flatMap(entry => besideOf(entry) ?? [])
   const folder = await mkdtemp(join(tmpdir(), 'instar-check-'))
   try {

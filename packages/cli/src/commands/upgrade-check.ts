@@ -1,7 +1,7 @@
 import { defined } from '@instar/core'
 import { relative, resolve } from 'node:path'
 import { instarVersion } from '@instar/node/control'
-import type { CheckCounts, CheckGap } from '@instar/simulator-runtime/check'
+import type { CheckCounts, CheckGap } from '@instar/check'
 import { checkModules, type CheckedModules } from '../authoring/check-modules.js'
 import { writeCheckRecord } from '../authoring/check-record.js'
 import type { Command } from '../command.js'
@@ -90,7 +90,7 @@ async function createProgress({ openPage, isJson }: Io): Promise<Progress> {
 const seriousGaps: ReadonlyArray<CheckGap['kind']> = ['neverUpgraded', 'neverSucceeded', 'neverChanged']
 
 async function writeRecords({ report, bundles }: CheckedModules, out: string, io: Io): Promise<void> {
-  const { describeGaps } = await import('@instar/simulator-runtime/check')
+  const { describeGaps } = await import('@instar/check')
   const { failure, seed, histories, unspecified } = report
   const gaps = describeGaps(report.gaps.filter(gap => seriousGaps.includes(gap.kind)))
   for (const [i, bundle] of bundles.entries()) {
@@ -110,7 +110,7 @@ async function writeRecords({ report, bundles }: CheckedModules, out: string, io
 }
 
 async function printReport({ report, bundles, specifications }: CheckedModules, io: Io): Promise<void> {
-  const { describeReport } = await import('@instar/simulator-runtime/check')
+  const { describeReport } = await import('@instar/check')
   const files = specifications.map(each => relative(io.cwd, each))
   io.result({ ...report, bundles, specifications: files }, () => [
     ...(files.length === 0 ? [] : [`Specified by ${files.join(', ')}.`]),

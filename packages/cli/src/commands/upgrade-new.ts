@@ -24,13 +24,14 @@ export function addUpgradeNew(upgrade: Command): void {
       const folder = resolve(io.cwd, name)
       await assertEmpty(folder)
       const library = await findPackage('@instar/simulator-runtime')
-      const settings = projectSettings(basename(folder), library)
-      const files = [...sources, ...Object.keys(settings), library.packedFile]
+      const checker = await findPackage('@instar/check')
+      const settings = projectSettings(basename(folder), library, checker)
+      const files = [...sources, ...Object.keys(settings), library.packedFile, checker.packedFile]
       const dryRun = options.dryRun === true
       if (!dryRun) {
         await mkdir(folder, { recursive: true })
-        // Pack the library before writing other files. If npm fails, the folder is still empty and the user can retry.
-        await packPackage(library.manifest.name, folder)
+        // Pack the libraries before writing other files. If npm is missing, the folder is still empty and the user can retry.
+        for (const { manifest } of [library, checker]) await packPackage(manifest.name, folder)
         for (const [file, text] of Object.entries(settings)) await writeFile(join(folder, file), text)
         for (const file of sources) await cp(join(skeleton, file), join(folder, file))
       }

@@ -1,5 +1,5 @@
 import test from 'node:test'
-import { assertPassed, checkUpgrade } from '@instar/simulator-runtime/check'
+import { assertPassed, checkUpgrade } from '@instar/check'
 import counter from './counter.ts'
 import upgrade from './counter-with-history.ts'
 import specification from './counter-with-history.specification.ts'

@@ -1,6 +1,6 @@
 // Describes how the upgrade must behave. `instar upgrade check` makes random calls and looks for a case in which
 // the upgrade behaves differently.
-import { defineSpecification } from '@instar/simulator-runtime/check'
+import { defineSpecification } from '@instar/check'
 import upgrade, { type Entry } from './counter-with-history.ts'
 
 export default defineSpecification(upgrade, {

@@ -1,4 +1,4 @@
-import { defineSpecification, type Lens } from '@instar/simulator-runtime/check'
+import { defineSpecification, type Lens } from '@instar/check'
 import { everyone, noAccess, type Access, type Acl, type Mode } from './contracts.js'
 import { toAcl, toMode } from './v2.js'
 import upgrade from './v2.js'

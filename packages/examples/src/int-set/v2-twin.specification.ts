@@ -1,4 +1,4 @@
-import { defineSpecification } from '@instar/simulator-runtime/check'
+import { defineSpecification } from '@instar/check'
 import upgrade from './v2-twin.js'
 import { init } from './v2.specification.js'
 

@@ -1,4 +1,4 @@
-import { defineSpecification, type Lens, type SpecificationInit } from '@instar/simulator-runtime/check'
+import { defineSpecification, type Lens, type SpecificationInit } from '@instar/check'
 import { colours, type colorSet, type Colour, type intSet } from './contracts.js'
 import upgrade from './v2.js'
 

@@ -1,4 +1,4 @@
-import { defineSpecification } from '@instar/simulator-runtime/check'
+import { defineSpecification } from '@instar/check'
 import { coloursView } from './v2.specification.js'
 import upgrade from './v3-twin.js'
 import { init } from './v3.specification.js'

@@ -1,4 +1,4 @@
-import { defineSpecification, type Lens, type SpecificationInit } from '@instar/simulator-runtime/check'
+import { defineSpecification, type Lens, type SpecificationInit } from '@instar/check'
 import type { colorSet, Colour, countingColorSet } from './contracts.js'
 import { coloursView, init as initV2, type Colours } from './v2.specification.js'
 import upgrade from './v3.js'

@@ -1,4 +1,4 @@
-import { defineSpecification, type Lens } from '@instar/simulator-runtime/check'
+import { defineSpecification, type Lens } from '@instar/check'
 import { keys, lifetimes, limits, texts, values } from './arguments.js'
 import upgrade, { expiryKey, type Stored } from './v2.js'
 

@@ -1,5 +1,5 @@
 import { defined } from '@instar/core'
-import { defineSpecification, type Lens } from '@instar/simulator-runtime/check'
+import { defineSpecification, type Lens } from '@instar/check'
 import { contexts, keys, lifetimes, limits, values, versions } from './arguments.js'
 import { entriesView, without, type Entries } from './v2.specification.js'
 import { expiryKey, type Stored } from './v2.js'

@@ -1,4 +1,4 @@
-import { defineSpecification, type Lens } from '@instar/simulator-runtime/check'
+import { defineSpecification, type Lens } from '@instar/check'
 import { contexts, keys, lifetimes, limits, values, versions } from './arguments.js'
 import { indexExpiry, writesView, type Writes } from './v3.specification.js'
 import { timeKey, type Stored } from './v2.js'

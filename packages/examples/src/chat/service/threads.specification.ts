@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import { defineSpecification, type Lens } from '@instar/simulator-runtime/check'
+import { defineSpecification, type Lens } from '@instar/check'
 import upgrade from './threads.ts'
 
 /** Lists of messages. The key is `<room>` in version 1, and `<room>/<thread>` in version 2. */

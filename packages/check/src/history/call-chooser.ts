@@ -1,0 +1,133 @@
+import { seededRandom } from '@instar/simulator-runtime/internal'
+import { EarlierCalls } from '../arguments/earlier-calls.js'
+import { methodsOf, type MethodPool, type Pool } from '../arguments/pools.js'
+import { pick, type Random } from '../random.js'
+import { isError, type Answer, type ReferenceObject, type RequestMoment } from '../reference/reference-object.js'
+import type { CallStep, History } from './steps.js'
+import { type Call, keyOf, sameAnswer } from '../reference/calls.js'
+
+/** Returns an instance of a version's class that holds the expected state, or `undefined` if that state is unknown. */
+type ObjectOf = (version: number) => ReferenceObject | undefined
+
+const attemptsPerCall = 12
+const attemptsPerProbe = 4
+/**
+ * How many probes (queries that check the state) each test step adds. `gained` is the number of new probes per query method. `kept` is the
+ * number that remain; older ones are dropped. An event such as an upgrade can change every entry, so it adds more probes than a call.
+ */
+const addedProbes = { call: { gained: 1, kept: 2 }, event: { gained: 5, kept: 7 } } as const
+
+/**
+ * Fills the arguments of generated calls with values from earlier calls, while a test runs. A contract does not say which returned id fits
+ * which argument. So the chooser tries combinations on a copy of the expected state, and prefers a call that has an effect.
+ */
+export class CallChooser {
+  readonly #methods: readonly MethodPool[]
+  readonly #queries: ReadonlySet<MethodPool>
+  readonly #history: History
+  readonly #objectOf: ObjectOf
+  readonly #earlier = new EarlierCalls()
+  readonly #addedProbes = new Map<MethodPool, readonly Call[]>()
+
+  constructor(pools: readonly Pool[], history: History, objectOf: ObjectOf) {
+    this.#methods = methodsOf(pools)
+    this.#queries = new Set(pools.flatMap(each => each.queries))
+    this.#history = history
+    this.#objectOf = objectOf
+  }
+
+  /** The queries that check the state after each step: those generated with the test, plus those built from recent calls. */
+  get probes(): readonly Call[] {
+    return [...this.#history.probes, ...[...this.#addedProbes.values()].flat()]
+  }
+
+  remember(call: Call, answer: Answer): void {
+    // A test with `isFixed` must replay its calls unchanged, so do not collect values to reuse as arguments.
+    if (this.#history.isFixed) return
+    this.#earlier.add(call, answer, !this.#queries.has(this.#poolOf(call)))
+  }
+
+  /** Returns the call to make for a step. */
+  async choose({ call, moment }: CallStep): Promise<Call> {
+    const random = seededRandom(moment.seed)
+    const chance = random()
+    // Sometimes keep the call unchanged. Calls with no effect, such as a call with an unknown id, also reveal mistakes.
+    if (this.#history.isFixed || chance < 0.25) return call
+    if (chance < 0.4) return this.#reuse(call, random)
+    const object = this.#objectOf(call.version)
+    if (object === undefined) return chance < 0.7 ? this.#reuse(call, random) : call
+    if (this.#queries.has(this.#poolOf(call))) return this.#findQuery(call, attemptsPerCall, moment, random)
+    for (const each of this.variantsOf(call, random)) {
+      const copy = object.copy()
+      await copy.call(each.method, each.args, moment)
+      if (!copy.state.equals(object.state)) return each
+    }
+    return call
+  }
+
+  /** Yields a call, and then different copies of it with values from earlier calls. */
+  *variantsOf(call: Call, random: Random, attempts = attemptsPerCall): Generator<Call> {
+    yield call
+    const tried = new Set([keyOf(call)])
+    for (let i = 0; i < attempts; i++) {
+      const variant = this.#reuse(call, random)
+      const key = keyOf(variant)
+      if (!tried.has(key)) yield variant
+      tried.add(key)
+    }
+  }
+
+  /**
+   * Builds new probes (query calls that check the state) from the values of recent calls. They replace the oldest probes built this way.
+   */
+  async renewProbes(
+    after: 'call' | 'event',
+    serves: (version: number) => boolean,
+    moment: RequestMoment
+  ): Promise<void> {
+    if (this.#history.isFixed) return
+    const random = seededRandom(1 - moment.seed)
+    const known = new Set(this.probes.map(keyOf))
+    for (const pool of this.#queries) {
+      if (!serves(pool.version)) continue
+      const added = [...(this.#addedProbes.get(pool) ?? [])]
+      for (let i = 0; i < addedProbes[after].gained; i++) {
+        const ordinary = pick(pool.calls, random)
+        const probe = await this.#findQuery(ordinary, attemptsPerProbe, moment, random, known)
+        if (known.has(keyOf(probe))) continue
+        known.add(keyOf(probe))
+        added.push(probe)
+      }
+      this.#addedProbes.set(pool, added.slice(-addedProbes[after].kept))
+    }
+  }
+
+  /** Searches for arguments with which a query succeeds and gives a different answer. Falls back to the original query. */
+  async #findQuery(
+    query: Call,
+    attempts: number,
+    moment: RequestMoment,
+    random: Random,
+    known?: ReadonlySet<string>
+  ): Promise<Call> {
+    const object = this.#objectOf(query.version)
+    let usual: Answer | undefined
+    for (const each of this.variantsOf(query, random, attempts)) {
+      if (each === query || known?.has(keyOf(each)) === true) continue
+      if (object === undefined) return each
+      usual ??= await object.call(query.method, query.args, moment)
+      const answer = await object.call(each.method, each.args, moment)
+      if (!isError(answer) && !sameAnswer(answer, usual)) return each
+    }
+    return query
+  }
+
+  #reuse(call: Call, random: Random): Call {
+    const args = this.#earlier.reuse(call.args, this.#poolOf(call).accepts, random)
+    return args === call.args ? call : { ...call, args }
+  }
+
+  #poolOf({ version, method }: Call): MethodPool {
+    return this.#methods.find(each => each.version === version && each.method === method) as MethodPool
+  }
+}

@@ -1,0 +1,99 @@
+import type { Transform, TransformStates, ReverseStates, ReverseTransform, StateView } from '@instar/simulator-runtime'
+import { Flawed, flawed } from '../flaw.js'
+import { MemoryState } from '../reference/memory-state.js'
+
+interface Inputs {
+  readonly old: MemoryState
+  readonly future: MemoryState
+}
+
+interface Built {
+  readonly state: string
+  readonly writes: number
+}
+
+const stopsMax = 8
+
+/**
+ * Checks that a transform always builds the same state, even if it is killed at any write and then restarted (R13). The check runs in
+ * memory, on the same states that the real transform will read.
+ *
+ * @throws Flawed
+ */
+export async function examineTransform(transform: Transform, states: TransformStates): Promise<void> {
+  const inputs = { old: await MemoryState.of(states.oldState), future: await MemoryState.of(states.futureState) }
+  return examine(transform, inputs, 'the transform')
+}
+
+/** Checks a reverse transform in the same way as {@link examineTransform}. @throws Flawed */
+export async function examineReverse(reverse: ReverseTransform, states: ReverseStates): Promise<void> {
+  const inputs = { old: await MemoryState.of(states.newState), future: await MemoryState.of(states.pastState) }
+  // Wrap the reverse transform as an ordinary transform, whose input is the new state instead of the old one.
+  const turned: Transform = ({ oldState, futureState, newState, signal }) =>
+    reverse({ newState: oldState, pastState: futureState, oldState: newState, ...noFiles, signal })
+  return examine(turned, inputs, 'the reverse transform')
+}
+
+async function examine(transform: Transform, inputs: Inputs, name: string): Promise<void> {
+  const first = await build(transform, inputs)
+  // Ignore errors of the transform here, because a later step of the test reports them.
+  if (first === undefined) return
+  assertSame(first, await build(transform, inputs), name, 'when it is run twice')
+  const stops = Math.min(first.writes, stopsMax)
+  for (let i = 0; i < stops; i++) {
+    const stop = Math.floor((i * first.writes) / stops)
+    await build(transform, inputs, stop)
+    assertSame(
+      first,
+      await build(transform, inputs),
+      name,
+      `when it is run again after it was stopped at write ${stop + 1}`
+    )
+  }
+}
+
+function assertSame(expected: Built, actual: Built | undefined, name: string, when: string): void {
+  if (actual?.state === expected.state) return
+  if (actual === undefined) throw flawed('transform', `${name} fails ${when} (R13)`)
+  const lines = actual.state.split('\n')
+  const before = expected.state.split('\n')
+  throw flawed('transform', `${name} builds a different state ${when} (R13)`, {
+    expected: before.filter(line => !lines.includes(line)).join(', ') || 'nothing more',
+    actual: lines.filter(line => !before.includes(line)).join(', ') || 'nothing more'
+  })
+}
+
+class Killed extends Error {}
+
+/** Classes that keep their state in files cannot be checked. */
+const noFiles = { oldDirectory: '', newDirectory: '' }
+
+/** @param stop the number of writes that succeed. All later writes fail, as if the process had been killed. */
+async function build(transform: Transform, inputs: Inputs, stop = Infinity): Promise<Built | undefined> {
+  const built = { new: new MemoryState(), past: new MemoryState() }
+  let writes = 0
+  const onWrite = (): void => {
+    if (writes >= stop) throw new Killed('the process was killed')
+    writes++
+  }
+  const run = (newState: StateView): Promise<void> =>
+    built.past.change(
+      pastState =>
+        transform({
+          ...noFiles,
+          oldState: inputs.old.view(),
+          futureState: inputs.future.view(),
+          newState,
+          pastState,
+          signal: new AbortController().signal
+        }),
+      onWrite
+    )
+  try {
+    await built.new.change(run, onWrite)
+  } catch (error) {
+    if (error instanceof Flawed) throw error
+    return undefined
+  }
+  return { state: `${built.new.dump()}\n— past —\n${built.past.dump()}`, writes }
+}

@@ -1,0 +1,203 @@
+import { seededRandom } from '@instar/simulator-runtime/internal'
+import type { ArgumentsByMethod } from '../arguments/arguments-of.js'
+import { createEdgeCases, type EdgeCases } from '../arguments/edge-cases.js'
+import { limitsOf, type Limits } from '../arguments/limits.js'
+import { methodsOf, poolsOf, type MethodPool, type Pool } from '../arguments/pools.js'
+import { show } from '../plain-values.js'
+import { between, pick, pickWeighted, type Random } from '../random.js'
+import { ReferenceObject } from '../reference/reference-object.js'
+import { classOf, type Lineage } from '../versions.js'
+import { createOrdinaryClock, createUnusualClock, inTimeZone, type Clock } from './clock.js'
+import { commandsOfLargeState, type LargeState } from './large-state.js'
+import { Life, type CallStep, type History, type LifeEvent, type Step } from './steps.js'
+import { type Call, keyOf } from '../reference/calls.js'
+
+/** The range for the number of steps, and the range for the percentage of events among them. */
+const sizes = {
+  ordinary: { steps: [4, 45], events: [5, 25] },
+  long: { steps: [120, 160], events: [3, 6] },
+  // Tests with a large state have few steps, because each step is slow. Many of their steps are events, such as upgrades.
+  large: { steps: [8, 12], events: [40, 50] }
+} as const
+/** Command counts for building large states, chosen to just exceed common page and batch sizes. */
+const largeStateCommands = [130, 130, 300, 130, 1200]
+const probesPerQuery = 6
+const callers = ['checker', 'second-caller', 'third-caller'] as const
+
+/** Generates sequences of calls and events for the checked versions. The same seed always gives the same sequence. */
+export class HistorySource {
+  readonly pools: readonly Pool[]
+  readonly #lineage: Lineage
+  readonly #seed: number
+  readonly #limits: Limits
+
+  /**
+   * Creates the generator of histories (sequences of calls and events). The kind of a history depends only on its index. So every seed and
+   * every budget gives the same mix of kinds.
+   *
+   * @throws TypeError that names the methods whose arguments the author has to provide
+   */
+  constructor(lineage: Lineage, given: ArgumentsByMethod, seed: number) {
+    this.#lineage = lineage
+    this.#seed = seed
+    this.pools = poolsOf(lineage, given, seed)
+    this.#limits = limitsOf(
+      methodsOf(this.pools).flatMap(({ calls, accepts }) => calls.slice(0, 6).map(({ args }) => ({ args, accepts })))
+    )
+  }
+
+  async history(number: number): Promise<History> {
+    if (number % 20 !== 14) return this.#historyOf(number, number % 40 === 26 ? 'long' : 'ordinary')
+    const turn = Math.floor(number / 20)
+    const commands = largeStateCommands[turn % largeStateCommands.length] as number
+    const large: LargeState = { commands, shape: turn % 2 === 0 ? 'wide' : 'deep' }
+    const history = this.#historyOf(number, 'large')
+    const setup = await inTimeZone(history.zone, async () => {
+      const object = await ReferenceObject.create(classOf(this.#lineage, 1), 1)
+      return commandsOfLargeState(large, object, this.pools[0] as Pool, history, seededRandom(mix(~this.#seed, number)))
+    })
+    return { ...history, setup }
+  }
+
+  /** Like {@link history}, but the result never has many steps or a large state. */
+  shortHistory(number: number): History {
+    return this.#historyOf(number, 'ordinary')
+  }
+
+  #historyOf(number: number, size: keyof typeof sizes): History {
+    const random = seededRandom(mix(this.#seed, number))
+    return generate(this.#lineage, this.pools, size, {
+      random,
+      edgeCases: number % 2 === 1 ? createEdgeCases((number - 1) / 2, this.#limits, random) : args => args,
+      clock: number % 3 === 2 ? createUnusualClock(random) : createOrdinaryClock(),
+      hasManyCallers: number % 7 >= 5,
+      focus: undefined
+    })
+  }
+}
+
+/** The random choices that all calls of one generated test share. */
+interface Choices {
+  readonly random: Random
+  readonly edgeCases: EdgeCases
+  readonly clock: Clock
+  readonly hasManyCallers: boolean
+  /** A value that many calls use as their first argument. Most mistakes show only when several calls use the same value. */
+  focus: string | undefined
+}
+
+function generate(lineage: Lineage, pools: readonly Pool[], size: keyof typeof sizes, choices: Choices): History {
+  const { random, clock } = choices
+  const inRange = ([min, max]: readonly [number, number]): number => between(min, max, random)
+  const newest = lineage.versions.length
+  const start = size === 'large' ? 1 : pickStart(newest, size === 'ordinary', random)
+  const life = new Life(lineage, start)
+  const length = inRange(sizes[size].steps)
+  const eventShare = inRange(sizes[size].events) / 100
+  // Some generated tests call only one version, to find simulation objects that lose the data written at their own version.
+  const only = size === 'ordinary' && random() < 0.15 ? between(1, newest, random) : undefined
+  // Half of the tests begin with calls, before any event. Without those calls, the author's transforms would mostly see an empty state.
+  const firstCalls = size === 'ordinary' && random() < 0.5 ? length / 3 : 0
+  const steps: Step[] = []
+  const take = (event: LifeEvent): void => {
+    life.take(event)
+    steps.push(event)
+  }
+  while (steps.length < length) {
+    // While only one version is served, make events more likely. Most mistakes show only after an event has added a second version.
+    const share = life.high === life.low ? 3 * eventShare : eventShare
+    const versions = served(life, only)
+    if (versions.length === 0 || (steps.length >= firstCalls && random() < share)) take(pickEvent(life, random))
+    else {
+      const moment = {
+        now: clock.next(),
+        seed: random(),
+        caller: choices.hasManyCallers ? pick(callers, random) : callers[0]
+      }
+      steps.push({ ...callsOfStep(pools, life, versions, choices), moment })
+    }
+  }
+  // Tests with many steps or a large state are rare. End them with an upgrade to the newest version, so that each exercises every
+  // transform.
+  while (size !== 'ordinary' && life.current < newest)
+    take(life.before === undefined ? { event: 'upgrade', by: 1 } : { event: 'commit' })
+  // End with a rollback if possible, to check that the old code can read what the new code wrote.
+  if (life.allows({ event: 'rollBack' })) take({ event: 'rollBack' })
+  const first = { now: clock.firstMs, seed: 0, caller: callers[0] }
+  return { start, zone: clock.zone, first, setup: [], steps, isFixed: false, probes: probesOf(pools, choices) }
+}
+
+/** Picks the version at which the tested object starts. The object also serves all older versions, like a peer that joins late. */
+function pickStart(newest: number, mayBeNewest: boolean, random: Random): number {
+  const chance = random()
+  if (mayBeNewest && chance < 0.12) return newest
+  // Often start at the version before the newest, because the author mainly wants to test the last upgrade. If there are many versions, a
+  // test that starts at version 1 rarely gets that far.
+  return chance < 0.55 ? Math.max(newest - 1, 1) : 1
+}
+
+function served(life: Life, only: number | undefined): readonly number[] {
+  const all = Array.from({ length: life.high - life.low + 1 }, (_, i) => life.low + i)
+  return only === undefined ? all : all.filter(version => version === only)
+}
+
+function pickEvent(life: Life, random: Random): LifeEvent {
+  const isAhead = life.high > life.current
+  const weights: Array<[number, LifeEvent]> = [
+    [4, { event: 'introduce' }],
+    [0.7, { event: 'withdraw' }],
+    [isAhead ? 3 : 0.7, { event: 'upgrade', by: 1 }],
+    [0.7, { event: 'upgrade', by: 2 }],
+    [1.5, { event: 'rollBack' }],
+    [2, { event: 'commit' }],
+    [0.7, { event: 'retire' }],
+    [0.7, { event: 'restart' }],
+    [1, { event: 'crash' }]
+  ]
+  return pickWeighted(
+    weights.filter(([, event]) => life.allows(event)),
+    random
+  )
+}
+
+const focusedShare = 0.6
+
+function callsOfStep(
+  pools: readonly Pool[],
+  life: Life,
+  versions: readonly number[],
+  choices: Choices
+): Omit<CallStep, 'moment'> {
+  const { random } = choices
+  const pool = pools[pick(versions, random) - 1] as Pool
+  const isCommand = pool.queries.length === 0 || (pool.commands.length > 0 && random() < 0.85)
+  const call = pickCall(pick(isCommand ? pool.commands : pool.queries, random), choices)
+  if (!isCommand || random() > 0.2) return { call }
+  const { queries } = pools[pick(served(life, undefined), random) - 1] as Pool
+  return queries.length === 0 ? { call } : { call, beside: pickCall(pick(queries, random), choices) }
+}
+
+function probesOf(pools: readonly Pool[], choices: Choices): readonly Call[] {
+  return pools.flatMap(({ queries }) =>
+    queries.flatMap(pool => {
+      const distinct = new Map<string, Call>()
+      for (let i = 0; i < 3 * probesPerQuery && distinct.size < probesPerQuery; i++) {
+        const call = pickCall(pool, choices)
+        distinct.set(keyOf(call), call)
+      }
+      return [...distinct.values()]
+    })
+  )
+}
+
+function pickCall({ calls, accepts }: MethodPool, choices: Choices): Call {
+  const { random, focus, edgeCases } = choices
+  const focused = random() < focusedShare ? calls.filter(({ args }) => show(args[0]) === focus) : []
+  const call = pick(focused.length === 0 ? calls : focused, random)
+  if (call.args.length > 0 && (focus === undefined || random() < 0.1)) choices.focus = show(call.args[0])
+  return { ...call, args: edgeCases(call.args, accepts) }
+}
+
+function mix(seed: number, number: number): number {
+  return (Math.imul(seed ^ (number + 0x9e3779b9), 0x85ebca6b) >>> 0) / 0x1_0000_0000
+}

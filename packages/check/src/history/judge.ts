@@ -1,0 +1,129 @@
+import type { SimulationFailed } from '@instar/simulator-runtime/internal'
+import { flawed } from '../flaw.js'
+import type { Equivalent } from '../reference/equivalents.js'
+import { isError, type Answer } from '../reference/reference-object.js'
+import type { Reference } from '../reference/reference.js'
+import { revisionOf, type Lineage } from '../versions.js'
+import type { Recorder } from './recorder.js'
+import type { Life, LifeEvent } from './steps.js'
+import { type Call, keyOf, nameOf, sameAnswer, showAnswer, showAnswers } from '../reference/calls.js'
+
+export interface JudgedHistory {
+  readonly lineage: Lineage
+  readonly life: Life
+  readonly recorder: Recorder
+  readonly reference: () => Reference
+  readonly failures: readonly SimulationFailed[]
+}
+
+export class Judge {
+  readonly #history: JudgedHistory
+  /** The latest answer to each query. If the check cannot predict a version's answers, it compares new answers with these. */
+  readonly #seen = new Map<string, { readonly version: number; readonly answer: Answer }>()
+
+  constructor(history: JudgedHistory) {
+    this.#history = history
+  }
+
+  /**
+   * Throws if a simulation object has failed. A real peer would only stop serving that version (§7), but the check reports the failure as a
+   * mistake.
+   */
+  assertSimulated(): void {
+    const failed = this.#history.failures.find(each => !each.cause.includes('opaque'))
+    if (failed === undefined) return
+    const withdrawn = `the ${failed.role} simulation object of version ${failed.revision}`
+    const blame = this.#history.recorder.blame(failed.cause)
+    const text =
+      blame === undefined ? `${withdrawn} failed: ${failed.cause}` : `${blame}. So a peer would withdraw ${withdrawn}`
+    throw flawed(failed.cause.includes('cannot be built') ? 'transform' : 'simulation', text)
+  }
+
+  /** Throws if the code has thrown an error or given an answer that its contract does not allow (R6). */
+  assertInContract(answer: Answer): void {
+    if (isError(answer) && answer.code === 'OutOfContract') throw flawed('type', `${answer.message} (R6)`)
+  }
+
+  /** Returns whether a call was refused. @throws Flawed if the specification does not allow this (R8) */
+  async isRefused(call: Call, answer: Answer): Promise<boolean> {
+    if (!isError(answer) || answer.code !== 'Disallowed') return false
+    const { lineage, life, recorder, reference } = this.#history
+    const current = revisionOf(lineage, life.current)
+    const revision = revisionOf(lineage, call.version)
+    const says = { actual: answer.message }
+    if (revision === current) throw flawed('disallow', `${nameOf(call)} of the current version was refused (R8)`, says)
+    if (!reference().knows(revision)) return true
+    const declared = /\(version (\d+)\) disallows this call of (\w+)/.exec(answer.message)
+    // The call may have been forwarded to another simulation object, which refused it. So accept the refusal if the specification allows it
+    // at either version.
+    const candidates = [
+      { revision, method: call.method, args: call.args },
+      ...(recorder.refused === undefined ? [] : [recorder.refused]),
+      ...(declared === null ? [] : [{ revision: Number(declared[1]), method: declared[2] ?? '', args: call.args }])
+    ]
+    for (const each of candidates) {
+      if ((await reference().refusal(each.revision, current, each)) !== undefined) return true
+    }
+    throw flawed('disallow', `${nameOf(call)} was refused, which the specification does not allow here (R8)`, says)
+  }
+
+  /**
+   * Compares an answer with the expected answer.
+   *
+   * @param after the event directly before the call, if any
+   * @param loses the author's description of the data that a rollback loses. Set only after a rollback.
+   */
+  compare(call: Call, answer: Answer, expected: Answer, after?: LifeEvent, loses?: string): void {
+    if (sameAnswer(answer, expected)) return
+    const isSwitch = after !== undefined && ['upgrade', 'rollBack', 'commit'].includes(after.event)
+    const [kind, rule] = isSwitch ? (['identity', 'R10'] as const) : (['sequence', 'R7'] as const)
+    const behind = loses === undefined ? '' : ` after rolling back, which loses: ${loses}`
+    const text = `${nameOf(call)} does not get the answer of the class of version ${call.version}${behind} (${rule})`
+    throw flawed(kind, text, showAnswers(expected, answer))
+  }
+
+  /**
+   * Checks that an event has not changed an answer (R10). This is for versions without a specification, whose correct answers are unknown.
+   */
+  compareWithSeen(call: Call, answer: Answer, after?: LifeEvent): void {
+    const seen = this.#seen.get(keyOf(call))?.answer
+    this.#seen.set(keyOf(call), { version: call.version, answer })
+    if (after === undefined || seen === undefined || sameAnswer(seen, answer)) return
+    if ([seen, answer].some(each => isError(each) && each.code === 'Disallowed')) return
+    throw flawed('identity', `${nameOf(call)} has another answer after ${after.event} (R10)`, showAnswers(seen, answer))
+  }
+
+  /** Checks the answer to a query that ran during a command. It must be the answer from before the command, or from after it (R12). */
+  async compareBeside(query: Call, answer: Answer, before: Answer, after: Answer): Promise<void> {
+    if (sameAnswer(answer, before) || sameAnswer(answer, after) || (await this.isRefused(query, answer))) return
+    throw flawed('interleaving', `${nameOf(query)} saw the state of an unfinished command (R12)`, {
+      expected: `${showAnswer(before)} or ${showAnswer(after)}`,
+      actual: showAnswer(answer)
+    })
+  }
+
+  /** Forgets all earlier answers, because the state may have changed. */
+  forget(): void {
+    this.#seen.clear()
+  }
+
+  /** Forgets the answers of versions that are no longer served, because these versions have lost their data. */
+  forgetUnserved(): void {
+    for (const [key, { version }] of this.#seen) if (!this.#history.life.serves(version)) this.#seen.delete(key)
+  }
+
+  /**
+   * Returns the calls at contract version `revision` into which the checked code translated the last call, or `undefined` if they are
+   * unknown.
+   *
+   * @param at the contract version at which the last call was made
+   */
+  observed(at: number, revision: number): readonly Equivalent[] | 'opaque' | undefined {
+    const { lineage, life, recorder } = this.#history
+    const shadows = recorder.shadowsOf(revision)
+    if (shadows !== undefined) return shadows
+    const current = revisionOf(lineage, life.current)
+    const isNearer = (at < revision && revision <= current) || (at > revision && revision >= current)
+    return isNearer ? recorder.commandsOf(revision) : undefined
+  }
+}

@@ -1,0 +1,193 @@
+import { defined } from '@instar/core'
+import type {
+  Contract,
+  SimulationDefinition,
+  UpgradeDefinition,
+  EntriesTransform,
+  EntryTransform,
+  ReverseDefinition,
+  ReverseEntry,
+  MappedEntry,
+  ObjectContext,
+  StateView
+} from '@instar/simulator-runtime'
+import { MemoryState } from '../reference/memory-state.js'
+import type { Equivalent } from '../reference/equivalents.js'
+import { Flawed } from '../flaw.js'
+import type { Lineage, Versions } from '../versions.js'
+import { examineMapping } from './examine-mapping.js'
+import { examineReverse, examineTransform } from './examine-transform.js'
+import type { Place, Recorder } from './recorder.js'
+
+type AnyClass = new (...args: never[]) => object
+
+/** Returns the same versions, but with classes that report every call to the recorder. */
+export function observe({ versions, revisions, classes, specifications }: Lineage, recorder: Recorder): Versions {
+  return versions.map((definition, i) => {
+    const revision = revisions[i] ?? i + 1
+    if (definition.instar === 'class') return observeClass(definition, i + 1, revision, recorder)
+    const all = [...classes.keys()]
+    const from = all[all.indexOf(revision) - 1] ?? revision
+    const isSpecified = specifications.has(revision)
+    const { future, past, transform, entries, map, reverse } = definition
+    const [older, newer] = [definition.from, definition.to.contract]
+    const observed: UpgradeDefinition = {
+      ...definition,
+      to: observeClass(definition.to, i + 1, revision, recorder),
+      ...defined({
+        transform: transform && examined(transform, recorder, states => examineTransform(transform, states)),
+        entries: entries && observeEntries(entries, recorder),
+        reverse: reverse && observeReverse(reverse, recorder),
+        map: map && observeEntry(map, ['new'], recorder),
+        future: future && observeSimulation(future, newer, older, { revision, delegate: from, isSpecified }, recorder),
+        past:
+          past && observeSimulation(past, older, newer, { revision: from, delegate: revision, isSpecified }, recorder)
+      })
+    }
+    return observed
+  }) as unknown as Versions
+}
+
+function observeReverse({ transform, entries, ...rest }: ReverseDefinition, recorder: Recorder): ReverseDefinition {
+  const observed = (reverse: ReverseEntry): ReverseEntry => observeEntry(reverse, ['old'], recorder)
+  const { entries: ofObject, pastEntries } = entries ?? {}
+  return {
+    ...rest,
+    ...defined({
+      transform: transform && examined(transform, recorder, states => examineReverse(transform, states)),
+      entries: ofObject && {
+        entries: observed(ofObject),
+        ...defined({ pastEntries: pastEntries && observed(pastEntries) })
+      }
+    })
+  }
+}
+
+function observeEntries({ entries, futureEntries }: EntriesTransform, recorder: Recorder): EntriesTransform {
+  const observed = (transform: EntryTransform): EntryTransform => observeEntry(transform, ['new', 'past'], recorder)
+  return {
+    entries: observed(entries),
+    ...defined({ futureEntries: futureEntries && observed(futureEntries) })
+  }
+}
+
+/** Observes a function that converts one entry. @param written the states to which the function writes */
+function observeEntry<States>(
+  convert: (entry: MappedEntry, states: States) => void | Promise<void>,
+  written: ReadonlyArray<'old' | 'new' | 'past'>,
+  recorder: Recorder
+): typeof convert {
+  return examined(convert, recorder, (entry, states) =>
+    examineMapping(entry, stateOf =>
+      convert(entry, { ...states, ...Object.fromEntries(written.map(name => [`${name}State`, stateOf(name)])) })
+    )
+  )
+}
+
+/** Runs `examine` before each call of the author's function. A mistake does not interrupt the running code: the recorder remembers it. */
+function examined<Args extends unknown[]>(
+  run: (...args: Args) => void | Promise<void>,
+  recorder: Recorder,
+  examine: (...args: Args) => Promise<void>
+): (...args: Args) => Promise<void> {
+  return async (...args) => {
+    await examine(...args).catch((error: unknown) => {
+      if (!(error instanceof Flawed)) throw error
+      recorder.flaw ??= error.flaw
+    })
+    return run(...args)
+  }
+}
+
+function observeClass<T extends { readonly contract: Contract; readonly implementation: AnyClass }>(
+  definition: T,
+  version: number,
+  revision: number,
+  recorder: Recorder
+): T {
+  const { contract, implementation } = definition
+  const place = { role: `the class of version ${version}`, revision, instead: false }
+  return { ...definition, implementation: watched(implementation, contract, place, recorder) }
+}
+
+function observeSimulation(
+  definition: SimulationDefinition,
+  serves: Contract,
+  delegate: Contract,
+  place: { readonly revision: number; readonly delegate: number; readonly isSpecified: boolean },
+  recorder: Recorder
+): SimulationDefinition {
+  const { revision } = place
+  const role = `the ${revision < place.delegate ? 'past' : 'future'} simulation object of version ${revision}`
+  const implementation = watched(definition.implementation, serves, { role, revision, instead: false }, recorder)
+  const prototype = definition.implementation.prototype as Record<string, unknown>
+  const isCompared = definition.model === 'twin' && !place.isSpecified
+  for (const method of Object.keys(delegate.methods)) {
+    const shadow = prototype[`$${method}`]
+    if (typeof shadow !== 'function') continue
+    const name = nameOfMethod(prototype, `$${method}`, role)
+    define(implementation, `$${method}`, function (this: object, call: unknown) {
+      const run = (): Promise<unknown> =>
+        recorder.shadow(revision, () =>
+          recorder.attribute(name, () => (shadow as (call: unknown) => unknown).call(this, call))
+        )
+      const state = contexts.get(this)?.state
+      return isCompared && state !== undefined ? recordShadowRun(revision, method, state, run, recorder) : run()
+    })
+  }
+  const { instead } = definition
+  if (instead === undefined) return { ...definition, implementation }
+  const behind = { role, revision: place.delegate, instead: true }
+  return { ...definition, implementation, instead: watched(instead, delegate, behind, recorder) }
+}
+
+async function recordShadowRun(
+  revision: number,
+  method: string,
+  state: StateView,
+  run: () => Promise<unknown>,
+  recorder: Recorder
+): Promise<unknown> {
+  const before = await MemoryState.of(state)
+  const answer = await run()
+  if (Array.isArray(answer)) {
+    const after = await MemoryState.of(state)
+    recorder.shadowRuns.push({ revision, method, calls: answer as readonly Equivalent[], before, after })
+  }
+  return answer
+}
+
+/** The context of each instance of a class. It cannot be stored in the instance, because instances are frozen. */
+const contexts = new WeakMap<object, ObjectContext>()
+
+function watched<T extends AnyClass>(implementation: T, contract: Contract, place: Place, recorder: Recorder): T {
+  const Watched = class extends (implementation as unknown as new (ctx: ObjectContext) => object) {
+    constructor(ctx: ObjectContext) {
+      super(ctx)
+      contexts.set(this, ctx)
+    }
+  } as unknown as T
+  const prototype = implementation.prototype as Record<string, unknown>
+  for (const [name, { kind }] of Object.entries(contract.methods)) {
+    const method = prototype[name]
+    if (typeof method !== 'function') continue
+    const thrower = nameOfMethod(prototype, name, place.role)
+    define(Watched, name, function (this: object, ...args: unknown[]) {
+      const run = (): unknown =>
+        recorder.attribute(thrower, () => (method as (...args: unknown[]) => unknown).apply(this, args))
+      return recorder.isBusy(this) ? run() : recorder.run(place, name, kind === 'command', args, run, this)
+    })
+  }
+  return Watched
+}
+
+/** Names a method by the class in which it is written, which can be a base class. */
+function nameOfMethod(prototype: object, method: string, role: string): string {
+  if (!Object.hasOwn(prototype, method)) return nameOfMethod(Object.getPrototypeOf(prototype) as object, method, role)
+  const { name } = prototype.constructor
+  return `${name === '' ? method : `${name}.${method}`} in ${role}`
+}
+
+function define(of: AnyClass, name: string, value: (this: object, ...args: never[]) => unknown): void {
+  Object.defineProperty(of.prototype, name, { value })
+}

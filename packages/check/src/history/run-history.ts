@@ -1,0 +1,288 @@
+import { mkdir, rm } from 'node:fs/promises'
+import type { ReverseDefinition } from '@instar/simulator-runtime'
+import { isOnSameState } from '@instar/simulator-runtime/internal'
+import type { Pool } from '../arguments/pools.js'
+import { CoverageRecorder } from '../coverage/coverage-recorder.js'
+import { Flawed, flawed } from '../flaw.js'
+import type { EquivalentSource } from '../reference/equivalents.js'
+import { isError, type Answer, type ReferenceObject } from '../reference/reference-object.js'
+import { Reference } from '../reference/reference.js'
+import { contractOf, hasCompleteState, reverseOf, revisionOf, type Lineage } from '../versions.js'
+import { CallChooser } from './call-chooser.js'
+import { CheckedObject, type CommandId } from './checked-object.js'
+import { compareShadowRun } from './compare-shadow-run.js'
+import { describeExpected, describeReal } from './describe-states.js'
+import { Judge } from './judge.js'
+import { PreexistingFaults } from './preexisting-faults.js'
+import type { HistoryResult, TranscriptLine } from './result.js'
+import { isEvent, Life, type CallStep, type History, type LifeEvent, type Step, eventWords } from './steps.js'
+import { type Call, callWords, nameOf, sameAnswer, showAnswers } from '../reference/calls.js'
+import { applyLifeEvent, type References } from './apply-life-event.js'
+import { TrialWrites } from './trial-writes.js'
+
+export interface HistoryRun {
+  readonly lineage: Lineage
+  /** A second copy of the versions, used to predict the correct answers. If possible, this copy loads its own modules. */
+  readonly reference: Lineage
+  /** Reloads the versions as a new process would, which resets all module-level variables. */
+  readonly reload?: (() => Promise<Lineage>) | undefined
+  readonly history: History
+  readonly pools: readonly Pool[]
+  readonly samples: EquivalentSource
+  /** Whether to show the states on every line of the transcript, which is slow. A line with a wrong answer always shows the states. */
+  readonly showsStates: boolean
+  /** The folder for the state. It must not exist yet, and is removed at the end. */
+  readonly directory: string
+}
+
+/** Runs a sequence of calls and events on the real code, and compares every answer with the correct one (R6–R10). */
+export async function runHistory(run: HistoryRun): Promise<HistoryResult> {
+  const real = new CheckedObject(run.lineage, run.history.first)
+  await mkdir(run.directory, { recursive: true })
+  try {
+    return await new Runner(run, real).run()
+  } finally {
+    await real.close()
+    await rm(run.directory, { recursive: true, force: true })
+  }
+}
+
+class Runner {
+  readonly #run: HistoryRun
+  readonly #real: CheckedObject
+  readonly #life: Life
+  readonly #judge: Judge
+  readonly #chooser: CallChooser
+  readonly #coverage: CoverageRecorder
+  readonly #trialWrites: TrialWrites
+  readonly #references: References = { now: undefined, before: undefined }
+  readonly #lines: TranscriptLine[] = []
+  readonly #taken: Step[] = []
+  #ownFaults: PreexistingFaults | undefined
+  #last: { readonly call: Call; readonly id: CommandId; readonly answer: Answer } | undefined
+  /** True if the correct answers to later calls are unknown. */
+  #isOver = false
+
+  constructor(run: HistoryRun, real: CheckedObject) {
+    const { lineage, history, pools } = run
+    const { recorder, failures, stored } = real
+    this.#run = run
+    this.#real = real
+    this.#life = new Life(lineage, history.start)
+    this.#judge = new Judge({ lineage, life: this.#life, recorder, reference: () => this.#reference, failures })
+    this.#chooser = new CallChooser(pools, history, version => this.#reference.objectOf(revisionOf(lineage, version)))
+    this.#coverage = new CoverageRecorder(lineage)
+    this.#trialWrites = new TrialWrites(stored)
+  }
+
+  async run(): Promise<HistoryResult> {
+    try {
+      await this.#start()
+      for (const step of this.#run.history.steps) {
+        if (this.#isOver) break
+        await (isEvent(step) ? this.#applyLifeEvent(step) : this.#takeCall(step))
+      }
+      return this.#result()
+    } catch (error) {
+      if (error instanceof Flawed) return { ...this.#result(), flaw: this.#trialWrites.explain(error.flaw) }
+      throw error
+    }
+  }
+
+  get #reference(): Reference {
+    return this.#references.now as Reference
+  }
+
+  #result(): HistoryResult {
+    const ran = { ...this.#run.history, steps: this.#taken, probes: this.#chooser.probes, isFixed: true }
+    const events = this.#taken.filter(isEvent).length
+    return { lines: this.#lines, calls: this.#real.calls, events, coverage: this.#coverage.coverage, ran }
+  }
+
+  async #start(): Promise<void> {
+    const { reference, samples, history, directory } = this.#run
+    const { start, setup, steps } = history
+    this.#references.now = await Reference.create(reference, samples, start)
+    const first = this.#reference.objectOf(1) as ReferenceObject
+    for (const { call, moment } of setup) this.#chooser.remember(call, await first.call(call.method, call.args, moment))
+    this.#ownFaults = new PreexistingFaults(reference, first, (call, message) => this.#coverage.skipped(call, message))
+    const callers = new Set(steps.flatMap(step => (isEvent(step) ? [] : [step.moment.caller])))
+    const last = setup.at(-1)
+    await this.#real.start(directory, this.#life, callers, last === undefined ? undefined : first.state)
+    if (start > 1) await this.#note(`begin as version ${start}`)
+    if (last !== undefined) await this.#note(`begin after ${setup.length} commands such as ${nameOf(last.call)}`)
+    await this.#probe()
+  }
+
+  async #applyLifeEvent(step: LifeEvent): Promise<void> {
+    if (!this.#life.allows(step)) return
+    const { lineage, reload } = this.#run
+    this.#taken.push(step)
+    this.#real.recorder.begin()
+    if (step.event === 'upgrade') await this.#trialWrites.begin()
+    const unreadable = step.event === 'rollBack' ? await this.#unreadableAfter() : undefined
+    const reverse = step.event === 'rollBack' ? reverseOf(lineage.versions[this.#life.current - 1]) : undefined
+    await applyLifeEvent(step, {
+      lineage,
+      life: this.#life,
+      object: this.#real.object,
+      references: this.#references,
+      forget: () => {
+        this.#judge.forget()
+        // The rollback undid the last command, so stop testing retries of it. A retry would get an error instead of the stored answer.
+        this.#last = undefined
+      },
+      reload: async () => {
+        if (reload !== undefined) this.#real.replaceCode(await reload())
+      }
+    }).catch((error: unknown) => {
+      // Log the failed event without states, because the real object and the predicted states may now be at different versions.
+      this.#lines.push({ what: eventWords(step, this.#life), atMs: this.#real.moment.now })
+      throw error
+    })
+    await this.#note(eventWords(step, this.#life))
+    if (unreadable !== undefined) throw flawed('identity', unreadable)
+    this.#judge.assertSimulated()
+    if (this.#real.recorder.flaw !== undefined) throw new Flawed(this.#real.recorder.flaw)
+    if (step.event === 'upgrade') this.#coverage.upgradedTo(this.#life.current)
+    await this.#repeatLast()
+    this.#judge.forgetUnserved()
+    await this.#probe(step, reverse)
+    // If the author declared that a rollback changes some answers, end the test here: later answers cannot be predicted.
+    this.#isOver = (reverse?.changes ?? []).length > 0
+  }
+
+  /**
+   * Describes an entry that the old class could not read if a patch (an upgrade that keeps the contract) were rolled back. The old class
+   * would then run on the state that the new class wrote (§8).
+   */
+  async #unreadableAfter(): Promise<string | undefined> {
+    const { lineage } = this.#run
+    const { current, before = current } = this.#life
+    const old = lineage.versions[before - 1]
+    if (!isOnSameState(lineage.versions[current - 1]) || old === undefined) return undefined
+    const { readEntry } = old.instar === 'class' ? old : old.to
+    const state = this.#reference.objectOf(revisionOf(lineage, before))?.state
+    return this.#trialWrites.examine(current, { version: before, readEntry, state })
+  }
+
+  async #takeCall(step: CallStep): Promise<void> {
+    const { beside, moment } = step
+    if (!this.#life.serves(step.call.version)) return
+    const call = await this.#chooser.choose(step)
+    if ((await this.#ownFaults?.isFaulty(call, moment)) === true) return
+    this.#taken.push({ ...step, call })
+    this.#real.moment = moment
+    await this.#callAndCompare(call, beside !== undefined && this.#life.serves(beside.version) ? beside : undefined)
+    this.#judge.forget()
+    await this.#probe()
+  }
+
+  async #callAndCompare(call: Call, beside: Call | undefined): Promise<void> {
+    const { lineage } = this.#run
+    const [revision, current] = [revisionOf(lineage, call.version), revisionOf(lineage, this.#life.current)]
+    const isCommand = contractOf(lineage, call.version).methods[call.method]?.kind === 'command'
+    const stored = () => this.#real.stored.entriesOf(revision === current ? 'object' : revision)
+    const storedBefore = isCommand && hasCompleteState(lineage, revision, current) ? await stored() : undefined
+    const besideBefore = beside === undefined ? undefined : await this.#askReference(beside)
+    this.#real.recorder.begin()
+    const id = isCommand ? this.#real.nextCommandId() : undefined
+    const answering = this.#real.ask(call, id)
+    const besideAnswers = beside === undefined ? [] : await this.#real.askMeanwhile(beside)
+    const answer = await answering
+    if (id !== undefined) this.#last = { call, id, answer }
+    await this.#check(call, answer, () => this.#compare(call, answer))
+    await this.#note(callWords(call, answer), call.version)
+    if (storedBefore !== undefined && !isError(answer)) this.#coverage.changed(call, storedBefore, await stored())
+    const besideAfter = beside === undefined ? undefined : await this.#askReference(beside)
+    if (beside === undefined || besideBefore === undefined || besideAfter === undefined) return
+    for (const each of besideAnswers) {
+      await this.#judge
+        .compareBeside(beside, each, besideBefore, besideAfter)
+        .catch((error: unknown) => this.#fail(error, `beside it, ${callWords(beside, each)}`, beside))
+    }
+  }
+
+  async #compare(call: Call, answer: Answer): Promise<void> {
+    const { recorder, moment } = this.#real
+    this.#judge.assertSimulated()
+    this.#judge.assertInContract(answer)
+    for (const run of recorder.shadowRuns)
+      await compareShadowRun(run, this.#run.reference, this.#chooser.probes, moment)
+    if (await this.#judge.isRefused(call, answer)) return
+    const revision = revisionOf(this.#run.lineage, call.version)
+    const expected = await this.#reference.call(revision, call.method, call.args, moment, each =>
+      // If the call failed, do not compare its effects. The comparison of its answer below gives a clearer report.
+      isError(answer) ? undefined : this.#judge.observed(revision, each)
+    )
+    if (expected !== undefined) this.#judge.compare(call, answer, expected)
+  }
+
+  #askReference({ version, method, args }: Call): Promise<Answer | undefined> {
+    return this.#reference.ask(revisionOf(this.#run.lineage, version), method, args, this.#real.moment)
+  }
+
+  /** Repeats the last command. The object must return the stored answer instead of running the command again (§12). */
+  async #repeatLast(): Promise<void> {
+    if (this.#last === undefined) return
+    const { call, id, answer } = this.#last
+    if (!this.#life.serves(call.version) || (isError(answer) && answer.code !== 'Failed')) return
+    const again = await this.#real.ask(call, id)
+    if (sameAnswer(again, answer)) return
+    const text = `${nameOf(call)} got another answer when it was repeated (§12)`
+    await this.#fail(flawed('retry', text, showAnswers(answer, again)), `again, ${callWords(call, again)}`, call)
+  }
+
+  async #probe(event?: LifeEvent, reverse?: ReverseDefinition): Promise<void> {
+    const { recorder, moment } = this.#real
+    await this.#chooser.renewProbes(
+      event === undefined ? 'call' : 'event',
+      version => this.#life.serves(version),
+      moment
+    )
+    for (const probe of this.#chooser.probes) {
+      if (!this.#life.serves(probe.version) || reverse?.changes?.includes(probe.method) === true) continue
+      const expected = await this.#askReference(probe)
+      const mayBeFaulty = expected === undefined || (isError(expected) && expected.code === 'OutOfContract')
+      if (mayBeFaulty && (await this.#ownFaults?.isFaulty(probe, moment)) === true) continue
+      recorder.begin()
+      const answer = await this.#real.ask(probe)
+      await this.#check(probe, answer, async () => {
+        this.#judge.assertSimulated()
+        this.#judge.assertInContract(answer)
+        const isRefused = await this.#judge.isRefused(probe, answer)
+        if (expected === undefined) this.#judge.compareWithSeen(probe, answer, event)
+        else if (!isRefused) this.#judge.compare(probe, answer, expected, event, reverse?.loses)
+      })
+    }
+  }
+
+  /** Checks an answer with `compare`. If the answer is correct, remembers its values for use as arguments of later calls. */
+  async #check(call: Call, answer: Answer, compare: () => Promise<void>): Promise<void> {
+    await compare().catch((error: unknown) => this.#fail(error, callWords(call, answer), call))
+    this.#chooser.remember(call, answer)
+    this.#coverage.answered(call, answer)
+  }
+
+  /** Ends the transcript with the call that showed a mistake, and throws the error. */
+  async #fail(error: unknown, what: string, call: Call): Promise<never> {
+    await this.#note(what, call.version, true)
+    throw error
+  }
+
+  async #note(what: string, version?: number, showsStates = this.#run.showsStates): Promise<void> {
+    const { lineage } = this.#run
+    const { moment, stored } = this.#real
+    const expected = showsStates ? await describeExpected(lineage, this.#reference) : ''
+    const real = showsStates ? await describeReal(lineage, this.#reference, this.#life, stored) : ''
+    const line = { what, atMs: moment.now, expected, real }
+    this.#lines.push(version === undefined ? line : { ...line, by: this.#serverOf(version), caller: moment.caller })
+  }
+
+  #serverOf(version: number): string {
+    const current = revisionOf(this.#run.lineage, this.#life.current)
+    const revision = revisionOf(this.#run.lineage, version)
+    if (revision === current) return 'the object'
+    return `the ${revision < current ? 'past' : 'future'} simulation object of version ${version}`
+  }
+}

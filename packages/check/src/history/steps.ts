@@ -1,0 +1,156 @@
+import type { RequestMoment } from '../reference/reference-object.js'
+import { isLossless, reverseOf, type Lineage, type Versions } from '../versions.js'
+import type { Call } from '../reference/calls.js'
+
+/**
+ * An event that changes which versions an object serves, or restarts the object. `by` is the number of versions that an upgrade advances:
+ * more than one if the peer is catching up.
+ */
+export type LifeEvent =
+  | { readonly event: 'introduce' | 'withdraw' | 'rollBack' | 'commit' | 'retire' | 'restart' | 'crash' }
+  | { readonly event: 'upgrade'; readonly by: number }
+
+export interface CallStep {
+  readonly call: Call
+  /** The call's time, seed and caller. Only calls advance the clock, so that no data expires during an event such as an upgrade. */
+  readonly moment: RequestMoment
+  readonly beside?: Call
+}
+
+export type Step = LifeEvent | CallStep
+
+export interface History {
+  /** The version with which the object begins. It serves all earlier versions too. */
+  readonly start: number
+  /** The time zone of the process. */
+  readonly zone: string
+  /** The time and the caller that apply before the first call. */
+  readonly first: RequestMoment
+  /** Commands of version 1 that build the initial state. They run in memory, and are not checked. */
+  readonly setup: readonly CallStep[]
+  readonly steps: readonly Step[]
+  /** If true, the calls run exactly as listed. Otherwise some arguments are replaced by results of earlier calls. */
+  readonly isFixed: boolean
+  /** Queries that are made after every step, at every served version. */
+  readonly probes: readonly Call[]
+}
+
+export class Life {
+  readonly #versions: Versions
+  low = 1
+  high = 1
+  current = 1
+  /** The version to which the object can still roll back. `undefined` if no trial is running. */
+  before: number | undefined
+
+  /** @param start the version with which a new peer begins. It also serves all earlier versions. */
+  constructor({ versions }: Lineage, start = 1) {
+    this.#versions = versions
+    this.high = start
+    this.current = start
+    this.low = this.#lowestBehind(1, start)
+  }
+
+  serves(version: number): boolean {
+    return version >= this.low && version <= this.high
+  }
+
+  allows(step: LifeEvent): boolean {
+    switch (step.event) {
+      case 'introduce':
+        return simulates(this.#versions[this.high], 'future')
+      case 'withdraw':
+        return this.high > this.current
+      case 'upgrade':
+        return this.before === undefined && this.current + step.by <= this.#versions.length
+      case 'rollBack':
+        // A rollback that loses data also loses the states of older simulation objects. So allow it only if no version older than its
+        // target is served.
+        return (
+          this.before === this.current - 1 &&
+          this.before >= this.low &&
+          (isLossless(this.#versions[this.current - 1]) || this.before === this.low)
+        )
+      case 'commit':
+        return this.before !== undefined
+      case 'retire':
+        return this.before === undefined && this.low < this.current
+      case 'restart':
+      case 'crash':
+        return true
+    }
+  }
+
+  take(step: LifeEvent): void {
+    switch (step.event) {
+      case 'introduce':
+        this.high++
+        break
+      case 'withdraw':
+        this.high--
+        break
+      case 'upgrade':
+        // Only a single-version upgrade can be rolled back, because the test commits a multi-version upgrade immediately.
+        this.before = step.by === 1 ? this.current : undefined
+        this.current += step.by
+        this.high = Math.max(this.high, this.current)
+        this.low = this.#lowestBehind(this.low, this.current)
+        break
+      case 'rollBack':
+        // A peer that rolls back with a reverse transform stops serving the newer version.
+        if (reverseOf(this.#versions[this.current - 1]) !== undefined) this.high = this.before ?? this.high
+        this.current = this.before ?? this.current
+        this.before = undefined
+        break
+      case 'commit':
+        this.before = undefined
+        break
+      case 'retire':
+        this.low++
+        break
+      default:
+    }
+  }
+
+  /**
+   * Returns the oldest version that can still be served. After an upgrade without a past simulation object, no earlier version can be
+   * served.
+   */
+  #lowestBehind(low: number, current: number): number {
+    for (let version = current; version > low; version--) {
+      if (!simulates(this.#versions[version - 1], 'past')) return version
+    }
+    return low
+  }
+}
+
+/**
+ * Returns whether a peer can serve the upgrade's other version: the old (`past`) or the new one (`future`). That requires a simulation
+ * object or an unchanged contract.
+ */
+function simulates(definition: Versions[number] | undefined, role: 'past' | 'future'): boolean {
+  if (definition?.instar !== 'upgrade') return definition !== undefined
+  return definition[role] !== undefined || definition.from === definition.to.contract
+}
+
+export function isEvent(step: Step): step is LifeEvent {
+  return 'event' in step
+}
+
+/** Describes an event for the report. @param life the versions that are served after the event */
+export function eventWords(step: LifeEvent, life: Life): string {
+  switch (step.event) {
+    case 'introduce':
+      return `introduce ${life.high}`
+    case 'withdraw':
+      return `withdraw ${life.high + 1}`
+    case 'upgrade':
+      return `upgrade to ${life.current}`
+    case 'rollBack':
+      return `roll back to ${life.current}`
+    case 'retire':
+      return `retire ${life.low - 1}`
+    default:
+      return step.event
+  }
+}

@@ -1,0 +1,152 @@
+import {
+  type Access,
+  type EntrySource,
+  entriesOf,
+  Layer,
+  toBytes,
+  type ByteKey,
+  type KeyRange,
+  View,
+  decodedValue,
+  pathOf
+} from '@instar/simulator-runtime/internal'
+import type { ReadOnlyStateView, StateView } from '@instar/simulator-runtime'
+import { show } from '../plain-values.js'
+
+/** The prefix of every key. It mimics the key layout of a real database. */
+const prefix = '!state!'
+const asBytes = { keyEncoding: 'buffer', valueEncoding: 'buffer' } as const
+
+/** The entries of one state, as they are stored. A key begins with the names of its sublevels. */
+export type Entries = ReadonlyMap<ByteKey, Buffer>
+
+export class MemoryState {
+  #committed = new Layer()
+
+  static async of(view: ReadOnlyStateView): Promise<MemoryState> {
+    const copy = new MemoryState()
+    const entries = await view.iterator<Buffer, Buffer>(asBytes).all()
+    await copy.change(async state => {
+      for (const [key, value] of entries) await state.put(key, value, asBytes)
+    })
+    return copy
+  }
+
+  static fromEntries(entries: Entries): MemoryState {
+    const state = new MemoryState()
+    for (const [key, value] of entries) state.#committed.entries.set(prefix + key, value)
+    return state
+  }
+
+  entries(): Entries {
+    return new Map([...this.#committed.entries].map(([key, value]) => [key.slice(prefix.length), value as Buffer]))
+  }
+
+  async writeTo(state: StateView): Promise<void> {
+    for (const [key, value] of this.entries()) await state.put(toBytes(key), value, asBytes)
+  }
+
+  equals(other: MemoryState): boolean {
+    const isSame = ([key, value]: [ByteKey, Buffer | null]): boolean =>
+      other.#committed.get(key)?.equals(value as Buffer) === true
+    return this.size === other.size && [...this.#committed.entries].every(isSame)
+  }
+
+  /** The length of all keys and values. */
+  get bytes(): number {
+    let bytes = 0
+    for (const [key, value] of this.#committed.entries) bytes += key.length + (value?.length ?? 0)
+    return bytes
+  }
+
+  copy(): MemoryState {
+    const copy = new MemoryState()
+    copy.#committed.absorb(this.#committed)
+    return copy
+  }
+
+  get size(): number {
+    return this.#committed.entries.size
+  }
+
+  /** Runs `use` on a copy of the state, and keeps the changes if `use` succeeds. If `use` throws, the state stays unchanged. */
+  async change<T>(use: (state: StateView) => T | Promise<T>, onWrite?: (key: ByteKey) => void): Promise<T> {
+    const written = new Layer()
+    const result = await use(new View(new MemoryAccess([this.#committed, written], written, onWrite), prefix))
+    this.#committed.absorb(written)
+    for (const [key, value] of written.entries) if (value === null) this.#committed.entries.delete(key)
+    return result
+  }
+
+  view(): StateView {
+    return new View(new MemoryAccess([this.#committed]), prefix)
+  }
+
+  /** Returns all entries as text, in the order of their keys. Equal states give equal text. */
+  dump(): string {
+    const sorted = [...this.#committed.entries].sort(([a], [b]) => (a < b ? -1 : 1))
+    return sorted.map(([key, value]) => `${JSON.stringify(key)}=${value?.toString('latin1') ?? ''}`).join('\n')
+  }
+}
+
+class MemoryAccess implements Access {
+  readonly #layers: readonly Layer[]
+  readonly #written: Layer | undefined
+  readonly #onWrite: ((key: ByteKey) => void) | undefined
+
+  constructor(layers: readonly Layer[], written?: Layer, onWrite?: (key: ByteKey) => void) {
+    this.#layers = layers
+    this.#written = written
+    this.#onWrite = onWrite
+  }
+
+  read(key: ByteKey): Buffer | undefined {
+    for (const layer of [...this.#layers].reverse()) {
+      const found = layer.get(key)
+      if (found !== undefined) return found ?? undefined
+    }
+    return undefined
+  }
+
+  write(key: ByteKey, value: Buffer | null): void {
+    if (this.#written === undefined) throw new TypeError('this state is only read')
+    this.#onWrite?.(key)
+    this.#written.entries.set(key, value)
+  }
+
+  entries(range: KeyRange, reverse: boolean, limit: number): EntrySource {
+    const found = entriesOf(this.#layers, range, reverse).filter((each): each is [string, Buffer] => each[1] !== null)
+    const left = (limit < 0 ? found : found.slice(0, limit)).reverse()
+    return {
+      next: async count => left.splice(-count).reverse(),
+      close: async () => undefined
+    }
+  }
+
+  begin(): void {
+    // Nothing to do, because no operation in memory can be interrupted.
+  }
+
+  end(): void {
+    // Nothing to do, because no operation in memory can be interrupted.
+  }
+}
+
+/** Decodes a value as JSON, the default encoding. Returns the raw bytes if the class uses another encoding. */
+export function valueOf(bytes: Buffer): unknown {
+  try {
+    return decodedValue(bytes)
+  } catch {
+    return bytes
+  }
+}
+
+/** Returns a key with the names of its sublevels, such as `rooms/a`. */
+export function nameOfKey(key: ByteKey): string {
+  const { names, rest } = pathOf(key)
+  return [...names, toBytes(rest).toString('utf8')].join('/')
+}
+
+export function showEntries(entries: Entries): string {
+  return show(new Map([...entries].map(([key, value]) => [nameOfKey(key), valueOf(value)])))
+}

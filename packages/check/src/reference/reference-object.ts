@@ -1,0 +1,131 @@
+import { CallError } from '@instar/core'
+import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
+import type { Contract, ObjectContext, ClassDefinition, StateView } from '@instar/simulator-runtime'
+import {
+  type FacadeCode,
+  outOfContract,
+  toCallError,
+  seededRandom,
+  validate,
+  Configs
+} from '@instar/simulator-runtime/internal'
+import { MemoryState } from './memory-state.js'
+
+/** The time, the random seed and the caller of a request. Every version that handles the request sees the same values. */
+export interface RequestMoment {
+  readonly now: number
+  readonly seed: number
+  readonly caller: string
+}
+
+export type Answer = { readonly value: unknown } | { readonly code: string; readonly message: string }
+
+export function isError(answer: Answer): answer is { readonly code: string; readonly message: string } {
+  return 'code' in answer
+}
+
+export async function answerOf(call: Promise<unknown>): Promise<Answer> {
+  try {
+    return { value: await call }
+  } catch (error) {
+    if (!(error instanceof CallError)) throw error
+    return { code: error.code, message: error.detail.message }
+  }
+}
+
+/**
+ * Runs a class on its own, without any upgrade, to produce the expected answers. The checked object must give the same answers at this
+ * class's version.
+ */
+export class ReferenceObject {
+  readonly #definition: ClassDefinition
+  readonly #facade: FacadeCode
+  #state: MemoryState
+
+  constructor(definition: ClassDefinition, version: number, state: MemoryState) {
+    this.#definition = definition
+    this.#facade = { className: definition.contract.name, revision: version, role: 'object' } as FacadeCode
+    this.#state = state
+  }
+
+  static async create(definition: ClassDefinition, version: number): Promise<ReferenceObject> {
+    const state = new MemoryState()
+    if (definition.initialize !== undefined) await state.change(definition.initialize)
+    return new ReferenceObject(definition, version, state)
+  }
+
+  get contract(): Contract {
+    return this.#definition.contract
+  }
+
+  get state(): MemoryState {
+    return this.#state
+  }
+
+  copy(): ReferenceObject {
+    return new ReferenceObject(this.#definition, this.#facade.revision, this.#state.copy())
+  }
+
+  become(state: MemoryState): void {
+    this.#state = state
+  }
+
+  /** Runs a call. If it fails, it changes nothing. A query cannot write. */
+  call(method: string, args: readonly unknown[], moment: RequestMoment): Promise<Answer> {
+    return answerOf(this.#call(method, args, moment))
+  }
+
+  async #call(name: string, args: readonly unknown[], moment: RequestMoment): Promise<unknown> {
+    const method = this.#definition.contract.methods[name]
+    if (method === undefined) throw new CallError('UnknownMethod', { message: `there is no method ${name}` })
+    const valid = await validate<readonly unknown[]>(
+      method.input['~standard'],
+      args,
+      flaw => new CallError('InvalidInput', { message: `${this.#facade.className}.${name}: ${flaw}` })
+    )
+    const run = async (state: StateView): Promise<unknown> => {
+      try {
+        const result = await this.#run(name, valid, state, moment)
+        return await validate(method.output['~standard'], result, flaw =>
+          outOfContract(this.#facade, name, `its answer is invalid: ${flaw}`)
+        )
+      } catch (error) {
+        throw toCallError(error, this.#facade, name)
+      }
+    }
+    const answer = method.kind === 'query' ? await run(this.#state.view()) : await this.#state.change(run)
+    return decodeValue(encodeValue(answer))
+  }
+
+  #run(name: string, args: readonly unknown[], state: StateView, moment: RequestMoment): unknown {
+    const random = seededRandom(moment.seed)
+    const { config, exampleConfig } = this.#definition
+    const facade = this.#facade
+    const context: ObjectContext = {
+      get config() {
+        return new Configs(exampleConfig).of({ ...facade, config })
+      },
+      state,
+      // Creating a signal takes longer than most methods, and few methods use it.
+      get signal() {
+        return new AbortController().signal
+      },
+      caller: moment.caller,
+      now: () => moment.now,
+      random,
+      peer: () => ({}) as never,
+      // Ignore calls to other peers, because they cannot affect this object.
+      after: (_peer, contract) =>
+        Object.fromEntries(Object.keys(contract.methods).map(each => [each, () => undefined])) as never,
+      // Timers never fire during a check. The generated tests call the timers' commands directly.
+      setTimer: (name, contract) => context.after(name, contract),
+      clearTimer: () => undefined,
+      self: () => ({}) as never
+    }
+    const instance = Object.freeze(new this.#definition.implementation(context)) as Record<
+      string,
+      (...args: readonly unknown[]) => unknown
+    >
+    return instance[name]?.(...args)
+  }
+}

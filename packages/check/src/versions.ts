@@ -1,0 +1,129 @@
+import type { Contract, ClassDefinition, UpgradeDefinition, ReverseDefinition } from '@instar/simulator-runtime'
+import { exampleConfigOf, isOnSameState, revisionsOf, type TestVersions } from '@instar/simulator-runtime/internal'
+import type { Specification } from './specification.js'
+
+export type Versions = TestVersions
+
+/** The versions to check. Versions with the same contract share a revision, which is the version that last changed the contract (§6). */
+export interface Lineage {
+  readonly versions: Versions
+  /** For each version, the version that last changed its contract. Index 0 is version 1. */
+  readonly revisions: readonly number[]
+  readonly classes: ReadonlyMap<number, ClassDefinition>
+  /** The specifications of the upgrades, keyed by the version that each upgrade leads to. */
+  readonly specifications: ReadonlyMap<number, Specification>
+  /** The versions that change the contract but have no specification. */
+  readonly unspecified: readonly number[]
+}
+
+/** Prepares versions and specifications for a check. @throws TypeError if a specification belongs to no upgrade */
+export function lineageOf(versions: Versions, given: ReadonlyArray<Specification | undefined>): Lineage {
+  const revisions = revisionsOf(versions)
+  const classes = new Map<number, ClassDefinition>()
+  for (const [i, definition] of versions.entries()) {
+    if (i === 0 && definition.instar !== 'class') {
+      throw new TypeError('Version 1 must be a class (defineClass), and the later versions upgrades.')
+    }
+    const code = definition.instar === 'class' ? definition : definition.to
+    const { contract, directory, program } = code
+    if (program !== undefined)
+      throw new TypeError(
+        `${contract.name} is a program, and the check starts no programs. Test its translators with createTestObject, and its migration on a test network.`
+      )
+    if (directory !== undefined)
+      throw new TypeError(
+        `${contract.name} keeps its state in files, which cannot be checked. Test its upgrade by hand.`
+      )
+    if (revisions[i] === i + 1) classes.set(i + 1, { ...code, exampleConfig: exampleConfigOf(versions) })
+  }
+  const specifications = new Map<number, Specification>()
+  for (const specification of given) {
+    if (specification === undefined) continue
+    const at = versions.findIndex(
+      (each, i) =>
+        each.instar === 'upgrade' &&
+        !specifications.has(i + 1) &&
+        areSame(each.from, specification.from) &&
+        areSame(each.to.contract, specification.to)
+    )
+    if (at === -1) {
+      throw new TypeError(
+        `A specification from ${specification.from.name} to ${specification.to.name} fits none of the upgrades.`
+      )
+    }
+    specifications.set(at + 1, specification)
+  }
+  const unspecified = [...classes.keys()].filter(revision => revision !== 1 && !specifications.has(revision))
+  return { versions, revisions, classes, specifications, unspecified }
+}
+
+/**
+ * Compares two contracts by their methods. Comparing the objects is not enough, because a specification that was built separately contains
+ * copies of the contracts.
+ */
+function areSame(a: Contract, b: Contract): boolean {
+  const methods = (contract: Contract): string =>
+    Object.entries(contract.methods)
+      .map(([name, { kind }]) => `${name} ${kind}`)
+      .sort()
+      .join()
+  return a === b || (a.name === b.name && methods(a) === methods(b))
+}
+
+export function revisionOf(lineage: Lineage, version: number): number {
+  return lineage.revisions[version - 1] ?? version
+}
+
+export function classOf(lineage: Lineage, revision: number): ClassDefinition {
+  const found = lineage.classes.get(revision)
+  if (found === undefined) throw new RangeError(`there is no revision ${revision}`)
+  return found
+}
+
+/**
+ * Returns whether the contract version `revision` has a complete state of its own while version `current` runs. Only the running object and
+ * the simulation objects of twin upgrades have such a state.
+ */
+export function hasCompleteState(lineage: Lineage, revision: number, current: number): boolean {
+  if (revision === current) return true
+  const to = revision > current ? revision : (lineage.revisions.find(each => each > revision) ?? current)
+  const upgrade = lineage.versions[to - 1]
+  return upgrade?.instar === 'upgrade' && upgrade.map !== undefined
+}
+
+export function contractOf(lineage: Lineage, version: number): Contract {
+  const definition = lineage.versions[version - 1]
+  if (definition === undefined) throw new RangeError(`there is no version ${version}`)
+  return definition.instar === 'class' ? definition.contract : definition.to.contract
+}
+
+/** Returns an error message if an upgrade's old contract does not match the preceding version. Otherwise returns `undefined`. */
+export function gapOf(lineage: Lineage): string | undefined {
+  for (const [i, definition] of lineage.versions.entries()) {
+    if (i === 0) continue
+    const before = contractOf(lineage, i)
+    const from = definition.instar === 'class' ? definition.contract : definition.from
+    if (!areSame(from, before)) {
+      return `version ${i + 1} is an upgrade of ${wordsOf(from)}, but version ${i} is ${wordsOf(before)}`
+    }
+  }
+  return undefined
+}
+
+function wordsOf(contract: Contract): string {
+  return `${contract.name} (${Object.keys(contract.methods).join(', ')})`
+}
+
+/** Returns the author's code that restores the old state after a failed trial (§8). Returns `undefined` if the upgrade has none. */
+export function reverseOf(definition: ClassDefinition | UpgradeDefinition | undefined): ReverseDefinition | undefined {
+  return definition?.instar === 'upgrade' ? definition.reverse : undefined
+}
+
+/**
+ * Returns whether a peer can roll back an upgrade without losing data. True for twin upgrades and for patches, which keep the contract
+ * (§8).
+ */
+export function isLossless(definition: ClassDefinition | UpgradeDefinition | undefined): boolean {
+  if (definition?.instar === 'upgrade' && definition.map !== undefined) return true
+  return isOnSameState(definition) && reverseOf(definition) === undefined
+}

@@ -1,0 +1,130 @@
+import { mkdir } from 'node:fs/promises'
+import { dirname, resolve } from 'node:path'
+import { fileURLToPath, pathToFileURL } from 'node:url'
+import { InstarError } from '@instar/core'
+import { forkConfined, dependenciesAbove } from '@instar/simulator-runtime/confinement'
+import { type Examined, type Examiner, type Unit, pathOf } from '../examiner.js'
+import type { CheckFailure } from '../report.js'
+import type { FromWorker, Modules, Reply, Request, WorkerData } from './messages.js'
+
+const ownPackage = fileURLToPath(new URL('../..', import.meta.url))
+/** Always start the worker from the built file. Node cannot run the TypeScript sources, because their imports name `.js` files. */
+const workerModule = fileURLToPath(new URL('../../dist/workers/worker.js', import.meta.url))
+/**
+ * A worker that spends longer than this on one generated test is treated as hung. A test usually takes 0.1 seconds to run and 10 seconds to
+ * shrink.
+ */
+const unitMsMax = 60_000
+
+export function describeModules(
+  versions: ReadonlyArray<string | URL>,
+  specifications: ReadonlyArray<string | URL>
+): Modules {
+  const address = (each: string | URL): string =>
+    each instanceof URL || each.startsWith('file:') ? String(each) : pathToFileURL(resolve(each)).href
+  return { versions: versions.map(address), specifications: specifications.map(address) }
+}
+
+/** Returns the files that the modules can read: those in the same folders, and installed packages. */
+function readableFor({ versions, specifications }: Modules): readonly string[] {
+  const folders = new Set([...versions, ...specifications].map(each => dirname(fileURLToPath(each))))
+  return [...folders].flatMap(folder => [folder, ...dependenciesAbove(folder)])
+}
+
+export class WorkerExaminer implements Examiner {
+  /** The versions that have no specification. */
+  unspecified: readonly number[] = []
+  readonly #worker: ReturnType<typeof forkConfined>
+  readonly #waiting = new Map<number, (reply: Reply | Error) => void>()
+  readonly #ready = Promise.withResolvers<readonly number[]>()
+  #lastId = 0
+  #isClosed = false
+  #attempts: readonly string[] = []
+
+  private constructor(data: WorkerData) {
+    this.#worker = forkConfined({
+      module: workerModule,
+      package: ownPackage,
+      read: readableFor(data.modules),
+      write: data.folder,
+      onMessage: message => this.#onMessage(message as FromWorker)
+    })
+    void this.#worker.ended.then(how => this.#failAll(`The code under check cannot be run: ${how}.`))
+    this.#worker.process.send(data)
+  }
+
+  /**
+   * Starts a restricted process that checks modules. If their code ends the process or hangs, the examiner's methods throw InstarError
+   * `HostFailed`.
+   *
+   * @throws TypeError if the modules cannot be checked
+   */
+  static async start(data: WorkerData): Promise<WorkerExaminer> {
+    // Create the folder first, because Node grants access only to an existing folder.
+    await mkdir(data.folder, { recursive: true })
+    const examiner = new WorkerExaminer(data)
+    try {
+      examiner.unspecified = await examiner.#ready.promise
+      return examiner
+    } catch (error) {
+      await examiner.close()
+      throw error
+    }
+  }
+
+  async examine(unit: Unit): Promise<Examined> {
+    return ((await this.#ask('examine', unit)) as { readonly examined: Examined }).examined
+  }
+
+  async explain(unit: Unit): Promise<CheckFailure | undefined> {
+    return ((await this.#ask('explain', unit)) as { readonly failure?: CheckFailure }).failure
+  }
+
+  attempts(): readonly string[] {
+    return this.#attempts
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true
+    // Kill the process without closing its databases, because they are deleted anyway.
+    this.#worker.process.kill('SIGKILL')
+    await this.#worker.ended
+  }
+
+  async #ask(what: 'examine' | 'explain', unit: Unit): Promise<Reply> {
+    if (this.#isClosed) throw new Error('The check was stopped.')
+    const id = ++this.#lastId
+    const { promise, resolve } = Promise.withResolvers<Reply | Error>()
+    this.#waiting.set(id, resolve)
+    const timer = setTimeout(() => {
+      this.#failAll(
+        `The code under check did not finish history ${pathOf(unit)} within ${unitMsMax} ms. If a method cannot handle large numbers, limit them in its validator, or with assume in the specification.`
+      )
+      this.#worker.process.kill('SIGKILL')
+    }, unitMsMax)
+    this.#worker.process.send({ id, what, unit } satisfies Request)
+    const reply = await promise
+    clearTimeout(timer)
+    if (reply instanceof Error) throw reply
+    if ('error' in reply) throw new Error(reply.error)
+    return reply
+  }
+
+  #onMessage({ reply, attempts }: FromWorker): void {
+    this.#attempts = attempts
+    if ('ready' in reply) this.#ready.resolve(reply.ready.unspecified)
+    else if ('unusable' in reply) this.#ready.reject(new TypeError(reply.unusable))
+    else if ('uncaught' in reply) this.#failAll(`The code under check threw outside of a call: ${reply.uncaught}.`)
+    else {
+      this.#waiting.get(reply.id)?.(reply)
+      this.#waiting.delete(reply.id)
+    }
+  }
+
+  #failAll(message: string): void {
+    const error = new InstarError('HostFailed', message)
+    this.#ready.reject(error)
+    for (const settle of this.#waiting.values()) settle(error)
+    this.#waiting.clear()
+  }
+}

@@ -1,0 +1,57 @@
+import { once } from 'node:events'
+import { messageOf } from '@instar/core'
+import { describeFailure, lockDown } from '@instar/simulator-runtime/confinement'
+import { LocalExaminer, type Examiner } from '../examiner.js'
+import type { Specification } from '../specification.js'
+import { lineageOf, type Lineage, type Versions } from '../versions.js'
+import type { FromWorker, Modules, Reply, Request, WorkerData } from './messages.js'
+
+/**
+ * Restricts this process before it loads the modules of the author. {@link WorkerExaminer} starts this file as the main module of the
+ * process.
+ */
+const attempts = lockDown()
+
+function send(reply: Reply, then = (): void => undefined): void {
+  process.send?.({ reply, attempts } satisfies FromWorker, then)
+}
+
+/** Loads the author's modules. Each distinct `instance` string loads separate copies, which share no variables. */
+async function load({ versions, specifications }: Modules, instance: string): Promise<Lineage> {
+  const defaults = (addresses: readonly string[]): Promise<unknown[]> =>
+    Promise.all(
+      addresses.map(async address => ((await import(`${address}?${instance}`)) as { default?: unknown }).default)
+    )
+  return lineageOf(
+    (await defaults(versions)) as unknown as Versions,
+    (await defaults(specifications)) as readonly Specification[]
+  )
+}
+
+async function answer(examiner: Examiner, { id, what, unit }: Request): Promise<Reply> {
+  try {
+    if (what === 'examine') return { id, examined: await examiner.examine(unit) }
+    const failure = await examiner.explain(unit)
+    return failure === undefined ? { id } : { id, failure }
+  } catch (error) {
+    return { id, error: error instanceof Error ? (error.stack ?? error.message) : messageOf(error) }
+  }
+}
+
+// The parent process has ended. Exit, because timers of the modules could keep this process alive.
+process.once('disconnect', () => process.exit())
+process.once('uncaughtException', thrown => {
+  send({ uncaught: describeFailure(thrown, attempts) }, () => process.exit(1))
+})
+const [{ modules, seed, folder }] = (await once(process, 'message')) as [WorkerData]
+try {
+  const lineage = await load(modules, 'object')
+  const reference = await load(modules, 'reference')
+  let starts = 0
+  const reload = (): Promise<Lineage> => load(modules, `start-${++starts}`)
+  const examiner = new LocalExaminer({ lineage, reference, reload, arguments: {}, seed, folder })
+  process.on('message', (request: Request) => void answer(examiner, request).then(reply => send(reply)))
+  send({ ready: { unspecified: lineage.unspecified } })
+} catch (error) {
+  send({ unusable: describeFailure(error, attempts) })
+}

@@ -1,0 +1,48 @@
+import { checkUpgrade, describeReport } from '@instar/check'
+import { readdir } from 'node:fs/promises'
+import { describe, expect, it } from 'vitest'
+import { runsEverything } from '../../../../test/fixtures/selection.js'
+import type { Checked, Mistake } from './mistake.js'
+
+const folder = new URL('mistakes/', import.meta.url)
+const files = (await readdir(folder)).filter(each => each.endsWith('.ts')).sort()
+const mistakes = await Promise.all(files.map(async file => ({ name: file.replace('.ts', ''), ...(await load(file)) })))
+
+async function load(file: string): Promise<Mistake> {
+  const { default: mistake } = (await import(new URL(file, folder).href)) as { default: Mistake }
+  return mistake
+}
+
+const slowKinds = new Set<Mistake['needs']>(['a long history', 'a large state', 'another clock'])
+
+/** The main CI job checks only one mistake of each kind. It also skips the kinds that take longest to find. */
+const selected = runsEverything
+  ? mistakes
+  : mistakes.filter(
+      mistake => !slowKinds.has(mistake.needs) && mistake === mistakes.find(each => kindOf(each) === kindOf(mistake))
+    )
+
+function kindOf({ found, needs }: Mistake): string {
+  return needs ?? [found.kind].flat().join(' or ')
+}
+
+/** Checks one half of the mistakes. Each half has its own test file, because test files run in parallel. */
+export function findsEvery(half: 'first' | 'second'): void {
+  const middle = Math.ceil(selected.length / 2)
+  const these = half === 'first' ? selected.slice(0, middle) : selected.slice(middle)
+  describe('with its default budget the checker finds', { timeout: 120_000 }, () => {
+    it.each(these)('$name: $planted', async ({ wrong, found }) => {
+      const report = await checkUpgrade({ ...wrong, seed: 1 })
+      expect(report.failure?.transcript, describeReport(report)).toMatch(found.naming)
+      expect([found.kind].flat(), describeReport(report)).toContain(report.failure?.kind)
+    })
+  })
+}
+
+/** Returns the correct variant of each upgrade. An upgrade that several mistakes share is listed only once. */
+export function rightOnes(): ReadonlyArray<{ readonly of: string; readonly corrected: Checked }> {
+  const names = new Map<Checked, string[]>()
+  const checked = mistakes.filter(each => each.needs === undefined || selected.includes(each))
+  for (const { name, corrected } of checked) names.set(corrected, [...(names.get(corrected) ?? []), name])
+  return [...names].map(([corrected, of]) => ({ of: of.join(', '), corrected }))
+}

@@ -1,0 +1,135 @@
+import { describe, expect, it } from 'vitest'
+import { z } from 'zod'
+import { assertPassed, checkUpgrade, defineSpecification, describeReport } from '../src/index.js'
+import {
+  command,
+  defineClass,
+  defineContract,
+  defineUpgrade,
+  Failed,
+  flow,
+  query,
+  type ObjectContext,
+  type SimulationContext
+} from '@instar/simulator-runtime'
+
+const none = z.tuple([])
+const desk = defineContract('Desk', {
+  toggle: command(none, z.void()),
+  remember: command(none, z.void()),
+  unlock: command(z.tuple([z.string()]), z.void()),
+  remembered: query(none, z.int()),
+  overview: query(none, z.object({ log: z.array(z.string()), lamps: z.array(z.string()) })),
+  tidy: flow(none, z.void())
+})
+
+class Desk {
+  #remembered = 0
+  constructor(readonly ctx: ObjectContext) {}
+  async toggle(): Promise<void> {
+    const { log, lamps } = await this.overview()
+    await this.ctx.state.sublevel('log').put(String(log.length), true)
+    const recent = this.ctx.state.sublevel('recent')
+    await (log.length % 12 === 11 ? recent.clear() : recent.put(String(log.length), true))
+    await this.ctx.state.put('lamps', lamps.length === 0 ? ['on'] : [])
+  }
+  remember(): void {
+    this.#remembered++
+  }
+  unlock(password: string): void {
+    // Calling `remembered()` without `await` also tests that the checker's instrumentation keeps synchronous methods synchronous.
+    if (this.remembered() === 0 && password !== 'sesame') throw new Failed('wrong password')
+  }
+  remembered(): number {
+    return this.#remembered
+  }
+  async overview() {
+    const { state } = this.ctx
+    return { log: await state.sublevel('log').keys().all(), lamps: (await state.get<string, string[]>('lamps')) ?? [] }
+  }
+  tidy(): void {}
+}
+
+describe('the report of a check', { timeout: 60_000 }, () => {
+  const versions = [defineClass(desk, Desk), defineClass(desk, Desk)] as const
+
+  it('lists what no call sequence has covered', async () => {
+    const report = await checkUpgrade({ versions, seed: 1, budget: { histories: 15 } })
+    expect(report.passed, describeReport(report)).toBe(true)
+    expect(describeReport(report).split('\n\n')[1]).toMatchInlineSnapshot(`
+      "The check did not cover everything:
+      - These methods never succeeded: v1.unlock. Give them arguments in the specification.
+      - These commands never changed the stored state: v1.remember. A class must keep its data in ctx.state, not in fields. If it does, give the commands other arguments.
+      - These queries always gave the same answer: v1.remembered.
+      - These lists never had two entries, so their order was not checked: the stored lists of v1, v1.overview().lamps.
+      - The state only grew in these places: the number of entries in "log" of v1. If no command removes anything there, the disk will fill up.
+      - The check calls no flows: v1.tidy. Test them yourself."
+    `)
+  })
+
+  it.each([{ histories: 0 }, { timeMs: 0 }])('does not pass with the budget %o', async budget => {
+    const report = await checkUpgrade({ versions, budget })
+    expect(() => assertPassed(report)).toThrow(/^The upgrade was not checked, because no history ran/)
+  })
+
+  it('restores the time zone of the process, also after concurrent checks', async () => {
+    const before = process.env['TZ']
+    await Promise.all([1, 2].map(seed => checkUpgrade({ versions, seed, path: '2' })))
+    expect(process.env['TZ']).toBe(before)
+  })
+})
+
+describe('a class that throws for an empty name', { timeout: 60_000 }, () => {
+  const initial = query(z.tuple([z.string()]), z.string())
+  const [names, people] = [defineContract('Names', { initial }), defineContract('People', { initial })]
+  class Names {
+    initial(name: string): string {
+      if (name === '') throw new RangeError('no letters')
+      return name.charAt(0)
+    }
+  }
+  class People {
+    initial(name: string): string {
+      return name.charAt(0)
+    }
+  }
+  class FuturePeople {
+    constructor(readonly ctx: SimulationContext<typeof names>) {}
+    initial(name: string): Promise<string> {
+      return this.ctx.delegate.initial(name)
+    }
+  }
+  const [throwing, mended] = [defineClass(names, Names), defineClass(names, People)]
+  const upgrade = defineUpgrade({ from: names, to: defineClass(people, People), future: FuturePeople })
+  // Run two generated tests, because empty strings first appear as arguments in the second.
+  const init = { seed: 1, budget: { histories: 2 } }
+
+  it('is blamed, and not the simulation object that called it', async () => {
+    const { failure } = await checkUpgrade({ ...init, versions: [throwing, upgrade] })
+    expect(failure?.text).toBe('Names.initial in the class of version 1 threw: no letters (R6)')
+    expect(failure?.transcript).toContain('→ v2.initial("")')
+  })
+
+  it('is blamed with its own version if it is a patch', async () => {
+    const { failure } = await checkUpgrade({ ...init, versions: [mended, throwing] })
+    expect(failure?.text).toBe('Names.initial in the class of version 2 threw: no letters (R6)')
+  })
+
+  it('does not fail the check of the patch that corrects it', async () => {
+    const report = await checkUpgrade({ ...init, versions: [throwing, mended] })
+    expect(report.passed, describeReport(report)).toBe(true)
+    expect(describeReport(report)).toMatch(/Some calls were skipped.*initial\(""\): Names \(version 1\) threw/)
+  })
+
+  it('gets no empty name if the specification assumes that there is none', async () => {
+    const view = { read: () => null, write: () => undefined }
+    const specification = defineSpecification(upgrade, {
+      views: { old: view, new: view },
+      invariant: () => true,
+      map: () => null,
+      shadows: { old: {}, new: {} },
+      assume: { new: { initial: ([name]) => name !== '' } }
+    })
+    assertPassed(await checkUpgrade({ ...init, versions: [throwing, upgrade], specifications: [specification] }))
+  })
+})

@@ -1,0 +1,88 @@
+import { describe, expect, it } from 'vitest'
+import { checkUpgrade, describeReport } from '../../src/index.js'
+
+const module = (name: string): URL => new URL(`./modules/${name}`, import.meta.url)
+const specifications = [module('tags.specification.mjs')]
+
+describe('a check of modules', () => {
+  it('runs in several workers and reports progress', { timeout: 60_000 }, async () => {
+    const progress: number[] = []
+    const report = await checkUpgrade({
+      versions: [module('names.mjs'), module('tags.mjs')],
+      specifications,
+      seed: 1,
+      workers: 2,
+      budget: { histories: 20 },
+      onProgress: ({ histories }) => progress.push(histories)
+    })
+    expect(report).toMatchObject({ passed: true, histories: 20, unspecified: [] })
+    expect(progress).toEqual(Array.from({ length: 20 }, (_, i) => i + 1))
+  })
+
+  it('finds a transform that loses the state of a simulation object', { timeout: 60_000 }, async () => {
+    const report = await checkUpgrade({
+      versions: [module('names.mjs'), module('tags-forgotten.mjs')],
+      specifications,
+      seed: 1,
+      workers: 1
+    })
+    expect(report.failure).toMatchObject({
+      kind: 'identity',
+      expected: expect.stringMatching(/^[12]$/) as string,
+      actual: '0'
+    })
+    expect(report.failure?.transcript).toContain('upgrade to 2')
+  })
+
+  it(
+    'finds the same flaw without a specification, because no event may change an answer (R10)',
+    { timeout: 60_000 },
+    async () => {
+      const versions = [module('names.mjs'), module('tags-forgotten.mjs')]
+      const { failure } = await checkUpgrade({ versions, seed: 1, workers: 1 })
+      expect(failure).toMatchObject({ kind: 'identity', actual: '0' })
+      expect(failure?.text).toContain('has another answer after upgrade')
+    }
+  )
+
+  it('finds state that is kept in a variable, because a new process loses it', { timeout: 60_000 }, async () => {
+    const report = await checkUpgrade({
+      versions: [module('names.mjs'), module('tags-remembered.mjs')],
+      specifications,
+      seed: 1,
+      workers: 2
+    })
+    expect(report.failure?.transcript, describeReport(report)).toMatch(/restart|crash/)
+  })
+
+  it('changes the time zone in a restricted process too', { timeout: 60_000 }, async () => {
+    const versions = [module('names.mjs'), module('names-only-in-utc.mjs')]
+    const { failure } = await checkUpgrade({ versions, seed: 1, workers: 1, budget: { histories: 10 } })
+    expect(failure?.transcript).toMatch(/time zone \w+\/[^]*in the class of version 2 threw: planted: not UTC/)
+  })
+
+  it('reports an error that the code throws outside of any call', { timeout: 60_000 }, async () => {
+    const versions = [module('names.mjs'), module('names-throw-later.mjs')]
+    await expect(checkUpgrade({ versions, seed: 1, workers: 1 })).rejects.toMatchObject({
+      code: 'HostFailed',
+      message: 'The code under check threw outside of a call: planted: too late.'
+    })
+  })
+
+  it('stops when its signal aborts', { timeout: 60_000 }, async () => {
+    const stopped = new AbortController()
+    const checking = checkUpgrade({
+      versions: [module('names.mjs'), module('tags.mjs')],
+      specifications,
+      workers: 1,
+      onProgress: () => stopped.abort(new Error('enough')),
+      signal: stopped.signal
+    })
+    await expect(checking).rejects.toThrow('enough')
+  })
+
+  it('names the module that does not export a class or an upgrade', async () => {
+    const versions = [module('tags.mjs'), module('names.mjs')]
+    await expect(checkUpgrade({ versions, workers: 1 })).rejects.toThrow('Version 1 must be a class (defineClass)')
+  })
+})

@@ -1,0 +1,24 @@
+import { mkdtemp, readdir, readlink, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { Level } from 'level'
+import { expect, it } from 'vitest'
+import { hideDescriptors } from '../../src/confinement/descriptors.js'
+
+it.runIf(process.platform === 'linux')('hides files that LevelDB has opened after an earlier call', async () => {
+  const before = hideDescriptors(0)
+  const folder = await mkdtemp(join(tmpdir(), 'instar-descriptors-'))
+  const database = new Level(folder)
+  await database.open()
+  const open = await readdir('/proc/self/fd')
+  const paths = await Promise.all(open.map(each => readlink(`/proc/self/fd/${each}`).catch(() => '')))
+  const files = open.map(Number).filter((_, i) => paths[i]!.startsWith(folder))
+  expect(files.length).toBeGreaterThan(0)
+  const hidden = hideDescriptors(0)
+  for (const file of files) {
+    expect(before[file] ?? 'ignore').toBe('ignore')
+    expect(hidden[file]).toBeTypeOf('number')
+  }
+  await database.close()
+  await rm(folder, { recursive: true })
+})

@@ -1,0 +1,118 @@
+import { execFileSync, spawn, spawnSync } from 'node:child_process'
+import { once } from 'node:events'
+import fs, { existsSync, mkdirSync, mkdtempSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { syncBuiltinESMExports } from 'node:module'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
+import { findDirectory, makeDirectory } from '../../src/host/directory/directories.js'
+import { dataFolderOf, occupy, prepareSnapshot, removeDirectory, takeSnapshot } from '../../src/host/index.js'
+
+const { signal } = new AbortController()
+const hasPython = spawnSync('python3', ['-c', 'import mmap']).status === 0
+const shell = (cwd: string, script: string) => execFileSync('sh', ['-ec', script], { cwd, encoding: 'latin1' })
+const listing = (folder: string) =>
+  shell(folder, `(find . -mindepth 1 -printf '%p %y %m %U %l\\n'; find . -type f -exec cksum {} +) | sort`)
+
+function temporary(parent: string): string {
+  const path = mkdtempSync(join(parent, 'instar-data-'))
+  onTestFinished(() => removeDirectory(path))
+  return path
+}
+
+/** Makes all files look old, so that the snapshot relies on their times. */
+function skipAhead(): void {
+  vi.setSystemTime(Date.now() + 60_000)
+  onTestFinished(() => void vi.useRealTimers())
+}
+
+/** Abandons `work` before its n-th change to a directory, without running any cleanup. Returns false if `work` ends before that. */
+async function crashAt(step: number, work: () => Promise<void>): Promise<boolean> {
+  const crashed = Promise.withResolvers<boolean>()
+  let count = 0
+  for (const name of ['rename', 'rm', 'mkdir'] as const) {
+    const real = fs.promises[name] as (...args: unknown[]) => Promise<undefined>
+    vi.spyOn(fs.promises, name).mockImplementation((...args: unknown[]) =>
+      ++count < step ? real(...args) : new Promise<undefined>(() => crashed.resolve(true))
+    )
+  }
+  syncBuiltinESMExports()
+  try {
+    return await Promise.race([crashed.promise, work().then(() => false)])
+  } finally {
+    vi.restoreAllMocks()
+    syncBuiltinESMExports()
+  }
+}
+
+// /dev/shm is another file system than the state's, and does not update times after a write through mmap.
+describe.runIf(process.platform === 'linux').each([tmpdir(), '/dev/shm'].filter(each => existsSync(each)))(
+  'a data folder in %s',
+  parent => {
+    async function create(script: string) {
+      const state = temporary(tmpdir())
+      symlinkSync(temporary(parent), join(state, 'data'))
+      await makeDirectory(state, 'old')
+      await occupy(state, { space: 'old' }, signal)
+      const data = dataFolderOf(state)
+      shell(data, script)
+      return { state, data, snapshot: () => takeSnapshot(state, { from: 'old', to: 'new' }, signal) }
+    }
+
+    it('gets back every change that was made after its snapshot was prepared', async () => {
+      const { state, data, snapshot } = await create(`mkdir -p gone/deep to-file locked; ln -s one link
+      for name in one two to-folder gone/deep/x locked/x same-time mode; do echo $name > $name; done
+      seq 500000 > large; cp large shrinks; touch -d 2020-01-01 same-time; chmod 555 locked`)
+      skipAhead()
+      await prepareSnapshot(state, true, signal)
+      shell(
+        data,
+        `rm -r gone to-file to-folder; echo > to-file; mkdir to-folder; ln -sf two link; mv one x; mv two one; mv x two
+      echo SAME-TIME > same-time; touch -d 2020-01-01 same-time; chmod 400 mode; echo > "$(printf 'not-utf8-\\377')"
+      echo x | dd of=large bs=1 seek=2000000 conv=notrunc status=none; truncate -s 5 shrinks`
+      )
+      const before = listing(data)
+      await snapshot()
+      shell(data, 'echo new > one; echo > added')
+      await occupy(state, { space: 'old' }, signal)
+      expect(listing(data)).toBe(before)
+    })
+
+    it.runIf(hasPython)('gets back a second write to the same page of an mmap', async () => {
+      const { state, data, snapshot } = await create('printf 0 > mapped')
+      const script = `import mmap; f = open('mapped', 'r+b'); m = mmap.mmap(f.fileno(), 0)\nm[:] = b'1'; input('written'); m[:] = b'2'`
+      const writer = spawn('python3', ['-uc', script], { cwd: data })
+      await once(writer.stdout, 'data')
+      skipAhead()
+      await prepareSnapshot(state, true, signal).finally(() => writer.stdin.end('\n'))
+      await once(writer, 'exit')
+      await snapshot()
+      await occupy(state, { space: 'old' }, signal)
+      expect(readFileSync(join(data, 'mapped'), 'utf8')).toBe('2')
+    })
+
+    it.each([['old'], ['old', 'new']])(
+      'loses no needed state if a snapshot or a rollback crashes at any step (%#)',
+      async (...keep) => {
+        let step = 0
+        for (let hasCrashed = true; hasCrashed;) {
+          const { state, data, snapshot } = await create('mkdir folder; echo old > folder/file')
+          const expected = new Map([['old', listing(data)]])
+          hasCrashed = await crashAt(++step, async () => {
+            await snapshot()
+            writeFileSync(join(data, 'folder/file'), 'new')
+            mkdirSync(join(data, 'added'))
+            if (keep.includes('new')) expected.set('new', listing(data))
+            await occupy(state, { space: 'old', keep }, signal)
+          })
+          for (const [space, files] of [...expected].reverse()) {
+            await occupy(state, { space, keep }, signal)
+            expect([await findDirectory(state, space), listing(data)], `step ${step}`).toEqual([data, files])
+          }
+        }
+        expect(step).toBeGreaterThan(15)
+      },
+      120_000
+    )
+  }
+)
