@@ -532,7 +532,7 @@ async function isRunning(pid: number): Promise<boolean> {
 async function peerScript(method: string): Promise<string> {
   const path = join(folder, 'peer.mjs')
   const built = (name: string): string =>
-    JSON.stringify(pathToFileURL(join(import.meta.dirname, '../../dist/host', name)).href)
+    JSON.stringify(pathToFileURL(join(import.meta.dirname, '../../dist/supervisor', name)).href)
   await writeFile(
     path,
     `import { HostManager } from ${built('host-manager.js')}

@@ -9,7 +9,7 @@ import { dataPaths } from '@instar/disk'
 export async function createFirstIdentity(dataDirectory: string): Promise<string> {
   // Import these packages lazily. Every `instar` command loads this module, but few commands need the packages.
   const [{ readOrMakeIdentity }, { peerIdFromPrivateKey }] = await Promise.all([
-    import('../../../network/src/store/identity.js'),
+    import('@instar/network/store'),
     import('@libp2p/peer-id')
   ])
   await mkdir(dataDirectory, { recursive: true, mode: 0o700 })
