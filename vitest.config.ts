@@ -33,7 +33,7 @@ const execArgv = ['--single-threaded-gc', '--min-semi-space-size=32']
 
 // These tests use real processes and sockets. Each has a temporary folder and ports of its own.
 const realProcesses = {
-  setupFiles: ['test/property-budget.ts'],
+  setupFiles: ['test/set-up-file.ts'],
   env,
   server,
   isolate,
@@ -52,7 +52,7 @@ export default defineConfig(({ mode }) => ({
           name: 'unit',
           include: ['packages/*/test/**/*.test.ts', 'packages/*/src/**/*.test.ts'],
           exclude: [...defaultExclude, ...otherJobs(mode)],
-          setupFiles: ['test/property-budget.ts'],
+          setupFiles: ['test/set-up-file.ts'],
           env,
           testTimeout: 60_000 * patience,
           hookTimeout: 60_000 * patience,

@@ -9,6 +9,11 @@ export function propertyRuns(normal: number): number {
   return runsEverything ? normal * longFactor : normal
 }
 
+/** Returns how far a search goes, such as its number of moments or peers. The larger budget must not change what the test asserts. */
+export function budget<T>(normal: T, larger: T): T {
+  return runsEverything ? larger : normal
+}
+
 /**
  * The seed of all random cases. The main CI job always uses the same one, so that its result depends only on the commit. The long job uses
  * a new one each time. `INSTAR_SEED` sets the seed (decision 46).

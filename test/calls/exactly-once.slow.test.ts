@@ -4,7 +4,6 @@ import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { createBreakableLine } from '../fixtures/breakable-line.js'
 import { counter } from '../fixtures/counter.js'
 import { fixtureModule } from '../fixtures/modules.js'
-import { runsEverything } from '../fixtures/selection.js'
 
 let network: LocalNetwork
 beforeEach(async () => {
@@ -31,22 +30,19 @@ describe('a command whose host was killed between commit and answer', () => {
     ['the first of its session', 1],
     ['a later one of its session', 3]
   ] as const
-  test.each(runsEverything ? places : places.slice(0, 1))(
-    'runs once and gets one answer if it is %s',
-    async (_, count) => {
-      const peer = await startDoomed('doomed', count)
-      const client = await network.client()
-      const object = client.object(counter, peer.id, { version: 1, deadlineMs })
-      for (let i = 1; i <= count; i++) {
-        expect(await hostRestarts(peer)).toBe(0)
-        expect(await object.increment()).toBe(i)
-      }
-      expect(await hostRestarts(peer)).toBe(1)
-      expect(await object.value()).toBe(count)
-      expect(await object.increment()).toBe(count + 1)
-      expect(client.counters).toMatchObject({ failed: 0, sessionsRenewed: 0 })
+  test.each(places)('runs once and gets one answer if it is %s', async (_, count) => {
+    const peer = await startDoomed('doomed', count)
+    const client = await network.client()
+    const object = client.object(counter, peer.id, { version: 1, deadlineMs })
+    for (let i = 1; i <= count; i++) {
+      expect(await hostRestarts(peer)).toBe(0)
+      expect(await object.increment()).toBe(i)
     }
-  )
+    expect(await hostRestarts(peer)).toBe(1)
+    expect(await object.value()).toBe(count)
+    expect(await object.increment()).toBe(count + 1)
+    expect(client.counters).toMatchObject({ failed: 0, sessionsRenewed: 0 })
+  })
 
   test('runs once among many concurrent commands, and each gets its own answer', async () => {
     const peer = await startDoomed('busy', 40)
@@ -58,7 +54,7 @@ describe('a command whose host was killed between commit and answer', () => {
     expect(await object.value()).toBe(100)
   })
 
-  test.runIf(runsEverything)('runs once if another peer made the call', async () => {
+  test('runs once if another peer made the call', async () => {
     const caller = network.addPeer('caller')
     await caller.start()
     const peer = await startDoomed('called', 1)
@@ -74,7 +70,7 @@ describe('a command whose answer was lost with the connection', () => {
     ['the first of its session', 0],
     ['a later one of its session', 2]
   ] as const
-  test.each(runsEverything ? places : places.slice(0, 1))(
+  test.each(places)(
     'runs once if it is %s and another program makes 1,050 calls before the connection is back',
     async (_, before) => {
       const peer = network.addPeer('called')

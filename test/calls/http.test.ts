@@ -1,36 +1,11 @@
-import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
-import { afterEach, expect, test } from 'vitest'
+import { runInstar } from '@instar/local-network'
+import { expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
-import { runsEverything } from '../fixtures/selection.js'
+import { network } from '../fixtures/network.js'
+import { ask, at, key, peer, runs, serves, start } from './http.js'
 
-let network: LocalNetwork
-let peer: LocalPeer
-afterEach(() => network.stop())
-
-async function start(module: string, faults = ''): Promise<void> {
-  network = await createLocalNetwork({ classes: [fixtureModule(module)] })
-  peer = network.addPeer('one')
-  await peer.start({ words: ['--allow-programs', '--http', '0'], faults })
-  await serves(1)
-}
-
-const serves = (version: number) => peer.until(`serves ${version}`, ({ served }) => served?.[1] === version)
-const runs = (version: number) => peer.until(`runs ${version}`, ({ running }) => running.version === version)
 const token = async (...words: string[]) =>
   (await runInstar(['token', ...words, '--data', peer.dataDirectory])).out.trim()
-const at = (version: number) => ({ 'instar-version': `${version}` })
-const key = (name: string) => ({ 'idempotency-key': name })
-
-async function ask(line: string, headers: Record<string, string> = {}, body: string | null = null) {
-  const [method = '', path = ''] = line.split(' ')
-  const answer = await fetch(peer.httpUrl + path, { method, headers, body })
-  return {
-    status: answer.status,
-    headers: Object.fromEntries(answer.headers),
-    cookies: answer.headers.getSetCookie(),
-    body: JSON.parse((await answer.text()) || 'null') as Record<string, unknown>
-  }
-}
 
 test('a class is called as JSON, and its tokens and Idempotency-Keys survive SIGKILL', async () => {
   await start('counter')
@@ -95,57 +70,3 @@ test('a program answers both versions during its upgrade, and rolls back when ca
   expect((await ask('POST /posts', key('before'))).body).toEqual(before.body)
   expect(await ask('POST /posts', key('on trial'))).toMatchObject({ status: 409, body: { executed: 'unknown' } })
 })
-
-test.runIf(runsEverything)(
-  'a command with an Idempotency-Key is answered, although its host dies before it can answer',
-  async () => {
-    await start('counter', 'kill-host:after:command:1')
-    expect(await ask('POST /increment', key('first'))).toMatchObject({ status: 200, body: 1 })
-    expect(await ask('GET /value')).toMatchObject({ body: 1 })
-    expect((await peer.status()).host.restarts).toBe(1)
-  }
-)
-
-test.runIf(runsEverything)('a retired version answers 410, also to callers for which it is the default', async () => {
-  await start('http/v1')
-  await network.upgrade(peer, { modules: [fixtureModule('http/v2')], retireAfter: '0s' })
-  await peer.until('has retired version 1', ({ served }) => served?.[0] === 2)
-  expect(await ask('POST /posts', at(1))).toMatchObject({ status: 410, body: { code: 'Retired', served: [2, 2] } })
-  expect(await ask('POST /posts')).toMatchObject({ status: 200, headers: at(2) })
-  await peer.stop()
-  await peer.start({ words: ['--http', '0', '--http-version', '1'] })
-  await serves(2)
-  expect(await ask('POST /posts')).toMatchObject({ status: 410 })
-})
-
-test.runIf(runsEverything)('a class with declared routes validates, answers and describes them', async () => {
-  await start('http/trees')
-  const tree = '{"children":[]}'
-  expect(await ask('POST /trees', {}, tree)).toMatchObject({ status: 201, body: { children: [] } })
-  expect(await ask('POST /trees', {}, '{}')).toMatchObject({ status: 400 })
-  expect(await ask('POST /trees', {}, 'a=1')).toMatchObject({ status: 415 })
-  expect(await ask('POST /trees', { origin: peer.httpUrl }, tree)).toMatchObject({ status: 415 })
-  expect(await ask('GET /trees/7?depth=2')).toMatchObject({ status: 404, body: { id: '7', query: { depth: 2 } } })
-  expect(await ask('DELETE /trees/7')).toMatchObject({ status: 204 })
-  expect(await ask('GET /bytes?args=["abc"]')).toMatchObject({ body: 'YWJj' })
-  const children = { items: { $ref: '#/components/schemas/plant.body' } }
-  expect((await ask('GET /.instar/openapi.json')).body).toMatchObject({
-    paths: { '/trees/{id}': { get: { parameters: [{ name: 'id' }, { name: 'depth' }, { name: 'Instar-Version' }] } } },
-    components: { schemas: { 'plant.body': { properties: { children } } } }
-  })
-})
-
-test.runIf(runsEverything)(
-  'a program on trial is rolled back if it drops the connections of translated requests',
-  async () => {
-    await start('http/v1')
-    await network.upgrade(peer, { modules: [fixtureModule('http/v2')], stable: '1h' })
-    await runs(2)
-    const other = { 'instar-token': (await peer.control.createToken({ name: 'other' })).secret }
-    const versionAfterDrops = async () => {
-      await Promise.all([ask('GET /old/drop'), ask('GET /old/drop', other)])
-      return (await peer.status()).running.version
-    }
-    await expect.poll(versionAfterDrops, { interval: 1, timeout: 40_000 }).toBe(1)
-  }
-)

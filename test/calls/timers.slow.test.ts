@@ -3,7 +3,6 @@ import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { alarms } from '../fixtures/alarms/v1.js'
 import { fixtureModule } from '../fixtures/modules.js'
-import { runsEverything } from '../fixtures/selection.js'
 
 let network: LocalNetwork
 let peer: LocalPeer
@@ -47,13 +46,10 @@ test('timers run once despite SIGKILL, call the version that set them, and delay
   await peer.until('has retired version 1', ({ served }) => served?.[0] === 2)
 })
 
-test.runIf(runsEverything)(
-  'the operator is told about timers whose version has reached its retirement date, and removes them',
-  async () => {
-    await at(1).once('tomorrow', 86_400_000)
-    await network.upgrade(peer, { modules: [fixtureModule('alarms/v2')], deadline: '5s', retireBy: '10s' })
-    await peer.until('reports the timer', ({ problems }) => problems.join().includes('timers of version 1 cannot run'))
-    expect(await timer('clear', '--at-version', '1')).toBe('Removed 1 timer.\n')
-    await peer.until('reports it no more', ({ problems }) => !problems.join().includes('timers'))
-  }
-)
+test('the operator is told about timers whose version has reached its retirement date, and removes them', async () => {
+  await at(1).once('tomorrow', 86_400_000)
+  await network.upgrade(peer, { modules: [fixtureModule('alarms/v2')], deadline: '5s', retireBy: '10s' })
+  await peer.until('reports the timer', ({ problems }) => problems.join().includes('timers of version 1 cannot run'))
+  expect(await timer('clear', '--at-version', '1')).toBe('Removed 1 timer.\n')
+  await peer.until('reports it no more', ({ problems }) => !problems.join().includes('timers'))
+})

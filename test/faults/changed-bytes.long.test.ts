@@ -5,11 +5,10 @@ import { cp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join, relative } from 'node:path'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { randomOf, seed } from './seed.js'
 import { fixtureModule } from '../fixtures/modules.js'
-import { runsEverything } from '../fixtures/selection.js'
+import { randomOf, seed } from './seed.js'
 
-describe.runIf(runsEverything)('a peer whose file has changed', () => {
+describe('a peer whose file has changed', () => {
   let network: LocalNetwork
   let peer: LocalPeer
   let whole: string

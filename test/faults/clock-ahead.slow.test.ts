@@ -4,11 +4,9 @@
 import { join } from 'node:path'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, expect, test } from 'vitest'
-import { createFakedClock, whatClocksLack, type FakedClock } from './faked-clock.js'
 import { fixtureModule } from '../fixtures/modules.js'
-
-const lacks = await whatClocksLack()
-if (lacks !== undefined) console.warn(`Tests with wrong clocks are skipped: ${lacks}.`)
+import { needs } from '../fixtures/needs.js'
+import { createFakedClock, type FakedClock } from './faked-clock.js'
 
 const dayMs = 86_400_000
 let network: LocalNetwork
@@ -20,8 +18,9 @@ const refresh = (at: LocalPeer, clock?: FakedClock, ...more: string[]): ReturnTy
 const freshForDays = async (peer: LocalPeer): Promise<number> =>
   (Date.parse((await peer.status()).trust.freshUntil!) - Date.now()) / dayMs
 
-test.runIf(lacks === undefined)(
+test(
   'a peer reports its wrong clock, and instar refuses to sign there; other peers refuse what --trust-clock signs',
+  needs('faketime'),
   async () => {
     network = await createLocalNetwork({ classes: [fixtureModule('counter')] })
     const [right, wrong] = [network.addPeer('right'), network.addPeer('wrong')]

@@ -31,14 +31,6 @@ export async function createFakedClock(file: string): Promise<FakedClock> {
   }
 }
 
-/** Checks whether libfaketime works on this machine. Returns the reason if it does not, otherwise undefined. */
-export async function whatClocksLack(): Promise<string | undefined> {
-  return libfaketime().then(
-    () => undefined,
-    (thrown: unknown) => `faketime does not work here (${(thrown as Error).message.split('\n')[0] ?? ''})`
-  )
-}
-
 async function libfaketime(): Promise<string> {
   const { stdout } = await run('faketime', ['-m', '-f', '+0d', 'printenv', 'LD_PRELOAD'])
   return stdout.trim()

@@ -61,23 +61,3 @@ export async function mountLoopDisk(image: string, folder: string, mebibytes: nu
     }
   }
 }
-
-/**
- * Checks whether this machine can simulate power cuts, which requires root, loop devices and support by the kernel. Returns the reason if
- * it cannot, otherwise undefined.
- */
-export async function whatLoopDisksLack(scratch: string): Promise<string | undefined> {
-  if (process.getuid?.() !== 0) return 'mounting takes root'
-  const folder = join(scratch, 'mounted')
-  try {
-    const disk = await mountLoopDisk(join(scratch, 'image'), folder, 16)
-    try {
-      await disk.cut()
-    } finally {
-      await disk.unmount()
-    }
-    return undefined
-  } catch (thrown) {
-    return (thrown as Error).message.split('\n')[0] ?? 'an unknown reason'
-  }
-}

@@ -1,8 +1,5 @@
-import { execFile, spawn } from 'node:child_process'
+import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { promisify } from 'node:util'
-
-const run = promisify(execFile)
 
 /**
  * Selects the system call that strace makes fail: a thread's `nth` call after tracing starts. If `path` is set, only calls on that path are
@@ -20,15 +17,6 @@ export interface TracedCall {
   readonly call: string
   /** The first path among the arguments of the call, or the path of its file descriptor. */
   readonly path: string | undefined
-}
-
-/** Checks whether strace can make system calls fail on this machine. Returns the reason if it cannot, otherwise undefined. */
-export async function whatStraceLacks(): Promise<string | undefined> {
-  const args = ['-qq', '-e', 'trace=openat', '-e', 'inject=openat:error=EIO:when=65535', 'true']
-  return run('strace', args).then(
-    () => undefined,
-    (thrown: unknown) => `strace does not work here (${(thrown as Error).message.split('\n')[0] ?? ''})`
-  )
 }
 
 const patienceMs = 5000

@@ -5,7 +5,6 @@ import { afterEach, expect, test } from 'vitest'
 import { mailerV2 } from '../fixtures/mailer-v2.js'
 import { mailer } from '../fixtures/mailer.js'
 import { fixtureModule } from '../fixtures/modules.js'
-import { runsEverything } from '../fixtures/selection.js'
 
 let network: LocalNetwork
 let peer: LocalPeer
@@ -54,38 +53,35 @@ test('a service waits for its secret, gets a new one without a failed call, and 
   expect((await stat(join(peer.dataDirectory, 'service-config.json'))).mode & 0o777).toBe(0o600)
 })
 
-test.runIf(runsEverything)(
-  'a new version waits for its configuration value while the old one serves, also after a restart',
-  async () => {
-    network = await createLocalNetwork({ classes: [fixtureModule('mailer')] })
-    peer = network.addPeer('one')
-    expect((await config(['import', '-'], `# mail\nSMTP_URL="${urlOf('old')}"\nRETRIES=5\n`)).code).toBe(0)
-    await peer.start({ words: ['--confine-hosts'] })
-    await network.upgrade(peer, { modules: [fixtureModule('mailer-v2')], schedule: 'manual' })
-    await reports('Version 2 waits for its configuration: SENDER is not set')
-    await config(['set', 'SENDER'], 'no address')
-    await reports('Version 2 waits for its configuration: SENDER is not valid')
-    await config(['set', 'SENDER'], 'ada@example.org')
-    await peer.until('serves version 2', ({ served }) => served?.[1] === 2)
+test('a new version waits for its configuration value while the old one serves, also after a restart', async () => {
+  network = await createLocalNetwork({ classes: [fixtureModule('mailer')] })
+  peer = network.addPeer('one')
+  expect((await config(['import', '-'], `# mail\nSMTP_URL="${urlOf('old')}"\nRETRIES=5\n`)).code).toBe(0)
+  await peer.start({ words: ['--confine-hosts'] })
+  await network.upgrade(peer, { modules: [fixtureModule('mailer-v2')], schedule: 'manual' })
+  await reports('Version 2 waits for its configuration: SENDER is not set')
+  await config(['set', 'SENDER'], 'no address')
+  await reports('Version 2 waits for its configuration: SENDER is not valid')
+  await config(['set', 'SENDER'], 'ada@example.org')
+  await peer.until('serves version 2', ({ served }) => served?.[1] === 2)
 
-    // Stop the peer first, because a running peer would refuse to unset a value that version 2 needs.
-    await peer.stop()
-    await config(['unset', 'SENDER'])
-    await peer.start()
-    await reports('Version 2 waits for its configuration: SENDER is not set')
-    const client = await network.client()
-    expect(await client.object(mailer, peer.id, { version: 1, deadlineMs: 60_000 }).send()).toEqual({
-      count: 1,
-      server: 'old'
-    })
+  // Stop the peer first, because a running peer would refuse to unset a value that version 2 needs.
+  await peer.stop()
+  await config(['unset', 'SENDER'])
+  await peer.start()
+  await reports('Version 2 waits for its configuration: SENDER is not set')
+  const client = await network.client()
+  expect(await client.object(mailer, peer.id, { version: 1, deadlineMs: 60_000 }).send()).toEqual({
+    count: 1,
+    server: 'old'
+  })
 
-    await config(['set', 'SENDER'], 'ben@example.org')
-    await peer.control.approve(2)
-    await peer.until('runs version 2', ({ running }) => running.version === 2)
-    expect(await client.object(mailerV2, peer.id, { version: 2 }).sender()).toBe('ben@example.org')
-    expect((await config(['list'])).out).toBe('RETRIES\nSENDER\nSMTP_URL\n')
-  }
-)
+  await config(['set', 'SENDER'], 'ben@example.org')
+  await peer.control.approve(2)
+  await peer.until('runs version 2', ({ running }) => running.version === 2)
+  expect(await client.object(mailerV2, peer.id, { version: 2 }).sender()).toBe('ben@example.org')
+  expect((await config(['list'])).out).toBe('RETRIES\nSENDER\nSMTP_URL\n')
+})
 
 async function filesWith(text: string): Promise<string[]> {
   const found: string[] = []

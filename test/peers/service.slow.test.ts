@@ -12,6 +12,7 @@ import { createLocalNetwork, LocalPeer, runInstar, type LocalNetwork } from '@in
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { startForwarder, type Forwarder } from '../fixtures/forwarder.js'
 import { fixtureModule } from '../fixtures/modules.js'
+import { needs } from '../fixtures/needs.js'
 import { hostsOf } from '../fixtures/processes.js'
 
 const clone = join(import.meta.dirname, '../..')
@@ -23,23 +24,7 @@ const loopback = ['--listen', '/ip4/127.0.0.1/tcp/0']
 
 const run = promisify(execFile)
 
-const isRoot = process.getuid?.() === 0
-if (!isRoot) console.warn('Tests with containers and a second user are skipped: they require root.')
-
 const asNobody = ['--reuid=65534', '--regid=65534', '--clear-groups', command]
-const nobodyCanRun =
-  isRoot &&
-  (await run('setpriv', [...asNobody, '--version']).then(
-    () => true,
-    () => false
-  ))
-if (isRoot && !nobodyCanRun) console.warn('Tests with a second user are skipped: no other user can read this clone.')
-
-const canVerify = await run('systemd-analyze', ['--version']).then(
-  () => true,
-  () => false
-)
-if (!canVerify) console.warn('The unit is not verified: this machine has no systemd-analyze.')
 
 let network: LocalNetwork
 let behind: LocalPeer
@@ -127,7 +112,7 @@ test('instar peer stop returns once the process has ended, so that the data dire
   expect(await readdir(service.dataDirectory)).not.toContain('pid')
 })
 
-test.runIf(isRoot)('the entry point of a container joins once, and stops with its container', async () => {
+test('the entry point of a container joins once, and stops with its container', needs('root'), async () => {
   const secret = join(network.directory, 'ticket.txt')
   await writeFile(secret, await network.ticket(), { mode: 0o600 })
   const script = join(network.directory, 'entry-point.sh')
@@ -172,7 +157,7 @@ test('a peer that npx has started stops together with npx, which does not forwar
   expect((await ended).out).toMatch(/Stopped\.\n$/)
 })
 
-test.runIf(canVerify)('systemd-analyze finds no fault in the unit', async () => {
+test('systemd-analyze finds no fault in the unit', needs('systemd-analyze'), async () => {
   const file = join(network.directory, 'instar.service')
   await writeFile(
     file,
@@ -182,7 +167,7 @@ test.runIf(canVerify)('systemd-analyze finds no fault in the unit', async () => 
   expect((stdout + stderr).split('\n').filter(line => line.includes('instar.service'))).toEqual([])
 })
 
-describe.runIf(nobodyCanRun)('a second user', () => {
+describe('a second user', needs('root', 'a clone that all users can read'), () => {
   const ranAsNobody = async (...words: readonly string[]) =>
     run('setpriv', [...asNobody, ...words], { env: { PATH: plainPath } }).then(
       () => ({ code: 0 }),

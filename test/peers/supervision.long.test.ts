@@ -4,9 +4,8 @@ import type { Json } from '@instar/core'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
-import { runsEverything } from '../fixtures/selection.js'
 
-describe.runIf(runsEverything)('the host of a peer', () => {
+describe('the host of a peer', () => {
   let network: LocalNetwork
   let peer: LocalPeer
   beforeAll(async () => {

@@ -5,10 +5,9 @@ import { readFile, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, describe, expect, test } from 'vitest'
-import { counter } from '../fixtures/counter.js'
 import { namedCounter } from '../fixtures/counter-by-name.js'
+import { counter } from '../fixtures/counter.js'
 import { fixtureModule } from '../fixtures/modules.js'
-import { runsEverything } from '../fixtures/selection.js'
 
 let network: LocalNetwork
 afterEach(() => network.stop())
@@ -28,7 +27,7 @@ async function objectsAt({ id }: LocalPeer) {
   }
 }
 
-describe.runIf(runsEverything)('peer restore', () => {
+describe('peer restore', () => {
   test('restores the old state after the commit, says what is lost, and can be undone', async () => {
     network = await createLocalNetwork({ classes: [fixtureModule('counter')] })
     const peer = network.addPeer('peer')

@@ -4,7 +4,6 @@
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, describe, expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
-import { runsEverything } from '../fixtures/selection.js'
 import { shelfApi } from '../fixtures/shelf/program.js'
 import { shelf } from '../fixtures/shelf/shelf.js'
 
@@ -57,7 +56,7 @@ describe('a directory class', () => {
     expect(await object.read('a')).toBe('first')
   })
 
-  test.runIf(runsEverything)('keeps the calls of the trial if the round trip has passed', async () => {
+  test('keeps the calls of the trial if the round trip has passed', async () => {
     const object = await startShelf()
     expect(await publish('v2-harmless')).toMatchObject({ failures: [] })
     expect(await instar('upgrade', 'rehearse')).toMatch(/rolling back +exact.*\n +not compared +has/)
@@ -65,7 +64,7 @@ describe('a directory class', () => {
     expect(await object.read('b')).toBe('second')
   })
 
-  test.runIf(runsEverything)('does not pass a round trip that had no data to compare', async () => {
+  test('does not pass a round trip that had no data to compare', async () => {
     await start('v1')
     expect(await publish('v2-converting')).toMatchObject({
       failures: ['no query returned data that could be compared']
@@ -73,7 +72,7 @@ describe('a directory class', () => {
   })
 })
 
-describe.runIf(runsEverything)('a program', () => {
+describe('a program', () => {
   const connect = async () => (await network.client()).object(shelfApi, peer.id, atVersion1)
 
   test.each([

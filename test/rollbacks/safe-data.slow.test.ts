@@ -1,6 +1,5 @@
 // These tests follow a service's data through upgrades and rollbacks, with real peers and HTTP callers.
 
-import { spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { createServer } from 'node:http'
@@ -10,13 +9,11 @@ import { join } from 'node:path'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, expect, onTestFinished, test, vi } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
+import { needs } from '../fixtures/needs.js'
 
 let network: LocalNetwork
 let peer: LocalPeer
 afterEach(() => network.stop())
-
-const canIsolate = spawnSync('bwrap', ['--ro-bind', '/', '/', '--unshare-net', 'true']).status === 0
-if (!canIsolate) console.warn('Tests of isolated rehearsals are skipped: bubblewrap does not work here.')
 
 const patience = { timeout: 60_000 }
 
@@ -95,8 +92,9 @@ function release(name: string, options: Partial<Parameters<LocalNetwork['upgrade
 const rehearsed = () => peer.until('has rehearsed', ({ versions }) => versions.at(-1)?.rehearsed !== undefined)
 const plan = () => instar('upgrade', 'plan', join(network.directory, 'upgrade-1/proposal.json'))
 
-test.runIf(canIsolate)(
+test(
   'adopted data stays at its path through an upgrade and gc, and rehearsals do not touch it',
+  needs('bubblewrap'),
   async () => {
     const folder = await adoptDiary()
     await release('fragile', { stable: '0s' })
@@ -117,8 +115,9 @@ test.runIf(canIsolate)(
   }
 )
 
-test.runIf(canIsolate)(
+test(
   'a rehearsal skips a program whose running release needs the network too, and plan says so',
+  needs('bubblewrap'),
   async () => {
     let requests = 0
     const upstream = createServer((_, response) => response.end(String(++requests))).listen(0, '127.0.0.1')
@@ -148,8 +147,9 @@ test('without bubblewrap, a broken release first starts in the real upgrade, whi
   await expect.poll(() => readdir(folder), patience).toEqual(['.instar-peer', 'first.index', 'home', 'text'])
 })
 
-test.runIf(canIsolate)(
+test(
   'after an exact rollback, a second attempt gets a warning, and the snapshot can be restored',
+  needs('bubblewrap'),
   async () => {
     const folder = await adoptDiary()
     await release('fragile', { back: 'exact' })

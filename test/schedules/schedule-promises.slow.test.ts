@@ -11,7 +11,7 @@ import { phaseOf } from '../../packages/core/test/one-peer.js'
 import { Simulation, type SimulatedPeer } from '../../packages/core/test/simulation.js'
 import { heldBackProblems } from '../../packages/node/src/operator/status/held-back.js'
 import { whyOf } from '../../packages/node/src/operator/status/why.js'
-import { runsEverything } from '../fixtures/selection.js'
+import { budget } from '../property-budget.js'
 
 const minute = 60_000
 const hour = 60 * minute
@@ -305,7 +305,7 @@ describe('unvouched peers', () => {
     expect(mostAtOnce(simulation, 'probation')).toBeLessThanOrEqual(2)
   })
 
-  describe.each([19, ...(runsEverything ? [100, 1000] : [])])('in a network of %i peers', n => {
+  describe.each(budget([19], [19, 100, 1000]))('in a network of %i peers', n => {
     const strategies: Strategy[] = [manual, canary, rolling, { type: 'gradual', overMs: 100 * hour }]
 
     it.each(strategies)(

@@ -10,7 +10,6 @@ import { intSet } from '@instar/examples'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { intSetModule, twinModule } from '../fixtures/modules.js'
-import { runsEverything } from '../fixtures/selection.js'
 
 const zones = ['Europe/Berlin', 'America/New_York', 'Asia/Kolkata'] as const
 
@@ -48,9 +47,7 @@ test('a module without a default function is refused', async () => {
   )
 })
 
-const usZones = runsEverything ? zones : [zones[1]]
-
-test(`${2 + usZones.length} peers in two regions and three time zones follow the function of the guide`, async () => {
+test(`${2 + zones.length} peers in two regions and three time zones follow the function of the guide`, async () => {
   const network = await createNetwork()
   const start = async (name: string, region: string, TZ: string): Promise<LocalPeer> => {
     const peer = network.addPeer(name)
@@ -60,7 +57,7 @@ test(`${2 + usZones.length} peers in two regions and three time zones follow the
   const ada = await start('ada', 'eu', 'Europe/Berlin')
   const [ben, ...others] = await Promise.all([
     start('ben', 'eu', 'Asia/Kolkata'),
-    ...usZones.map((zone, i) => start(`us-${i}`, 'us', zone))
+    ...zones.map((zone, i) => start(`us-${i}`, 'us', zone))
   ])
   for (const peer of others)
     await peer.until('knows the others', ({ peerCounts }) => peerCounts.admitted === 1 + others.length)
@@ -77,66 +74,60 @@ test(`${2 + usZones.length} peers in two regions and three time zones follow the
   for (const peer of network.peers) await committed(peer)
 })
 
-test.runIf(runsEverything)(
-  'a peer answers all calls while its function loops, and its operator can overrule the function',
-  async () => {
-    const network = await createNetwork()
-    const [peer] = (await network.startPeers(['one'])) as [LocalPeer]
-    const set = (await network.client()).object(intSet, peer.id, { version: 1 })
-    const schedule = await write('loops.ts', 'export default () => { for (;;); }')
-    await network.upgrade(peer, { modules: [twinModule], schedule })
+test('a peer answers all calls while its function loops, and its operator can overrule the function', async () => {
+  const network = await createNetwork()
+  const [peer] = (await network.startPeers(['one'])) as [LocalPeer]
+  const set = (await network.client()).object(intSet, peer.id, { version: 1 })
+  const schedule = await write('loops.ts', 'export default () => { for (;;); }')
+  await network.upgrade(peer, { modules: [twinModule], schedule })
 
-    const calls = { isOver: false, count: 0 }
-    const retried = waits(peer, /retrying after [248]/).finally(() => (calls.isOver = true))
-    for (; !calls.isOver; calls.count++) await set.insert(calls.count)
-    await retried
-    expect(await set.contains(calls.count - 1)).toBe(true)
-    const [version] = (await peer.control.why()).versions
-    expect(version?.gates.at(-1)?.reason).toContain('loops.mjs: it did not end within')
+  const calls = { isOver: false, count: 0 }
+  const retried = waits(peer, /retrying after [248]/).finally(() => (calls.isOver = true))
+  for (; !calls.isOver; calls.count++) await set.insert(calls.count)
+  await retried
+  expect(await set.contains(calls.count - 1)).toBe(true)
+  const [version] = (await peer.control.why()).versions
+  expect(version?.gates.at(-1)?.reason).toContain('loops.mjs: it did not end within')
 
-    await instar('upgrade', 'approve', '2', '--now', '--data', peer.dataDirectory)
-    await committed(peer)
+  await instar('upgrade', 'approve', '2', '--now', '--data', peer.dataDirectory)
+  await committed(peer)
+})
+
+test('peers in three time zones obtain a function in three different ways, and make the same decision', async () => {
+  const network = await createNetwork()
+  const [one, two, three] = (await network.startPeers(['one', 'two', 'three'], {
+    env: { TZ: zones[0] },
+    timing: { introduceGraceMs: 1000, lookEveryMs: 500 }
+  })) as [LocalPeer, LocalPeer, LocalPeer]
+  for (const peer of [two, three]) {
+    await peer.until('has joined', ({ joined }) => joined)
+    await peer.stop()
   }
-)
+  const schedule = await write(
+    'hours.ts',
+    `import { wait } from '@instar/scheduler'\nexport default () => wait(String(new Date(0)))`
+  )
+  const reason = 'Thu Jan 01 1970 00:00:00 GMT+0000'
+  await network.upgrade(one, { modules: [twinModule], schedule })
+  await waits(one, reason)
+  const [file, mirror] = [join(folder, 'network.instar'), join(folder, 'mirror')]
+  await instar('gc', '--data', one.dataDirectory)
+  await instar('bundle', 'export', file, '--data', one.dataDirectory)
+  await instar('mirror', 'export', mirror, '--bundles', '--data', one.dataDirectory)
+  await one.stop()
 
-test.runIf(runsEverything)(
-  'peers in three time zones obtain a function in three different ways, and make the same decision',
-  async () => {
-    const network = await createNetwork()
-    const [one, two, three] = (await network.startPeers(['one', 'two', 'three'], {
-      env: { TZ: zones[0] },
-      timing: { introduceGraceMs: 1000, lookEveryMs: 500 }
-    })) as [LocalPeer, LocalPeer, LocalPeer]
-    for (const peer of [two, three]) {
-      await peer.until('has joined', ({ joined }) => joined)
-      await peer.stop()
-    }
-    const schedule = await write(
-      'hours.ts',
-      `import { wait } from '@instar/scheduler'\nexport default () => wait(String(new Date(0)))`
-    )
-    const reason = 'Thu Jan 01 1970 00:00:00 GMT+0000'
-    await network.upgrade(one, { modules: [twinModule], schedule })
-    await waits(one, reason)
-    const [file, mirror] = [join(folder, 'network.instar'), join(folder, 'mirror')]
-    await instar('gc', '--data', one.dataDirectory)
-    await instar('bundle', 'export', file, '--data', one.dataDirectory)
-    await instar('mirror', 'export', mirror, '--bundles', '--data', one.dataDirectory)
-    await one.stop()
-
-    await instar('bundle', 'import', file, '--data', two.dataDirectory)
-    await instar('mirror', 'import', mirror, '--bundles', '--data', three.dataDirectory)
-    // Run one peer at a time, so that each must use its imported copy of the scheduling function instead of downloading it.
-    for (const [peer, TZ] of [
-      [two, zones[1]],
-      [three, zones[2]]
-    ] as const) {
-      await peer.start({ env: { TZ } })
-      await waits(peer, reason)
-      await peer.stop()
-    }
+  await instar('bundle', 'import', file, '--data', two.dataDirectory)
+  await instar('mirror', 'import', mirror, '--bundles', '--data', three.dataDirectory)
+  // Run one peer at a time, so that each must use its imported copy of the scheduling function instead of downloading it.
+  for (const [peer, TZ] of [
+    [two, zones[1]],
+    [three, zones[2]]
+  ] as const) {
+    await peer.start({ env: { TZ } })
+    await waits(peer, reason)
+    await peer.stop()
   }
-)
+})
 
 async function createNetwork(): Promise<LocalNetwork> {
   const network = await createLocalNetwork({ classes: [intSetModule(1)] })

@@ -8,7 +8,6 @@ import type { PeerStatus } from '@instar/node/control'
 import { afterEach, describe, expect, test } from 'vitest'
 import { branch } from '../fixtures/branch.js'
 import { fixtureModule } from '../fixtures/modules.js'
-import { runsEverything } from '../fixtures/selection.js'
 import { decide, instar, makeTwoFutures, startTogether, type TwoFutures } from '../fixtures/two-futures.js'
 
 let futures: TwoFutures | undefined
@@ -22,7 +21,7 @@ const phaseAt = (version: number, phase: string) => (status: PeerStatus) =>
   status.versions.some(each => each.version === version && each.phase === phase)
 
 // Each test starts about twenty processes, so only `.ci/long` runs them. Faster tests in packages/core cover each phase.
-describe.runIf(runsEverything)('two conflicting descriptors for version 2', () => {
+describe('two conflicting descriptors for version 2', () => {
   test('stop every peer that sees both; after the root role decides, a peer that committed the rejected one is diverged until it is reset', async () => {
     futures = await makeTwoFutures({ first: '0s', second: '0s' })
     const { network, first, second, third, descriptors } = futures

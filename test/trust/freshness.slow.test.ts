@@ -2,9 +2,8 @@ import { cp, mkdir, readdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { fixtureModule } from '../fixtures/modules.js'
-import { runsEverything } from '../fixtures/selection.js'
 import { expireTrust } from '../fixtures/expired-trust.js'
+import { fixtureModule } from '../fixtures/modules.js'
 
 let network: LocalNetwork
 let plain: LocalPeer
@@ -65,32 +64,29 @@ test('expired trust is reported and delays upgrades, but stops no running servic
   expect(Date.parse(trust.renewal!.next!)).toBeGreaterThan(Date.now() + 3 * 86_400_000)
 })
 
-test.runIf(runsEverything)(
-  'the audit log of a running and of a stopped peer can be verified, and the result names a changed line',
-  async () => {
-    const verify = async (peer: LocalPeer) => runInstar(['log', 'verify', '--data', peer.dataDirectory, '--json'])
-    const running = await verify(signer)
-    expect(running).toMatchObject({ code: 0, err: '' })
-    expect(JSON.parse(running.out)).toMatchObject({ whole: true, first: 1, tornBytes: 0 })
-    await signer.kill()
-    expect(await verify(signer)).toMatchObject({ code: 0, err: '' })
-    const [name] = await readdir(join(signer.dataDirectory, 'audit'))
-    const path = join(signer.dataDirectory, 'audit', name!)
-    const text = await readFile(path, 'utf8')
-    const events = text
-      .split('\n')
-      .slice(0, -1)
-      .map(line => JSON.parse(line) as { event: string; why?: string })
-    expect(events.filter(({ event }) => event === 'signed').map(({ why }) => why)).toContain('join')
-    const line = events.findIndex(({ event }) => event === 'signed')
-    await writeFile(path, text.replace('"event":"signed"', '"event":"sigmed"'))
-    const changed = await verify(signer)
-    expect(changed.code).toBe(1)
-    expect(changed.out).toContain(`${name}, line ${line + 1}`)
-    // The peer also stores the number of lines, so it notices that the last line is missing.
-    await writeFile(path, text.split('\n').slice(0, -2).join('\n') + '\n')
-    expect((await verify(signer)).out).toMatch(/the log ends with line \d+, but the peer has written line \d+/)
-    const shown = await runInstar(['log', '--audit', '-n', '3', '--data', signer.dataDirectory])
-    expect(shown.out.trim().split('\n')).toHaveLength(3)
-  }
-)
+test('the audit log of a running and of a stopped peer can be verified, and the result names a changed line', async () => {
+  const verify = async (peer: LocalPeer) => runInstar(['log', 'verify', '--data', peer.dataDirectory, '--json'])
+  const running = await verify(signer)
+  expect(running).toMatchObject({ code: 0, err: '' })
+  expect(JSON.parse(running.out)).toMatchObject({ whole: true, first: 1, tornBytes: 0 })
+  await signer.kill()
+  expect(await verify(signer)).toMatchObject({ code: 0, err: '' })
+  const [name] = await readdir(join(signer.dataDirectory, 'audit'))
+  const path = join(signer.dataDirectory, 'audit', name!)
+  const text = await readFile(path, 'utf8')
+  const events = text
+    .split('\n')
+    .slice(0, -1)
+    .map(line => JSON.parse(line) as { event: string; why?: string })
+  expect(events.filter(({ event }) => event === 'signed').map(({ why }) => why)).toContain('join')
+  const line = events.findIndex(({ event }) => event === 'signed')
+  await writeFile(path, text.replace('"event":"signed"', '"event":"sigmed"'))
+  const changed = await verify(signer)
+  expect(changed.code).toBe(1)
+  expect(changed.out).toContain(`${name}, line ${line + 1}`)
+  // The peer also stores the number of lines, so it notices that the last line is missing.
+  await writeFile(path, text.split('\n').slice(0, -2).join('\n') + '\n')
+  expect((await verify(signer)).out).toMatch(/the log ends with line \d+, but the peer has written line \d+/)
+  const shown = await runInstar(['log', '--audit', '-n', '3', '--data', signer.dataDirectory])
+  expect(shown.out.trim().split('\n')).toHaveLength(3)
+})

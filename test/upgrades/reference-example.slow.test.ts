@@ -3,7 +3,6 @@ import { colorSet, intSet } from '@instar/examples'
 import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { afterEach, describe, expect, test } from 'vitest'
 import { intSetModule } from '../fixtures/modules.js'
-import { runsEverything } from '../fixtures/selection.js'
 
 let network: LocalNetwork
 afterEach(() => network.stop())
@@ -106,46 +105,37 @@ describe('reference example A', () => {
     await expect(o.size()).rejects.toMatchObject({ code: 'Disallowed', detail: { executed: 'no' } })
   })
 
-  test.runIf(runsEverything)(
-    'allows the reference run of the papers: O1.m; O1.m; [introduce 2]; O1.m; O2.p; [upgrade]; O1.m; O2.p; [retire 1]; O2.p; O2.p',
-    async () => {
-      // The second peer controls when version 1 is retired, because peers serve that version until both have upgraded (§14).
-      const [peer, behind] = await startPeers(['calls', 'holds-version-1-back'])
-      const { o, so } = await callersOf(peer!)
+  test('allows the reference run of the papers: O1.m; O1.m; [introduce 2]; O1.m; O2.p; [upgrade]; O1.m; O2.p; [retire 1]; O2.p; O2.p', async () => {
+    // The second peer controls when version 1 is retired, because peers serve that version until both have upgraded (§14).
+    const [peer, behind] = await startPeers(['calls', 'holds-version-1-back'])
+    const { o, so } = await callersOf(peer!)
 
-      await o.insert(1)
-      await o.insert(2)
+    await o.insert(1)
+    await o.insert(2)
 
-      await introduceVersion2([peer!, behind!])
-      await o.insert(3)
-      expect(await so.getColor(3)).toBe('blue')
+    await introduceVersion2([peer!, behind!])
+    await o.insert(3)
+    expect(await so.getColor(3)).toBe('blue')
 
-      await upgrade(peer!)
-      await o.insert(4)
-      expect(await so.getColor(4)).toBe('blue')
+    await upgrade(peer!)
+    await o.insert(4)
+    expect(await so.getColor(4)).toBe('blue')
 
-      await upgrade(behind!)
-      await peer!.until('has retired version 1', status => status.served?.[0] === 2)
-      await expect(o.insert(5)).rejects.toMatchObject({
-        code: 'Retired',
-        detail: { executed: 'no', served: [2, 2], newest: 2 }
-      })
-      await so.insertColor(6, 'red')
-      expect(await Promise.all([1, 2, 3, 4, 5, 6].map(x => so.contains(x)))).toEqual([
-        true,
-        true,
-        true,
-        true,
-        false,
-        true
-      ])
-      expect(await Promise.all([1, 2, 3, 4, 6].map(x => so.getColor(x)))).toEqual([
-        'blue',
-        'blue',
-        'blue',
-        'blue',
-        'red'
-      ])
-    }
-  )
+    await upgrade(behind!)
+    await peer!.until('has retired version 1', status => status.served?.[0] === 2)
+    await expect(o.insert(5)).rejects.toMatchObject({
+      code: 'Retired',
+      detail: { executed: 'no', served: [2, 2], newest: 2 }
+    })
+    await so.insertColor(6, 'red')
+    expect(await Promise.all([1, 2, 3, 4, 5, 6].map(x => so.contains(x)))).toEqual([
+      true,
+      true,
+      true,
+      true,
+      false,
+      true
+    ])
+    expect(await Promise.all([1, 2, 3, 4, 6].map(x => so.getColor(x)))).toEqual(['blue', 'blue', 'blue', 'blue', 'red'])
+  })
 })

@@ -1,0 +1,96 @@
+import { readdir, readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { encodeManifest, bundleId } from '@instar/core'
+import { Channel, Libp2pTransport } from '@instar/rpc'
+import { describe, expect, it, onTestFinished } from 'vitest'
+import { bundleFrameBytesMax, bundleProtocol } from '../../packages/network/src/bundles/bundle-server.js'
+import { startAttacker } from '../fixtures/attacker.js'
+import { trustedBy } from '../fixtures/forgeries.js'
+import { network } from '../fixtures/network.js'
+import { builtBundle, runs2, startPeers, writeLargeUpgrade } from './lying-peer.js'
+
+const chunkNumber = (body: Uint8Array): number => Number(Buffer.from(body).toString().split(' ')[1])
+const chunkBytes = 256 * 1024
+
+describe('a bundle', () => {
+  it('is fetched from another peer if one sends wrong bytes, and the log names that peer', async () => {
+    const [author, victim] = await startPeers(['author', 'victim'])
+    const upgrade = { modules: [await writeLargeUpgrade(8)], stable: '0s' }
+    const folder = await network.buildUpgrade(author!, upgrade)
+    const { id, manifest, files } = await builtBundle(folder)
+    const [file] = manifest.files
+    const code = files.get(file!.path)!
+    const trusted = await trustedBy(victim!, (await victim!.status()).network)
+    let lies = 0
+    const liar = await startAttacker({
+      network: trusted.network,
+      trusted,
+      address: victim!.addresses[0]!,
+      prepare: node =>
+        node.handle(bundleProtocol, stream => {
+          new Channel({
+            transport: new Libp2pTransport(stream),
+            limits: { frameBytesMax: bundleFrameBytesMax },
+            onCall: async ({ method }, body) => {
+              if (method === 'manifest') return encodeManifest(manifest)
+              const from = chunkNumber(body) * chunkBytes
+              const bytes = Uint8Array.from(code.subarray(from, from + chunkBytes))
+              bytes[lies++ % bytes.length]! ^= 1
+              return bytes
+            }
+          })
+        })
+    })
+    onTestFinished(() => liar.stop())
+    await network.publish(author!, folder)
+    await Promise.all([runs2(author!), runs2(victim!)])
+    expect(lies).toBeGreaterThan(0)
+    const log = (await victim!.control.log(10_000)).join('\n')
+    expect(log).toMatch(
+      new RegExp(`${liar.id}.*does not match the manifest.*a peer sent bytes that are not the bundle`)
+    )
+    const stored = await readFile(join(victim!.dataDirectory, 'bundles', id, 'files', file!.path))
+    expect(stored.equals(code)).toBe(true)
+    expect((await victim!.status()).problems).toEqual([])
+  })
+
+  it('continues an interrupted download after the fetching peer was killed', async () => {
+    const [author, victim] = await startPeers(['author', 'victim'])
+    const folder = await network.buildUpgrade(author!, { modules: [await writeLargeUpgrade(48)], stable: '0s' })
+    const { manifest } = await builtBundle(folder)
+    const total = manifest.files.reduce((sum, { bytes }) => sum + bytes, 0)
+    const middle = new Promise<number>((resolve, fail) => {
+      victim!
+        .until('is in the middle', ({ versions }) => {
+          const progress = versions.find(({ version }) => version === 2)?.progress
+          if (progress?.stage !== 'bytes' || (progress.done ?? 0) === 0) return false
+          resolve(progress.done ?? 0)
+          return true
+        })
+        .catch(fail)
+    })
+    const published = network.publish(author!, folder)
+    const fetched = await middle
+    await victim!.kill()
+    expect(fetched).toBeLessThan(total)
+    await published
+    const partial = join(victim!.dataDirectory, 'bundles', '.partial')
+    expect(await readdir(partial)).toEqual([bundleId(manifest)])
+
+    let least = Infinity
+    const resumed = victim!.start().then(() =>
+      victim!.until(
+        'runs version 2',
+        ({ versions, running }) => {
+          const progress = versions.find(({ version }) => version === 2)?.progress
+          if (progress?.stage === 'bytes' && progress.done !== undefined) least = Math.min(least, progress.done)
+          return running.version === 2
+        },
+        120_000
+      )
+    )
+    await Promise.all([resumed, runs2(author!)])
+    // After the restart, the download continues where it was interrupted.
+    expect(least).toBeGreaterThanOrEqual(fetched)
+  })
+})

@@ -1,0 +1,45 @@
+// The set-up and the steps that the tests of payments between branches share.
+
+import type { LocalNetwork, LocalPeer } from '@instar/local-network'
+import { beforeEach, expect } from 'vitest'
+import { branch } from '../fixtures/branch.js'
+import { fixtureModule } from '../fixtures/modules.js'
+import { createNetwork, network } from '../fixtures/network.js'
+
+let client: Awaited<ReturnType<LocalNetwork['client']>>
+
+/** Gives each test a network of branches, without peers. */
+export function useBranches(): void {
+  beforeEach(async () => {
+    await createNetwork({ classes: [fixtureModule('branch')] })
+  })
+}
+
+/** Creates the client for `at`. Call this after the peers have started. */
+export async function connect(): Promise<void> {
+  client = await network.client()
+}
+
+export const at = (peer: LocalPeer, version = 1) => client.object(branch, peer.id, { version, deadlineMs: 60_000 })
+export const delivered = (peer: LocalPeer, count: number) =>
+  peer.until(`has delivered ${count}`, ({ host }) => host.outbox?.delivered === count)
+
+export async function start(name: string, faults?: string): Promise<LocalPeer> {
+  const peer = network.addPeer(name)
+  await peer.start(faults === undefined ? {} : { faults })
+  return peer
+}
+
+/** Asserts that a queued call runs once, although the peers start with these faults. */
+export async function expectRunsOnce(atSender?: string, atReceiver?: string): Promise<void> {
+  const sender = await start('sender', atSender)
+  const receiver = await start('receiver', atReceiver)
+  await connect()
+  expect(await at(sender).pay(receiver.id, 5)).toBe(-5)
+  expect(await at(sender).pay(receiver.id, 6)).toBe(-11)
+  await delivered(sender, 2)
+  expect(await at(receiver).balance()).toBe(11)
+  expect(await at(sender).balance()).toBe(-11)
+  const restarts = await Promise.all([sender, receiver].map(async peer => (await peer.status()).host.restarts))
+  expect(restarts[0]! + restarts[1]!).toBe(1)
+}

@@ -1,0 +1,47 @@
+import { describe, expect, test } from 'vitest'
+import { fixtureModule } from '../fixtures/modules.js'
+import { type Side, count, expectHarmless, expectRefused, network, other, peer, useBadClass, v1 } from './bad-input.js'
+
+useBadClass()
+
+const future: Side = { version: 2, className: 'Worse', role: 'future' }
+const v2: Side = { version: 2, className: 'Worse', role: 'object' }
+const past: Side = { version: 1, className: 'Bad', role: 'past' }
+
+describe('faulty code', () => {
+  test('in a future simulation object causes an error only for its caller, and does not affect the running version', async () => {
+    // With health checks, these errors would make the version fail.
+    const modules = [fixtureModule('faulty/bad-upgrade')]
+    await network.upgrade(peer, { modules, schedule: 'manual', stable: '0s', health: 'off' })
+    const introduced = () => peer.until('serves version 2', ({ served }) => served?.[1] === 2)
+    await introduced()
+    await expectHarmless(future)
+    await (
+      await expectRefused(future, 'loop', 'query', 'OutOfContract')
+    )('HostStalled')
+    await introduced()
+    await expectRefused(future, 'fillBuffers', 'command', 'OutOfContract')
+    await peer.until('leaves version 2 out', ({ problems }) =>
+      problems.join().includes('not served here until the upgrade')
+    )
+    expect(await count(v1)).toBe(2)
+  })
+
+  test('in a past simulation object and in the new object is reported in the same way', async () => {
+    for (const each of [peer, other]) await each.control.approve(2)
+    await peer.until(
+      'has committed version 2',
+      ({ running, versions }) =>
+        running.version === 2 && versions.some(({ version, phase }) => version === 2 && phase === 'committed')
+    )
+    await expectHarmless(past)
+    await expectHarmless(v2)
+    await (
+      await expectRefused(past, 'loop', 'query', 'OutOfContract')
+    )('HostStalled')
+    await (
+      await expectRefused(v2, 'fillBuffers', 'command', 'OutOfContract')
+    )('HostStalled|OutOfMemory')
+    expect(await count(past)).toBe(2)
+  })
+})

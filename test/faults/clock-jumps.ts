@@ -1,0 +1,94 @@
+// The set-up and the steps that the tests of clock jumps share.
+
+import { cp, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { createLocalNetwork, type LocalNetwork, type LocalPeer, type PublishInit } from '@instar/local-network'
+import { afterEach, beforeEach, expect } from 'vitest'
+import { createCallers } from '../fixtures/ledger/callers.js'
+import { fixtureModule } from '../fixtures/modules.js'
+import { createFakedClock, type FakedClock } from './faked-clock.js'
+import { reaches } from './moments.js'
+import { recover, hasUpgraded, isServing, phaseOf, type Goal } from './recover.js'
+
+export const days = { forward: 1, back: -1 } as const
+export type Direction = keyof typeof days
+
+export const hasCommitted: Goal = status => hasUpgraded(status) && phaseOf(status) === 'committed'
+
+export let network: LocalNetwork
+export let peer: LocalPeer
+export let clock: FakedClock
+
+/** Gives each test a peer with a faked clock. */
+export function useFakedClock(): void {
+  beforeEach(async () => {
+    network = await createLocalNetwork({ classes: [fixtureModule('ledger/v1')] })
+    peer = network.addPeer('peer')
+    clock = await createFakedClock(join(network.directory, 'clock'))
+    await start()
+    await peer.until('serves', isServing)
+  })
+  afterEach(() => network.stop())
+}
+
+export const start = (): Promise<void> =>
+  peer.start({ env: clock.env, timing: { retryMinMs: 200, retryMaxMs: 1000, lookEveryMs: 500 } })
+
+export const build = (over: Partial<PublishInit>): Promise<string> =>
+  network.buildUpgrade(peer, {
+    modules: [fixtureModule('ledger/v2')],
+    schedule: 'manual',
+    probation: '500ms',
+    stable: '500ms',
+    retireAfter: '1h',
+    ...over
+  })
+
+export async function publishAndApprove(proposal: string): Promise<void> {
+  await network.publish(peer, proposal)
+  await peer.control.approve(2)
+}
+
+/** Repeats an upgrade with a clock jump in each of these phases. Asserts that it needs no help, and loses no call. */
+export async function jumpDuring(
+  module: string,
+  moments: readonly string[],
+  ways: readonly Direction[]
+): Promise<void> {
+  const proposal = await build({ modules: [fixtureModule(module)] })
+  await peer.stop()
+  const template = join(network.directory, 'template')
+  await cp(peer.dataDirectory, template, { recursive: true })
+  const results: string[] = []
+  for (const moment of moments) {
+    for (const direction of ways) {
+      await peer.stop()
+      await rm(peer.dataDirectory, { recursive: true })
+      await cp(template, peer.dataDirectory, { recursive: true })
+      await clock.setDays(0)
+      await start()
+      await peer.until('serves', isServing)
+      const { pid } = peer
+      const where = `a day ${direction} at ${moment}, ${module}`
+      const callers = createCallers()
+      for (let i = 0; i < 10; i++) await callers.add(peer)
+      const load = callers.start(peer, 2)
+      const isDue = reaches(peer, moment)
+      const published = publishAndApprove(proposal)
+      await isDue
+      await clock.setDays(days[direction])
+      await published
+      const took = await recover(peer, hasCommitted, where)
+      await load.stop()
+      await callers.check(peer, where)
+      // With the clock set back by a day, the peer's new certificate is not valid yet. The peer correctly reports this as a clock
+      // problem.
+      await peer.until('reports no other problem', ({ problems }) =>
+        problems.every(each => direction === 'back' && each.includes('check the clocks'))
+      )
+      expect([took, peer.pid], where).toEqual([[], pid])
+      results.push(`${where}: ${callers.acknowledged} acknowledged`)
+    }
+  }
+  console.log(`clock jumps, ${module}: ${results.length} tried and passed\n${results.join('\n')}`)
+}

@@ -1,0 +1,93 @@
+// These tests fill the disk of a peer in each phase of an upgrade, while clients call the peer. When the status reports the full disk, the
+// test frees the space again. The peer must not crash or need a restart, every acknowledged call must remain, and the upgrade must
+// continue.
+
+import { cp } from 'node:fs/promises'
+import type { LocalNetwork, LocalPeer } from '@instar/local-network'
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { createCallers } from '../fixtures/ledger/callers.js'
+import { needs } from '../fixtures/needs.js'
+import { mountSmallDisk } from '../fixtures/small-disk.js'
+import { reaches } from './moments.js'
+import { propose } from './proposed.js'
+import { recover, hasUpgraded, isServing, phaseOf, type Goal } from './recover.js'
+import { rollBackFrom } from './windows.js'
+
+const diskMebibytes = 64
+
+const saysSo: Goal = ({ problems, versions }) =>
+  [...problems, ...versions.map(each => each.reason ?? '')].some(each =>
+    /is full|nearly full|ENOSPC|No space/i.test(each)
+  )
+const hasRolledBack: Goal = status => phaseOf(status) === 'rolledBack' && isServing(status)
+const afterSwitch = new Set(['trial', 'rollingBack', 'rolledBack'])
+
+/** Declares a test for each of these phases of the upgrade to a module. With `back`, the peer also rolls back. */
+export function describeFullDisk(module: string, moments: readonly string[], back = false): void {
+  describe(`the disk is full on the way to ${module}, and back: ${back}`, needs('root'), () => {
+    let network: LocalNetwork
+    let peer: LocalPeer
+    let proposal: string
+    let template: string
+    const results: string[] = []
+
+    beforeAll(async () => {
+      ;({ network, peer, proposal, template } = await propose(module, { stays: back }))
+    })
+    afterAll(async () => {
+      await network.stop()
+      console.log(`full disk, ${module}: ${moments.length} tried, ${results.length} passed\n${results.join('\n')}`)
+    })
+
+    it.each(moments)('%s', async moment => {
+      await peer.stop()
+      const disk = await mountSmallDisk(peer.dataDirectory, diskMebibytes)
+      let load: { stop(): Promise<unknown> } | undefined
+      try {
+        await cp(template, peer.dataDirectory, { recursive: true })
+        await peer.start()
+        await peer.until('serves', isServing)
+        const { pid } = peer
+        const callers = createCallers()
+        for (let i = 0; i < 10; i++) await callers.add(peer)
+        load = callers.start(peer, 2)
+        const isDue = reaches(peer, moment)
+        const published = publishAndApprove().catch(() => undefined)
+        await isDue
+        await disk.fill()
+        const full = await peer.until('says that its disk is full', saysSo)
+        await disk.free()
+        await published
+        const where = `full at ${moment}, ${module}`
+        // Repeat the operator's commands, because they may have failed while the disk was full.
+        if (back) {
+          await publishAndApprove()
+          await recover(peer, hasRolledBack, where)
+          await peer.control.resume(2)
+        } else if ((await peer.status()).running.version < 2) await publishAndApprove()
+        const took = await recover(peer, hasUpgraded, where)
+        await load.stop()
+        await callers.check(peer, where)
+        await peer.until('reports no problem', ({ problems }) => problems.length === 0)
+        expect(peer.pid, `${where}: the same process`).toBe(pid)
+        const phase = phaseOf(full) ?? 'not heard of'
+        results.push(`${moment}: version 2 was ${phase}, ${callers.acknowledged} acknowledged; ${took.join('; ')}`)
+      } finally {
+        // After a failure, the calls of this case must not reach the peer of the next case.
+        await load?.stop().catch(() => undefined)
+        await peer.kill()
+        await disk.unmount()
+      }
+    })
+
+    /** Publishes version 2 if necessary, and approves it. In rollback tests, also orders the rollback. */
+    async function publishAndApprove(): Promise<void> {
+      if ((await peer.status()).newest < 2) await network.publish(peer, proposal)
+      const known = await peer.until('can be approved', ({ newest }) => newest === 2)
+      if (!afterSwitch.has(phaseOf(known) ?? '')) await peer.control.approve(2)
+      if (!back) return
+      const status = await peer.until('is on trial', each => afterSwitch.has(phaseOf(each) ?? '') && isServing(each))
+      if (phaseOf(status) === 'trial') await rollBackFrom(peer).catch(() => undefined)
+    }
+  })
+}

@@ -1,0 +1,121 @@
+// The set-up and the steps that the tests of faulty hosts share.
+
+import { defined } from '@instar/core'
+import type { LocalPeer } from '@instar/local-network'
+import type { PeerStatus } from '@instar/node/control'
+import { afterAll, afterEach, beforeAll, expect } from 'vitest'
+import type { Callers } from '../fixtures/ledger/callers.js'
+import { keepAdding, type Steady } from './keep-adding.js'
+import { recover, hasUpgraded, isServing, phaseOf } from './recover.js'
+import { createStage, type Setting, type Stage } from './stage.js'
+
+const timing = {
+  retryMinMs: 200,
+  // If a host runs this long without a crash, the peer forgets the earlier crashes.
+  retryMaxMs: 30_000,
+  upgradeAttemptsMax: 1,
+  drainMs: 2000,
+  loadMs: 10_000,
+  transformMs: 3000,
+  stallMs: 3000,
+  heapMiB: 96,
+  memoryMiB: 512
+}
+export const setting: Omit<Setting, 'from'> = { module: 'ledger/v2-faulty', back: 'transform', stable: '1h', timing }
+export const patienceMs = 120_000
+
+export const reasonOf = ({ versions }: PeerStatus): string => versions.find(each => each.version === 2)?.reason ?? ''
+
+/** A test case: a fault to inject, and the phase and reason that the status must then show for version 2. */
+interface Cell {
+  readonly planted: string
+  readonly ends: RegExp
+  readonly reason?: RegExp
+}
+export const cell = (planted: string, ends: RegExp, reason?: RegExp): Cell => ({
+  planted,
+  ends,
+  ...defined({ reason })
+})
+
+export let load: Steady | undefined
+
+/** Creates one network that all cases of a suite share, because starting a network per case would be slow. */
+export function useStage(from: Setting['from'], name: string, over: Partial<Setting> = {}) {
+  const results: string[] = []
+  let tried = 0
+  let passed = 0
+  let stage: Stage
+  beforeAll(async () => {
+    stage = await createStage({ ...setting, ...over, from })
+  })
+  afterEach(() => load?.stop())
+  afterAll(async () => {
+    console.log(`hosts, ${name}: ${tried} tried, ${passed} passed\n${results.join('\n')}`)
+    await stage.stop()
+  })
+
+  return {
+    get stage() {
+      return stage
+    },
+    get peer(): LocalPeer {
+      return stage.peer
+    },
+    async begin({ planted }: Cell, load = true): Promise<Callers> {
+      tried++
+      const callers = await stage.reset({ env: { NODE_ENV: `planted: ${planted}` } })
+      if (load) startCalling(stage.peer, callers)
+      return callers
+    },
+    /** Asserts that version 2 reaches the expected phase and reason, and that no caller of version 1 has seen an error. */
+    async expectEnd({ planted, ends, reason = /^/ }: Cell): Promise<PeerStatus> {
+      const status = await stage.peer.until(
+        `stands, ${planted}`,
+        each => ends.test(phaseOf(each) ?? '') && reason.test(reasonOf(each)) && isServing(each),
+        patienceMs
+      )
+      await load?.check(planted)
+      results.push(`${planted}: ${phaseOf(status) ?? ''}, ${reasonOf(status)}`)
+      return status
+    },
+    async expectRecovery(callers: Callers, { planted }: Cell): Promise<void> {
+      const { peer } = stage
+      await load?.stop()
+      await peer.stop()
+      await peer.start()
+      startCalling(peer, callers)
+      if (from === 'trial') {
+        await peer.until('rolled back', each => phaseOf(each) === 'rolledBack' && isServing(each), patienceMs)
+        expect((await peer.status()).running.version).toBe(1)
+      }
+      if (phaseOf(await peer.status()) === 'rolledBack') await peer.control.resume(2)
+      await peer.control.approve(2)
+      await recover(peer, hasUpgraded, planted)
+      await load?.check(`${planted}, gone`)
+      passed++
+    }
+  }
+}
+
+export function startCalling(
+  peer: LocalPeer,
+  callers: Callers,
+  how: Parameters<typeof keepAdding>[2] = { alsoNew: true }
+): void {
+  load = keepAdding(peer, callers, how)
+}
+
+/** Triggers a fault twice during the trial, and asserts that the second crash makes the peer roll back. */
+export async function crashTwice(suite: ReturnType<typeof useStage>, each: Cell): Promise<void> {
+  const callers = await suite.begin(each)
+  const { peer, stage } = suite
+  const by = await stage.network.client()
+  await callers.add(peer, 2, { by, isPoison: true, timeoutMs: 30_000 })
+  const status = await peer.until('has met the fault', now => now.host.restarts > 0 && isServing(now), patienceMs)
+  expect(phaseOf(status)).toBe('trial')
+  await callers.add(peer, 2, { by, isPoison: true, timeoutMs: 30_000 })
+  await by.close()
+  await suite.expectEnd(each)
+  await suite.expectRecovery(callers, each)
+}

@@ -1,0 +1,123 @@
+// These tests cut the power of the disk in each phase of an upgrade, and at random times. With the durability `disk`, every acknowledged
+// call must survive. With `os`, the newest calls can be lost. After the power cut, the peer must start again and complete the upgrade.
+// Decision 39 explains how the power is cut.
+
+import { cp } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { LocalNetwork, LocalPeer } from '@instar/local-network'
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { createCallers } from '../fixtures/ledger/callers.js'
+import { needs } from '../fixtures/needs.js'
+import { hostsOf, killNow } from '../fixtures/processes.js'
+import { mountLoopDisk } from './loop-disk.js'
+import { reaches } from './moments.js'
+import { propose } from './proposed.js'
+import { recover, hasUpgraded, isServing, phaseOf, type Goal } from './recover.js'
+import { randomOf, seed } from './seed.js'
+import { rollBackFrom } from './windows.js'
+
+/** The names of the test cases that cut the power at a random time. All other cases cut it right after version 2 has reached a phase. */
+export const randomMoments = Array.from(
+  { length: Number(process.env['INSTAR_POWER_CUTS'] ?? '6') },
+  (_, i) => `moment ${i + 1}`
+)
+const laterMsMax = 30
+const momentMsMax = 6000
+
+/** Declares a test for each of these moments of the upgrade to a module. With `back`, the peer also rolls back. */
+export function describePowerCuts(
+  durability: 'disk' | 'os',
+  module: string,
+  moments: readonly string[],
+  back = false
+): void {
+  const name = `${back ? 'rolling back from' : 'the way to'} ${module}, durability ${durability}`
+  describe(`the power is cut on ${name}:`, needs('root', 'e2fsprogs', 'loop devices'), () => {
+    let network: LocalNetwork
+    let peer: LocalPeer
+    let proposal: string
+    let template: string
+    const results: string[] = []
+    const random = randomOf(name)
+
+    beforeAll(async () => {
+      ;({ network, peer, proposal, template } = await propose(module, { stays: back, durability }))
+    })
+    afterAll(async () => {
+      await network.stop()
+      console.log(
+        `power cuts, ${name}, seed ${seed}: ${moments.length} tried, ${results.length} passed\n${results.join('\n')}`
+      )
+    })
+
+    it.each(moments)('%s', async moment => {
+      await peer.stop()
+      const disk = await mountLoopDisk(join(network.directory, 'image'), peer.dataDirectory, 64)
+      try {
+        await cp(template, peer.dataDirectory, { recursive: true })
+        await disk.sync()
+        await peer.start()
+        await peer.until('serves', isServing)
+        const callers = createCallers()
+        for (let i = 0; i < 10; i++) await callers.add(peer)
+        const load = callers.start(peer, 3)
+        const isDue = momentOf(peer, moment, random)
+        // The power cut can interrupt these commands, so ignore their errors.
+        const published = publishAndApprove().catch(() => undefined)
+        await isDue
+        const hosts = await hostsOf(peer.pid!)
+        // Ignore all answers from now on, because the kernel can still report writes as successful after the simulated power cut.
+        callers.listens = false
+        await disk.cut()
+        killNow(hosts)
+        await peer.kill()
+        await Promise.all([load.stop(), published])
+        callers.listens = true
+        const { acknowledged } = callers
+        await disk.mountAgain()
+        const where = `power cut at ${moment}, ${name}, seed ${seed}`
+        await peer.start()
+        const again = await peer.until('is back', isServing)
+        expect(
+          again.problems.filter(each => !/version 2/i.test(each)),
+          where
+        ).toEqual([])
+        const lost = await callers.checkLosses(peer, where)
+        if (durability === 'disk') expect(lost, where).toBe(0)
+        const found = phaseOf(again) ?? 'not heard of'
+        // Repeat the commands, because the peer may have lost them in the power cut.
+        await publishAndApprove().catch(() => undefined)
+        if (back) {
+          await recover(peer, hasRolledBack, where)
+          await callers.check(peer, where)
+          await peer.control.resume(2)
+        }
+        await recover(peer, hasUpgraded, where)
+        await callers.check(peer, where)
+        results.push(`${moment}: ${acknowledged} acknowledged, ${lost} lost, version 2 was ${found}`)
+      } finally {
+        await peer.kill()
+        await disk.unmount()
+      }
+    })
+
+    async function publishAndApprove(): Promise<void> {
+      if ((await peer.status()).newest < 2) await network.publish(peer, proposal)
+      const known = await peer.until('can be approved', ({ newest }) => newest === 2)
+      // Do not approve a version on trial, because the approval would commit it immediately.
+      if (!afterSwitch.has(phaseOf(known) ?? '')) await peer.control.approve(2)
+      if (!back) return
+      const status = await peer.until('is on trial', each => afterSwitch.has(phaseOf(each) ?? '') && isServing(each))
+      if (phaseOf(status) === 'trial') await rollBackFrom(peer).catch(() => undefined)
+    }
+  })
+}
+
+const afterSwitch = new Set(['trial', 'rollingBack', 'rolledBack'])
+const hasRolledBack: Goal = status => phaseOf(status) === 'rolledBack' && isServing(status)
+
+async function momentOf(peer: LocalPeer, moment: string, random: () => number): Promise<void> {
+  const isPhase = !moment.startsWith('moment ')
+  if (isPhase) await reaches(peer, moment)
+  await new Promise(resolve => setTimeout(resolve, random() * (isPhase ? laterMsMax : momentMsMax)))
+}

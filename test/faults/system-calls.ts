@@ -1,0 +1,179 @@
+// Each run of these tests makes one file- or process-related system call fail during an upgrade. No acknowledged call to the service may be
+// lost or run twice. The upgrade must continue, either unaided or after the operator follows the advice in the status.
+
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { defined, decodeJournal } from '@instar/core'
+import type { LocalPeer } from '@instar/local-network'
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { needs } from '../fixtures/needs.js'
+import { hostsOf } from '../fixtures/processes.js'
+import { randomOf, seed } from './seed.js'
+import { createStage, type Stage } from './stage.js'
+import { inject, trace, type Injection, type TracedCall } from './strace.js'
+import { openAndRecover, type Window } from './windows.js'
+
+/** For each system call, the errors that a faulty disk or an overloaded kernel can cause. */
+const errorsOf: Readonly<Record<string, readonly string[]>> = {
+  openat: ['EIO', 'EMFILE', 'ENOSPC'],
+  read: ['EIO'],
+  pread64: ['EIO'],
+  write: ['ENOSPC', 'EIO'],
+  pwrite64: ['ENOSPC', 'EIO'],
+  fsync: ['EIO', 'ENOSPC'],
+  fdatasync: ['EIO', 'ENOSPC'],
+  rename: ['EIO', 'ENOSPC'],
+  unlink: ['EIO'],
+  rmdir: ['EIO'],
+  mkdir: ['ENOSPC', 'EIO'],
+  link: ['EIO', 'ENOSPC'],
+  ftruncate: ['EIO', 'ENOSPC'],
+  mmap: ['ENOMEM'],
+  fcntl: ['ENOLCK'],
+  getdents64: ['EIO'],
+  newfstatat: ['EIO'],
+  socketpair: ['EMFILE'],
+  pipe2: ['EMFILE'],
+  eventfd2: ['EMFILE'],
+  epoll_create1: ['EMFILE'],
+  clone: ['EAGAIN'],
+  clone3: ['EAGAIN'],
+  execve: ['EIO']
+}
+const ofProcesses = new Set(['socketpair', 'pipe2', 'eventfd2', 'epoll_create1', 'clone', 'clone3', 'execve'])
+const nthMax = 4
+
+/**
+ * The number of system calls to fail in each part of the upgrade. The seed selects them. `INSTAR_FAULTS_PER_WINDOW=all` selects all of
+ * them.
+ */
+const perWindow = process.env['INSTAR_FAULTS_PER_WINDOW'] ?? '40'
+/** A regular expression that selects the failures to inject, matched against their printed descriptions. The default matches all. */
+const only = new RegExp(process.env['INSTAR_FAULTS_ONLY'] ?? '')
+const timeout = 3_600_000
+
+/** Declares a test for one part of an upgrade. `select` narrows the system calls that may fail. */
+export function describeFailingCalls(name: string, window: Window, select = (rows: Injection[]) => rows): void {
+  describe(`one system call that fails in ${name}`, needs('strace'), () => {
+    let stage: Stage
+    let peer: LocalPeer
+    const results: string[] = []
+    const failed: string[] = []
+    let tried = 0
+    const struckCount = (): number => results.filter(each => each.startsWith('struck')).length
+
+    beforeAll(async () => {
+      stage = await createStage(window)
+      ;({ peer } = stage)
+    })
+    afterAll(async () => {
+      await stage.stop()
+      const struck = struckCount()
+      const passed = tried - failed.length
+      console.log(`${name}, seed ${seed}: ${tried} tried, ${struck} struck, ${passed} passed\n${results.join('\n')}`)
+    })
+
+    const pids = async (): Promise<readonly number[]> => [peer.pid!, ...(await hostsOf(peer.pid!))]
+
+    async function enumerate(): Promise<readonly Injection[]> {
+      const callers = await stage.reset()
+      const tracing = await trace(await pids(), Object.keys(errorsOf))
+      const load = callers.start(peer, 2)
+      // Ignore errors, because the test uses a deliberately failing call to make the peer roll back.
+      await window.open(stage.peer, stage.publish).catch(() => undefined)
+      await peer.until('is through', window.closed)
+      await load.stop()
+      const traced = await tracing.end()
+      await callers.check(peer, name)
+      return rowsOf(traced, peer.dataDirectory)
+    }
+
+    async function suffer(injection: Injection, mayRepeat = true): Promise<void> {
+      const callers = await stage.reset()
+      const injecting = await inject(await pids(), injection)
+      const load = callers.start(peer, 2)
+      const file = injection.path?.replace(peer.dataDirectory, '') ?? ''
+      const where = `${injection.call} ${file} #${injection.nth} ${injection.error}`
+      let took: readonly string[] = []
+      let struck: string | undefined
+      try {
+        took = await openAndRecover(stage, window, where)
+      } catch (thrown) {
+        await injecting.end()
+        if (!injecting.hung || !mayRepeat) throw thrown
+        await load.stop()
+        await suffer(injection, false)
+        return
+      } finally {
+        struck = await injecting.end()
+        await load.stop()
+      }
+      const result = `${struck === undefined ? 'not called' : 'struck'}: ${where}${took.length > 0 ? `: ${took.join('; ')}` : ''}`
+      results.push(result)
+      console.log(`${results.length} ${result}`)
+      await callers.check(peer, where)
+      expect(await versionsBlamed(peer), `${where}: no version is blamed for a disk error`).toEqual([])
+    }
+
+    it('loses no acknowledged call, and the upgrade continues', { timeout }, async () => {
+      const rows = select((await enumerate()).filter(row => only.test(JSON.stringify(row))))
+      const chosen = perWindow === 'all' ? rows : sample(rows, Number(perWindow), randomOf(name))
+      console.log(`${name}: ${chosen.length} of ${rows.length} injections, seed ${seed}`)
+      // LevelDB numbers its files differently in each run, so many injections miss. Spare cases replace them until enough have struck.
+      const spares = sample(
+        rows.filter(row => !chosen.includes(row)),
+        chosen.length,
+        randomOf(`${name}, spares`)
+      )
+      for (const row of [...chosen, ...spares]) {
+        if (tried >= chosen.length && struckCount() > chosen.length / 2) break
+        tried++
+        await suffer(row).catch((thrown: unknown) => {
+          failed.push(`${JSON.stringify(row)}: ${String(thrown)}, ${String((thrown as Error).cause)}`)
+          console.log(failed.at(-1))
+        })
+      }
+      expect(failed).toEqual([])
+      // Skip this check if a filter is set. A filter selects only a few system calls, and this run might not make any of them.
+      if (only.source === '(?:)') expect(struckCount()).toBeGreaterThan(chosen.length / 2)
+    })
+  })
+}
+
+async function versionsBlamed(peer: LocalPeer): Promise<number[]> {
+  const journal = decodeJournal(await readFile(join(peer.dataDirectory, 'journal')))
+  const records = journal.outcome === 'damaged' ? [] : journal.records
+  return records.flatMap(({ type, body }) => {
+    const { version, phase } = body as { version: number; phase?: string }
+    return type === 'phase' && phase === 'introduceFailed' ? [version] : []
+  })
+}
+
+function rowsOf(traced: readonly TracedCall[], dataDirectory: string): readonly Injection[] {
+  const counts = new Map<string, number>()
+  for (const { call, path } of traced) {
+    if (!ofProcesses.has(call) && path?.startsWith(dataDirectory) !== true) continue
+    // Paths under `scratch` differ in each run, so group their system calls by name alone and ignore the path.
+    const isNamed = !ofProcesses.has(call) && path?.startsWith(join(dataDirectory, 'scratch')) !== true
+    const key = isNamed ? `${call} ${path ?? ''}` : call
+    counts.set(key, (counts.get(key) ?? 0) + 1)
+  }
+  return [...counts].flatMap(([key, count]) => {
+    const [call = '', path] = key.split(' ')
+    // A new host warms up its database in `.warm-up`. Failures in that folder are harmless, so one failure per system call is enough.
+    const isTrial = path?.includes('.warm-up') === true
+    const errors = (errorsOf[call] ?? []).slice(0, isTrial ? 1 : undefined)
+    return Array.from({ length: isTrial ? 1 : Math.min(count, nthMax) }, (_, i) => i + 1).flatMap(nth =>
+      errors.map(error => ({ call, error, nth, ...defined({ path }) }))
+    )
+  })
+}
+
+/** Selects `count` rows at random, evenly spread over the list. The same seed selects the same rows. */
+function sample<T>(rows: readonly T[], count: number, random: () => number): readonly T[] {
+  const stride = Math.max(1, rows.length / count)
+  return Array.from(
+    { length: Math.min(count, rows.length) },
+    (_, i) => rows[Math.floor((i + random()) * stride)]
+  ).filter(row => row !== undefined)
+}

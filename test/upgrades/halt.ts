@@ -1,0 +1,21 @@
+// The set-up and the steps that the tests of halts share.
+
+import { join } from 'node:path'
+import type { LocalPeer } from '@instar/local-network'
+import type { PeerStatus } from '@instar/node/control'
+import { network } from '../fixtures/network.js'
+import { instar } from '../fixtures/two-futures.js'
+
+export const phaseAt = (version: number, phase: string) => (status: PeerStatus) =>
+  status.versions.some(each => each.version === version && each.phase === phase)
+
+export const order = (
+  word: 'halt' | 'resume',
+  via: LocalPeer,
+  more: readonly string[] = [],
+  keys = network.keysDirectory
+) =>
+  instar([
+    ...[word, '2', '--reason', 'it loses colours', '--yes', '--keys', keys],
+    ...['--data', via.dataDirectory, '-o', join(network.directory, `${word}.json`), '--wait', '0s', ...more]
+  ])

@@ -1,0 +1,27 @@
+// The set-up and the steps that the tests of late and new peers share.
+
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { decodeJournal } from '@instar/core'
+import type { LocalPeer } from '@instar/local-network'
+
+/** How long the other peers wait for a peer that is down (§1). The default is ten minutes. */
+export const timing = { introduceGraceMs: 1_000, lookEveryMs: 500 }
+export const deadlineMs = 60_000
+
+export async function recordsOf(peer: LocalPeer, ...types: readonly string[]) {
+  const journal = decodeJournal(await readFile(join(peer.dataDirectory, 'journal')))
+  return journal.outcome === 'damaged' ? [] : journal.records.filter(({ type }) => types.includes(type))
+}
+
+/** Reads from a peer's journal which versions the peer has run, beginning with the version at which it joined. */
+export async function versionsRun(peer: LocalPeer): Promise<number[]> {
+  const records = await recordsOf(peer, 'joined', 'running')
+  return records.map(({ body }) => (body as { version: number }).version)
+}
+
+export const settledAt = (peer: LocalPeer, version: number) =>
+  peer.until(
+    `has committed version ${version}`,
+    ({ running, floor }) => running.version === version && floor === version
+  )
