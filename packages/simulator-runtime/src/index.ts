@@ -106,4 +106,4 @@ export type {
   ReadOnlyStateView,
   StateIterator,
   StateView
-} from './state/state-view.js'
+} from './definition/state-view.js'

@@ -2,9 +2,9 @@ import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { crc32c } from '@instar/core'
-import { parseManifest } from '../../../packages/simulator-runtime/dist/host/open/level-log/manifest.js'
-import { judgeTable } from '../../../packages/simulator-runtime/dist/host/open/level-table/check-table.js'
-import { openDatabase, writeTables } from '../../../packages/simulator-runtime/dist/host/open/database.js'
+import { parseManifest } from '../../../packages/simulator-runtime/dist/level/manifest.js'
+import { judgeTable } from '../../../packages/simulator-runtime/dist/level/table.js'
+import { openDatabase, writeTables } from '../../../packages/simulator-runtime/dist/state/database.js'
 import type { Decoder } from '../decoder.js'
 
 /** Decoders for LevelDB files, which a faulty disk or another program may have corrupted. */

@@ -6,8 +6,8 @@ import {
   parseServedContract,
   parseSessionName
 } from '@instar/simulator-runtime/codec'
-import { decodeSend, encodeSend } from '../../../packages/simulator-runtime/dist/host/outbox/send.js'
-import { decodeTimer, encodeTimer } from '../../../packages/simulator-runtime/dist/host/timers/timer.js'
+import { decodeSend, encodeSend } from '../../../packages/simulator-runtime/dist/outbox/send.js'
+import { decodeTimer, encodeTimer } from '../../../packages/simulator-runtime/dist/timers/timer.js'
 import type { Decoder } from '../decoder.js'
 import { bytesOf } from '../keys.js'
 

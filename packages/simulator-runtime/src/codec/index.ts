@@ -1,5 +1,11 @@
 // The functions and types that both ends of a call use.
-export { committedMethod, isBuiltInMethod } from './built-in-methods.js'
+export {
+  committedMethod,
+  isBuiltInMethod,
+  openSessionMethod,
+  outboxArguments,
+  parseSessionName
+} from './built-in-methods.js'
 export { decodeValue, encodeValue, InvalidInput } from './codec.js'
 export {
   contractMethod,
@@ -9,6 +15,5 @@ export {
   type ServedContract,
   type ServedMethod
 } from './served-contract.js'
-export { openSessionMethod, outboxArguments, parseSessionName } from './session-name.js'
 export { callWithValues, openSession } from './value-call.js'
 export { fromHttpRequest, parameterNames, pathPattern } from '../contract/route-url.js'

@@ -1,6 +1,6 @@
 import { CallError, messageOf } from '@instar/core'
 import { decodeValue, encodeValue } from './codec.js'
-import { openSessionMethod, parseSessionName } from './session-name.js'
+import { openSessionMethod, parseSessionName } from './built-in-methods.js'
 
 /**
  * Makes a call: encodes the arguments and decodes the answer.

@@ -1,5 +1,5 @@
 import type { AtomicOf, Contract, DelegateOf, SendsOf, StubOf } from '../contract/contract.js'
-import type { StateView } from '../state/state-view.js'
+import type { StateView } from './state-view.js'
 import type { TimerOptions } from './timer.js'
 
 /** Everything that the code of a class can use during a request. Each request gets a new instance of the class, with its own context. */

@@ -1,6 +1,6 @@
 import { defined } from '@instar/core'
 import type { Contract, ObjectOf } from '../contract/contract.js'
-import type { StateView } from '../state/state-view.js'
+import type { StateView } from './state-view.js'
 import type { ConfigOptions } from './config.js'
 import type { DirectoryContext, ObjectContext } from './context.js'
 import type { ProgramDefinition } from './program-options.js'

@@ -1,6 +1,6 @@
 import { defined } from '@instar/core'
 import type { Contract, ObjectOf } from '../contract/contract.js'
-import type { ReadOnlyStateView, StateView } from '../state/state-view.js'
+import type { ReadOnlyStateView, StateView } from './state-view.js'
 import type { ConfigOptions } from './config.js'
 import type { SimulationContext } from './context.js'
 import type { ClassDefinition, Initialize, ReadEntry } from './define-class.js'

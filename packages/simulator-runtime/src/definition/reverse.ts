@@ -1,4 +1,4 @@
-import type { ReadOnlyStateView, StateView } from '../state/state-view.js'
+import type { ReadOnlyStateView, StateView } from './state-view.js'
 import type { Initialize } from './define-class.js'
 import type { MappedEntry, MappingReads, MappingWrites } from './twin.js'
 

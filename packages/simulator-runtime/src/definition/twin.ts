@@ -1,5 +1,5 @@
 import type { Contract, ObjectOf } from '../contract/contract.js'
-import type { EncodingOptions } from '../state/state-view.js'
+import type { EncodingOptions } from './state-view.js'
 import type { ObjectContext } from './context.js'
 import type { NoOtherShadows, ShadowsOf } from './shadow.js'
 

@@ -1,5 +1,5 @@
 import type { ConfigValues } from '../definition/config.js'
-import { Configs } from '../host/config/configs.js'
+import { Configs } from '../code/configs.js'
 import type { TestVersions } from './test-plans.js'
 
 /**

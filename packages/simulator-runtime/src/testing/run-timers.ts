@@ -1,7 +1,7 @@
 import { CallError } from '@instar/core'
 import { encodeValue } from '../codec/index.js'
-import type { HostRuntime } from '../host/host-runtime.js'
-import { anyRevision } from '../host/timers/timer.js'
+import type { HostRuntime } from '../host-runtime.js'
+import { anyRevision } from '../timers/timer.js'
 
 /** Runs timers as a peer does, until no timer is due. @throws CallError the first error that would make a peer retry */
 export async function runTimers(host: HostRuntime, now: () => number): Promise<void> {

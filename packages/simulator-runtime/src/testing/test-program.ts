@@ -1,5 +1,5 @@
 import { InstarError } from '@instar/core'
-import type { ProgramControl } from '../host/program/program-request.js'
+import type { ProgramControl } from '../host-types.js'
 import type { TestVersions } from './test-plans.js'
 
 /** Connects a test object to a program that the test has started. Returns undefined if no version is a program. */

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { Level } from 'level'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { z } from 'zod'
-import type { BuildProgress } from '../../src/host/index.js'
+import type { BuildProgress } from '../../src/host.js'
 import {
   command,
   defineClass,

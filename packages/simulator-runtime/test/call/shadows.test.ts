@@ -2,7 +2,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import type { SimulationFailed } from '../../src/host/index.js'
+import type { SimulationFailed } from '../../src/host.js'
 import { createTestObject, type TestObject } from '../../src/testing/index.js'
 import { hanging, registers } from '../fixtures/registers.js'
 

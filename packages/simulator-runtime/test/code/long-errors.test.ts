@@ -1,7 +1,7 @@
 import { messageOf } from '@instar/core'
 import { expect, it } from 'vitest'
 import { z } from 'zod'
-import { validate } from '../../src/host/call/validate.js'
+import { validate } from '../../src/code/validate.js'
 
 // An error text can quote the input of a caller. A quadratic search in this text would block the host for minutes.
 const spaces = ' '.repeat(100_000)

@@ -5,8 +5,8 @@ import { syncBuiltinESMExports } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
-import { findDirectory, makeDirectory } from '../../src/host/directory/directories.js'
-import { dataFolderOf, occupy, prepareSnapshot, removeDirectory, takeSnapshot } from '../../src/host/index.js'
+import { findDirectory, makeDirectory } from '../../src/directory/directories.js'
+import { dataFolderOf, occupy, prepareSnapshot, removeDirectory, takeSnapshot } from '../../src/host.js'
 
 const { signal } = new AbortController()
 const hasPython = spawnSync('python3', ['-c', 'import mmap']).status === 0

@@ -14,7 +14,7 @@ import {
   type Transform
 } from '../../src/index.js'
 import { encodeValue } from '../../src/codec/codec.js'
-import { HostRuntime, type CallRequest, type HostRuntimeInit } from '../../src/host/index.js'
+import { HostRuntime, type CallRequest, type HostRuntimeInit } from '../../src/host.js'
 import { createTestObject, type TestObject } from '../../src/testing/index.js'
 
 const methods = {

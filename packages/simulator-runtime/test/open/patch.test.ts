@@ -14,7 +14,7 @@ import {
   type ReadEntry,
   type SimulationContext
 } from '../../src/index.js'
-import { loadCode } from '../../src/host/open/load-code.js'
+import { loadCode } from '../../src/code/load-code.js'
 import { createTestObject, type TestObject } from '../../src/testing/index.js'
 
 let directory: string

@@ -13,7 +13,7 @@ import {
   type ReverseInit,
   type ReverseTransform
 } from '../../src/index.js'
-import { restoreState } from '../../src/host/index.js'
+import { restoreState } from '../../src/host.js'
 import { createTestObject, type TestObject } from '../../src/testing/index.js'
 
 const word = z.string()

@@ -5,7 +5,7 @@ import type { HostPlan } from '@instar/core'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { z } from 'zod'
 import { decodeValue, encodeValue } from '../../src/codec/codec.js'
-import { HostRuntime } from '../../src/host/index.js'
+import { HostRuntime } from '../../src/host.js'
 import {
   command,
   defineClass,

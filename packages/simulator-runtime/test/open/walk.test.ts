@@ -17,7 +17,7 @@ import {
   type ObjectContext,
   type UpgradeDefinition
 } from '../../src/index.js'
-import { readStateMeta } from '../../src/host/index.js'
+import { readStateMeta } from '../../src/host.js'
 import { createTestObject, type TestObject, type TestObjectInit } from '../../src/testing/index.js'
 
 const methods = {

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { CallError } from '@instar/core'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { decodeValue } from '../../src/codec/index.js'
-import type { OutgoingCall } from '../../src/host/host-types.js'
+import type { OutgoingCall } from '../../src/host-types.js'
 import { createTestObject, type TestObject } from '../../src/testing/index.js'
 import { bank, bankV1, Post, unreachable, until } from '../fixtures/bank.js'
 

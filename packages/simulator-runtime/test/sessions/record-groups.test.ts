@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { Layer } from '../../src/host/state/layer.js'
-import { RecordGroups, recordsIn, toEntryValue } from '../../src/host/call/record-groups.js'
+import { Layer } from '../../src/state/layer.js'
+import { RecordGroups, recordsIn, toEntryValue } from '../../src/sessions/session-records.js'
 
 const session = 'ab'.repeat(16)
 const entriesOf = (layer: Layer) =>

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { Layer } from '../../src/host/state/layer.js'
-import type { Database } from '../../src/host/state/merged-entries.js'
-import { Store } from '../../src/host/state/store.js'
+import { Layer } from '../../src/state/layer.js'
+import type { Database } from '../../src/level/open-verified.js'
+import { Store } from '../../src/state/store.js'
 
 /** Creates a database in which the test decides when each write completes or fails. */
 function fakeDatabase() {

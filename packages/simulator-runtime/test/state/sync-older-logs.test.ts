@@ -3,8 +3,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Level } from 'level'
 import { expect, it, onTestFinished, vi } from 'vitest'
-import { Layer } from '../../src/host/state/layer.js'
-import { Store } from '../../src/host/state/store.js'
+import { Layer } from '../../src/state/layer.js'
+import { Store } from '../../src/state/store.js'
 
 it('a durable commit also syncs a log that LevelDB has left behind unsynced', async () => {
   const directory = await mkdtemp(join(tmpdir(), 'instar-logs-'))

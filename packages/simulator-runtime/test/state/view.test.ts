@@ -4,11 +4,11 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { BuildAccess } from '../../src/host/build/build-access.js'
-import type { Database } from '../../src/host/state/merged-entries.js'
-import { CommandAccess, QueryAccess } from '../../src/host/state/request-access.js'
-import { Store } from '../../src/host/state/store.js'
-import { View } from '../../src/host/state/view.js'
+import { BuildAccess } from '../../src/build/build-access.js'
+import type { Database } from '../../src/level/open-verified.js'
+import { CommandAccess, QueryAccess } from '../../src/state/request-access.js'
+import { Store } from '../../src/state/store.js'
+import { View } from '../../src/state/view.js'
 
 let directory: string
 let db: Database

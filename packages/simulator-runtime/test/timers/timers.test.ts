@@ -5,7 +5,7 @@ import { CallError } from '@instar/core'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { z } from 'zod'
 import { decodeValue, encodeValue } from '../../src/codec/index.js'
-import type { OutgoingCall } from '../../src/host/host-types.js'
+import type { OutgoingCall } from '../../src/host-types.js'
 import {
   command,
   defineClass,

@@ -1,0 +1,189 @@
+import type { EntriesTransform } from '../definition/entries.js'
+import type { ReverseEntries } from '../definition/reverse.js'
+import type { Mapping, MappingReads, MappingWrites, MappedEntry } from '../definition/twin.js'
+import { withinSpace, notesPrefixOf, prefixOf } from '../state/spaces.js'
+import type { Access } from '../state/access.js'
+import { type ByteKey, Layer } from '../state/layer.js'
+import { View, decodedKey, decodedValue } from '../state/view.js'
+import type { StateSpaces, UpgradeStep } from '@instar/core'
+import type { Database } from '../level/open-verified.js'
+import { initialState } from '../state/initial-state.js'
+import type { StepCode } from '../code/load-code.js'
+import type { EncodingOptions } from '../definition/state-view.js'
+
+/** Defines how to build a new state from an old one, entry by entry (§8). All keys are full database keys, including the prefix. */
+export interface StateMapping {
+  /** Key prefixes of the states that are read, in this order. */
+  readonly sources: readonly ByteKey[]
+  /** Key prefix of the notes that record which old entry wrote which new keys. The notes are needed only during the build. */
+  readonly notes: ByteKey
+  /** The initial contents of the new state. A key reverts to its initial value when no old entry maps to it any more. */
+  readonly initial: Layer
+  /**
+   * Returns the key of the new state that corresponds to a key of the old state. When an entry is converted, this is usually the only key
+   * that is written.
+   */
+  homeOf(source: ByteKey): ByteKey | undefined
+  /** Returns the key of the old state that corresponds to a key of the new state. */
+  sourceOf(home: ByteKey): ByteKey | undefined
+  /**
+   * Returns a related key that the conversion of `source` usually reads. The build need not track reads of that key, because a change to
+   * the key always reconverts `source`.
+   */
+  usuallyReadBy(source: ByteKey): ByteKey | undefined
+  apply(source: ByteKey, value: Buffer, states: { readonly old: Access; readonly made: Access }): void | Promise<void>
+}
+
+/** Key prefixes of the source state, the target state, and the build's bookkeeping notes. */
+export interface BuildPrefixes {
+  readonly old: ByteKey
+  readonly new: ByteKey
+  readonly notes: ByteKey
+}
+
+/** Builds the state of a twin (a simulation object with a complete state of its own) from the previous version's state. */
+export function twinMapping(map: Mapping, prefixes: BuildPrefixes, initial: Layer): StateMapping {
+  return {
+    ...homes(prefixes),
+    usuallyReadBy: () => undefined,
+    sources: [prefixes.old],
+    notes: prefixes.notes,
+    initial,
+    apply: (source, value, { old, made }) =>
+      map(new EntryOfState(withinSpace(source), value), {
+        oldState: readsOf(old, prefixes.old),
+        newState: writesOf(made, prefixes.new)
+      })
+  }
+}
+
+/**
+ * Converts the stored entries one by one. The sources are the states of the old object and its simulation object. The targets are the
+ * states of the new object and its simulation object.
+ */
+function entriesMapping(
+  { entries, futureEntries }: EntriesTransform,
+  prefixes: BuildPrefixes & { readonly future: ByteKey; readonly past: ByteKey },
+  initial: Layer
+): StateMapping {
+  return {
+    ...homes(prefixes),
+    // Converting an entry of the old state usually reads the same key in the future simulation object's state, and vice versa.
+    usuallyReadBy: source =>
+      moved(source, prefixes.old, prefixes.future) ?? moved(source, prefixes.future, prefixes.old),
+    sources: futureEntries === undefined ? [prefixes.old] : [prefixes.old, prefixes.future],
+    notes: prefixes.notes,
+    initial,
+    apply: (source, value, { old, made }) => {
+      const transform = source.startsWith(prefixes.old) ? entries : futureEntries
+      return transform?.(new EntryOfState(withinSpace(source), value), {
+        oldState: readsOf(old, prefixes.old),
+        futureState: readsOf(old, prefixes.future),
+        newState: writesOf(made, prefixes.new),
+        pastState: writesOf(made, prefixes.past)
+      })
+    }
+  }
+}
+
+/** Rebuilds the old object's state for a rollback. Reads the states of the new object and the past simulation object. */
+export function reverseMapping(
+  { entries, pastEntries }: ReverseEntries,
+  prefixes: BuildPrefixes & { readonly past: ByteKey },
+  initial: Layer
+): StateMapping {
+  // A rollback swaps the roles: the new state is the source, and the old state is the target.
+  const { new: source, old: made, past, notes } = prefixes
+  return {
+    ...homes({ old: source, new: made, notes }),
+    usuallyReadBy: key => moved(key, source, past) ?? moved(key, past, source),
+    sources: pastEntries === undefined ? [source] : [source, past],
+    notes,
+    initial,
+    apply: (key, value, access) => {
+      const transform = key.startsWith(source) ? entries : pastEntries
+      return transform?.(new EntryOfState(withinSpace(key), value), {
+        newState: readsOf(access.old, source),
+        pastState: readsOf(access.old, past),
+        oldState: writesOf(access.made, made)
+      })
+    }
+  }
+}
+
+/** Translates keys between the source state and the target state by swapping their prefix. */
+function homes({ old, new: made }: BuildPrefixes): Pick<StateMapping, 'homeOf' | 'sourceOf'> {
+  return { homeOf: source => moved(source, old, made), sourceOf: home => moved(home, made, old) }
+}
+
+function moved(key: ByteKey, from: ByteKey, to: ByteKey): ByteKey | undefined {
+  return key.startsWith(from) ? to + key.slice(from.length) : undefined
+}
+
+function readsOf(access: Access, prefix: ByteKey): MappingReads {
+  return new View(access, prefix) as MappingReads
+}
+
+function writesOf(access: Access, prefix: ByteKey): MappingWrites {
+  return new View(access, prefix) as MappingWrites
+}
+
+/** Describes the inputs and outputs of an entry-by-entry transform. */
+export async function stepMapping(
+  db: Database,
+  code: Pick<StepCode, 'initialize' | 'initializePast'> & { readonly entries: EntriesTransform },
+  step: UpgradeStep,
+  spaces: StateSpaces,
+  made: { readonly object: string; readonly past: string }
+): Promise<StateMapping> {
+  const prefixes = {
+    old: prefixOf(spaces.object),
+    future: prefixOf(spaces.future[step.toRevision] ?? `${made.object}.none`),
+    new: prefixOf(made.object),
+    past: prefixOf(made.past),
+    notes: notesPrefixOf(made.object)
+  }
+  const initial = await initialState(db, code.initialize, prefixes.new)
+  initial.absorb(await initialState(db, code.initializePast, prefixes.past))
+  return entriesMapping(code.entries, prefixes, initial)
+}
+
+/** One entry of a state, as the author's conversion function gets it. It is decoded only when it is used. */
+export class EntryOfState implements MappedEntry {
+  readonly sublevel: readonly string[]
+  readonly #key: ByteKey
+  readonly #value: Buffer
+
+  /** @param key the entry's key, without the prefix of its state */
+  constructor(key: ByteKey, value: Buffer) {
+    const { names, rest } = pathOf(key)
+    this.sublevel = names
+    this.#key = rest
+    this.#value = value
+  }
+
+  get key(): string {
+    return decodedKey(this.#key) as string
+  }
+
+  get value(): unknown {
+    return decodedValue(this.#value)
+  }
+
+  decode<K = string, V = unknown>(encodings: EncodingOptions): { readonly key: K; readonly value: V } {
+    return { key: decodedKey(this.#key, encodings) as K, value: decodedValue(this.#value, encodings) as V }
+  }
+}
+
+/** Splits a key into the names of its sublevels and the rest. For example, `!a!!b!key` is in the sublevel `b` of the sublevel `a`. */
+export function pathOf(key: ByteKey): { readonly names: readonly string[]; readonly rest: ByteKey } {
+  const names: string[] = []
+  let rest = key
+  while (rest.startsWith('!')) {
+    const end = rest.indexOf('!', 1)
+    if (end < 2) break
+    names.push(rest.slice(1, end))
+    rest = rest.slice(end + 1)
+  }
+  return { names, rest }
+}

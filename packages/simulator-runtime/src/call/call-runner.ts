@@ -1,0 +1,100 @@
+import { CallError, isTimerCaller } from '@instar/core'
+import { contractMethod, encodeValue, openSessionMethod } from '../codec/index.js'
+import type { CallRequest, HostLog, HostStats } from '../host-types.js'
+import { Commands } from './command.js'
+import { servedContract, target } from './dispatch.js'
+import type { Facade, FacadeMethod } from '../code/facade.js'
+import { isFault, upgrading } from '../code/failures.js'
+import { Flows } from './flow.js'
+import type { Lane } from '../state/lane.js'
+import { createSession, type Requests, type Serving } from './requests.js'
+import { Queries } from './query.js'
+
+type CallStats = Pick<
+  HostStats,
+  'disallowed' | 'faults' | 'commands' | 'queries' | 'flows' | 'repeats' | 'running' | 'waiting'
+>
+
+/** Runs each call of a host as a query, a command or a flow, and counts the calls. */
+export class CallRunner {
+  readonly #lane: Lane
+  readonly #log: HostLog
+  readonly #byKind: { readonly query: Queries; readonly command: Commands; readonly flow: Flows }
+  readonly #counts = { disallowed: 0, faults: 0 }
+
+  constructor(requests: Requests, lane: Lane, log: HostLog) {
+    const commands = new Commands(requests, lane)
+    const queries = new Queries(requests, lane)
+    this.#lane = lane
+    this.#log = log
+    this.#byKind = { query: queries, command: commands, flow: new Flows(requests, { commands, queries }) }
+  }
+
+  /** The number of commands and queries since the start. */
+  get begun(): number {
+    return this.#byKind.command.begun + this.#byKind.query.begun
+  }
+
+  async run(serving: Serving, request: CallRequest): Promise<Uint8Array> {
+    if (request.method === contractMethod) return encodeValue(servedContract(serving.simulations.chain, request))
+    if (request.method === openSessionMethod) return createSession(serving, request)
+    const { facade, method } = target(serving.simulations.chain, request)
+    try {
+      if (isTimerCaller(request.caller)) return await this.#byKind.command.runTimer(serving, facade, method, request)
+      return await this.#byKind[method.kind].run(serving, facade, method, request)
+    } catch (error) {
+      this.#count(error, facade, method)
+      throw error
+    }
+  }
+
+  notifyStop(): void {
+    this.#byKind.query.notifyStop('the host is about to stop')
+    this.#byKind.flow.notifyStop('the host is about to stop')
+  }
+
+  /** Aborts all running calls, and returns their number. */
+  cutAll(): number {
+    const { flow, command, query } = this.#byKind
+    const message = 'the call was cut off because this host stops'
+    // Abort flows before their steps. Otherwise a flow could report an aborted step as its own failure.
+    return (
+      flow.cut(executed => upgrading(message, executed)) +
+      command.cut(upgrading(message)) +
+      query.cut(upgrading(message))
+    )
+  }
+
+  /** Waits until all calls have ended. It needs a loop, because a running flow can start more commands and queries. */
+  async settled(serving: Serving | undefined): Promise<void> {
+    const { flow, query } = this.#byKind
+    while (flow.running + query.running > 0 || this.#lane.busy) {
+      await flow.settled()
+      await this.#lane.idle()
+      await query.settled()
+    }
+    await serving?.store.idle()
+  }
+
+  stats(): CallStats {
+    const { flow, command, query } = this.#byKind
+    return {
+      ...this.#counts,
+      commands: command.begun,
+      queries: query.begun,
+      flows: flow.begun,
+      repeats: command.repeats + flow.repeats,
+      running: query.running + flow.running + (this.#lane.busy ? 1 : 0),
+      waiting: this.#lane.waiting
+    }
+  }
+
+  #count(error: unknown, facade: Facade, method: FacadeMethod): void {
+    if (!(error instanceof CallError)) return
+    if (error.code === 'Disallowed') this.#counts.disallowed++
+    if (!isFault(error)) return
+    this.#counts.faults++
+    const detail = { class: facade.className, version: facade.revision, method: method.name, err: error }
+    this.#log.warn(detail, error.message)
+  }
+}

@@ -1,0 +1,136 @@
+import { isTimerCaller } from '@instar/core'
+import { timerCaller, type TimerOptions } from '../definition/timer.js'
+import type { AtomicOf, Contract, SendsOf, StubOf } from '../contract/contract.js'
+import type { HttpRoute } from '../contract/route-url.js'
+import type { DirectoryContext, SimulationContext } from '../definition/context.js'
+import type { ProgramContext } from '../definition/define-program.js'
+import type { StateView } from '../definition/state-view.js'
+import { View } from '../state/view.js'
+import type { Access } from '../state/access.js'
+import type { StagedTimers } from '../timers/staged-timers.js'
+import type { DelegateCalls, Facade } from '../code/facade.js'
+import { outOfContract } from '../code/failures.js'
+import type { ExternalCalls } from './external-calls.js'
+
+export interface RequestScope extends DelegateCalls, ProgramContext {
+  readonly access: Access
+  readonly signal: AbortSignal
+  readonly caller: string
+  readonly now: number
+  random(): number
+  directory(facade: Facade): string
+  config(facade: Facade): unknown
+  timersFor(facade: Facade): StagedTimers
+  readonly externalCalls: Pick<ExternalCalls, 'peerStub' | 'sendStub' | 'selfStub'>
+}
+
+/** The object `ctx` that the code of a class gets. Its parts are created on first use, because some are expensive. */
+export class FacadeContext implements SimulationContext<Contract>, DirectoryContext, ProgramContext {
+  readonly #scope: RequestScope
+  readonly #facade: Facade
+  #state: StateView | undefined
+  #delegate: object | undefined
+
+  constructor(scope: RequestScope, facade: Facade) {
+    this.#scope = scope
+    this.#facade = facade
+  }
+
+  get state(): StateView {
+    // A class that keeps its state in files cannot also use `ctx.state`, because upgrades would not convert this second state.
+    if (this.#facade.directory !== undefined)
+      throw outOfContract(this.#facade, 'ctx.state', 'its class keeps its state in files: use ctx.directory')
+    return (this.#state ??= new View(this.#scope.access, this.#facade.prefix))
+  }
+
+  get config(): unknown {
+    return this.#scope.config(this.#facade)
+  }
+
+  get directory(): string {
+    return this.#scope.directory(this.#facade)
+  }
+
+  get delegate(): never {
+    // The type `never` is assignable to whatever type the author declared for `ctx.delegate`. Only simulation objects have a delegate.
+    return (this.#delegate ??= this.#facade.delegateFor?.(this.#scope)) as never
+  }
+
+  get signal(): AbortSignal {
+    return this.#scope.signal
+  }
+
+  get caller(): string {
+    return isTimerCaller(this.#scope.caller) ? timerCaller : this.#scope.caller
+  }
+
+  callProgram(route: HttpRoute, argument: unknown): Promise<unknown> {
+    return this.#scope.callProgram(route, argument)
+  }
+
+  now(): number {
+    return this.#scope.now
+  }
+
+  random(): number {
+    return this.#scope.random()
+  }
+
+  peer<C extends Contract>(peer: string, contract: C): StubOf<C> {
+    return this.#scope.externalCalls.peerStub(this.#facade, peer, contract) as StubOf<C>
+  }
+
+  after<C extends Contract>(peer: string, contract: C): SendsOf<C> {
+    return this.#scope.externalCalls.sendStub(this.#facade, peer, contract) as SendsOf<C>
+  }
+
+  setTimer<C extends Contract>(name: string, _contract: C, options: TimerOptions): SendsOf<C> {
+    return this.#scope.timersFor(this.#facade).stub(this.#facade, name, options) as SendsOf<C>
+  }
+
+  clearTimer(name: string): void {
+    this.#scope.timersFor(this.#facade).clear(this.#facade, name)
+  }
+
+  self<C extends Contract>(): StubOf<AtomicOf<C>> {
+    return this.#scope.externalCalls.selfStub(this.#facade) as StubOf<AtomicOf<C>>
+  }
+}
+
+/**
+ * The time and the random numbers of one request, fixed on first use. Every version sees the same values, even if the request is rerun
+ * (§9).
+ */
+export class Moment {
+  readonly #clock: () => number
+  readonly #random: () => number
+  #now: number | undefined
+  #seed: number | undefined
+
+  constructor(clock: () => number, random: () => number) {
+    this.#clock = clock
+    this.#random = random
+  }
+
+  get now(): number {
+    return (this.#now ??= this.#clock())
+  }
+
+  sequence(): () => number {
+    return seededRandom((this.#seed ??= this.#random()))
+  }
+}
+
+/**
+ * Returns a function that creates random numbers from 0 to 1. The same seed always gives the same numbers. Not for secrets. (The algorithm
+ * is mulberry32.)
+ */
+export function seededRandom(seed: number): () => number {
+  let state = Math.floor(seed * 0x1_0000_0000) | 0
+  return () => {
+    state = (state + 0x6d2b79f5) | 0
+    let mixed = Math.imul(state ^ (state >>> 15), 1 | state)
+    mixed = (mixed + Math.imul(mixed ^ (mixed >>> 7), 61 | mixed)) ^ mixed
+    return ((mixed ^ (mixed >>> 14)) >>> 0) / 0x1_0000_0000
+  }
+}

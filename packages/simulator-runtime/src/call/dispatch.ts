@@ -1,0 +1,164 @@
+import { defined, CallError } from '@instar/core'
+import { decodeValue, InvalidInput } from '../codec/codec.js'
+import type { ServedContract, JsonSchema, MethodSchemas } from '../codec/served-contract.js'
+import type { CallRequest, FacadeDescription } from '../host-types.js'
+import type { Chain } from '../code/chain.js'
+import type { Facade, FacadeCode, FacadeMethod } from '../code/facade.js'
+import { toCallError } from '../code/failures.js'
+import { validate } from '../code/validate.js'
+import type { StandardJSONSchemaV1, StandardSchemaV1 } from '@standard-schema/spec'
+import type { RouteParts } from '../contract/route-input.js'
+
+export type Arguments = () => readonly unknown[] | Promise<readonly unknown[]>
+
+/** Finds the code that serves the requested version, and the requested method. @throws CallError */
+export function target(chain: Chain, request: CallRequest): { facade: Facade; method: FacadeMethod } {
+  const facade = facadeOf(chain, request)
+  const method = facade.methods.get(request.method)
+  if (method === undefined) {
+    throw new CallError('UnknownMethod', {
+      message: `${facade.className} version ${request.version} has no method ${request.method}`
+    })
+  }
+  return { facade, method }
+}
+
+/**
+ * Describes the contract of the requested version, and the methods that this peer always refuses at this version (R8). @throws CallError
+ */
+export function servedContract(chain: Chain, request: CallRequest): ServedContract {
+  const facade = withoutInterceptor(facadeOf(chain, request))
+  const { className, role, methods } = describeFacade(facade)
+  return {
+    className,
+    version: request.version,
+    role,
+    methods,
+    ...defined({ schemas: request.http && methodSchemas(facade) })
+  }
+}
+
+function facadeOf(chain: Chain, request: CallRequest): Facade {
+  const facade = chain.facades.get(request.revision)
+  if (facade === undefined) throw withdrawn(chain, request)
+  if (request.className !== undefined && request.className !== facade.className) {
+    throw new CallError('UnknownClass', {
+      message: `version ${request.version} of this peer's class is ${facade.className}, not ${request.className}`
+    })
+  }
+  return facade
+}
+
+/**
+ * Finds the code that serves a version now, because the code may have been replaced since the request arrived. Returns an interceptor only
+ * if the request was originally addressed to an interceptor.
+ */
+export function currentFacade(chain: Chain, facade: Facade): Facade | undefined {
+  const found = chain.facades.get(facade.revision)
+  return found !== undefined && facade.interceptorRevision === undefined ? withoutInterceptor(found) : found
+}
+
+/** Returns the code that serves a version, bypassing any interceptor in front of the object. */
+export function withoutInterceptor(facade: Facade): Facade {
+  return facade.interceptorRevision === undefined ? facade : (facade.delegate ?? facade)
+}
+
+/**
+ * Returns the error for a call at a version that this host does not serve. Such calls are normal for a short time after the host stops
+ * serving a version.
+ */
+export function withdrawn(chain: Chain, { revision, version }: { revision: number; version: number }): CallError {
+  if (chain.building.has(revision)) {
+    const message = `version ${version} is being introduced: its state is being built`
+    return new CallError('NotYet', { message, retryAfterMs: 250 })
+  }
+  const found = chain.withdrawn.get(revision)
+  if (found === undefined) {
+    const message = `version ${version} is not served by this host`
+    // The peer may have held this call during a rollback. A newer version can return, so a queued call must not be refused for good.
+    const isNewer = revision > Math.max(...chain.facades.keys())
+    return isNewer
+      ? new CallError('NotYet', { message, retryAfterMs: 250 })
+      : new CallError('UnknownVersion', { message })
+  }
+  const message = `version ${version} is not served any more: ${found.cause}`
+  return found.role === 'past'
+    ? new CallError('Retired', { message, reason: found.cause })
+    : new CallError('NotYet', { message, reason: found.cause, retryAfterMs: 1000 })
+}
+
+/**
+ * Decodes and validates the arguments of a request.
+ *
+ * @throws CallError InvalidInput, or OutOfContract if the validator itself fails. With an asynchronous validator, these errors are thrown
+ *   only when the arguments are used.
+ */
+export function argumentsOf(facade: Facade, method: FacadeMethod, request: CallRequest): Arguments {
+  const invalid = (flaw: string): CallError =>
+    new CallError('InvalidInput', { message: `${facade.className}.${method.name}: ${flaw}` })
+  let args: unknown
+  try {
+    args = decodeValue(request.args)
+  } catch (error) {
+    if (error instanceof InvalidInput) throw invalid(error.message)
+    throw error
+  }
+  if (!Array.isArray(args)) throw invalid('the arguments must be an array')
+  // Some validators overflow the stack when they collect the flaws of a huge input. That is the caller's fault.
+  const overflowToInvalid = (error: unknown): unknown =>
+    error instanceof RangeError && error.message.includes('call stack')
+      ? invalid('the arguments are too large or too deep to check')
+      : error
+  let valid: readonly unknown[] | Promise<readonly unknown[]>
+  try {
+    valid = validate<readonly unknown[]>(method.input, args, invalid)
+  } catch (error) {
+    // Either the arguments are invalid or the validator itself failed. A failing validator is the fault of the class.
+    throw toCallError(overflowToInvalid(error), facade, method.name)
+  }
+  if (valid instanceof Promise) {
+    valid = valid.catch((error: unknown) => {
+      throw overflowToInvalid(error)
+    })
+    // The arguments are awaited only later. The handler here prevents an unhandled rejection in the meantime.
+    valid.catch(() => undefined)
+  }
+  return () => valid
+}
+
+export function describeFacade(code: FacadeCode): FacadeDescription {
+  return {
+    revision: code.revision,
+    role: code.role,
+    className: code.className,
+    implementation: code.implementation.name,
+    methods: [...code.methods.values()].map(({ name, kind, disallowed, http }) => ({
+      name,
+      kind,
+      ...defined({ disallowed, http })
+    }))
+  }
+}
+
+/** Returns the JSON Schemas of all methods by name, for the OpenAPI document. */
+function methodSchemas({ methods }: FacadeCode): Record<string, MethodSchemas> {
+  return Object.fromEntries([...methods].map(([name, method]) => [name, schemasOf(method)]))
+}
+
+function schemasOf({ input, output }: FacadeMethod): MethodSchemas {
+  const result = describe(output, 'output')
+  const { parts } = input as { readonly parts?: RouteParts }
+  if (parts === undefined) return { result, body: { type: 'array', ...describe(input, 'input') } }
+  const [body, query] = [parts.body, parts.query].map(part => part && describe(part['~standard'], 'input'))
+  return { result, ...defined({ body, query }) }
+}
+
+function describe(validator: StandardSchemaV1.Props, side: 'input' | 'output'): JsonSchema {
+  try {
+    const schema = (validator as Partial<StandardJSONSchemaV1.Props>).jsonSchema?.[side]({ target: 'draft-2020-12' })
+    return JSON.parse(JSON.stringify(schema ?? {})) as JsonSchema
+  } catch {
+    // Libraries throw if JSON Schema cannot express a type, such as a date. The empty schema allows every value.
+    return {}
+  }
+}

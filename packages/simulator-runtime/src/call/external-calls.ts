@@ -1,0 +1,171 @@
+import { AsyncLocalStorage } from 'node:async_hooks'
+import type { Contract } from '../contract/contract.js'
+import type { Outbox } from '../outbox/outbox.js'
+import { StagedSends } from '../outbox/send.js'
+import type { CommandAccess } from '../state/request-access.js'
+import type { Facade, FacadeMethod } from '../code/facade.js'
+import { outOfContract, RequestOver } from '../code/failures.js'
+import {
+  assertMayCall,
+  callPeer,
+  mayNotSend,
+  stubOfPeer,
+  toSend,
+  type PeerCall,
+  type PeerCallInit,
+  type ScopeKind
+} from './peer-calls.js'
+
+export interface ExternalCallsInit extends PeerCallInit {
+  readonly kind: ScopeKind
+  readonly access: unknown
+  /** Queues the calls that are sent to other peers after the commit. Present only for a command. */
+  readonly outbox?: Outbox
+  /** Runs the steps of a flow, which is a multi-step method. Present only for a flow. */
+  readonly steps?: FlowSteps
+}
+
+export interface FlowSteps {
+  /** Records that the flow has begun, so that it never starts again. Call this before the first step that can have an effect. */
+  begin(): Promise<void>
+  /** Runs a query or command of the same object as a separate request. @throws CallError */
+  run(facade: Facade, method: FacadeMethod, args: readonly unknown[]): Promise<unknown>
+  /**
+   * Returns the code that currently serves a version, which may have changed since the flow began. @throws CallError if the version is no
+   * longer served
+   */
+  self(facade: Facade): Facade
+}
+
+/**
+ * Handles everything that a request does outside of its own object: calls to other peers, calls that are sent after the commit, and the
+ * steps of a flow.
+ */
+export class ExternalCalls {
+  readonly #init: ExternalCallsInit
+  #controller: AbortController | undefined
+  /** Runs the listeners of `ctx.signal` in the request's async context, so that the host can attribute their work to the request. */
+  #inRequest: (<T>(work: () => T) => T) | undefined
+  #abortReason: string | undefined
+  /** Aborts calls to other peers. It is separate from `ctx.signal`, which aborts earlier to warn that the host is about to stop. */
+  #calls: AbortController | undefined
+  #waiting = 0
+  #stopReason: string | undefined
+  #sends: StagedSends | undefined
+  #full: unknown
+  #over: string | undefined
+
+  constructor(init: ExternalCallsInit) {
+    this.#init = init
+  }
+
+  get signal(): AbortSignal {
+    if (this.#controller === undefined) {
+      this.#controller = new AbortController()
+      this.#inRequest = AsyncLocalStorage.snapshot()
+      if (this.#abortReason !== undefined) this.#controller.abort(new RequestOver(this.#abortReason))
+    }
+    return this.#controller.signal
+  }
+
+  get isAborted(): boolean {
+    return this.#abortReason !== undefined
+  }
+
+  get sends(): StagedSends | undefined {
+    return this.#sends
+  }
+
+  /** Returns whether this error means that the outbox is full. The author's code is not to blame for such an error. */
+  isFull(error: unknown): boolean {
+    return error !== undefined && error === this.#full
+  }
+
+  /**
+   * Aborts `ctx.signal` to warn that the host is about to stop (§9). A flow is warned immediately, a query only once it waits for another
+   * peer.
+   */
+  notifyStop(why: string): void {
+    this.#stopReason = why
+    if (this.#waiting > 0 || this.#init.kind === 'flow') this.#abort(why)
+  }
+
+  end(why: string): void {
+    this.#over ??= why
+    this.#abort(why)
+    this.#calls?.abort(new RequestOver(why))
+  }
+
+  peerStub(facade: Facade, peer: string, contract: Contract): object {
+    return stubOfPeer(contract, ['query', 'command', 'flow'], (name, method, args) =>
+      this.#callPeer({ facade, peer, contract, name, method, args })
+    )
+  }
+
+  sendStub(facade: Facade, peer: string, contract: Contract): object {
+    return stubOfPeer(contract, ['command'], (name, method, args) => {
+      this.#send({ facade, peer, contract, name, method, args })
+    })
+  }
+
+  selfStub(facade: Facade): object {
+    const { kind, steps } = this.#init
+    if (steps === undefined) {
+      const instead = 'call this.method(…) instead'
+      throw outOfContract(facade, 'ctx.self', `a ${kind} used it, but it is for flows: ${instead}`)
+    }
+    const stub: Record<string, (...args: unknown[]) => Promise<unknown>> = {}
+    for (const [name, method] of facade.methods) {
+      if (method.kind === 'flow') continue
+      stub[name] = async (...args) => this.step(steps, steps.self(facade), method, args)
+    }
+    return stub
+  }
+
+  async step(steps: FlowSteps, facade: Facade, method: FacadeMethod, args: readonly unknown[]): Promise<unknown> {
+    this.#assertNotOver()
+    if (method.kind !== 'query') await steps.begin()
+    this.#assertNotOver()
+    return steps.run(facade, method, args)
+  }
+
+  async #callPeer(call: PeerCall): Promise<unknown> {
+    this.#assertNotOver()
+    assertMayCall(this.#init.kind, call)
+    this.#waiting++
+    if (this.#stopReason !== undefined) this.#abort(this.#stopReason)
+    try {
+      if (call.method.kind !== 'query') await this.#init.steps?.begin()
+      this.#assertNotOver()
+      this.#calls ??= new AbortController()
+      return await callPeer(call, this.#init, this.#calls.signal)
+    } finally {
+      this.#waiting--
+    }
+  }
+
+  #send(call: PeerCall): void {
+    this.#assertNotOver()
+    const { kind, outbox, access, request } = this.#init
+    if (kind !== 'command' || outbox === undefined) throw mayNotSend(kind, call.facade)
+    const send = toSend(call, request)
+    this.#sends ??= new StagedSends()
+    try {
+      outbox.assertRoom(send.peer, this.#sends.bytes + send.args.byteLength, this.#sends.count(send.peer))
+    } catch (error) {
+      this.#full = error
+      throw error
+    }
+    this.#sends.stage(access as CommandAccess, call.facade.prefix, send)
+  }
+
+  #abort(why: string): void {
+    if (this.#abortReason !== undefined) return
+    this.#abortReason = why
+    this.#inRequest?.(() => this.#controller?.abort(new RequestOver(why)))
+  }
+
+  #assertNotOver(): void {
+    if (this.#over !== undefined) throw new RequestOver(this.#over)
+  }
+}

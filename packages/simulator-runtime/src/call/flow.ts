@@ -1,0 +1,245 @@
+import { CallError, isRetryable } from '@instar/core'
+import { decodeValue, encodeValue } from '../codec/codec.js'
+import type { CallRequest } from '../host-types.js'
+import type { Commands } from './command.js'
+import { argumentsOf, currentFacade, withdrawn, withoutInterceptor } from './dispatch.js'
+import { nameOf, type Facade, type FacadeMethod } from '../code/facade.js'
+import { busy, deadlineExceeded, disallowed, upgrading, toCallError } from '../code/failures.js'
+import { deduplicateRequest, type Requests, type Serving, type RequestInit } from './requests.js'
+import type { Queries } from './query.js'
+import type { FlowSteps } from './external-calls.js'
+import { FlowAccess } from '../state/request-access.js'
+import { Layer } from '../state/layer.js'
+import { encodeAnswer, validAnswer } from '../code/validate.js'
+import { Scope } from './scope.js'
+import type { Outcome } from '../sessions/session-records.js'
+import type { Turn } from '../sessions/sessions.js'
+
+/** Runs all flows of a host. A flow is a method with several steps. Each step runs like a call from another program. */
+export class Flows {
+  readonly #requests: Requests
+  readonly #own: { readonly commands: Commands; readonly queries: Queries }
+  readonly #underWay = new Set<Flow>()
+  /** Counts the flows since the start of the host, except those that were refused immediately. */
+  begun = 0
+  repeats = 0
+
+  constructor(requests: Requests, own: { readonly commands: Commands; readonly queries: Queries }) {
+    this.#requests = requests
+    this.#own = own
+  }
+
+  get running(): number {
+    return this.#underWay.size
+  }
+
+  /** @throws CallError */
+  async run(serving: Serving, facade: Facade, method: FacadeMethod, request: CallRequest): Promise<Uint8Array> {
+    const { limits, deadlines } = this.#requests
+    const remainingMs = this.#requests.remainingMs(request)
+    if (method.disallowed !== undefined) throw disallowed(facade, method.name, method.disallowed)
+    const args = argumentsOf(facade, method, request)
+    const once = deduplicateRequest(serving.sessions, deadlines, method, request, remainingMs)
+    if (once instanceof Promise) {
+      this.repeats++
+      return once
+    }
+    if (this.#underWay.size >= limits.flowsMax || serving.store.broken) {
+      once?.drop()
+      throw serving.store.broken
+        ? upgrading('the state cannot be written; flows wait for a new host')
+        : busy(`${limits.flowsMax} flows are under way`)
+    }
+    this.begun++
+    const ended = new AbortController()
+    const scope = this.#requests.scope(request, remainingMs)
+    const steps = this.#steps(serving, request, scope.remainingMs, ended.signal)
+    const flow = new Flow({ serving, facade, method, args, turn: once, scope, steps })
+    this.#underWay.add(flow)
+    const abandon = (): void => {
+      // Abort the flow only if it has no session. A flow with a session keeps running, because the caller can still fetch its answer by
+      // retrying.
+      if (once === undefined) flow.cut(executed => deadlineExceeded('the caller stopped waiting', executed))
+    }
+    const deadline = deadlines.add(remainingMs, () => {
+      flow.cut(executed => deadlineExceeded(`${nameOf(facade)} did not answer ${method.name} in time`, executed))
+    })
+    request.signal.addEventListener('abort', abandon)
+    if (request.signal.aborted) abandon()
+    try {
+      return await flow.answer
+    } finally {
+      this.#underWay.delete(flow)
+      ended.abort()
+      deadline.cancel()
+      request.signal.removeEventListener('abort', abandon)
+    }
+  }
+
+  notifyStop(why: string): void {
+    for (const each of this.#underWay) each.notifyStop(why)
+  }
+
+  cut(error: (executed: 'no' | 'unknown') => CallError): number {
+    return [...this.#underWay].filter(each => each.cut(error)).length
+  }
+
+  async settled(): Promise<void> {
+    await Promise.allSettled([...this.#underWay].map(each => each.answer))
+  }
+
+  #steps(
+    serving: Serving,
+    flow: CallRequest,
+    remainingMs: () => number,
+    signal: AbortSignal
+  ): Omit<FlowSteps, 'begin'> {
+    const { commands, queries } = this.#own
+    const { version, caller, hops = 0, trail = '' } = flow
+    return {
+      self: facade => {
+        const { chain } = serving.simulations
+        const found = chain.facades.get(facade.revision)
+        if (found === undefined) throw withdrawn(chain, facade)
+        return found
+      },
+      run: async (given, method, args) => {
+        const facade = currentFacade(serving.simulations.chain, given) ?? given
+        const step = {
+          revision: facade.revision,
+          version,
+          method: method.name,
+          args: encodeValue(args),
+          seq: 0,
+          doneBelow: 0,
+          remainingMs: remainingMs(),
+          caller,
+          hops,
+          trail,
+          signal
+        }
+        const kind = method.kind === 'query' ? queries : commands
+        return decodeValue(await kind.run(serving, facade, facade.methods.get(method.name) ?? method, step))
+      }
+    }
+  }
+}
+
+export interface FlowInit extends RequestInit {
+  readonly turn: Turn | undefined
+  readonly steps: Omit<FlowSteps, 'begin'>
+}
+
+/**
+ * One flow, which is a method with several steps. Each step is a separate request. Between steps, the flow can wait for other peers without
+ * blocking other calls (§9).
+ *
+ * A flow in a session is never rerun, because its steps are not atomic as a whole. The host syncs a "begun" record to the disk before the
+ * first step that may have an effect, because effects at other peers outlast a power loss here. If a retry finds this record but no
+ * result, the retry fails with an unknown outcome (§12).
+ */
+class Flow {
+  readonly #settle = Promise.withResolvers<Uint8Array>()
+  readonly answer = this.#settle.promise
+  readonly #init: FlowInit
+  readonly #scope: Scope
+  #begun: Promise<void> | undefined
+  #over = false
+
+  constructor(init: FlowInit) {
+    this.#init = init
+    this.answer.catch(() => undefined)
+    init.turn?.answeredBy(this.answer)
+    const steps = { ...init.steps, begin: () => (this.#begun ??= this.#begin()) }
+    this.#scope = new Scope(init.scope, { kind: 'flow', access: new FlowAccess(), steps })
+    void this.#run()
+  }
+
+  /** Ends the flow with an error. The effects of its finished steps remain. Returns false if the flow has already ended. */
+  cut(error: (executed: 'no' | 'unknown') => CallError): boolean {
+    if (this.#over) return false
+    this.#end()
+    this.#init.turn?.drop()
+    this.#settle.reject(error(this.#executed))
+    return true
+  }
+
+  notifyStop(why: string): void {
+    this.#scope.externalCalls.notifyStop(why)
+  }
+
+  get #executed(): 'no' | 'unknown' {
+    return this.#begun === undefined ? 'no' : 'unknown'
+  }
+
+  async #run(): Promise<void> {
+    const { args, facade, method } = this.#init
+    try {
+      const valid = args()
+      const value = await this.#scope.execute(facade, method, valid instanceof Promise ? await valid : valid)
+      this.#answer(encodeAnswer(facade, method, await validAnswer(facade, method, value)))
+    } catch (thrown) {
+      const error = toCallError(thrown, withoutInterceptor(facade), method.name)
+      if (this.#scope.isAborted && !this.#over) {
+        this.cut(executed => upgrading(`${error.detail.message}; this host stops`, executed))
+      } else if (isRetryable(error.code) && this.#begun === undefined) {
+        this.cut(() => error)
+      } else {
+        this.#answer(this.#begun === undefined ? error : inTheMiddle(error))
+      }
+    }
+  }
+
+  #answer(outcome: Outcome): void {
+    if (this.#over) return
+    this.#end()
+    const { turn, serving } = this.#init
+    const settle = (): void => {
+      if (outcome instanceof CallError) this.#settle.reject(outcome)
+      else this.#settle.resolve(outcome)
+    }
+    if (turn === undefined) {
+      settle()
+      return
+    }
+    const layer = new Layer()
+    turn.keep(outcome, layer)
+    serving.store.commit(
+      layer,
+      () => {
+        turn.committed()
+        settle()
+      },
+      () => {
+        turn.drop()
+        this.#settle.reject(
+          upgrading('the state could not be written, so the outcome of the flow is unknown', 'unknown')
+        )
+      }
+    )
+  }
+
+  async #begin(): Promise<void> {
+    const { turn, serving } = this.#init
+    if (turn === undefined) return
+    const layer = new Layer()
+    turn.begin(layer)
+    if (!(await serving.store.tryCommitDurably(layer)))
+      throw upgrading('the state cannot be written, so the flow cannot begin')
+  }
+
+  #end(): void {
+    this.#over = true
+    this.#scope.end('the request has been answered')
+  }
+}
+
+/**
+ * Adjusts the error of a flow that failed after some steps had run. Makes the error non-retryable, because a retry would repeat those
+ * steps, and sets `executed` to `unknown`.
+ */
+function inTheMiddle({ code, detail }: CallError): CallError {
+  if (!isRetryable(code)) return new CallError(code, { ...detail, executed: 'unknown' })
+  const reason = `a step failed with ${code} after other steps had run: ${detail.message}`
+  return new CallError('Failed', { message: reason, reason, executed: 'unknown' })
+}

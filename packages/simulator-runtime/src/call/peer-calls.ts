@@ -1,0 +1,135 @@
+import { CallError, extendTrail } from '@instar/core'
+import { decodeValue, encodeValue } from '../codec/codec.js'
+import type { Contract, Method, MethodKind } from '../contract/contract.js'
+import type { HostRuntimeInit, CallRequest, OutgoingCall } from '../host-types.js'
+import type { Send } from '../outbox/send.js'
+import { messageBytesMax, validate } from '../code/validate.js'
+import { nameOf, type Facade } from '../code/facade.js'
+import { outOfContract } from '../code/failures.js'
+
+/**
+ * The kind of code that is running. A `shadow` mirrors a command of another version. A `view` is a read-only query that a shadow makes to
+ * that other version.
+ */
+export type ScopeKind = MethodKind | 'shadow' | 'view'
+
+/** A call from this peer to another peer. It is made at the version of the code that makes it (R2). */
+export interface PeerCall {
+  readonly facade: Facade
+  readonly peer: string
+  readonly contract: Contract
+  readonly name: string
+  readonly method: Method
+  readonly args: readonly unknown[]
+}
+
+/** Creates an object with one function for each method of the given kinds. */
+export function stubOfPeer(
+  contract: Contract,
+  kinds: readonly MethodKind[],
+  run: (name: string, method: Method, args: readonly unknown[]) => unknown
+): object {
+  const stub: Record<string, (...args: unknown[]) => unknown> = {}
+  for (const [name, method] of Object.entries(contract.methods)) {
+    if (kinds.includes(method.kind)) stub[name] = (...args) => run(name, method, args)
+  }
+  return stub
+}
+
+/**
+ * Checks that a request is allowed to call another peer (§9). A flow can call all methods, and a query can call queries. A command cannot
+ * call other peers. @throws CallError
+ */
+export function assertMayCall(kind: ScopeKind, { facade, peer, contract, name, method }: PeerCall): void {
+  if (kind === 'flow') return
+  const what = `${contract.name}.${name} of peer ${peer}`
+  if (kind !== 'query') {
+    throw new CallError('OutgoingCallInCommand', {
+      message: `a ${kind} of ${facade.className} called ${what}. A command must not wait for another peer. To send a command after this one has committed, use ctx.after(peer, contract).${name}(…). To get the answer, make the method a flow`
+    })
+  }
+  if (method.kind === 'query') return
+  throw outOfContract(facade, name, `a query called the ${method.kind} ${what}: make the method that calls it a flow`)
+}
+
+/** What a request needs in order to call other peers. */
+export interface PeerCallInit extends Pick<HostRuntimeInit, 'outgoing'> {
+  readonly request: ChainedRequest
+  readonly remainingMs: () => number
+}
+
+/** @throws CallError */
+export async function callPeer(call: PeerCall, init: PeerCallInit, signal: AbortSignal): Promise<unknown> {
+  const { facade, peer, contract, name, method, args } = call
+  const bytes = await init
+    .outgoing({
+      peer,
+      className: contract.name,
+      version: facade.version,
+      method: name,
+      args: encodeValue(args),
+      kind: method.kind,
+      remainingMs: init.remainingMs(),
+      ...onward(init.request, facade.className),
+      signal
+    })
+    .catch((error: unknown) => {
+      throw peerCallFailed(error, call)
+    })
+  return validate(method.output['~standard'], decodeValue(bytes), flaw =>
+    outOfContract(facade, name, `peer ${peer} returned an invalid answer to ${contract.name}.${name}: ${flaw}`)
+  )
+}
+
+/** Prepares a call that is sent after the commit. @throws CallError OutOfContract if the arguments are too large, or if a synchronous validator refuses them */
+export function toSend({ facade, peer, contract, name, method, args }: PeerCall, request: ChainedRequest): Send {
+  if (!/^[\x21-\x7e]{1,128}$/.test(peer)) throw outOfContract(facade, name, 'ctx.after was not given the id of a peer')
+  const valid = validate(method.input['~standard'], args, flaw =>
+    outOfContract(facade, name, `it sent ${contract.name}.${name} with invalid arguments: ${flaw}`)
+  )
+  // Do not wait for an asynchronous validator, because the receiver checks the arguments too.
+  if (valid instanceof Promise) valid.catch(() => undefined)
+  const bytes = encodeValue(args)
+  if (bytes.byteLength > messageBytesMax)
+    throw outOfContract(
+      facade,
+      name,
+      `it sent ${bytes.byteLength} bytes, but a call can carry at most ${messageBytesMax}`
+    )
+  // Reset the hop count, because the caller controls it. A count just below the limit would let the command succeed, but make the receiver
+  // refuse the command's outgoing call.
+  const chain = onward({ ...request, hops: 0, trail: '' }, facade.className)
+  const called = { className: contract.name, version: facade.version, contractId: facade.contractIds?.[contract.name] }
+  return { peer, ...called, method: name, args: bytes, ...chain }
+}
+
+/** Returns the error for using `ctx.after` outside a command. */
+export function mayNotSend(kind: ScopeKind, facade: Facade): CallError {
+  const why =
+    kind === 'shadow'
+      ? 'a shadow cannot send calls (R14); the command that it follows has sent them already'
+      : kind === 'flow'
+        ? 'a flow has no commit to wait for: use ctx.peer(…), or send the call in a command of this object'
+        : 'a query cannot change anything: make the method a command'
+  return new CallError('OutOfContract', { message: `${nameOf(facade)} used ctx.after: ${why}` })
+}
+
+/**
+ * Converts the error of a call to another peer into an error of the current call. If `Unreachable` were passed on unchanged, the caller
+ * would think that this peer is unreachable.
+ */
+function peerCallFailed(error: unknown, { facade, peer, contract, name }: PeerCall): unknown {
+  // Pass on `TooManyHops` unchanged. Otherwise every peer in a call loop would add its own text to the message.
+  if (!(error instanceof CallError) || error.code === 'TooManyHops') return error
+  const { executed, message } = error.detail
+  const reason = `${contract.name}.${name} of peer ${peer} failed with ${error.code}: ${message}`
+  return new CallError('Failed', { message: `${facade.className}: ${reason}`, reason, executed })
+}
+
+export type ChainedRequest = Pick<CallRequest, 'className' | 'revision' | 'method' | 'hops' | 'trail' | 'http'>
+
+/** Returns the hop count and the trail of methods to attach to an outgoing call. The hop count stops call loops between peers. */
+function onward(request: ChainedRequest, className: string): Pick<OutgoingCall, 'hops' | 'trail'> {
+  const { method, hops = 0, trail = '' } = request
+  return { hops: hops + 1, trail: extendTrail(trail, `${request.className ?? className}.${method}`) }
+}

@@ -1,0 +1,350 @@
+import type { HttpRoute } from '../contract/route-url.js'
+import type { Configs } from '../code/configs.js'
+import { dataFolderOf } from '../directory/directories.js'
+import { stagePrefixOf, type StagedSends } from '../outbox/send.js'
+import type { ProgramClient } from './program-client.js'
+import type { Access } from '../state/access.js'
+import type { FlowAccess, CommandAccess, QueryAccess, ShadowAccess, ViewAccess } from '../state/request-access.js'
+import { StagedTimers } from '../timers/staged-timers.js'
+import { FacadeContext, type RequestScope, type Moment } from './context.js'
+import type { Deadlines } from '../deadlines.js'
+import { withoutInterceptor } from './dispatch.js'
+import { validAnswer, validate } from '../code/validate.js'
+import type { Facade, FacadeCode, FacadeMethod, ShadowCode } from '../code/facade.js'
+import { disallowed, isContractual, outOfContract, RequestOver } from '../code/failures.js'
+import { ExternalCalls, type ExternalCallsInit } from './external-calls.js'
+import { runShadows, isolated } from './shadows.js'
+import { failureOf, AttemptFailed, type SimulationFailure } from '../code/simulations.js'
+
+export interface ScopeInit extends ExternalCallsInit {
+  readonly access: RequestAccess
+  readonly caller: string
+  readonly moment: Moment
+  readonly configs: Configs
+  readonly program: ProgramClient
+  readonly stateDirectory: string
+  readonly deadlines: Deadlines
+  readonly simulationMsMax: number
+}
+
+/**
+ * The options that differ between a request's main scope and its child scopes. They are passed separately from the shared options, to avoid
+ * an object merge on every call.
+ */
+type ScopeRole = Pick<ScopeInit, 'kind' | 'access' | 'outbox' | 'steps'>
+
+type RequestAccess = QueryAccess | CommandAccess | ShadowAccess | ViewAccess | FlowAccess
+
+/** The shortest time limit that a simulation object can get. If the caller's deadline is even shorter, the call ends without an effect. */
+const simulationMsMin = 100
+
+/**
+ * A running request, with its time, its random numbers and its access to the state. It creates one instance of the author's class for each
+ * version that takes part (§9).
+ */
+export class Scope implements RequestScope {
+  readonly access: Access & RequestAccess
+  readonly failures: SimulationFailure[] = []
+  readonly #init: Omit<ScopeInit, keyof ScopeRole>
+  readonly #role: ScopeRole
+  /** The instances of the author's classes, one for each version that takes part in the request. */
+  readonly #instances: object[] = []
+  /**
+   * The running command of each version. If a simulation object calls several commands of its delegate at once, they run one after the
+   * other.
+   */
+  readonly #busy: Array<Promise<unknown> | undefined> = []
+  /** Errors that the object has thrown. An interceptor is not blamed for rethrowing one of these errors. */
+  #thrown: WeakSet<object> | undefined
+  #random: (() => number) | undefined
+  #externalCalls: ExternalCalls | undefined
+  #timers: StagedTimers | undefined
+  #touchedFiles = false
+  #over: string | undefined
+
+  constructor(init: Omit<ScopeInit, keyof ScopeRole>, role: ScopeRole) {
+    this.access = role.access
+    this.#role = role
+    this.#init = init
+  }
+
+  get caller(): string {
+    return this.#init.caller
+  }
+
+  get now(): number {
+    return this.#init.moment.now
+  }
+
+  random(): number {
+    this.#random ??= this.#init.moment.sequence()
+    return this.#random()
+  }
+
+  get signal(): AbortSignal {
+    return this.externalCalls.signal
+  }
+
+  /** Created on first use, because most requests call no other peer. */
+  get externalCalls(): ExternalCalls {
+    if (this.#externalCalls === undefined) {
+      this.#externalCalls = new ExternalCalls({ ...this.#init, ...this.#role })
+      if (this.#over !== undefined) this.#externalCalls.end(this.#over)
+    }
+    return this.#externalCalls
+  }
+
+  get isAborted(): boolean {
+    return this.#externalCalls?.isAborted ?? false
+  }
+
+  get sends(): StagedSends | undefined {
+    return this.#externalCalls?.sends
+  }
+
+  /** The changes of timers that this request has made. */
+  get timers(): StagedTimers | undefined {
+    return this.#timers
+  }
+
+  timersFor(facade: Facade): StagedTimers {
+    const { kind } = this.#role
+    if (kind !== 'command')
+      throw outOfContract(facade, 'timers', `a ${kind} cannot set or clear a timer: do this in a command`)
+    return (this.#timers ??= new StagedTimers(this.access as CommandAccess, this.now, this.caller))
+  }
+
+  /** Returns whether this error came from a full outbox. If so, the caller can retry the request. */
+  isFull(error: unknown): boolean {
+    return this.#externalCalls?.isFull(error) ?? false
+  }
+
+  /** True if a command may have changed files. Such changes cannot be rolled back (§8). */
+  get touchedFiles(): boolean {
+    return this.#touchedFiles
+  }
+
+  config(facade: Facade): unknown {
+    return this.#init.configs.of(facade)
+  }
+
+  callProgram(route: HttpRoute, argument: unknown): Promise<unknown> {
+    return this.#init.program.call(route, argument, { http: this.#init.request.http, signal: this.signal })
+  }
+
+  directory(facade: Facade): string {
+    this.#assertNotOver()
+    if (facade.directory === undefined)
+      throw outOfContract(facade, 'ctx.directory', 'its class has managed state: use ctx.state')
+    if (this.#role.kind === 'flow')
+      throw outOfContract(
+        facade,
+        'ctx.directory',
+        'a flow cannot use it: read and change the state by ctx.self(contract).method(…)'
+      )
+    return dataFolderOf(this.#init.stateDirectory)
+  }
+
+  /** True if the author's method has returned, but an operation that it started is still running. */
+  get underWay(): boolean {
+    return this.access.underWay > 0
+  }
+
+  /**
+   * Ends the request. Any later use of its `ctx` throws.
+   *
+   * @param options `keepAccess` leaves the state access open, so that the request can be rerun
+   */
+  end(why: string, options: { readonly keepAccess?: boolean } = {}): void {
+    if (this.#over !== undefined) return
+    this.#over = why
+    if (options.keepAccess !== true) this.access.revoke(() => new RequestOver(why))
+    this.#externalCalls?.end(why)
+  }
+
+  /** Creates a child scope in which a shadow method or its read-only queries run. The caller must end the scope. */
+  lend(kind: 'shadow' | 'view', access: ShadowAccess | ViewAccess): Scope {
+    return new Scope(this.#init, { ...this.#role, kind, access })
+  }
+
+  /** Records that a simulation object has failed. If this request takes effect, the host stops serving that object's version. */
+  addFailure(failure: SimulationFailure): void {
+    const { caller, request } = this.#init
+    this.failures.push({ ...failure, by: { caller, revision: request.revision, method: request.method } })
+  }
+
+  hasFailed(facade: FacadeCode): boolean {
+    return this.failures.some(each => each.facade === facade)
+  }
+
+  /**
+   * Applies a simulation object's time limit to a promise. The limit is half of the caller's remaining time, so that the caller still gets
+   * an answer (P2). The limit has a lower bound, so that a very short deadline cannot make simulation objects fail.
+   *
+   * A past simulation object always gets the full limit, because its failure retires the old version forever. A short deadline fails only
+   * the call.
+   */
+  inTime<T>(promise: Promise<T>, { role }: FacadeCode): Promise<T> {
+    const { deadlines, simulationMsMax, remainingMs } = this.#init
+    const shareMs = role === 'past' ? Infinity : Math.max(simulationMsMin, remainingMs() / 2)
+    const allowedMs = Math.min(simulationMsMax, shareMs)
+    return deadlines.limitFairly(promise, allowedMs, () => new Error(`it took longer than ${Math.round(allowedMs)} ms`))
+  }
+
+  /**
+   * Runs a method with validated arguments and returns its result, which may be a promise. After a command, shadow methods mirror it in the
+   * states of other versions.
+   *
+   * @param beforeShadows called with the command's result before the shadow methods run. If it throws, they are skipped.
+   */
+  execute(
+    facade: Facade,
+    method: FacadeMethod,
+    args: readonly unknown[],
+    maker?: Facade,
+    beforeShadows?: (result: unknown) => Promise<void>
+  ): unknown {
+    const isShadowed = method.kind === 'command' && facade.shadowedBy.some(each => each.facade !== maker)
+    return isShadowed ? this.#withShadows(facade, method, args, maker, beforeShadows) : this.#run(facade, method, args)
+  }
+
+  async #withShadows(
+    facade: Facade,
+    method: FacadeMethod,
+    args: readonly unknown[],
+    maker: Facade | undefined,
+    beforeShadows: ((result: unknown) => Promise<void>) | undefined
+  ): Promise<unknown> {
+    const mark = (this.access as CommandAccess).mark()
+    const asGiven = isolated(args)
+    const result = await this.#run(facade, method, args)
+    if (beforeShadows !== undefined) await beforeShadows(result)
+    else await validAnswer(facade, method, result)
+    await runShadows(this, { facade, method, args: asGiven, result, mark }, maker)
+    return result
+  }
+
+  #run(given: Facade, method: FacadeMethod, args: readonly unknown[]): unknown {
+    // Flows bypass the interceptor. If an interceptor fails, the call is rerun, which is unsafe for a half-finished flow (P2).
+    const facade = method.kind === 'flow' ? withoutInterceptor(given) : given
+    if (facade !== given) return facade.methods.get(method.name)?.run.apply(this.instance(facade), args as unknown[])
+    if (facade.interceptorRevision !== undefined) return this.#runInterceptor(facade, method, args)
+    if (facade.directory !== undefined && method.kind === 'command') this.#touchedFiles = true
+    return method.run.apply(this.instance(facade), args as unknown[])
+  }
+
+  /**
+   * Lets an interceptor handle a call for the object. If the interceptor fails, it is taken out of service, and the object handles the call
+   * itself (§7).
+   */
+  async #runInterceptor(facade: Facade, method: FacadeMethod, args: readonly unknown[]): Promise<unknown> {
+    try {
+      const result = await this.inTime(
+        Promise.resolve(method.run.apply(this.instance(facade), isolated([...args]))),
+        facade
+      )
+      await validate(method.output, result, flaw => new TypeError(`its answer is invalid: ${flaw}`))
+      if (method.kind === 'command') this.#timers?.assertComplete(facade)
+      return result
+    } catch (error) {
+      if (
+        isContractual(error) ||
+        this.isFull(error) ||
+        (typeof error === 'object' && error !== null && this.#thrown?.has(error) === true)
+      ) {
+        throw error
+      }
+      const failure = failureOf(facade, method.name, error, true)
+      this.addFailure(failure)
+      throw new AttemptFailed(failure)
+    }
+  }
+
+  /**
+   * Runs a call from a simulation object to the next version toward the object. Shadow methods also use this to read the state of another
+   * version.
+   */
+  callDelegate(
+    maker: Facade | undefined,
+    delegate: Facade,
+    method: FacadeMethod,
+    args: readonly unknown[]
+  ): Promise<unknown> {
+    try {
+      this.#assertNotOver()
+      if (method.disallowed !== undefined) throw disallowed(delegate, method.name, method.disallowed)
+      const { kind, steps } = this.#role
+      if (method.kind !== 'query' && kind !== 'flow' && method.kind !== kind) {
+        throw outOfContract(delegate, method.name, `a ${kind} called this ${method.kind} of its delegate`)
+      }
+      if (steps !== undefined && method.kind !== 'flow') return this.externalCalls.step(steps, delegate, method, args)
+      const valid = validate<readonly unknown[]>(method.input, args, flaw =>
+        outOfContract(delegate, method.name, `its simulation object called it with invalid arguments: ${flaw}`)
+      )
+      if (method.kind === 'command') return this.#remembered(maker, this.#nestedCommand(maker, delegate, method, valid))
+      const answer =
+        valid instanceof Promise
+          ? valid.then(args => this.execute(delegate, method, args))
+          : this.execute(delegate, method, valid)
+      // Return the promise without awaiting it. An `await` would add latency at every version that the call passes through.
+      return this.#remembered(maker, answer instanceof Promise ? answer : Promise.resolve(answer))
+    } catch (error) {
+      // oxlint-disable-next-line typescript/prefer-promise-reject-errors -- whatever it threw is passed on
+      return this.#remembered(maker, Promise.reject(error))
+    }
+  }
+
+  #remembered(maker: Facade | undefined, answer: Promise<unknown>): Promise<unknown> {
+    if (maker?.model !== 'interceptor') return answer
+    const thrown = (this.#thrown ??= new WeakSet())
+    return answer.catch((error: unknown) => {
+      if (typeof error === 'object' && error !== null) thrown.add(error)
+      throw error
+    })
+  }
+
+  #assertNotOver(): void {
+    if (this.#over !== undefined) throw new RequestOver(this.#over)
+  }
+
+  /**
+   * Runs a command that a simulation object calls on the next version toward the object. If the command fails, all its writes are rolled
+   * back, even if the simulation object catches the error (R12).
+   */
+  async #nestedCommand(
+    maker: Facade | undefined,
+    delegate: Facade,
+    method: FacadeMethod,
+    valid: readonly unknown[] | Promise<readonly unknown[]>
+  ): Promise<unknown> {
+    const access = this.access as CommandAccess
+    access.begin()
+    const previous = this.#busy[delegate.id]
+    const { promise, resolve } = Promise.withResolvers<undefined>()
+    this.#busy[delegate.id] = promise
+    let mark: number | undefined
+    try {
+      if (previous !== undefined) await previous
+      const args = valid instanceof Promise ? await valid : valid
+      mark = access.mark()
+      return await this.execute(delegate, method, args, maker)
+    } catch (error) {
+      // Undo the failed command's writes, but keep those that the calling simulation object made in the meantime.
+      const kept = maker?.ownAndOuterPrefixes ?? []
+      if (mark !== undefined) access.rollBack(mark, [...kept, ...kept.map(stagePrefixOf)])
+      throw error
+    } finally {
+      access.end()
+      if (this.#busy[delegate.id] === promise) this.#busy[delegate.id] = undefined
+      resolve(undefined)
+    }
+  }
+
+  instance(facade: Facade, code: ShadowCode | Facade = facade): object {
+    const known = this.#instances[facade.id]
+    if (known !== undefined) return known
+    const made = Object.freeze(new code.implementation(new FacadeContext(this, facade)))
+    this.#instances[facade.id] = made
+    return made
+  }
+}

@@ -1,0 +1,191 @@
+import { type CommandAccess, ShadowAccess, ViewAccess } from '../state/request-access.js'
+import type { DelegateCalls, Facade, FacadeMethod, Listener, ShadowCode } from '../code/facade.js'
+import { failureOf, AttemptFailed, missingEquivalent, type SimulationFailure } from '../code/simulations.js'
+import { validate } from '../code/validate.js'
+
+/**
+ * A command for shadow methods to mirror, with its arguments and result. It is either a command that really ran, or a call that the
+ * previous shadow method returned to describe its change.
+ */
+export interface ExecutedCall {
+  readonly facade: Facade
+  readonly method: FacadeMethod
+  readonly args: readonly unknown[]
+  readonly result: unknown
+  /** The position in the request's write log just before the call. */
+  readonly mark: number
+}
+
+export interface ShadowScope extends DelegateCalls {
+  readonly access: unknown
+  /** True if the author's method has returned, but an operation that it started is still running. */
+  readonly underWay: boolean
+  hasFailed(facade: Facade): boolean
+  addFailure(failure: SimulationFailure): void
+  lend(kind: 'shadow' | 'view', access: ShadowAccess | ViewAccess): ShadowScope
+  /** @param code the class to create an instance of. Default: the class of the given version. */
+  instance(facade: Facade, code?: ShadowCode): object
+  inTime<T>(answer: Promise<T>, blamed: Listener['blamed']): Promise<T>
+  end(why: string): void
+}
+
+/**
+ * Runs the shadows, which are methods that mirror a command in the states of other versions (§7).
+ *
+ * The versions next to the command's version run their shadows first. A version is skipped if it made the call itself. Each shadow returns
+ * equivalent calls at its own version. Those calls are the input for the next version's shadows, and so on.
+ *
+ * If a shadow fails, the command still succeeds. The host only stops serving the shadow's simulation object and those that depend on it
+ * (P2). Twin upgrades have one exception: if the command ran at a simulation object and mirroring it toward the object fails, the whole
+ * call is undone (§8).
+ */
+export async function runShadows(scope: ShadowScope, call: ExecutedCall, maker: Facade | undefined): Promise<void> {
+  for (const listener of call.facade.shadowedBy) {
+    const { facade, blamed } = listener
+    if (facade === maker || scope.hasFailed(blamed)) continue
+    const answer = await shadow(scope, listener, call)
+    if (answer === undefined) continue
+    const next = facade.shadowedBy.filter(each => each.facade !== call.facade)
+    if (answer === 'opaque') {
+      for (const each of next) {
+        if (!scope.hasFailed(each.blamed))
+          withdraw(scope, each, missingEquivalent(each.blamed, facade, call.method.name))
+      }
+      continue
+    }
+    if (next.length === 0) continue
+    for (const equivalent of answer) await runShadows(scope, { ...equivalent, facade, mark: call.mark }, call.facade)
+  }
+}
+
+function withdraw(scope: ShadowScope, { facade, blamed }: Listener, failure: SimulationFailure): void {
+  const isMissed = facade !== blamed
+  scope.addFailure(isMissed ? { ...failure, again: true } : failure)
+  if (isMissed) throw new AttemptFailed(failure)
+}
+
+const over = 'the shadow has ended'
+
+type Answer = 'opaque' | readonly Equivalent[]
+
+/** Runs one shadow method, which mirrors a command in another version. Returns `undefined` if it fails. */
+async function shadow(scope: ShadowScope, listener: Listener, call: ExecutedCall): Promise<Answer | undefined> {
+  const { facade, blamed } = listener
+  const name = `$${call.method.name}`
+  const run = listener.shadows.get(call.method.name)
+  const own = scope.lend('shadow', new ShadowAccess(scope.access as CommandAccess))
+  const command = new ShadowedCommand(scope, call)
+  let failure: SimulationFailure
+  try {
+    if (run === undefined) throw new TypeError('the shadow is missing')
+    const given = run.call(own.instance(facade, listener), command)
+    const answer = await readAnswer(facade, given instanceof Promise ? await scope.inTime(given, blamed) : given)
+    if (own.underWay || command.underWay) {
+      throw new TypeError('it returned while an operation that it had started was still running')
+    }
+    return answer
+  } catch (error) {
+    failure = failureOf(blamed, name, error)
+  } finally {
+    own.end(over)
+    command.end()
+  }
+  withdraw(scope, listener, failure)
+  return undefined
+}
+
+/** The argument of a shadow method: the command to mirror, and the state before and after that command. */
+class ShadowedCommand {
+  readonly args: readonly unknown[]
+  readonly result: unknown
+  readonly #scope: ShadowScope
+  readonly #call: ExecutedCall
+  #before: ShadowScope | undefined
+  #after: ShadowScope | undefined
+  #ended = false
+
+  constructor(scope: ShadowScope, call: ExecutedCall) {
+    this.args = isolated(call.args)
+    this.result = isolated(call.result)
+    this.#scope = scope
+    this.#call = call
+  }
+
+  get before(): object {
+    this.#before ??= this.#view(this.#call.mark)
+    return this.#call.facade.viewFor(this.#before)
+  }
+
+  get after(): object {
+    this.#after ??= this.#view()
+    return this.#call.facade.viewFor(this.#after)
+  }
+
+  get underWay(): boolean {
+    return this.#before?.underWay === true || this.#after?.underWay === true
+  }
+
+  end(): void {
+    this.#ended = true
+    this.#before?.end(over)
+    this.#after?.end(over)
+  }
+
+  #view(mark?: number): ShadowScope {
+    const made = this.#scope.lend('view', new ViewAccess(this.#scope.access as CommandAccess, mark))
+    if (this.#ended) made.end(over)
+    return made
+  }
+}
+
+/**
+ * Validates the calls that a shadow method returns, even if no other version uses them yet. A mistake in them would otherwise stay hidden
+ * until a third version exists.
+ */
+function readAnswer(facade: Facade, given: unknown): Answer | Promise<Answer> {
+  if (given === 'opaque') return given
+  if (!Array.isArray(given)) throw new TypeError('it returned neither a list of calls nor opaque')
+  const calls = given.map(each => readCall(facade, each as Written))
+  return calls.some(each => each instanceof Promise)
+    ? Promise.all(calls.map(each => Promise.resolve(each)))
+    : (calls as Equivalent[])
+}
+
+type Equivalent = Pick<ExecutedCall, 'method' | 'args' | 'result'>
+type Written = { readonly method?: unknown; readonly args?: unknown; readonly result?: unknown } | null | undefined
+
+function readCall(facade: Facade, written: Written): Equivalent | Promise<Equivalent> {
+  const name = String(written?.method)
+  const method = facade.methods.get(name)
+  if (method?.kind !== 'command') throw new TypeError(`${name} is not a command of its version`)
+  const invalid = (part: string) => (flaw: string) => new TypeError(`${part} of the equivalent ${name}: ${flaw}`)
+  const args = validate<readonly unknown[]>(method.input, written?.args, invalid('the arguments'))
+  // The other check may fail before this one is awaited. The handler here prevents an unhandled rejection in that case.
+  if (args instanceof Promise) args.catch(() => undefined)
+  const checked = validate(method.output, written?.result, invalid('the result'))
+  const result = written?.result
+  if (!(args instanceof Promise) && !(checked instanceof Promise)) return { method, args, result }
+  const call = Promise.all([Promise.resolve(args), Promise.resolve(checked)]).then(([valid]) => ({
+    method,
+    args: valid,
+    result
+  }))
+  call.catch(() => undefined)
+  return call
+}
+
+/** Copies a value for a shadow method, so that the method cannot change the original (P2). */
+export function isolated<T>(value: T): T {
+  return copy(value) as T
+}
+
+function copy(value: unknown): unknown {
+  if (typeof value !== 'object' || value === null) return value
+  if (Array.isArray(value)) return value.map(copy)
+  if (value instanceof Date) return new Date(value)
+  if (value instanceof Uint8Array) return value.slice()
+  const prototype: unknown = Object.getPrototypeOf(value)
+  // Do not copy instances of other classes, which a validator may have created. Only the author knows how to copy them.
+  if (prototype !== Object.prototype && prototype !== null) return value
+  return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, copy(each)]))
+}

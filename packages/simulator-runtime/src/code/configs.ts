@@ -1,0 +1,93 @@
+import { InstarError } from '@instar/core'
+import type { StandardSchemaV1 } from '@standard-schema/spec'
+import type { ConfigValues } from '../definition/config.js'
+import type { FacadeCode } from './facade.js'
+import { outOfContract } from './failures.js'
+import type { LoadedCode } from './load-code.js'
+
+type ConfiguredCode = Pick<FacadeCode, 'className' | 'version' | 'config'>
+
+/** Turns the operator's values into `ctx.config` for the code of each version. Each validator runs once. */
+export class Configs {
+  readonly #values: ConfigValues
+  readonly #results = new Map<StandardSchemaV1, StandardSchemaV1.Result<unknown>>()
+
+  constructor(values: ConfigValues = {}) {
+    this.#values = values
+  }
+
+  /** Returns `ctx.config`. @throws CallError OutOfContract if the code has no validator, or if its validator refuses the values */
+  of(code: FacadeCode): unknown {
+    if (code.config === undefined)
+      throw outOfContract(code, 'ctx.config', 'its class has no validator: add the option `config` to defineClass')
+    const result = this.#validate(code.config)
+    if (result.issues !== undefined) throw outOfContract(code, 'ctx.config', this.#describe(result.issues))
+    return result.value
+  }
+
+  /** Describes the configuration values that are missing or invalid for this code. Returns `undefined` if the configuration is valid. */
+  flawFor({ className, version, config }: ConfiguredCode): string | undefined {
+    const issues = config && this.#validate(config).issues
+    return issues && `${this.#describe(issues)} for ${className} version ${version}`
+  }
+
+  /** Like {@link flawFor}, for all code of a host. */
+  flawIn({ object, past, future, old }: LoadedCode): string | undefined {
+    return [object, ...past, ...future, old].map(each => each && this.flawFor(each)).find(flaw => flaw !== undefined)
+  }
+
+  /** Lists the configuration keys that no validator reads. A Standard Schema does not expose its keys, so a proxy records the reads. */
+  unreadBy({ object, past, future, old }: LoadedCode): readonly string[] {
+    const unread = new Set(Object.keys(this.#values))
+    const get = (values: ConfigValues, name: string): string | undefined => {
+      unread.delete(name)
+      return values[name]
+    }
+    for (const code of [object, ...past, ...future, old]) {
+      if (code?.config === undefined) continue
+      const watched = new Proxy({ ...this.#values }, { get })
+      const result = runValidator(code.config, watched)
+      // The unused keys are unknown if validation failed. They are also unknown if the validator returned its input unchanged, because the
+      // class could then read any key later.
+      if (result.issues !== undefined || result.value === watched) return []
+    }
+    return [...unread]
+  }
+
+  /** @throws InstarError ConfigNeeded */
+  assertFits(code: LoadedCode): void {
+    const flaw = this.flawIn(code)
+    if (flaw !== undefined) throw new InstarError('ConfigNeeded', `${flaw}: use \`instar config set\`.`)
+  }
+
+  #validate(validator: StandardSchemaV1): StandardSchemaV1.Result<unknown> {
+    const result = this.#results.get(validator) ?? runValidator(validator, { ...this.#values })
+    this.#results.set(validator, result)
+    return result
+  }
+
+  /**
+   * Describes configuration problems. The description is announced to other peers, so it leaves out the validator's messages, which may
+   * quote a secret.
+   */
+  #describe(issues: readonly StandardSchemaV1.Issue[]): string {
+    const flaws = issues.map(({ path: [first] = [] }) => {
+      if (first === undefined) return 'the configuration is not valid'
+      const name = String(typeof first === 'object' ? first.key : first)
+      return `${name} is not ${Object.hasOwn(this.#values, name) ? 'valid' : 'set'}`
+    })
+    return [...new Set(flaws)].join(' and ')
+  }
+}
+
+function runValidator(validator: StandardSchemaV1, values: ConfigValues): StandardSchemaV1.Result<unknown> {
+  try {
+    const result = validator['~standard'].validate(values)
+    if (!(result instanceof Promise)) return result
+    // If code in a zod validator throws, the validator returns a rejected promise.
+    result.catch(() => undefined)
+  } catch {
+    // Drop the error, because it can quote a secret.
+  }
+  return { issues: [{ message: 'the validator has failed' }] }
+}

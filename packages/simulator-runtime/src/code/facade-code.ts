@@ -1,0 +1,203 @@
+import type { ClassDefinition } from '../definition/define-class.js'
+import type { UpgradeDefinition, SimulationDefinition } from '../definition/define-upgrade.js'
+import type { ReverseDefinition } from '../definition/reverse.js'
+import type { Mapping } from '../definition/twin.js'
+import type { HostPlan, ObjectPlan, SimulationPlan } from '@instar/core'
+import type { Contract } from '../contract/contract.js'
+import type { FacadeCode, FacadeMethod, ShadowMethod, ShadowCode } from './facade.js'
+import { programClass, requiring } from '../definition/define-program.js'
+
+// These functions read the parts of a bundle's default export. Each throws a TypeError if the part is missing.
+
+/** The default export of a bundle's module. */
+export type Definition = ClassDefinition | UpgradeDefinition
+
+/** Recognises a definition by its fields and not by `instanceof`, because each bundle contains its own copy of the authoring functions. */
+export function toDefinition(exported: unknown): Definition {
+  const definition = exported as { instar?: unknown; format?: unknown } | null | undefined
+  const instar = definition?.instar
+  if (instar !== 'class' && instar !== 'upgrade') {
+    throw new TypeError('its default export is neither a class (defineClass) nor an upgrade (defineUpgrade)')
+  }
+  if (definition?.format !== 1)
+    throw new TypeError(
+      `it uses format ${String(definition?.format)} of the authoring functions, but this release supports only format 1`
+    )
+  return exported as Definition
+}
+
+/** Returns the class itself, or the class to which the upgrade leads. */
+export function classOf(definition: Definition): ClassDefinition {
+  return definition.instar === 'class' ? definition : definition.to
+}
+
+/** Returns the upgrade, and refuses a plain class. */
+export function upgradeOf(definition: Definition): UpgradeDefinition {
+  if (definition.instar !== 'upgrade') throw new TypeError('it defines a class, but an upgrade is needed')
+  return definition
+}
+
+/** Returns the function that builds a twin's state. */
+export function mappingOf(definition: Definition): Mapping {
+  const { map, to } = upgradeOf(definition)
+  if (to.directory !== undefined)
+    throw new TypeError('the upgrade is a twin, but its new class keeps its state in files')
+  if (typeof map !== 'function') throw new TypeError('the upgrade is a twin without a mapping function')
+  return map
+}
+
+/** Returns the transform that converts a state back to the version before. */
+export function reverseOf(definition: Definition): ReverseDefinition {
+  const { reverse } = upgradeOf(definition)
+  if (typeof reverse?.transform === 'function' || typeof reverse?.entries?.entries === 'function') return reverse
+  throw new TypeError('the descriptor names a reverse transform, but the upgrade has none')
+}
+
+/** Returns the code of the plan's object. @throws TypeError if the class does not fit the plan or its contract */
+export function objectCode(definition: Definition, plan: HostPlan): FacadeCode {
+  const code = plannedClass(definition, plan.object)
+  if (code.contract.name !== plan.className) {
+    throw new TypeError(
+      `the class is called ${plan.className} in the descriptor, but ${code.contract.name} in the code`
+    )
+  }
+  const { revision, version, contractIds } = plan.object
+  const place = {
+    revision,
+    version,
+    contractIds,
+    role: 'object',
+    model: 'direct',
+    interceptorRevision: undefined
+  } as const
+  const facade = facadeCode(code.contract, { model: 'direct', disallow: {}, ...code }, place)
+  return { ...facade, directory: code.directory }
+}
+
+/** Returns the class of a module. A program's configuration comes from the plan, because a folder is released without a new module. */
+export function plannedClass(definition: Definition, { program }: ObjectPlan): ClassDefinition {
+  return program === undefined ? classOf(definition) : { ...classOf(definition), config: requiring(program.config) }
+}
+
+/** Gives a program without a contract the routes from which the next upgrade starts, so that its translator can call them. */
+export function withRoutesOf(next: Definition, object: FacadeCode): FacadeCode {
+  const { from } = upgradeOf(next)
+  const code = { model: 'direct', disallow: {}, implementation: programClass(from) } as const
+  const { methods, implementation } = facadeCode(from, code, object)
+  return { ...object, methods, implementation }
+}
+
+/** Returns the code of a simulation object. @throws TypeError if it does not fit the plan, its contract or its delegate */
+export function simulationCode(
+  definition: Definition,
+  { revision, model, contractIds, className }: SimulationPlan,
+  role: 'past' | 'future',
+  delegate: FacadeCode
+): FacadeCode {
+  const upgrade = upgradeOf(definition)
+  const { from, to, [role]: code } = upgrade
+  if (code === undefined) throw new TypeError(`the upgrade has no ${role} simulation object`)
+  const [serves, delegateContract] = role === 'past' ? [from, to.contract] : [to.contract, from]
+  if (code.model !== model)
+    throw new TypeError(`its model is ${model} in the descriptor, but ${code.model} in the code`)
+  assertServes(delegate, delegateContract)
+  const place = { revision, version: revision, contractIds, role, model, interceptorRevision: undefined }
+  const config = code.config ?? upgrade.to.config
+  const facade = { ...facadeCode(serves, code, place), config, className: className ?? serves.name }
+  if (model === 'direct') return facade
+  if (model === 'shadowed') return { ...facade, delegateShadows: shadowsOf(code, delegateContract) }
+  if (model === 'twin') {
+    const other = role === 'past' ? upgrade.future : upgrade.past
+    if (other?.model !== 'twin') throw new TypeError('only one of its two simulation objects is a twin')
+    return { ...facade, delegateShadows: shadowsOf(code, delegateContract), reverseShadows: shadowsOf(other, serves) }
+  }
+  if (code.instead === undefined) throw new TypeError('the interceptor has no `instead`')
+  const instead = facadeCode(
+    delegateContract,
+    { model, implementation: code.instead, disallow: {} },
+    {
+      ...place,
+      revision: delegate.revision,
+      version: delegate.version,
+      contractIds: delegate.contractIds,
+      interceptorRevision: revision
+    }
+  )
+  return { ...facade, instead: { ...instead, config } }
+}
+
+/**
+ * Collects a class's shadow methods (`$m`), which mirror the commands of the neighbouring version (§7). Each of those commands needs one.
+ */
+function shadowsOf(code: SimulationDefinition, delegate: Contract): ShadowCode {
+  const prototype = code.implementation.prototype as Record<string, unknown>
+  const shadows = new Map<string, ShadowMethod>()
+  for (const [name, { kind }] of Object.entries(delegate.methods)) {
+    const shadow = prototype[`$${name}`]
+    if (kind !== 'command') continue
+    if (typeof shadow !== 'function') throw new TypeError(`its class lacks the shadow $${name}`)
+    shadows.set(name, shadow as ShadowMethod)
+  }
+  return { implementation: code.implementation as unknown as ShadowCode['implementation'], shadows }
+}
+
+/** Checks that a simulation object's delegate has all methods that the simulation object was written against. */
+function assertServes(delegate: FacadeCode, contract: Contract): void {
+  for (const [name, method] of Object.entries(contract.methods)) {
+    const served = delegate.methods.get(name)
+    if (served === undefined) {
+      throw new TypeError(
+        `it was written for an adjacent version with the method ${name}, which ${delegate.className} version ${delegate.revision} does not have`
+      )
+    }
+    if (served.kind !== method.kind) {
+      throw new TypeError(
+        `it expects ${name} to be a ${method.kind}, but it is a ${served.kind} in ${delegate.className} version ${delegate.revision}`
+      )
+    }
+  }
+}
+
+function facadeCode(
+  contract: Contract,
+  code: SimulationDefinition,
+  place: Pick<FacadeCode, 'revision' | 'version' | 'contractIds' | 'role' | 'model' | 'interceptorRevision'>
+): FacadeCode {
+  if (typeof code.implementation !== 'function') throw new TypeError('its implementation is not a class')
+  const prototype = code.implementation.prototype as Record<string, unknown>
+  const methods = new Map<string, FacadeMethod>()
+  for (const [name, method] of Object.entries(contract.methods)) {
+    // Names with `$` are reserved for shadow methods and for built-in methods of the runtime.
+    if (name.startsWith('$'))
+      throw new TypeError(
+        `the contract ${contract.name} has the method ${name}, but method names must not begin with $`
+      )
+    const run = prototype[name]
+    const disallowed = code.disallow[name]
+    if (typeof run !== 'function' && disallowed === undefined) {
+      throw new TypeError(`its class lacks the method ${name} of the contract ${contract.name} (R6)`)
+    }
+    methods.set(name, {
+      name,
+      kind: method.kind,
+      input: method.input['~standard'],
+      output: method.output['~standard'],
+      http: method.http,
+      disallowed,
+      run: run as FacadeMethod['run']
+    })
+  }
+  return {
+    ...place,
+    className: contract.name,
+    implementation: code.implementation as unknown as FacadeCode['implementation'],
+    methods,
+    delegateShadows: undefined,
+    reverseShadows: undefined,
+    instead: undefined,
+    initialize: code.initialize,
+    readEntry: code.readEntry,
+    config: code.config,
+    directory: undefined
+  }
+}

@@ -1,0 +1,112 @@
+import { defined, CallError, messageOf, isHttpAnswer, type HttpAnswer } from '@instar/core'
+import { nameOf, type FacadeCode } from './facade.js'
+import { HttpFailed } from '../definition/call-refusal.js'
+
+/** Thrown when the author's code uses `ctx` or a part of it after the request has ended. */
+export class RequestOver extends Error {
+  override readonly name = 'RequestOver'
+}
+
+/**
+ * Converts an error from the author's code into a CallError. An error that the contract does not allow becomes `OutOfContract`. The
+ * version's health check counts `OutOfContract` as a failure, but does not count refusals (§15). Error classes are recognised by their
+ * fields rather than by `instanceof`, because each bundle has its own copy of these classes.
+ */
+export function toCallError(thrown: unknown, facade: FacadeCode, method: string): CallError {
+  if (isCallError(thrown)) return thrown
+  const kind = fieldOf(thrown, 'instar')
+  const reason = reasonOf(thrown)
+  if (kind === 'disallowed') return disallowed(facade, method, reason)
+  if (kind === 'failed')
+    return new CallError('Failed', {
+      message: `${nameOf(facade)}, ${method}: ${reason}`,
+      reason,
+      ...defined({ http: httpAnswerOf(thrown) })
+    })
+  return new CallError('OutOfContract', { message: `${nameOf(facade)} threw in ${method}: ${messageOf(thrown)}` })
+}
+
+export function disallowed(facade: FacadeCode, method: string, reason: string): CallError {
+  return new CallError('Disallowed', {
+    message: `${nameOf(facade)} disallows this call of ${method}: ${reason}`,
+    reason
+  })
+}
+
+export function outOfContract(facade: FacadeCode, method: string, what: string): CallError {
+  return new CallError('OutOfContract', { message: `${nameOf(facade)}, ${method}: ${what}` })
+}
+
+export function upgrading(message: string, executed: 'no' | 'unknown' = 'no'): CallError {
+  return new CallError('Upgrading', { message, executed, retryAfterMs: 100 })
+}
+
+export function deadlineExceeded(message: string, executed: 'no' | 'unknown'): CallError {
+  return new CallError('DeadlineExceeded', { message, executed })
+}
+
+/** Returns the error for a call that was refused because this peer is overloaded. A retry may succeed soon. */
+export function busy(message: string): CallError {
+  return new CallError('Busy', { message, retryAfterMs: 50 })
+}
+
+export function isContractual(thrown: unknown): boolean {
+  return fieldOf(thrown, 'instar') === 'failed'
+}
+
+/** Returns whether an error counts as a failure in the version's health check. */
+export function isFault(error: CallError): boolean {
+  return error.code === 'OutOfContract' || error.code === 'OutgoingCallInCommand'
+}
+
+function reasonOf(thrown: unknown): string {
+  const reason = fieldOf(thrown, 'reason')
+  return typeof reason === 'string' ? reason.slice(0, 500) : messageOf(thrown)
+}
+
+/** Reads a field of a value that the author's code has thrown. Even reading the field can throw. */
+function fieldOf(thrown: unknown, field: string): unknown {
+  if (typeof thrown !== 'object' || thrown === null) return undefined
+  try {
+    return (thrown as Record<string, unknown>)[field]
+  } catch {
+    return undefined
+  }
+}
+
+/** Returns whether a thrown value is a CallError. Inspecting a value from the author's code can itself throw; the result is then false. */
+export function isCallError(thrown: unknown): thrown is CallError {
+  try {
+    return thrown instanceof CallError
+  } catch {
+    return false
+  }
+}
+
+/** The size limit for an HTTP response carried inside a `CallError`. The whole error, including its message, must fit into 16 KiB. */
+const answerBytesMax = 8 * 1024
+const headersMax = 20
+
+/**
+ * Extracts the HTTP response from an `HttpFailed`. If the response is too large, drops its body and, if needed, its headers. Never throws.
+ */
+function httpAnswerOf(thrown: unknown): HttpAnswer | undefined {
+  try {
+    if (!(thrown instanceof HttpFailed)) return undefined
+    const { status, body = '' } = thrown
+    const isText = typeof body === 'string'
+    const named = { 'content-type': isText ? 'text/plain; charset=utf-8' : 'application/json', ...thrown.headers }
+    const headers = Object.entries<string | readonly string[] | undefined>(named)
+      .flatMap(([name, values]) => [values ?? []].flat().flatMap(value => [name, value]))
+      .slice(0, 2 * headersMax)
+    const answer = [
+      { status, headers, body: isText ? body : JSON.stringify(body) },
+      { status, headers },
+      { status, headers: [] }
+    ].find(each => Buffer.byteLength(JSON.stringify(each)) <= answerBytesMax)
+    return isHttpAnswer(answer) ? answer : undefined
+  } catch {
+    // The thrown error cannot be read or serialized as JSON. Omit the HTTP response; the caller still gets `Failed` with the reason.
+    return undefined
+  }
+}

@@ -1,0 +1,243 @@
+import { canExtendChain, InstarError, messageOf, type CodeRef, type HostPlan, type UpgradeStep } from '@instar/core'
+import type { Initialize, ReadEntry } from '../definition/define-class.js'
+import type { Transform, Verify } from '../definition/define-upgrade.js'
+import type { EntriesTransform } from '../definition/entries.js'
+import type { ReverseDefinition } from '../definition/reverse.js'
+import type { Mapping } from '../definition/twin.js'
+import type { FacadeCode } from './facade.js'
+import {
+  mappingOf,
+  reverseOf,
+  toDefinition,
+  upgradeOf,
+  type Definition,
+  objectCode,
+  plannedClass,
+  simulationCode,
+  withRoutesOf
+} from './facade-code.js'
+import { machineFaultIn } from '../state/database.js'
+
+/** The validated code for all versions that a host serves, and for the upgrade steps that the host runs at startup. */
+export interface LoadedCode {
+  readonly object: FacadeCode
+  /** Simulation objects for older versions. The one that is nearest to the object comes first. */
+  readonly past: readonly FacadeCode[]
+  readonly future: readonly FacadeCode[]
+  /** The upgrade steps, keyed by the version that they lead to. */
+  readonly steps: ReadonlyMap<number, StepCode>
+  /**
+   * For twin upgrades, the functions that build the new version's state from the previous version's. The key is the new contract version.
+   */
+  readonly mappings: ReadonlyMap<number, Mapping>
+  /** The functions that convert a state back to the version before, keyed by the version that they start from. */
+  readonly reverse: ReadonlyMap<number, ReverseCode>
+  /** The `readEntry` function of the old class. Present if a rollback would let the old class run on the current state (§8). */
+  readonly readByOld: ReadEntry | undefined
+  /** The old class, if the peer can roll back to it without data loss. Its configuration must stay valid until the trial ends. */
+  readonly old: Pick<FacadeCode, 'className' | 'version' | 'config'> | undefined
+}
+
+export type ReverseCode = Omit<ReverseDefinition, 'loses'>
+
+export interface StepCode {
+  readonly className: string
+  /** At most one of `transform`, `entries` and `map` is defined. If none is, the new class uses the old state unchanged. */
+  readonly transform: Transform | undefined
+  readonly entries: EntriesTransform | undefined
+  /** Builds the new class's state from the old state, entry by entry. Defined only for twin upgrades. */
+  readonly map: Mapping | undefined
+  /** Creates the initial state of the new class. Twin upgrades and entry-by-entry transforms need it. */
+  readonly initialize: Initialize | undefined
+  readonly initializePast: Initialize | undefined
+  readonly ownsFiles: boolean
+  readonly verify: Verify | undefined
+}
+
+/**
+ * Imports all code of a plan and checks that it is complete. If anything is missing, the upgrade fails before any call has to wait for it.
+ *
+ * @throws InstarError BundleLoadFailed, which names class, version and cause
+ */
+export async function loadCode(plan: HostPlan, load: (ref: CodeRef) => Promise<unknown>): Promise<LoadedCode> {
+  const read = <T>(ref: CodeRef, name: string, take: (definition: Definition) => T): Promise<T> =>
+    readModule(ref, name, take, load)
+
+  let object = await read(plan.object, `${plan.className} version ${plan.object.version}`, definition =>
+    objectCode(definition, plan)
+  )
+  const [next] = plan.future
+  if (plan.object.program !== undefined && object.methods.size === 0 && next !== undefined)
+    object = await read(next, `The upgrade to version ${next.revision}`, definition => withRoutesOf(definition, object))
+  const past: FacadeCode[] = []
+  for (const each of plan.past) {
+    const name = `The past simulation object of version ${each.revision}`
+    past.push(await read(each, name, definition => simulationCode(definition, each, 'past', past.at(-1) ?? object)))
+  }
+  const future: FacadeCode[] = []
+  const mappings = new Map<number, Mapping>()
+  for (const each of plan.future) {
+    const name = `The future simulation object of version ${each.revision}`
+    future.push(
+      await read(each, name, definition => simulationCode(definition, each, 'future', future.at(-1) ?? object))
+    )
+    if (each.model === 'twin') mappings.set(each.revision, await read(each, name, mappingOf))
+  }
+  // Import the old class now, because rolling back a twin upgrade reuses this process and needs the class to be loaded (§8).
+  let readByOld: ReadEntry | undefined
+  let old: LoadedCode['old']
+  if (plan.rollback?.by === 'exact' && plan.rollback.isRepaired !== true) {
+    const before = plan.rollback.object
+    const { contract, config, readEntry } = await read(before, `${plan.className} version ${before.version}`, each =>
+      plannedClass(each, before)
+    )
+    if (before.revision === plan.object.revision) readByOld = readEntry
+    old = { className: contract.name, version: before.version, config }
+  }
+  // Check now that the reverse transform exists, rather than failing during a rollback.
+  if (plan.rollback?.by === 'transform') {
+    await read(plan.object, `The rollback from version ${plan.object.version}`, reverseOf)
+  }
+  assertStands(past, [], plan)
+  assertStands(future, past, plan)
+  if (object.directory !== undefined) assertNoShadows([...past, ...future], plan)
+  const steps = new Map<number, StepCode>()
+  for (const step of plan.steps) steps.set(step.to, await loadStep(step, load).catch(failedAt(step.to)))
+  const reverse = new Map<number, ReverseCode>()
+  for (const step of plan.reverse ?? []) {
+    const code = await read(step, `The rollback from version ${step.from}`, reverseOf)
+    if (code.entries !== undefined && object.directory !== undefined)
+      throw new InstarError(
+        'BundleLoadFailed',
+        `The rollback from version ${step.from} of ${plan.className} works by entries, but the old class keeps its state in files.`
+      )
+    reverse.set(step.from, code)
+  }
+  return { object, past, future, steps, mappings, reverse, readByOld, old }
+}
+
+/** Loads the code of one upgrade step. @throws InstarError BundleLoadFailed */
+export function loadStep(step: UpgradeStep, load: (ref: CodeRef) => Promise<unknown>): Promise<StepCode> {
+  return readModule(step, `The upgrade to version ${step.to}`, definition => stepCode(definition, step), load)
+}
+
+async function readModule<T>(
+  ref: CodeRef,
+  name: string,
+  take: (definition: Definition) => T,
+  load: (ref: CodeRef) => Promise<unknown>
+): Promise<T> {
+  try {
+    return take(toDefinition(await load(ref)))
+  } catch (error) {
+    const fault = machineFaultIn(error)
+    const from = `from ${ref.entry} of bundle ${ref.bundle.slice(0, 12)}`
+    const options = { detail: { bundle: ref.bundle, entry: ref.entry }, cause: error }
+    throw fault === undefined
+      ? new InstarError('BundleLoadFailed', `${name} cannot be loaded ${from}: ${messageOf(error)}`, options)
+      : new InstarError('BundleUnavailable', `${name} cannot be read ${from} now: ${messageOf(fault)}`, options)
+  }
+}
+
+/**
+ * Checks that every simulation object can mirror the commands of its neighbours (§7). A failure here means that the peer built an invalid
+ * plan.
+ */
+function assertStands(side: readonly FacadeCode[], across: readonly FacadeCode[], plan: HostPlan): void {
+  const models = side.map(each => each.model)
+  const other = across.map(each => each.model)
+  for (const [i, { model, revision, role }] of side.entries()) {
+    if (canExtendChain(model, models.slice(0, i), other)) continue
+    throw new InstarError(
+      'BundleLoadFailed',
+      `The ${role} simulation object of version ${revision} of ${plan.className} (${model}) cannot have this place in the plan, because its shadows would not run.`
+    )
+  }
+}
+
+/**
+ * Refuses shadow methods (`$m`) if the object keeps its state in files (§8). Files and a simulation object's state cannot be updated in one
+ * atomic step.
+ */
+function assertNoShadows(simulations: readonly FacadeCode[], plan: HostPlan): void {
+  const shadowing = simulations.find(each => each.model === 'shadowed' || each.model === 'twin')
+  if (shadowing === undefined) return
+  throw new InstarError(
+    'BundleLoadFailed',
+    `The ${shadowing.role} simulation object of version ${shadowing.revision} of ${plan.className} (${shadowing.model}) cannot be used with a class that keeps its state in files. Use a direct one or an interceptor.`
+  )
+}
+
+function stepCode(definition: Definition, step: UpgradeStep): StepCode {
+  // This upgrade is a patch: the contract stays the same, and the new class uses the old state unchanged.
+  if (definition.instar === 'class' && step.transform === 'none' && step.fromRevision === step.toRevision)
+    return { ...carriedOver, className: definition.contract.name, ownsFiles: definition.directory !== undefined }
+  const { transform, entries, map, to, past, verify } = upgradeOf(definition)
+  const code: StepCode = {
+    ...carriedOver,
+    className: to.contract.name,
+    initialize: to.initialize,
+    initializePast: past?.initialize,
+    ownsFiles: to.directory !== undefined,
+    verify
+  }
+  switch (step.transform) {
+    case 'none': {
+      // A patch can reuse the module of an earlier upgrade. Its `verify` belongs to that upgrade's transform, which does not run now.
+      const isReused = (transform ?? entries ?? map) !== undefined
+      return isReused ? { ...code, verify: undefined } : code
+    }
+    case 'mapping':
+      return { ...code, map: mappingOf(definition) }
+    case 'whole':
+      if (typeof transform === 'function') return { ...code, transform }
+      throw new TypeError('the descriptor names a transform, but the upgrade has none')
+    case 'entries':
+      if (typeof entries?.entries !== 'function')
+        throw new TypeError('the descriptor names a transform by entries, but the upgrade has none')
+      if (code.ownsFiles)
+        throw new TypeError('the transform works by entries, but the new class keeps its state in files')
+      return { ...code, entries }
+  }
+}
+
+const carriedOver = {
+  transform: undefined,
+  entries: undefined,
+  map: undefined,
+  initialize: undefined,
+  initializePast: undefined,
+  verify: undefined
+}
+
+/** Rethrows an error with the version of the failed step, so that a multi-version upgrade can report that version. Pass it to `catch`. */
+export function failedAt(step: number): (error: unknown) => never {
+  return error => {
+    if (!(error instanceof InstarError)) throw error
+    throw new InstarError(error.code, error.message, { detail: { ...error.detail, step }, cause: error.cause ?? error })
+  }
+}
+
+/** Caches the imported bundle modules. After `load`, this process imports no further modules. */
+export class ModuleCache {
+  readonly #load: (ref: CodeRef) => Promise<unknown>
+  readonly #imported = new Map<string, Promise<unknown>>()
+
+  constructor(load: (ref: CodeRef) => Promise<unknown>) {
+    this.#load = load
+  }
+
+  readonly importOnce = (ref: CodeRef): Promise<unknown> => {
+    const found = this.#imported.get(keyOf(ref)) ?? this.#load(ref)
+    this.#imported.set(keyOf(ref), found)
+    return found
+  }
+
+  has(ref: CodeRef): boolean {
+    return this.#imported.has(keyOf(ref))
+  }
+}
+
+function keyOf({ bundle, entry }: CodeRef): string {
+  return `${bundle}/${entry}`
+}

@@ -1,0 +1,192 @@
+import { defined, type StateMeta, messageOf, type FailedCall } from '@instar/core'
+import type { SimulationFailed } from '../host-types.js'
+import type { LoadedCode } from './load-code.js'
+import { putMeta } from '../state/meta.js'
+import { markUnique } from '../state/set-aside.js'
+import { Layer } from '../state/layer.js'
+import type { Store } from '../state/store.js'
+import { chainOf, withDependents, type Chain } from './chain.js'
+import { isCallError } from './failures.js'
+import { nameOf, type Facade, type FacadeCode } from './facade.js'
+
+export interface SimulationsInit {
+  readonly code: LoadedCode
+  readonly className: string
+  readonly meta: StateMeta
+  /**
+   * True while the peer can still roll back its last upgrade. During this time, failures of new code must not harm callers of the old
+   * version (P2).
+   */
+  readonly onTrial: boolean
+  readonly onFailed: (failed: SimulationFailed) => void
+  readonly onChange: () => void
+}
+
+export type Served = Pick<SimulationsInit, 'code' | 'className' | 'meta' | 'onTrial'>
+
+/** The versions that remain after some simulation objects have failed. */
+export interface Without {
+  readonly meta: StateMeta
+  readonly chain: Chain
+  readonly failures: readonly SimulationFailure[]
+}
+
+/**
+ * Decides which versions this host serves. If a simulation object fails during a request, the host stops serving that object's version
+ * (§7). The request's batch also removes that object's state from the `meta` record, so that a restarted host cannot use the stale state.
+ */
+export class Simulations {
+  readonly #init: SimulationsInit
+  #served: Served
+  #meta: StateMeta
+  #chain: Chain
+
+  constructor(init: SimulationsInit) {
+    this.#init = init
+    this.#served = init
+    this.#meta = init.meta
+    this.#chain = chainOf(init.code, init.meta)
+    for (const [revision, { role, cause }] of this.#chain.withdrawn) this.#init.onFailed({ revision, role, cause })
+  }
+
+  get chain(): Chain {
+    return this.#chain
+  }
+
+  get meta(): StateMeta {
+    return this.#meta
+  }
+
+  get className(): string {
+    return this.#served.className
+  }
+
+  get code(): LoadedCode {
+    return this.#served.code
+  }
+
+  /** Changes which versions are served. Call this while no command runs, after `meta` has been stored. */
+  serve(served: Served): void {
+    this.#served = served
+    this.#meta = served.meta
+    this.#chain = chainOf(served.code, served.meta)
+    this.#init.onChange()
+  }
+
+  /**
+   * Starts to serve a version whose simulation object has finished building its state. Call this while no command runs, after `meta` has
+   * been stored.
+   */
+  complete(meta: StateMeta): void {
+    this.serve({ ...this.#served, meta })
+  }
+
+  /**
+   * Adds to a command's batch that newer versions, up to `revision`, now hold data of their own. Until a version gets such a command, its
+   * state can be built again from the object's state.
+   */
+  noteCommand(revision: number, layer: Layer): void {
+    if (revision <= this.#meta.revision) return
+    for (const [each, space] of Object.entries(this.#meta.spaces.future)) {
+      if (Number(each) > revision || this.#meta.unique?.[space] !== undefined) continue
+      this.#meta = markUnique(this.#meta, [space], Number(each))
+      putMeta(layer, { className: this.className, meta: this.#meta })
+    }
+  }
+
+  /** Stores a change of `meta` that does not affect the served versions. Call this while no command runs. */
+  async record(meta: StateMeta, store: Store): Promise<void> {
+    const layer = new Layer()
+    putMeta(layer, { className: this.className, meta })
+    await store.commitDurably(layer)
+    this.complete(meta)
+  }
+
+  /**
+   * Returns whether a failure forces the peer to roll back its upgrade (§7). It does if the old version's simulation object fails during
+   * the trial. The failed call then has no effect.
+   */
+  endsTrial(failure: SimulationFailure): boolean {
+    return this.#served.onTrial && failure.facade.role === 'past' && !failure.lacksEquivalent
+  }
+
+  without(failures: readonly SimulationFailure[]): Without {
+    const withdrawn = { past: { ...this.#meta.withdrawn?.past }, future: { ...this.#meta.withdrawn?.future } }
+    const spaces = { past: { ...this.#meta.spaces.past }, future: { ...this.#meta.spaces.future } }
+    for (const { facade, cause } of failures) {
+      if (facade.role === 'object') continue
+      for (const each of withDependents(this.#served.code, facade.role, revisionOf(facade))) {
+        if (!(each.revision in withdrawn[facade.role])) withdrawn[facade.role][each.revision] = cause
+        // oxlint-disable-next-line typescript/no-dynamic-delete -- a copy of a record by revision
+        delete spaces[facade.role][each.revision]
+      }
+    }
+    const meta = { ...this.#meta, withdrawn, spaces: { ...this.#meta.spaces, ...spaces } }
+    return { meta, chain: chainOf(this.#served.code, meta), failures }
+  }
+
+  /** Stops serving the versions that have failed, and adds the new `meta` to the batch. */
+  adopt(without: Without, layer: Layer): void {
+    const before = this.#chain
+    this.#meta = without.meta
+    this.#chain = without.chain
+    this.#init.onChange()
+    for (const [revision, facade] of before.facades) {
+      if (without.chain.facades.has(revision)) continue
+      for (const key of layer.entries.keys()) if (key.startsWith(facade.prefix)) layer.entries.delete(key)
+    }
+    putMeta(layer, { className: this.#served.className, meta: without.meta })
+  }
+
+  /** Reports failed simulation objects to the peer. Call this after their removal is stored, or at once if a rollback is needed. */
+  report(failures: readonly SimulationFailure[]): void {
+    for (const failure of failures) {
+      const { facade, cause } = failure
+      if (facade.role === 'object') continue
+      // Name no call if the host has stopped serving an old version, because that affects all calls of the version.
+      const by = facade.role === 'past' && !this.endsTrial(failure) ? undefined : failure.by
+      this.#init.onFailed({ revision: revisionOf(facade), role: facade.role, cause, ...defined({ by }) })
+    }
+  }
+}
+
+/** The reason why the host must stop using a simulation object (§7). */
+export interface SimulationFailure {
+  readonly facade: FacadeCode
+  readonly cause: string
+  /**
+   * True if this simulation object is not at fault. It could not mirror a command, because the neighbouring version's shadow method
+   * returned `opaque` instead of describing the change.
+   */
+  readonly lacksEquivalent: boolean
+  /** True if the request must run again without this simulation object. */
+  readonly again: boolean
+  readonly by?: FailedCall
+}
+
+/** Thrown when a simulation object has failed and the request must run again without it. */
+export class AttemptFailed extends Error {
+  override readonly name = 'AttemptFailed'
+
+  constructor(readonly failure: SimulationFailure) {
+    super(failure.cause)
+  }
+}
+
+export function failureOf(facade: FacadeCode, what: string, thrown: unknown, again = false): SimulationFailure {
+  const why = isCallError(thrown) ? thrown.detail.message : messageOf(thrown)
+  return { facade, cause: `${nameOf(facade)} failed in ${what}: ${why}`.slice(0, 500), lacksEquivalent: false, again }
+}
+
+export function missingEquivalent(facade: Facade, by: Facade, method: string): SimulationFailure {
+  const cause = `${nameOf(facade)} cannot follow ${method}: ${nameOf(by)} has no equivalent call for it`
+  return { facade, cause, lacksEquivalent: true, again: false }
+}
+
+/**
+ * Returns the contract version that the host must stop serving. For an interceptor, this is the version that it simulates, not the object's
+ * version.
+ */
+export function revisionOf(facade: FacadeCode): number {
+  return facade.interceptorRevision ?? facade.revision
+}

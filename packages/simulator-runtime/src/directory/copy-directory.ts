@@ -1,0 +1,308 @@
+// Copies a directory in rounds, so that its service can keep running until the last round. Each round copies only what has changed.
+//
+// A file counts as unchanged if its inode, size and change time (ctime) are the same. No process can set the change time. Three things can
+// still hide a write, and each has a defence:
+// - Linux updates the time only at the first write to a page of an `mmap`. So the copy flushes each file before reading it. The flush makes
+//   the next write a first write again.
+// - That works only on some file systems. On all others, each round compares the contents of all files.
+// - The time is coarse, and a long write sets it only at its start. So the next round compares the contents of a recently changed file.
+//
+// Paths are strings with one character per byte here, because file names need not be valid UTF-8.
+
+import { randomBytes } from 'node:crypto'
+import { lstatSync, readdirSync, readlinkSync, statSync, type Stats } from 'node:fs'
+import { chmod, constants, copyFile, lchown, mkdir, open, rename, rm, statfs, symlink, utimes } from 'node:fs/promises'
+import { dirname } from 'node:path'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { closing, errorCodeOf } from '@instar/core'
+import { isOfService, removeDirectory, syncOne } from './directories.js'
+
+export interface DirectoryCopyInit {
+  readonly from: string
+  /** An empty directory, or the result of the earlier copy that `marks` describes. */
+  readonly to: string
+  readonly signal: AbortSignal
+  /** Whether a service can change the files between the first and the last round. */
+  readonly isLive?: boolean
+  /** Whether each round syncs its result to the disk. */
+  readonly isDurable?: boolean
+  readonly marks?: Marks
+  /** Copies only this entry of `from`. */
+  readonly only?: Buffer
+  readonly followsLinks?: boolean
+  /** Runs after each part of the work of `catchUp`, and may pause it. */
+  readonly rest?: (tookMs: number) => Promise<void>
+}
+
+/** Describes each copied path as it was before it was read. The first letter is its kind: directory, file or link. */
+export type Marks = Map<string, string>
+
+interface Entry {
+  readonly path: string
+  readonly stats: Stats
+  readonly mark: string
+}
+
+/** The mark of a file whose contents the next round must compare. */
+const unsure = 'f'
+const recentMs = 10_000
+/** The magic numbers of ext4, XFS and Btrfs. */
+const tracksMappedWrites = new Set([0xef53, 0x58465342, 0x9123683e])
+const roundsMax = 5
+const briefMs = 100
+const filesAtOnce = 8
+const chunkBytes = 1024 * 1024
+const blockBytes = 64 * 1024
+
+/** Copies contents, modes, owners and the modification times of files. Sockets and pipes are left out, because they hold no data. */
+export class DirectoryCopy {
+  readonly marks: Marks
+  /** The size of the copy. It grows during the first round. */
+  readonly size = { files: 0, bytes: 0 }
+  readonly #init: DirectoryCopyInit
+  readonly #from: string
+  readonly #to: string
+  #isLast = false
+  #busyMs = 0
+  #restedAt = 0
+
+  constructor(init: DirectoryCopyInit) {
+    this.#init = init
+    this.marks = new Map(init.marks)
+    this.#from = Buffer.from(init.from).toString('latin1')
+    this.#to = Buffer.from(init.to).toString('latin1')
+  }
+
+  /** Copies while the service runs, until the rounds stop getting shorter. Returns the expected duration of `finish` in milliseconds. */
+  async catchUp(): Promise<number> {
+    let beforeMs = Infinity
+    for (let round = 1; ; round++) {
+      const tookMs = await this.#round()
+      if (this.#init.isLive !== true || round === roundsMax || tookMs < briefMs || tookMs > 0.7 * beforeMs)
+        return tookMs
+      beforeMs = tookMs
+    }
+  }
+
+  /** Runs the last round, and returns its duration in milliseconds. No process may change the files meanwhile. */
+  finish(): Promise<number> {
+    this.#isLast = true
+    return this.#round()
+  }
+
+  async #round(): Promise<number> {
+    this.#busyMs = 0
+    this.#restedAt = performance.now()
+    const found = await this.#scan()
+    const touched = new Set<string>()
+    for (const [path, mark] of [...this.marks].reverse()) {
+      if (found.get(path)?.mark[0] === mark[0]) continue
+      await rm(this.#target(path), { recursive: true, force: true })
+      this.marks.delete(path)
+      touched.add(dirname(path))
+    }
+    const entries = [...found.values()]
+    const changed = entries.filter(({ path, mark }) => mark === unsure || mark !== this.marks.get(path))
+    const update = async (entry: Entry): Promise<void> => {
+      // A small file is overwritten in place, so its directory does not change.
+      const isInPlace = this.marks.has(entry.path) && entry.stats.isFile() && entry.stats.size <= chunkBytes
+      if (!(await this.#update(entry))) return
+      if (!isInPlace) touched.add(dirname(entry.path))
+      if (!entry.stats.isSymbolicLink()) touched.add(entry.path)
+    }
+    // Directories come before their contents, and large files pause between their chunks.
+    const isAlone = ({ stats }: Entry): boolean => stats.isDirectory() || stats.size > chunkBytes
+    await this.#each(changed.filter(isAlone), 1, update)
+    await this.#each(
+      changed.filter(each => !isAlone(each)),
+      filesAtOnce,
+      update
+    )
+    for (const { path, stats } of this.#isLast ? entries : [])
+      if (stats.isDirectory() && (stats.mode & 0o700) !== 0o700) await chmod(this.#target(path), stats.mode & 0o7777)
+    const unsynced = [...touched].filter(path => path === '/' || this.marks.has(path))
+    if (this.#init.isDurable === true) await this.#each(unsynced, filesAtOnce, path => syncOne(this.#target(path)))
+    const files = entries.filter(({ stats }) => !stats.isDirectory())
+    this.size.files = files.length
+    this.size.bytes = files.reduce((sum, { stats }) => sum + stats.size, 0)
+    await this.#rest()
+    return this.#busyMs
+  }
+
+  /** Lists all entries, parents first. Synchronous calls are several times faster here, and callers wait for the last scan. */
+  async #scan(): Promise<Map<string, Entry>> {
+    const { from, only, followsLinks, isLive } = this.#init
+    const hasGoodTimes = isLive !== true || tracksMappedWrites.has((await statfs(from)).type)
+    const found = new Map<string, Entry>()
+    const names = only === undefined ? readdirSync(from, 'latin1').filter(isOfService) : [only.toString('latin1')]
+    const paths = names.map(name => `/${name}`)
+    for (const [i, path] of paths.entries()) {
+      if (i % 500 === 499) await this.#rest()
+      try {
+        const source = this.#source(path)
+        const stats = followsLinks === true ? statSync(source) : lstatSync(source)
+        const { ino, size, ctimeMs, mode, uid, gid } = stats
+        if (stats.isDirectory()) {
+          for (const name of readdirSync(source, 'latin1')) paths.push(`${path}/${name}`)
+          found.set(path, { path, stats, mark: `d${mode} ${uid} ${gid}` })
+        } else if (stats.isSymbolicLink()) found.set(path, { path, stats, mark: `l${readlinkSync(source, 'latin1')}` })
+        else if (stats.isFile()) {
+          const isRecent = isLive === true && Math.abs(Date.now() - ctimeMs) < recentMs
+          found.set(path, { path, stats, mark: hasGoodTimes && !isRecent ? `f${ino} ${size} ${ctimeMs}` : unsure })
+        }
+      } catch (error) {
+        this.#assertReplaced(error)
+      }
+    }
+    return found
+  }
+
+  /** Brings one entry of the copy up to date. Returns whether it has to be synced. */
+  async #update(entry: Entry): Promise<boolean> {
+    const { path, stats, mark } = entry
+    const target = this.#target(path)
+    const isNew = !this.marks.has(path)
+    let isWritten = true
+    try {
+      if (stats.isFile()) isWritten = await this.#copyFile(entry, isNew)
+      else if (stats.isSymbolicLink()) {
+        await rm(target, { force: true })
+        await symlink(toBytes(mark.slice(1)), target)
+      } else if (isNew) await mkdir(target, 0o700)
+    } catch (error) {
+      this.#assertReplaced(error)
+      await rm(target, { force: true })
+      this.marks.delete(path)
+      return false
+    }
+    await copyAttributes(stats, target)
+    this.marks.set(path, mark)
+    if (isNew && stats.isFile()) this.size.bytes += stats.size
+    return isWritten
+  }
+
+  async #copyFile({ path, stats, mark }: Entry, isNew: boolean): Promise<boolean> {
+    const [source, target] = [this.#source(path), this.#target(path)]
+    // Flush the file if a later round relies on its mark.
+    if (this.#init.isLive === true && !this.#isLast && mark !== unsure) await syncOne(source)
+    if (isNew && stats.size <= chunkBytes) {
+      await copyFile(source, target, constants.COPYFILE_FICLONE)
+      return true
+    }
+    if (!isNew && (lstatSync(target).mode & 0o200) === 0) await chmod(target, 0o600)
+    if (stats.size > chunkBytes && (await isCloned(source, target))) return true
+    return (await this.#writeDifferences(source, target, stats.size)) || isNew
+  }
+
+  /** Writes only the blocks that differ. That leaves little to sync for a large database, and keeps the holes of a sparse file. */
+  async #writeDifferences(source: Buffer, target: Buffer, size: number): Promise<boolean> {
+    const length = Math.min(size, chunkBytes)
+    const [wanted, present] = [Buffer.allocUnsafe(length), Buffer.allocUnsafe(length)]
+    return closing(await open(source, 'r'), async from =>
+      closing(await open(target, constants.O_RDWR | constants.O_CREAT, 0o600), async to => {
+        let isWritten = lstatSync(target).size !== size
+        if (isWritten) await to.truncate(size)
+        for (let at = 0; at < size;) {
+          if (at > 0) await this.#rest()
+          const reads = await Promise.all([from.read(wanted, 0, length, at), to.read(present, 0, length, at)])
+          const count = Math.min(...reads.map(each => each.bytesRead))
+          if (count === 0) break
+          for (let start = 0; start < count;) {
+            const end = Math.min(count, start + blockBytes)
+            const isSame = wanted.compare(present, start, end, start, end) === 0
+            isWritten ||= !isSame
+            start = isSame ? end : start + (await to.write(wanted, start, end - start, at + start)).bytesWritten
+          }
+          at += count
+        }
+        return isWritten
+      })
+    )
+  }
+
+  /** Rethrows an error, unless the running service has just deleted or replaced the entry. The next round notices that change. */
+  #assertReplaced(error: unknown): void {
+    if (this.#isLast || !['ENOENT', 'ENOTDIR', 'EISDIR', 'EINVAL'].includes(errorCodeOf(error))) throw error
+  }
+
+  async #each<T>(items: readonly T[], atOnce: number, work: (item: T) => Promise<void>): Promise<void> {
+    for (let at = 0; at < items.length; at += atOnce) {
+      const running = items.slice(at, at + atOnce).map(work)
+      // Let all writes end before an error is thrown, because the caller then deletes the copy.
+      await Promise.allSettled(running)
+      await Promise.all(running)
+      await this.#rest()
+    }
+  }
+
+  async #rest(): Promise<void> {
+    const { rest, signal } = this.#init
+    const tookMs = performance.now() - this.#restedAt
+    this.#busyMs += tookMs
+    await (this.#isLast || rest === undefined ? nextTurn() : rest(tookMs))
+    signal.throwIfAborted()
+    this.#restedAt = performance.now()
+  }
+
+  #source(path: string): Buffer {
+    return toBytes(this.#from + path)
+  }
+
+  #target(path: string): Buffer {
+    return toBytes(this.#to + path)
+  }
+}
+
+async function copyAttributes(wanted: Stats, target: Buffer): Promise<void> {
+  const { uid, gid, mode, mtimeMs } = lstatSync(target)
+  const hasOtherOwner = uid !== wanted.uid || gid !== wanted.gid
+  if (hasOtherOwner)
+    await lchown(target, wanted.uid, wanted.gid).catch((error: unknown) => {
+      // Only root can give files away. The service runs as this process's user, so it can use the copy anyway.
+      if (!['EPERM', 'EINVAL'].includes(errorCodeOf(error))) throw error
+    })
+  if (wanted.isSymbolicLink()) return
+  // A directory stays writable until the last round has filled it.
+  if (hasOtherOwner || mode !== wanted.mode) await chmod(target, (wanted.mode & 0o7777) | (wanted.isFile() ? 0 : 0o700))
+  if (wanted.isFile() && Math.abs(mtimeMs - wanted.mtimeMs) > 0.002)
+    await utimes(target, wanted.atimeMs / 1000, wanted.mtimeMs / 1000)
+}
+
+/** Clones a file if the file system has reflinks. A failed clone deletes its target, so the clone gets another name first. */
+async function isCloned(source: Buffer, target: Buffer): Promise<boolean> {
+  const clone = toBytes(`${dirname(target.toString('latin1'))}/.clone${randomBytes(8).toString('hex')}`)
+  try {
+    await copyFile(source, clone, constants.COPYFILE_FICLONE_FORCE)
+  } catch {
+    // Most file systems cannot clone files. Any other problem shows when the file is read.
+    return false
+  }
+  await rename(clone, target)
+  return true
+}
+
+/**
+ * Gives a transform a temporary copy of the directory that it reads, so that the original stays unchanged (R13). Write-protecting the
+ * original would not work: SQLite in WAL mode, LevelDB and many other stores write files even when they only read.
+ */
+export async function withCopyOf(
+  path: string | undefined,
+  signal: AbortSignal,
+  work: (copy: string | undefined) => Promise<void>
+): Promise<void> {
+  if (path === undefined) return work(undefined)
+  // Use a name that no state has. If the process crashes, the next start then deletes the copy as an unused directory.
+  const copy = `${path}.copy${randomBytes(4).toString('hex')}`
+  await mkdir(copy, { mode: 0o700 })
+  try {
+    // A sandboxed process is not allowed to create symbolic links, so it copies their targets.
+    await new DirectoryCopy({ from: path, to: copy, signal, followsLinks: 'permission' in process }).finish()
+    await work(copy)
+  } finally {
+    await removeDirectory(copy)
+  }
+}
+
+function toBytes(path: string): Buffer {
+  return Buffer.from(path, 'latin1')
+}

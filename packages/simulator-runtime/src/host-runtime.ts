@@ -1,0 +1,418 @@
+import {
+  codeOfPlan,
+  InstarError,
+  invariant,
+  messageOf,
+  type HostPlan,
+  type OldState,
+  type StateMeta
+} from '@instar/core'
+import type { ConfigValues } from './definition/config.js'
+import { CallRunner } from './call/call-runner.js'
+import { Deadlines } from './deadlines.js'
+import { describeFacade } from './call/dispatch.js'
+import { upgrading } from './code/failures.js'
+import { Lane } from './state/lane.js'
+import { Requests } from './call/requests.js'
+import type { Served } from './code/simulations.js'
+import { Configs } from './code/configs.js'
+import { defaultLimits } from './default-limits.js'
+import type {
+  CallRequest,
+  FacadeDescription,
+  HostRuntimeInit,
+  HostRuntimeLimits,
+  HostStats,
+  TakenOver
+} from './host-types.js'
+import { createOpenState, type Building, type OpenState } from './open-state.js'
+import { applyPlanToState } from './open/apply-plan.js'
+import { openDatabase, stateError, unbuildable, writeTables, machineFaultIn } from './state/database.js'
+import { loadCode, loadStep, type LoadedCode, ModuleCache } from './code/load-code.js'
+import { putMeta } from './state/meta.js'
+import { prefixOf } from './state/spaces.js'
+import { readForRollback } from './open/rollback-reader.js'
+import { oldStates } from './state/size-of-state.js'
+import { Preparation } from './build/preparation.js'
+import { ProgramClient } from './call/program-client.js'
+import { copyState, type CopiedState, type CopyProgress } from './rehearse/copy-state.js'
+import { Layer } from './state/layer.js'
+import type { Database } from './level/open-verified.js'
+import type { OutboxControl } from './outbox/queued-call.js'
+import type { TimerControl } from './timers/timers.js'
+import { takenOver } from './open/take-over.js'
+import { dueToSetAside } from './state/set-aside.js'
+
+/**
+ * Runs the object and its simulation objects. It contains no sockets and no code for talking to the parent process. Call `load`, then
+ * `open`, any number of `call`s, `drain`, and `close`.
+ */
+export class HostRuntime {
+  readonly #init: HostRuntimeInit
+  readonly #limits: HostRuntimeLimits
+  readonly #configs: Configs
+  readonly #program: ProgramClient
+  readonly #modules: ModuleCache
+  readonly #calls: CallRunner
+  readonly #deadlines = new Deadlines(() => performance.now())
+  readonly #lane = new Lane()
+  readonly #building: Building
+  #plan: HostPlan
+  #code: LoadedCode | undefined
+  #serving: OpenState | undefined
+  #preparation: Preparation | undefined
+  #stopReading: (() => void) | undefined
+  readonly #copies = new Set<{ readonly stop: () => void; readonly done: Promise<unknown> }>()
+  #draining = false
+  #closed = false
+
+  /** Creates the runtime of one host process for one plan. It does no I/O before `load` and `open`. */
+  constructor(init: HostRuntimeInit) {
+    const limits = { ...defaultLimits, ...init.limits }
+    const deadlines = this.#deadlines
+    this.#init = init
+    this.#plan = init.plan
+    this.#limits = limits
+    this.#configs = new Configs(init.config)
+    this.#program = new ProgramClient(init.programs)
+    this.#modules = new ModuleCache(init.load)
+    const requests = new Requests({ ...init, program: this.#program, configs: this.#configs, limits, deadlines })
+    this.#calls = new CallRunner(requests, this.#lane, init.log)
+    this.#building = {
+      lane: this.#lane,
+      deadlines,
+      limits,
+      calls: () => this.#calls.begun,
+      onProgress: progress => init.onBuilding?.(progress)
+    }
+  }
+
+  /** Imports and checks all code of the plan. @throws InstarError BundleLoadFailed, which names class, version and cause; ConfigNeeded */
+  async load(): Promise<void> {
+    this.#code = await loadCode(this.#plan, this.#modules.importOnce)
+    this.#configs.assertFits(this.#code)
+  }
+
+  /**
+   * Describes the configuration values that are missing or invalid for the loaded code. Returns `undefined` if the configuration is valid.
+   */
+  checkConfig(values: ConfigValues): string | undefined {
+    return this.#code && new Configs(values).flawIn(this.#code)
+  }
+
+  /** Lists the keys of this configuration that no validator of the loaded code reads. */
+  unreadConfig(values: ConfigValues): readonly string[] {
+    return this.#code === undefined ? [] : new Configs(values).unreadBy(this.#code)
+  }
+
+  /**
+   * Opens the state and upgrades it to the version in the plan. If the process is killed midway, the next `open` continues from the stored
+   * state (R13). Waits a few seconds if another process still has the state open, such as the previous host or the host of a killed peer.
+   *
+   * @throws InstarError StateDamaged, WrongNetwork, DataDirectoryInUse, DiskFull, TransformFailed, TransformTimeout, Stopped
+   */
+  async open(signal: AbortSignal): Promise<StateMeta> {
+    const { stateDirectory: directory, openState, now, onProgress } = this.#init
+    const code = this.#code
+    invariant(code !== undefined, 'a host loads its code before it opens its state')
+    invariant(this.#serving === undefined && !this.#closed, 'a host opens its state once')
+    const patience = { ms: this.#limits.lockedMsMax, signal }
+    const db = await (openState?.(directory) ?? openDatabase(directory, { patience }))
+    try {
+      onProgress({ stage: 'opened' })
+      const meta = await applyPlanToState({
+        ...this.#init,
+        db,
+        directory,
+        plan: this.#plan,
+        code,
+        signal,
+        nowMs: now()
+      })
+      await this.#program.connect(this.#plan.object, meta)
+      await this.#startServing(db, code, meta)
+      return meta
+    } catch (error) {
+      await db.close()
+      if (signal.aborted)
+        throw new InstarError('Stopped', 'The host was stopped while it opened its state.', { cause: error })
+      throw stateError(error, directory)
+    }
+  }
+
+  /** Runs a call and returns the encoded result. @throws CallError */
+  call(request: CallRequest): Promise<Uint8Array> {
+    const serving = this.#accepting()
+    if (serving === undefined) return Promise.reject(upgrading('this host does not accept calls now'))
+    return this.#calls.run(serving, request)
+  }
+
+  /**
+   * Switches to another plan without starting a new process. Commands pause for one disk write. This works only if the plan needs no new
+   * code and no new state: for a twin upgrade, its rollback, or the end of a trial (§8). Returns `undefined` if the plan needs a new
+   * process (§10).
+   */
+  async takeOver(next: HostPlan): Promise<TakenOver | undefined> {
+    const serving = this.#accepting()
+    if (serving === undefined || !codeOfPlan(next).every(ref => this.#modules.has(ref))) return undefined
+    const { simulations, store, leftOvers, builds } = serving
+    // Require a new process if this one can no longer write the state.
+    if (store.broken) return undefined
+    // A configuration change needs a new process, because modules may hold connections that were opened with the old configuration.
+    if (next.configChanges !== this.#plan.configChanges) return undefined
+    // The store keeps the durability with which it was opened.
+    if (next.durability !== this.#plan.durability) return undefined
+    const loaded = await loadCode(next, this.#modules.importOnce)
+    if (this.#configs.flawIn(loaded) !== undefined) return undefined
+    const taken = await this.#lane.alone(async () => {
+      const begunMs = performance.now()
+      // Give up if the host began to shut down while this job was queued. The peer may have stopped waiting and started another host
+      // process.
+      if (this.#draining) return undefined
+      // Require a new process if the plan drops a version whose state is still being built. In this process, the background build would
+      // keep running the dropped version's code (P1).
+      if (builds.underWay.some(revision => !next.future.some(each => each.revision === revision))) return undefined
+      const moved = takenOver(next, simulations.meta, simulations.chain.building, this.#init.now())
+      if (moved === undefined) return undefined
+      const layer = new Layer()
+      putMeta(layer, { className: next.className, meta: moved })
+      await store.commitDurably(layer)
+      simulations.serve(served(next, loaded, moved))
+      return { meta: moved, pauseMs: performance.now() - begunMs }
+    })
+    if (taken === undefined) return undefined
+    this.#plan = next
+    this.#code = loaded
+    this.#checkOldClassCanRead(serving, loaded)
+    builds.start()
+    leftOvers.clean()
+    return taken
+  }
+
+  /**
+   * Deletes the retained states of earlier versions in the background, except those whose ids (generation numbers) are in `stay`. Returns
+   * the remaining states, or `undefined` if the database is not open.
+   */
+  async keepStates(stay: readonly number[] | 'all'): Promise<readonly OldState[] | undefined> {
+    const serving = this.#accepting()
+    if (serving === undefined) return undefined
+    const { db, store, simulations, leftOvers } = serving
+    await this.#lane.alone(async () => {
+      const { meta } = simulations
+      const kept = meta.kept?.filter(each => stay === 'all' || stay.includes(each.generation))
+      // Do not change the `meta` record while this host shuts down, because the next process is about to read it.
+      if (this.#draining || kept === undefined || kept.length === meta.kept?.length) return
+      await simulations.record({ ...meta, kept }, store)
+      leftOvers.clean()
+    })
+    if (!leftOvers.underWay && dueToSetAside(simulations.meta).length > 0) leftOvers.clean()
+    return oldStates(db, this.#init.stateDirectory, simulations.meta)
+  }
+
+  /** Returns the object's timers, or `undefined` if the host accepts no calls. The host never runs a timer by itself. */
+  timers(): TimerControl | undefined {
+    return this.#accepting()?.timers
+  }
+
+  /** Returns the object's outbox, or `undefined` if the host accepts no calls. */
+  outbox(): OutboxControl | undefined {
+    return this.#accepting()?.outbox
+  }
+
+  /**
+   * Resolves when the host serves all twins in the plan, or when one twin has failed. A twin is a simulation object with its own complete
+   * state.
+   */
+  built(): Promise<void> {
+    return this.#serving?.builds.settled ?? Promise.resolve()
+  }
+
+  /**
+   * Builds an upgrade's new state in advance while calls continue, which shortens the pause during the upgrade (§8). This works only for
+   * entry-by-entry transforms whose code is already loaded. `close` converts the last changes. Resolves immediately if there is nothing to
+   * prepare.
+   *
+   * @param signal discards the new state when it aborts
+   * @throws InstarError TransformFailed
+   */
+  async prepare(next: HostPlan, signal: AbortSignal): Promise<void> {
+    const serving = this.#serving
+    const step = next.steps.find(each => each.from === serving?.simulations.meta.current)
+    if (serving === undefined || this.#draining || step?.transform !== 'entries' || !this.#modules.has(step)) return
+    const code = await loadStep(step, this.#modules.importOnce)
+    if (this.#preparation?.isFor(step) !== true) {
+      await this.#preparation?.abandon()
+      this.#preparation = new Preparation({ ...this.#init, ...this.#building, ...serving, step, code })
+    }
+    const begun = this.#preparation
+    const giveUp = (): void => void begun.abandon()
+    signal.addEventListener('abort', giveUp, { once: true })
+    if (signal.aborted) giveUp()
+    try {
+      await begun.ready
+    } catch (error) {
+      await begun.abandon()
+      signal.throwIfAborted()
+      const fault = machineFaultIn(error)
+      if (fault !== undefined) throw unbuildable(fault, this.#init.stateDirectory)
+      const what = `The transform to version ${step.to} of ${next.className} failed: ${messageOf(error)}.`
+      throw new InstarError('TransformFailed', what, { cause: error })
+    }
+  }
+
+  /**
+   * Copies the current state into a new directory. Calls continue, because the copy works in small parts with pauses. `drain` and `close`
+   * stop the copy and leave an incomplete directory.
+   *
+   * @throws InstarError Stopped, DiskFull, StateDamaged
+   */
+  async copyState(to: string, options: CopyOptions): Promise<CopiedState> {
+    const { stateDirectory: from, programs } = this.#init
+    if (this.#serving === undefined || this.#draining)
+      throw new InstarError('Stopped', 'The host does not serve calls now, so it cannot copy its state.')
+    const stopping = new AbortController()
+    const copying = copyState({
+      ...{ ...this.#serving, lane: this.#lane, calls: this.#building.calls, from, to, programs },
+      onProgress: options.onProgress,
+      signal: AbortSignal.any([stopping.signal, options.signal])
+    }).catch((error: unknown) => {
+      options.signal.throwIfAborted()
+      throw stopping.signal.aborted
+        ? new InstarError('Stopped', 'The host was stopped while it copied its state.', { cause: error })
+        : stateError(error, to)
+    })
+    const copy = { stop: () => stopping.abort(), done: copying.catch(() => undefined) }
+    this.#copies.add(copy)
+    return copying.finally(() => this.#copies.delete(copy))
+  }
+
+  /**
+   * Moves all entries from the database's log into its tables, so that the next process opens the state faster. Calls continue meanwhile. A
+   * failure only makes the next start slower.
+   */
+  async settle(): Promise<void> {
+    try {
+      if (this.#serving !== undefined && !this.#closed) await writeTables(this.#serving.db)
+    } catch (error) {
+      this.#init.log.warn(
+        { err: error },
+        'the log of the state could not be written to tables; the next host replays it'
+      )
+    }
+  }
+
+  /**
+   * Prepares this host for shutdown. New calls fail with `Upgrading`. Running calls may finish until the deadline, after which they also
+   * fail with `Upgrading`. Calls that are waiting for other peers are warned through `ctx.signal`. The next host sends any calls left in
+   * the outbox.
+   */
+  async drain(deadlineMs: number): Promise<{ readonly cut: number }> {
+    this.#draining = true
+    for (const copy of this.#copies) copy.stop()
+    // Stop sending. The next host sends the calls that are left in the outbox.
+    this.#serving?.outbox.stop()
+    this.#calls.notifyStop()
+    const built = this.#serving?.builds.stop()
+    let cut = 0
+    const deadline = this.#deadlines.add(deadlineMs, () => {
+      cut += this.#calls.cutAll()
+    })
+    await this.#calls.settled(this.#serving)
+    await built
+    deadline.cancel()
+    return { cut }
+  }
+
+  /**
+   * Aborts all running calls and closes the state.
+   *
+   * @param onWritten called after the last write, so that the next process can start opening the database early. Closing takes another 0.1
+   *   seconds per gigabyte.
+   */
+  async close(onWritten?: () => void): Promise<void> {
+    if (this.#closed) return
+    this.#closed = true
+    this.#stopReading?.()
+    this.#serving?.outbox.stop()
+    const built = this.#serving?.builds.stop()
+    const cleaned = this.#serving?.leftOvers.stop()
+    this.#calls.cutAll()
+    await this.#calls.settled(this.#serving)
+    await built
+    await cleaned
+    for (const copy of this.#copies) {
+      copy.stop()
+      await copy.done
+    }
+    await this.#preparation?.finish()
+    this.#deadlines.stop()
+    this.#program.close()
+    onWritten?.()
+    await this.#serving?.db.close()
+  }
+
+  /** Describes which versions this host serves, and how. */
+  describe(): readonly FacadeDescription[] {
+    const code = this.#code
+    return code === undefined ? [] : [code.object, ...code.past, ...code.future].map(describeFacade)
+  }
+
+  /** Returns the host's counters since its start, and its current load. */
+  stats(): HostStats {
+    return {
+      ...this.#calls.stats(),
+      withdrawn: this.#serving?.simulations.chain.withdrawn.size ?? 0,
+      building: this.#serving?.builds.building ?? [],
+      cleaning: this.#serving?.leftOvers.underWay ?? false,
+      sessions: this.#serving?.sessions.size ?? 0,
+      commits: this.#serving?.store.commits ?? 0,
+      outbox: this.#serving?.outbox.stats ?? { waiting: 0, delivered: 0, refused: 0, givenUp: 0 }
+    }
+  }
+
+  /** Returns the open state, unless this host accepts no calls. */
+  #accepting(): OpenState | undefined {
+    return this.#draining || this.#closed ? undefined : this.#serving
+  }
+
+  /** Creates the parts that use the open state, and starts their background work. */
+  async #startServing(db: Database, code: LoadedCode, meta: StateMeta): Promise<void> {
+    const isPreparing = (space: string): boolean => this.#preparation?.isBuilding(space) === true
+    this.#serving = await createOpenState(db, served(this.#plan, code, meta), this.#init, this.#building, isPreparing)
+    const { builds, outbox, timers, leftOvers } = this.#serving
+    this.#checkOldClassCanRead(this.#serving, code)
+    builds.start()
+    outbox.start()
+    timers.start()
+    leftOvers.clean()
+  }
+
+  /** During the trial of a patch (an upgrade that keeps the contract), checks that the old class can read the new class's writes (§8). */
+  #checkOldClassCanRead({ store, simulations: { meta } }: OpenState, { readByOld }: LoadedCode): void {
+    this.#stopReading?.()
+    this.#stopReading = undefined
+    const { object, rollback } = this.#plan
+    if (readByOld === undefined || rollback?.by !== 'exact') return
+    this.#stopReading = readForRollback({
+      store,
+      prefix: prefixOf(meta.spaces.object),
+      readEntry: readByOld,
+      onUnreadable: (entry, error) => {
+        const cause = `version ${object.version} has written the entry ${entry}, which version ${rollback.object.version} cannot read: ${error}`
+        this.#init.log.warn({ class: this.#plan.className, version: object.version }, cause)
+        this.#init.onUnreadable?.(cause)
+      }
+    })
+  }
+}
+
+interface CopyOptions {
+  readonly signal: AbortSignal
+  /** Called after each batch of the state has been copied. */
+  readonly onProgress: (progress: CopyProgress) => void
+}
+
+/** Describes what this host serves. The object is on trial if the plan allows a rollback to the old version. */
+function served(plan: HostPlan, code: LoadedCode, meta: StateMeta): Served {
+  return { code, className: plan.className, meta, onTrial: plan.rollback !== undefined }
+}

@@ -1,0 +1,306 @@
+import type { FailedCall, CodeRef, ErrorCode, HostPlan, InstarError, StateMeta } from '@instar/core'
+import type { ServedMethod } from './codec/served-contract.js'
+import type { Method, MethodKind } from './contract/contract.js'
+import type { ConfigValues } from './definition/config.js'
+import type { Database } from './level/open-verified.js'
+import { HttpFailed } from './definition/call-refusal.js'
+import type { Occupation } from './directory/data-folder.js'
+
+/** Everything that a host runtime gets from the process that contains it. */
+export interface HostRuntimeInit {
+  readonly plan: HostPlan
+  /** The id of the network. The host refuses a state that belongs to another network. */
+  readonly network: string
+  /** The id of this peer, by which the host recognizes queued calls to its own object. */
+  readonly peer?: string | undefined
+  /** The operator's configuration values. Default: none. */
+  readonly config?: ConfigValues
+  /** Imports a module of a bundle and returns its default export, unchecked. */
+  readonly load: (ref: CodeRef) => Promise<unknown>
+  /** The directory of the state database (LevelDB). It is created if it is missing. No other process can open it at the same time. */
+  readonly stateDirectory: string
+  /** Replaces the function that opens the database. Tests use it to simulate disk failures. */
+  readonly openState?: (directory: string) => Promise<Database>
+  /** Starts and stops programs. If this field is absent, the host runs no programs and no migrations. */
+  readonly programs?: ProgramControl | undefined
+  /** Calls another peer and returns the encoded result, or throws a CallError. */
+  readonly outgoing: (call: OutgoingCall) => Promise<Uint8Array>
+  /** The system time, in milliseconds since 1970. */
+  readonly now: () => number
+  /** Returns a random number from 0 to 1. The host uses it to seed `ctx.random()` and to name new states. */
+  readonly random: () => number
+  readonly log: HostLog
+  /** Called at every step of opening the state, in order. */
+  readonly onProgress: (progress: StateProgress) => void
+  /**
+   * Called once if the state can no longer be written, for example because the disk is full. From then on commands are refused, but queries
+   * still work.
+   */
+  readonly onBroken?: (error: InstarError) => void
+  /**
+   * Called when a simulation object has failed (§7). Normally the host has then stopped using it. But if it serves the old version during a
+   * trial, the peer must roll back instead. The host reports these failures again at each start.
+   */
+  readonly onSimulationFailed?: (failed: SimulationFailed) => void
+  /**
+   * Called if the version on trial writes an entry that the old class could not read after a rollback (§8). `cause` is a sentence without a
+   * full stop.
+   */
+  readonly onUnreadable?: (cause: string) => void
+  /** In a twin upgrade, called when the new version's state is complete and the host serves that version (§8). */
+  readonly onBuilt?: (revision: number) => void
+  /** In a twin upgrade, called repeatedly while the new version's state is being built. */
+  readonly onBuilding?: (progress: BuildProgress) => void
+  /**
+   * Reports which contract versions have timers. Called during `open`, whenever the list changes, and whenever a new timer becomes the
+   * earliest timer.
+   */
+  readonly onTimers?: (revisions: readonly number[]) => void
+  readonly limits?: Partial<HostRuntimeLimits>
+}
+
+/** Progress of a new state that is built while the object serves calls. */
+export interface BuildProgress extends BuildState {
+  readonly revision: number
+}
+
+/** The result of switching a running host to another plan. */
+export interface TakenOver {
+  readonly meta: StateMeta
+  /** How long commands had to wait for the switch. Queries do not wait. */
+  readonly pauseMs: number
+}
+
+/** Describes why a simulation object has failed (§7). */
+export interface SimulationFailed {
+  readonly revision: number
+  readonly role: 'past' | 'future'
+  /** A one-sentence description of the failure, including class, version and method. */
+  readonly cause: string
+  /** The call that caused the failure. Absent if there was no call, for example if the code failed while its state was built. */
+  readonly by?: FailedCall
+  /**
+   * Present if the disk or the machine failed while the state was built. In this case the code is not to blame, and the running object is
+   * not affected.
+   */
+  readonly machine?: ErrorCode
+}
+
+/** The part of pino's Logger that the runtime uses. */
+export interface HostLog {
+  /** Logs a normal event. */
+  info(detail: object, message: string): void
+  /** Logs a problem that an operator should look at. */
+  warn(detail: object, message: string): void
+}
+
+/** Limits of one host, so that no queue grows without bound. Calls beyond the limits are refused. */
+export interface HostRuntimeLimits {
+  /** How long to wait for another process to release the state database. The host of a killed peer exits well within this time. */
+  readonly lockedMsMax: number
+  /** The maximum number of idle sessions. Above this limit, the caller with the most sessions loses its least recently used session. */
+  readonly sessionsMax: number
+  /**
+   * The maximum number of outcomes stored for idle sessions. Above this limit, the caller with the most outcomes loses its least recently
+   * used session.
+   */
+  readonly outcomesMax: number
+  /** How far a session's newest request may be ahead of its oldest unconfirmed request, in sequence numbers. */
+  readonly sessionWindow: number
+  /** The maximum size of a stored answer. Retrying a call whose answer was larger fails with `AnswerTooOld` (§12). */
+  readonly keptAnswerBytesMax: number
+  /** The maximum number of queued commands. Further commands get `Busy`. */
+  readonly commandsWaitingMax: number
+  /** The maximum number of concurrent queries. Further queries get `Busy`. */
+  readonly queriesMax: number
+  /** The maximum number of concurrent flows. Further flows get `Busy`. */
+  readonly flowsMax: number
+  /** Time limit for a simulation object that takes part in a call to another version. Capped at half of the caller's remaining time (P2). */
+  readonly simulationMsMax: number
+  /**
+   * Time limit for a command at a version that the peer has not upgraded to yet. Callers cannot extend the limit, because such a command
+   * blocks the running version's commands (P2).
+   */
+  readonly futureCommandMsMax: number
+  /** The length of one time slice when a state is built in the background. Commands are blocked during each slice (§8). */
+  readonly buildSliceMs: number
+  /** When at most this many changed entries remain, a state build blocks commands and converts those entries in one final round. */
+  readonly buildLastRoundMax: number
+  /** The longest timeout that a caller can request. */
+  readonly remainingMsMax: number
+  /** How many calls to other peers can wait in the outbox. A command that would send more gets `Busy`. */
+  readonly outboxCallsMax: number
+  /** The maximum number of queued calls per receiver, so that calls to one unreachable peer cannot fill the outbox. */
+  readonly outboxCallsPerPeerMax: number
+  /** The maximum total size of all calls in the outbox. */
+  readonly outboxBytesMax: number
+  /** How long the host tries to deliver a call before dropping it. Dropped calls are logged and counted. */
+  readonly outboxAgeMsMax: number
+  /** The minimum number of delivery attempts for an outbox call, even if they take longer than `outboxAgeMsMax`. */
+  readonly outboxAttemptsMin: number
+  /** The timeout for one attempt to deliver an outbox call. */
+  readonly outboxAttemptMs: number
+  /** The delay before the first retry of an outbox call. It doubles after each further attempt. */
+  readonly outboxRetryMsMin: number
+  readonly outboxRetryMsMax: number
+}
+
+/** A call from this object to the object of another peer. */
+export interface OutgoingCall {
+  readonly peer: string
+  readonly className: string
+  /** The version of the code that makes the call (R2). This can be an older or newer version than the one that the peer runs. */
+  readonly version: number
+  /** The id of the called contract (`contractIdOf`). Only queued calls have it, because only they can outlive their version. */
+  readonly contractId?: string
+  readonly method: string
+  readonly args: Uint8Array
+  /**
+   * The method's kind, according to the caller's contract. Commands need a session sequence number, and queries do not (§12). If `request`
+   * is absent for a command, the code that sends the call must assign that number.
+   */
+  readonly kind: MethodKind
+  /** Present if the call already has a session sequence number. The code that sends such a call must make one attempt and never retry. */
+  readonly request?: {
+    readonly session: string
+    readonly seq: number
+    readonly doneBelow: number
+    readonly isRepeat: boolean
+  }
+  readonly remainingMs: number
+  /** How many peers the call has passed through, including this peer. 0 for a call that an operator starts at this peer. */
+  readonly hops: number
+  /** The methods that led to the call, for error messages: `Class.method at …peer → Class.method`. */
+  readonly trail: string
+  readonly signal: AbortSignal
+}
+
+/** Reported while a host opens its state. */
+export type StateProgress =
+  | { readonly stage: 'opened' }
+  | { readonly stage: 'transforming'; readonly to: number; readonly done: number; readonly total?: number }
+  | { readonly stage: 'transformed'; readonly to: number }
+
+/** The part of `AbortSignal` that the runtime uses. Creating a real one would cost as much as a short call. */
+interface CallerSignal {
+  readonly aborted: boolean
+  addEventListener(type: 'abort', listener: () => void): void
+  removeEventListener(type: 'abort', listener: () => void): void
+}
+
+/** A call for this host. */
+export interface CallRequest {
+  /** The version that last changed the called contract (§6). It is derived from `version`. */
+  readonly revision: number
+  /** The version that the caller requested. Used in error messages. */
+  readonly version: number
+  readonly className?: string
+  readonly method: string
+  /** The array of arguments, encoded by `encodeValue`. */
+  readonly args: Uint8Array
+  /** The name of the session: 16 bytes in hexadecimal. Only commands and flows use it, because queries can simply run again. */
+  readonly session?: string | undefined
+  /** Counts the requests of a session from 1. Together with `session` it identifies the request (§12). */
+  readonly seq: number
+  /** The caller has received the answers to all its requests below this sequence number. */
+  readonly doneBelow: number
+  /** True if the caller has sent this request before, which means that it may already have run. */
+  readonly isRepeat?: boolean | undefined
+  readonly remainingMs: number
+  /** `hops` and `trail` are present only if another object makes the call. See `OutgoingCall`. */
+  readonly hops?: number
+  readonly trail?: string
+  readonly caller: string
+  readonly http?: HttpExchange | undefined
+  /** Aborted when the caller stops waiting. */
+  readonly signal: CallerSignal
+}
+
+/** Describes how this host serves one version: by which class, with which methods, and which of them it always refuses. */
+export interface FacadeDescription {
+  readonly revision: number
+  readonly role: 'object' | 'past' | 'future'
+  readonly className: string
+  /** The name of the implementing class as it appears in stack traces. Empty for an anonymous class. */
+  readonly implementation: string
+  readonly methods: ReadonlyArray<ServedMethod & Pick<Method, 'http'>>
+}
+
+/** The counters of one host. `running`, `waiting` and `sessions` are current values. All others are totals since the host started. */
+export interface HostStats {
+  readonly commands: number
+  readonly queries: number
+  readonly flows: number
+  readonly disallowed: number
+  /** Calls that failed because of the author's code: an unexpected error, an answer that breaks the contract, or a timeout. */
+  readonly faults: number
+  readonly repeats: number
+  /** The number of simulation objects that the host stopped using after a failure. */
+  readonly withdrawn: number
+  /** The contract versions whose simulation objects are still building their state (twin upgrades). */
+  readonly building: readonly number[]
+  /** True while unused states are being deleted. */
+  readonly cleaning: boolean
+  readonly running: number
+  readonly waiting: number
+  readonly sessions: number
+  readonly commits: number
+  readonly outbox: OutboxStats
+}
+
+/** Counts the calls that commands have sent to other peers after their commit (§9), since the start of this host. */
+export interface OutboxStats {
+  readonly waiting: number
+  readonly delivered: number
+  /** The number of calls that the receiver refused with a permanent error. */
+  readonly refused: number
+  /** The number of calls that have expired, that the operator has removed, or whose outcome cannot be determined. */
+  readonly givenUp: number
+  /** The receiver with the most waiting calls. Present only if the outbox is almost full, in total or for that receiver. */
+  readonly fullest?: string
+  /** A receiver that has banned the method of its first waiting call, after it may have started that call. */
+  readonly bannedBy?: string
+}
+
+/** Passes HTTP headers and status between the caller and the program, for a call that arrived over HTTP. */
+export interface HttpExchange {
+  /** The caller's headers, to be sent with each request to the program. Headers about the connection and the body are already removed. */
+  readonly headers: Readonly<Record<string, string>>
+  /** Reports a successful answer of the program, so that its status and headers (such as cookies) can reach the caller. */
+  answered(verb: string, status: number, headers: HttpFailed['headers']): void
+}
+
+/** The progress of building a new state. */
+export interface BuildState {
+  /** How many entries have been converted. `bytes` is their size including the keys. */
+  readonly entries: number
+  readonly bytes: number
+  /** The number of entries that have changed since they were converted. */
+  readonly dirty: number
+  /**
+   * How much of the old state has been converted, from 0 to 1. Absent if this cannot be estimated, for example because the old state is not
+   * on the disk yet.
+   */
+  readonly share?: number
+  /** The estimated remaining time in milliseconds, at the average speed so far. */
+  readonly leftMs?: number
+}
+
+/**
+ * What a host asks its peer to do with the program. A request contains only versions and names of states. The peer reads all command lines
+ * from the signed descriptors.
+ *
+ * - `occupy`: brings the files of `space` into the data folder. If they are not there yet, it first ends the running program.
+ * - `start`: runs the program of `version` on the occupant `space`, unless it runs there already. Waits until the program is ready.
+ * - `stop`: ends the running program, if there is one.
+ * - `migrate`, `reverse`: keeps the occupant `from` as a snapshot, and runs that command of `version`, if any. The result is `to`.
+ * - `suspend`, `resume`: pauses the program so that it cannot change its files, and lets it continue.
+ */
+export type ProgramRequest =
+  | { readonly action: 'start'; readonly version: number; readonly space: string }
+  | { readonly action: 'migrate' | 'reverse'; readonly version: number; readonly from: string; readonly to: string }
+  | ({ readonly action: 'occupy' } & Occupation)
+  | { readonly action: 'stop' | 'suspend' | 'resume' }
+
+/** Sends a request to the peer. `start` resolves with the program's port. */
+export type ProgramControl = (request: ProgramRequest) => Promise<number | undefined>

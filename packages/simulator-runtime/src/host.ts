@@ -1,0 +1,39 @@
+export type {
+  BuildProgress,
+  CallRequest,
+  FacadeDescription,
+  HostRuntimeInit,
+  OutboxStats,
+  OutgoingCall,
+  SimulationFailed,
+  StateProgress,
+  TakenOver,
+  HttpExchange,
+  ProgramControl,
+  ProgramRequest
+} from './host-types.js'
+export { HostRuntime } from './host-runtime.js'
+export type { CopiedState, CopyProgress } from './rehearse/copy-state.js'
+export { TransformRehearsal, type RehearsalRun, type TransformRehearsalInit } from './rehearse/transform-rehearsal.js'
+export type { QueuedCall, QueuedCallQuery, QueuedCallSelection } from './outbox/queued-call.js'
+export { anyRevision } from './timers/timer.js'
+export type { DueTimers, TimerControl, TimerInfo, TimerSelection } from './timers/timers.js'
+export { rest, restFactor } from './state/rest.js'
+export { damagedState, stateError, unbuildable } from './state/database.js'
+export { readManifest } from './level/manifest.js'
+export { TableVerifier } from './level/table.js'
+export { syncOlderLogs } from './state/sync-older-logs.js'
+export { openVerified } from './level/open-verified.js'
+export { readStateMeta } from './state/meta.js'
+export { restoreState } from './open/restore-state.js'
+export { adoptDirectory } from './open/adopted.js'
+export {
+  discardSnapshot,
+  isOccupant,
+  occupy,
+  prepareSnapshot,
+  takeSnapshot,
+  takesSnapshot
+} from './directory/data-folder.js'
+export { dataFolderOf, removeDirectory, syncDirectory } from './directory/directories.js'
+export { listSetAside } from './state/set-aside.js'

@@ -1,0 +1,74 @@
+import type { Serving } from './call/requests.js'
+import { Sessions } from './sessions/sessions.js'
+import { Simulations, type Served } from './code/simulations.js'
+import type { HostRuntimeInit, HostRuntimeLimits, SimulationFailed } from './host-types.js'
+import { unwritable } from './state/database.js'
+import { LeftOvers } from './state/left-overs.js'
+import type { Database } from './level/open-verified.js'
+import { Outbox } from './outbox/outbox.js'
+import { Store } from './state/store.js'
+import { Timers } from './timers/timers.js'
+import { TwinBuilds, type TwinBuildsInit } from './build/twin-builds.js'
+import { unmarkUnique } from './state/set-aside.js'
+
+/** The open database of a host, and the parts that use it. */
+export interface OpenState extends Serving {
+  readonly db: Database
+  readonly builds: TwinBuilds
+  readonly leftOvers: LeftOvers
+}
+
+/** What work on the state in the background needs. It runs between commands, never concurrently with a command. */
+export type Building = Pick<TwinBuildsInit, 'lane' | 'deadlines' | 'calls' | 'onProgress'> & {
+  readonly limits: HostRuntimeLimits
+}
+
+/**
+ * Creates and connects the parts that use the open state. The caller starts their background work.
+ *
+ * @param isPreparing whether the new state of the next upgrade is being built in a space
+ */
+export async function createOpenState(
+  db: Database,
+  first: Served,
+  init: HostRuntimeInit,
+  building: Building,
+  isPreparing: (space: string) => boolean
+): Promise<OpenState> {
+  const { stateDirectory: directory, plan, random, log, onBuilt } = init
+  const { lane, limits, deadlines } = building
+  const { meta } = first
+  const onFailed = (failed: SimulationFailed): void => {
+    log.warn(failed, failed.cause)
+    init.onSimulationFailed?.(failed)
+  }
+  const onBroken = (error: unknown): void => {
+    const explained = unwritable(error, directory)
+    log.warn({ err: explained }, 'the state can no longer be written')
+    init.onBroken?.(explained)
+  }
+  const store = new Store(db, { sync: plan.durability === 'disk', onBroken })
+  const simulations = new Simulations({ ...first, onFailed, onChange: () => leftOvers.changed() })
+  const builds = new TwinBuilds({
+    ...{ ...building, store, simulations, directory, random },
+    onFailed: failed => {
+      onFailed(failed)
+      // Delete the incomplete state, because the next attempt may need the disk space.
+      leftOvers.clean()
+    },
+    onBuilt: revision => {
+      onBuilt?.(revision)
+      leftOvers.clean()
+    }
+  })
+  const leftOvers = new LeftOvers({
+    ...{ store, directory, log },
+    meta: () => simulations.meta,
+    onSetAside: space => lane.alone(() => simulations.record(unmarkUnique(simulations.meta, space), store)),
+    isBuilding: space => builds.isBuilding(space) || isPreparing(space)
+  })
+  const outbox = await Outbox.read({ ...init, store, limits, deadlines, meta: () => simulations.meta })
+  const sessions = await Sessions.read(db, limits, meta.current)
+  const timers = new Timers({ ...init, store, lane, meta: () => simulations.meta })
+  return { db, store, sessions, simulations, builds, outbox, timers, leftOvers }
+}

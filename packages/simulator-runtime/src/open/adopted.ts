@@ -1,0 +1,138 @@
+// The data of an existing service becomes the occupant of the data folder, under the name `adopted.<version>`. The first host uses it as the
+// object's state.
+
+import { createReadStream, existsSync } from 'node:fs'
+import { lstat, mkdir, readdir, readFile, readlink, realpath, stat, symlink, writeFile } from 'node:fs/promises'
+import { isAbsolute, join, relative, resolve, sep } from 'node:path'
+import { InstarError, messageOf, unlessMissing, type HostPlan } from '@instar/core'
+import { readStateMeta } from '../state/meta.js'
+import { DirectoryCopy } from '../directory/copy-directory.js'
+import {
+  claimName,
+  dataFolderOf,
+  findOccupant,
+  isOfService,
+  removeDirectory,
+  setOccupant,
+  syncOne
+} from '../directory/directories.js'
+
+const prefix = 'adopted.'
+const unfinished = 'adopting'
+
+/**
+ * Gives the data of an existing service to a peer that has no state yet. The folder itself becomes the peer's data folder. With `copies`,
+ * the peer gets a copy instead, and the original stays unchanged.
+ *
+ * @param how.version the version of the network that has written the data
+ * @throws InstarError BadInput
+ */
+export async function adoptDirectory(
+  source: string,
+  stateDirectory: string,
+  how: { readonly version: number; readonly copies: boolean }
+): Promise<void> {
+  try {
+    if ((await readStateMeta(stateDirectory)) !== undefined)
+      throw new Error('this peer has a state already, so leave out --adopt or name a new folder with --data')
+    if (!existsSync(source)) throw new Error('it does not exist')
+    if (!(await stat(source)).isDirectory()) throw new Error('it is a file, so name the folder that contains it')
+    await mkdir(stateDirectory, { recursive: true, mode: 0o700 })
+    const [root, state] = [await realpath(source), await realpath(stateDirectory)]
+    if (isInside(root, state)) throw new Error('it contains the peer, so name another folder with --data')
+    if (isInside(state, root)) throw new Error("it is inside the peer's state, so move it elsewhere first")
+    await assertUnused(root)
+    const before = await listFiles(root, how.copies)
+    await (how.copies ? assertMovable([...before.keys()], [source, root]) : claim(root, state))
+    const data = join(state, 'data')
+    await setOccupant(state, { phase: 'at', space: unfinished })
+    await removeDirectory(data)
+    await (how.copies ? mkdir(data, 0o700) : symlink(root, data))
+    const { signal } = new AbortController()
+    if (how.copies) await new DirectoryCopy({ from: root, to: data, signal, isDurable: true }).finish()
+    if ([...before].join() !== [...(await listFiles(root, how.copies))].join())
+      throw new Error('its files are changing, so stop the service first')
+    await syncOne(state)
+    await setOccupant(state, { phase: 'at', space: `${prefix}${how.version}` })
+  } catch (cause) {
+    throw new InstarError('BadInput', `The folder ${source} cannot be adopted: ${messageOf(cause)}.`, { cause })
+  }
+}
+
+/** Returns the name of the adopted state, if there is one. @throws InstarError HostFailed if the object cannot use that state */
+export async function findAdopted(
+  stateDirectory: string,
+  plan: HostPlan,
+  ownsFiles: boolean
+): Promise<string | undefined> {
+  const space = (await findOccupant(stateDirectory))?.space ?? ''
+  if (space !== unfinished && !space.startsWith(prefix)) return undefined
+  const { version } = plan.object
+  if (ownsFiles && space === `${prefix}${version}`) return space
+  const flaw = !ownsFiles
+    ? `${plan.className} does not keep its state in files: delete ${stateDirectory}`
+    : space === unfinished
+      ? 'their adoption was interrupted: repeat the command with --adopt'
+      : `they have version ${space.slice(prefix.length)}, but this peer begins with version ${version}: join again with data of that version and --adopt-version ${version}`
+  throw new InstarError('HostFailed', `The adopted data cannot be used, because ${flaw}.`)
+}
+
+/** Writes the peer's path into the folder, so that no second peer adopts it. */
+async function claim(root: string, stateDirectory: string): Promise<void> {
+  const other = await readFile(join(root, claimName), 'utf8').catch(unlessMissing)
+  if (other !== undefined && other !== stateDirectory && dataFolderOf(other) === root)
+    throw new Error(`the peer with the state ${other} uses it, so name another folder or add --copy`)
+  await writeFile(join(root, claimName), stateDirectory)
+}
+
+/** Refuses a folder in which a process has a file open. Processes that have ended, or that this user cannot see, are skipped. */
+async function assertUnused(root: string): Promise<void> {
+  const list = (path: string): Promise<string[]> => readdir(path).catch(() => [])
+  for (const pid of (await list('/proc')).filter(name => /^\d+$/.test(name))) {
+    const open = (await list(`/proc/${pid}/fd`)).map(fd => readlink(`/proc/${pid}/fd/${fd}`).catch(() => ''))
+    const path = (await Promise.all(open)).find(each => each.startsWith(root + sep))
+    if (path !== undefined) throw new Error(`process ${pid} has ${path} open, so stop the service first`)
+  }
+}
+
+/** Refuses files that contain one of the folder's paths. A service on a copy of such files would keep writing to the original. */
+async function assertMovable(files: readonly string[], paths: readonly string[]): Promise<void> {
+  // Some JSON libraries escape slashes.
+  const spellings = [...new Set(paths)].flatMap(path => [path, path.replaceAll('/', '\\/')])
+  const overlap = Math.max(...spellings.map(each => Buffer.byteLength(each)))
+  for (const file of files) {
+    let window = Buffer.alloc(0)
+    for await (const chunk of createReadStream(file) as AsyncIterable<Buffer>) {
+      window = Buffer.concat([window.subarray(-overlap), chunk])
+      if (spellings.some(each => window.includes(each)))
+        throw new Error(
+          `${file} contains the folder's path, so a copy could still write to the original; leave out --copy to use the folder where it is`
+        )
+    }
+  }
+}
+
+/** Returns the size and time of each file. Refuses links and mounts that lead out of the folder, because a rollback cannot restore them. */
+async function listFiles(root: string, copies: boolean): Promise<Map<string, string>> {
+  const files = new Map<string, string>()
+  const { dev } = await stat(root)
+  const paths = (await readdir(root)).filter(isOfService).map(name => join(root, name))
+  for (const path of paths) {
+    const found = await lstat(path)
+    const target = found.isSymbolicLink() ? await readlink(path) : '.'
+    if ((copies && isAbsolute(target)) || !isInside(root, resolve(path, '..', target)))
+      throw new Error(
+        `the link ${relative(root, path)} would point out of the ${copies ? 'copy' : 'folder'}, so replace it by its target`
+      )
+    if (found.isFile()) files.set(path, `${found.size} ${found.mtimeMs}`)
+    if (!found.isDirectory()) continue
+    if (!copies && found.dev !== dev)
+      throw new Error(`${path} is a mount point, so move its files into the folder or add --copy`)
+    for (const name of await readdir(path)) paths.push(join(path, name))
+  }
+  return files
+}
+
+function isInside(folder: string, path: string): boolean {
+  return relative(folder, path).split(sep)[0] !== '..'
+}

@@ -1,0 +1,84 @@
+import { type KeptState, type StateMeta, defined, type HostPlan, type StateSpaces } from '@instar/core'
+import { listSpaces } from '../state/spaces.js'
+
+type ReplacedState = Pick<KeptState, 'current' | 'chainId' | 'revision' | 'spaces'>
+
+/** A hard limit on retained old states, whatever the operator configures. The list must stay short, because every `meta` update rewrites it. */
+const keptMax = 64
+
+/** Adds an old state to the list of states that the operator can restore. The state stays listed until the retention policy releases it. */
+export function keep(
+  meta: StateMeta,
+  { current, chainId, revision, spaces }: ReplacedState,
+  sinceMs: number
+): StateMeta {
+  const generation = Math.max(meta.generation, (meta.kept?.at(-1)?.generation ?? 0) + 1)
+  const state: KeptState = { generation, current, chainId, revision, spaces, sinceMs }
+  return { ...meta, kept: [...(meta.kept ?? []), state].slice(-keptMax) }
+}
+
+/** Retains an object's old state after an upgrade, unless that state is still used to serve a version. */
+export function keepObject(meta: StateMeta, left: ReplacedState, sinceMs: number): StateMeta {
+  return listSpaces(meta.spaces).includes(left.spaces.object)
+    ? meta
+    : keep(meta, { ...left, spaces: { object: left.spaces.object, past: {}, future: {} } }, sinceMs)
+}
+
+/**
+ * Updates the list of retained states after this host stops serving some old versions. After a twin upgrade, an old version has a complete
+ * state of its own. That state is retained, so that the operator can restore it.
+ *
+ * @param served the states that are still in use for old versions, by contract version
+ */
+export function retainTwinStates(
+  meta: StateMeta,
+  served: Readonly<Record<string, string>>,
+  sinceMs: number
+): StateMeta {
+  let kept = meta
+  const still: Record<string, { readonly current: number; readonly chainId: string }> = {}
+  for (const [revision, was] of Object.entries(meta.outgrown ?? {})) {
+    const object = meta.spaces.past[revision]
+    if (served[revision] !== undefined) still[revision] = was
+    else if (object !== undefined)
+      kept = keep(kept, { ...was, revision: Number(revision), spaces: { object, past: {}, future: {} } }, sinceMs)
+  }
+  const { outgrown: _replaced, ...rest } = kept
+  return Object.keys(still).length === 0 ? rest : { ...rest, outgrown: still }
+}
+
+/** Returns the value of `StateMeta.futureBundles` for a plan. */
+export function futureBundlesOf({ future }: HostPlan): StateMeta['futureBundles'] {
+  return future.length === 0 ? undefined : Object.fromEntries(future.map(({ revision, bundle }) => [revision, bundle]))
+}
+
+/**
+ * Drops the state of a future simulation object if the plan has another module for its contract. Otherwise a twin could take an empty state
+ * for its finished one. The states of later contracts are dropped too, because they were built on the dropped state.
+ */
+export function withoutStatesOfOtherCode(meta: StateMeta, { future, steps }: HostPlan): StateMeta {
+  const upgrades = steps.filter(step => step.from >= meta.current && step.toRevision !== step.fromRevision)
+  const planned = [...upgrades.map(({ toRevision, bundle }) => ({ revision: toRevision, bundle })), ...future]
+  const changed = planned.find(({ revision, bundle }) => (meta.futureBundles?.[revision] ?? bundle) !== bundle)
+  if (changed === undefined) return meta
+  const below = (byRevision: Readonly<Record<string, string>>) =>
+    Object.fromEntries(Object.entries(byRevision).filter(([revision]) => Number(revision) < changed.revision))
+  const { spaces, withdrawn } = meta
+  return {
+    ...meta,
+    spaces: { ...spaces, future: below(spaces.future) },
+    futureBundles: below(meta.futureBundles ?? {}),
+    ...defined({ withdrawn: withdrawn && { ...withdrawn, future: below(withdrawn.future) } })
+  }
+}
+
+/**
+ * Returns the states of past simulation objects that the plan does not serve, but that a rollback serves again. This happens during the
+ * trial of a version that has a reverse transform and no past simulation object.
+ */
+export function dormantStates({ spaces }: StateMeta, { past, steps, rollback }: HostPlan): StateSpaces['past'] {
+  if (rollback?.by !== 'transform' || past.length > 0) return {}
+  // The version directly before needs no such state, because the rollback makes it the object.
+  const { [String(steps.at(-1)?.fromRevision)]: _target, ...older } = spaces.past
+  return older
+}

@@ -1,0 +1,66 @@
+import { closing, defined, InstarError, type StateMeta } from '@instar/core'
+import { undoneAnswers } from '../sessions/session-records.js'
+import { toOperations } from '../state/store.js'
+import { openDatabase } from '../state/database.js'
+import { keep } from './kept-states.js'
+import { TableVerifier } from '../level/table.js'
+import { putMeta, readMeta } from '../state/meta.js'
+import { markUnique, unmarkUnique } from '../state/set-aside.js'
+
+/** The input of {@link restoreState}. */
+export interface RestoreInit {
+  /** The directory of the state database. No host may have it open. */
+  readonly directory: string
+  /** The generation number that identifies the retained state to restore. */
+  readonly generation: number
+  /** The name of the class at the version of the old state. */
+  readonly className: string
+  readonly nowMs: number
+  /** Checks the database files first, because an old state may not have been read for a long time. */
+  readonly tables?: TableVerifier
+}
+
+/**
+ * Makes an old state current again, in one synced batch. The replaced state is retained, so that the operator can undo the restore. The
+ * states of simulation objects are not restored. The caller must first record its intent in the journal (§11).
+ *
+ * @throws InstarError BadInput if there is no such state, StateDamaged, DataDirectoryInUse, DiskFull
+ */
+export async function restoreState({
+  directory,
+  generation,
+  className,
+  nowMs,
+  tables = new TableVerifier()
+}: RestoreInit): Promise<StateMeta> {
+  return closing(await openDatabase(directory, { tables }), async db => {
+    const stored = await readMeta(db, directory)
+    const chosen = stored?.meta.kept?.find(each => each.generation === generation)
+    if (stored === undefined || chosen === undefined)
+      throw new InstarError(
+        'BadInput',
+        `The state in ${directory} does not contain this old state any more. List the kept states again.`
+      )
+    const { format, network, spaces, unique, kept = [] } = stored.meta
+    const rest = kept.filter(each => each !== chosen)
+    const meta: StateMeta = {
+      format,
+      network,
+      current: chosen.current,
+      chainId: chosen.chainId,
+      revision: chosen.revision,
+      generation: stored.meta.generation + 1,
+      // Only the object's state is restored. The simulation objects have no states, so the peer serves no older versions.
+      spaces: { object: chosen.spaces.object, past: {}, future: {} },
+      kept: rest,
+      ...defined({ unique })
+    }
+    // Mark all stored answers as undone, so that retries get an error. The restored state may lack the effects of those calls.
+    const layer = await undoneAnswers(db, 0)
+    const left = { ...stored.meta, spaces: { object: spaces.object, past: {}, future: {} } }
+    const marked = markUnique(unmarkUnique(meta, chosen.spaces.object), [spaces.object], left.current)
+    putMeta(layer, { className, meta: keep(marked, left, nowMs) })
+    await db.batch(toOperations(layer), { sync: true })
+    return meta
+  })
+}

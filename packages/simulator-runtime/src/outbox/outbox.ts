@@ -1,0 +1,245 @@
+import { CallError, defined } from '@instar/core'
+import type { Deadlines } from '../deadlines.js'
+import { busy } from '../code/failures.js'
+import type { Turn } from '../sessions/sessions.js'
+import type { HostLog, HostRuntimeLimits, OutboxStats, OutgoingCall } from '../host-types.js'
+import { Layer, type ByteKey } from '../state/layer.js'
+import { storedEntries } from '../state/merged-entries.js'
+import { Delivery, type DeliveryInit, type Ending } from './delivery.js'
+import { OwnCalls, type OwnCallsInit } from './own-calls.js'
+import {
+  idOf,
+  toQueuedCall,
+  type OutboxControl,
+  type QueuedCall,
+  type QueuedCallQuery,
+  type QueuedCallSelection,
+  createWaiting,
+  type Waiting
+} from './queued-call.js'
+import { outboxStopped } from './removals.js'
+import { decodeSend, encodeSend, orderOf, outboxSpace, sendKey, unnumbered, type Send } from './send.js'
+
+export interface OutboxInit extends OwnCallsInit {
+  readonly outgoing: (call: OutgoingCall) => Promise<Uint8Array>
+  readonly limits: HostRuntimeLimits
+  readonly deadlines: Deadlines
+  readonly now: () => number
+  readonly random: () => number
+  readonly log: HostLog
+}
+
+/** The maximum number of receivers for which the outbox remembers a session. A receiver with queued calls is never forgotten. */
+const receiversMax = 1000
+
+/** If more receivers have queued calls, the longest pause grows with their number. A caller may have invented thousands of receivers. */
+const promptReceiversMax = 100
+
+/** The status warns the operator once this share of the outbox's room is taken. */
+const almostFullShare = 0.9
+
+/**
+ * Keeps the calls that commands have queued for other peers (§9). Each call is stored in the same batch as its command. A {@link Delivery}
+ * for each receiver sends the calls, and retries each call until it gets a final answer.
+ */
+export class Outbox implements OutboxControl {
+  readonly #init: OutboxInit
+  readonly #receivers = new Map<string, Delivery>()
+  readonly #stopping = new AbortController()
+  readonly #deliveryInit: DeliveryInit
+  readonly #ownCalls: OwnCalls
+  #nextOrder = 1
+  #waiting = 0
+  #busyReceivers = 0
+  #bytes = 0
+  readonly #counts = { delivered: 0, refused: 0, givenUp: 0 }
+
+  private constructor(init: OutboxInit) {
+    this.#init = init
+    this.#ownCalls = new OwnCalls(init)
+    this.#deliveryInit = {
+      ...init,
+      startedAt: init.now(),
+      signal: this.#stopping.signal,
+      store: waiting => this.#store(waiting),
+      remove: (waiting, ending) => this.#remove(waiting, ending),
+      pause: (attempts, error, cut) => this.#pause(attempts, error, cut),
+      isHalfFull: calls => this.#usedShare(calls) >= 0.5,
+      isAlmostFull: calls => this.#usedShare(calls) >= almostFullShare,
+      isUndone: version => version > init.meta().current && init.meta().futureBundles?.[version] === undefined,
+      onBusy: change => (this.#busyReceivers += change)
+    }
+  }
+
+  static async read(init: OutboxInit): Promise<Outbox> {
+    const outbox = new Outbox(init)
+    const stored = storedEntries(init.store.db, outboxSpace, { reverse: false, limit: -1 })
+    try {
+      for (let part = await stored.next(500); part.length > 0; part = await stored.next(500)) {
+        for (const [key, value] of part) outbox.#found(key, value)
+      }
+    } finally {
+      await stored.close()
+    }
+    outbox.#nextOrder = Math.max(outbox.#nextOrder, (await outbox.#ownCalls.lastOrder()) + 1)
+    return outbox
+  }
+
+  get stats(): OutboxStats {
+    let [fullest, most] = ['', 0]
+    let bannedBy: string | undefined
+    for (const [peer, { size, first }] of this.#receivers) {
+      if (size > most) [fullest, most] = [peer, size]
+      if (first?.wasTried === true && first.lastError === 'MethodBanned') bannedBy ??= peer
+    }
+    const isAlmostFull = this.#usedShare(most) >= almostFullShare
+    return { waiting: this.#waiting, ...this.#counts, ...(isAlmostFull && { fullest }), ...defined({ bannedBy }) }
+  }
+
+  list({ countMax, peer }: QueuedCallQuery): readonly QueuedCall[] {
+    return [...this.#receivers.values()]
+      .flatMap(({ calls }) => calls.filter(({ committed, send }) => committed && send.peer === (peer ?? send.peer)))
+      .sort((a, b) => orderOf(a.key) - orderOf(b.key))
+      .slice(0, countMax)
+      .map(toQueuedCall)
+  }
+
+  async clear(selection: QueuedCallSelection): Promise<readonly QueuedCall[]> {
+    const ids = new Set('ids' in selection ? selection.ids : [])
+    const isChosen = (each: Waiting) => ('peer' in selection ? each.send.peer === selection.peer : ids.has(idOf(each)))
+    const removals = [...this.#receivers.values()].map(async delivery => {
+      const chosen = delivery.calls.filter(each => each.committed && isChosen(each))
+      return chosen.length === 0 ? [] : delivery.clear(new Set(chosen))
+    })
+    const removed = await Promise.all(removals)
+    // A failed write stops the outbox, and leaves its call stored.
+    if (this.#stopping.signal.aborted) throw outboxStopped()
+    return removed.flat().map(toQueuedCall)
+  }
+
+  /** Starts to send the calls that an earlier process has left. */
+  start(): void {
+    for (const delivery of this.#receivers.values()) delivery.pump()
+  }
+
+  /** Stops sending. Answers that arrive later are ignored. */
+  stop(): void {
+    this.#stopping.abort()
+  }
+
+  /**
+   * Throws if the outbox has no room for another call.
+   *
+   * @param staged calls that the same command has already made
+   * @throws CallError Busy
+   */
+  assertRoom(peer: string, bytes: number, staged: { readonly calls: number; readonly toPeer: number }): void {
+    const { outboxCallsMax, outboxCallsPerPeerMax, outboxBytesMax } = this.#init.limits
+    const toPeer = (this.#receivers.get(peer)?.size ?? 0) + staged.toPeer
+    if (toPeer >= outboxCallsPerPeerMax) throw busy(`${toPeer} calls to peer ${peer} wait in the outbox already`)
+    if (this.#waiting + staged.calls >= outboxCallsMax || this.#bytes + bytes > outboxBytesMax) {
+      throw busy(`the outbox is full: ${this.#waiting} calls to other peers wait in it`)
+    }
+  }
+
+  /** Adds a command's calls to its batch. When the batch is written, pass the result to `committed`. */
+  add(sends: readonly Send[], layer: Layer): readonly Waiting[] {
+    return sends.map(send => {
+      const stored = { ...send, ...unnumbered, at: this.#init.now() }
+      const value = encodeSend(stored)
+      const waiting = createWaiting(sendKey(this.#nextOrder++), stored, value.byteLength, false)
+      layer.entries.set(waiting.key, value)
+      this.#ownCalls.queued(waiting, layer)
+      this.#enqueue(waiting)
+      return waiting
+    })
+  }
+
+  committed(added: readonly Waiting[]): void {
+    for (const each of added) each.committed = true
+    for (const each of added) this.#receivers.get(each.send.peer)?.pump()
+  }
+
+  /**
+   * Records in a command's batch that its request has run. A rollback then restores the call, if this object has queued it for itself.
+   *
+   * @returns the calls that the command may send. A restored call does not repeat those of its undone run.
+   */
+  noteRun({ session, seq }: Pick<Turn, 'session' | 'seq'>, queued: readonly Send[], layer: Layer): readonly Send[] {
+    const own = this.#receivers.get(this.#init.peer ?? '')?.first
+    return own?.send.session === session && own.send.seq === seq ? this.#ownCalls.ran(own, queued, layer) : queued
+  }
+
+  /** Returns the used share of the tightest limit, for a receiver with this many waiting calls. */
+  #usedShare(toPeer: number): number {
+    const { outboxCallsMax, outboxCallsPerPeerMax, outboxBytesMax } = this.#init.limits
+    return Math.max(toPeer / outboxCallsPerPeerMax, this.#waiting / outboxCallsMax, this.#bytes / outboxBytesMax)
+  }
+
+  #found(key: ByteKey, value: Buffer): void {
+    this.#nextOrder = orderOf(key) + 1
+    const send = decodeSend(value)
+    if (send === undefined) {
+      this.#counts.givenUp++
+      this.#init.log.warn({ key }, 'a call in the outbox cannot be read and is not sent')
+      return
+    }
+    this.#enqueue(createWaiting(key, send, value.byteLength, true))
+  }
+
+  #enqueue(waiting: Waiting): void {
+    const { peer } = waiting.send
+    let delivery = this.#receivers.get(peer)
+    if (delivery === undefined) {
+      if (this.#receivers.size >= receiversMax) this.#forgetIdle()
+      delivery = new Delivery(this.#deliveryInit)
+      this.#receivers.set(peer, delivery)
+    }
+    delivery.add(waiting)
+    this.#waiting++
+    this.#bytes += waiting.bytes
+  }
+
+  /** Forgets receivers without waiting calls. The next call to such a receiver opens a new session. */
+  #forgetIdle(): void {
+    for (const [peer, { isIdle }] of this.#receivers) if (isIdle) this.#receivers.delete(peer)
+  }
+
+  /** If this write or a removal fails, the outbox stops, and the next host process sends the remaining calls. */
+  async #store({ key, send }: Waiting): Promise<void> {
+    const layer = new Layer()
+    layer.entries.set(key, encodeSend(send))
+    await this.#init.store.commitDurably(layer).catch(() => this.stop())
+  }
+
+  async #remove(waiting: Waiting, ending: Ending): Promise<void> {
+    this.#waiting--
+    this.#bytes -= waiting.bytes
+    this.#counts[ending === 'cleared' ? 'givenUp' : ending]++
+    const layer = new Layer()
+    layer.entries.set(waiting.key, null)
+    this.#ownCalls.removed(waiting, layer)
+    // The operator may make up for a cleared call by hand, so a power loss must not bring the call back.
+    const { store } = this.#init
+    if (!(await (ending === 'cleared' ? store.tryCommitDurably(layer) : store.tryCommit(layer)))) this.stop()
+  }
+
+  async #pause(attempts: number, error: unknown, cut?: AbortSignal): Promise<void> {
+    const { outboxRetryMsMin, outboxRetryMsMax } = this.#init.limits
+    const backOffMs = outboxRetryMsMin * 2 ** Math.min(attempts - 1, 20)
+    const askedMs = error instanceof CallError ? (error.detail.retryAfterMs ?? 0) : 0
+    const longestMs = outboxRetryMsMax * Math.max(1, this.#busyReceivers / promptReceiversMax)
+    const waitMs = Math.min(Math.max(backOffMs, askedMs), longestMs) * (0.75 + 0.25 * this.#init.random())
+    await new Promise<void>(resolve => {
+      const signals = cut === undefined ? [this.#stopping.signal] : [this.#stopping.signal, cut]
+      const done = (): void => {
+        deadline.cancel()
+        for (const signal of signals) signal.removeEventListener('abort', done)
+        resolve()
+      }
+      const deadline = this.#init.deadlines.add(waitMs, done)
+      for (const signal of signals) signal.addEventListener('abort', done)
+      if (signals.some(({ aborted }) => aborted)) done()
+    })
+  }
+}

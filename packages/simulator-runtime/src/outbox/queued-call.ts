@@ -1,0 +1,111 @@
+import type { HostRuntimeLimits } from '../host-types.js'
+import type { ByteKey } from '../state/layer.js'
+import type { StoredSend } from './send.js'
+import { createHash } from 'node:crypto'
+import { defined } from '@instar/core'
+
+/** A call in the outbox, with the results of its attempts so far. Only `send` is stored on disk. */
+export interface Waiting {
+  readonly key: ByteKey
+  send: StoredSend
+  readonly bytes: number
+  /** True once the command that made this call is stored. The call must not be sent until then. */
+  committed: boolean
+  attempts: number
+  /** How many times the call has needed a new sequence number. */
+  renumbered: number
+  maybeRan: boolean
+  /** True if the receiver has already failed once while handling this call. After a second failure, the call is not retried. */
+  hasFailed: boolean
+  /** True if the receiver may have started this call, under any sequence number. */
+  wasTried?: true
+  /** True while the sender waits for the receiver's answer to this call. */
+  isUnderWay?: boolean
+  /** The error code of the last attempt. */
+  lastError?: string
+}
+
+/** Returns a call that this process has not tried yet. If the call has a number, an earlier process may have sent it. */
+export function createWaiting(key: ByteKey, send: StoredSend, bytes: number, committed: boolean): Waiting {
+  return { key, send, bytes, committed, attempts: 0, renumbered: 0, maybeRan: send.session !== '', hasFailed: false }
+}
+
+/**
+ * Each start of a host gives its queued calls another day, because the peer may have been switched off. But calls must also expire at a
+ * peer that restarts every day. So a call that is older than a week gets only another hour.
+ */
+const afterRestart = { fullUntilAgeMs: 7 * 86_400_000, laterMs: 3_600_000 }
+
+/**
+ * Whether a call is too old, and this process has retried it enough. Age alone is not enough, because the system clock can jump, and the
+ * peer may have been switched off.
+ */
+export function hasExpired(
+  { attempts, ageMs, uptimeMs }: { readonly attempts: number; readonly ageMs: number; readonly uptimeMs: number },
+  { outboxAgeMsMax, outboxAttemptsMin }: HostRuntimeLimits
+): boolean {
+  const retryMs = ageMs > afterRestart.fullUntilAgeMs ? afterRestart.laterMs : outboxAgeMsMax
+  return attempts >= outboxAttemptsMin && uptimeMs > retryMs && ageMs > outboxAgeMsMax
+}
+
+/** A call in the outbox, as an operator sees it. The arguments are left out, because they may be private. */
+export interface QueuedCall {
+  /** Identifies the call, also across restarts. */
+  readonly id: string
+  readonly peer: string
+  readonly className: string
+  readonly version: number
+  readonly method: string
+  /** When the call was queued, in milliseconds since 1970. */
+  readonly queuedMs: number
+  /** How often this host process has tried to send the call. */
+  readonly attempts: number
+  /** The error code of the last attempt of this host process. */
+  readonly lastError?: string
+  /** False if the receiver has certainly not run the call. */
+  readonly mayHaveRun: boolean
+}
+
+/** Asks for the oldest queued calls, optionally only those to one receiver. */
+export interface QueuedCallQuery {
+  readonly countMax: number
+  readonly peer?: string | undefined
+}
+
+/** Selects queued calls by their ids, or all calls to one receiver. */
+export type QueuedCallSelection = { readonly ids: readonly string[] } | { readonly peer: string }
+
+/** What an operator can do with the outbox. */
+export interface OutboxControl {
+  /** Returns the oldest calls, optionally only those to one receiver. */
+  list(query: QueuedCallQuery): readonly QueuedCall[]
+  /**
+   * Removes calls for good, and returns them. First waits for attempts that are under way, each of which takes at most `outboxAttemptMs`.
+   * If such an attempt delivers its call, the call is not returned.
+   *
+   * @throws InstarError Stopped if the host stops meanwhile. Some of the calls may be removed already.
+   */
+  clear(selection: QueuedCallSelection): Promise<readonly QueuedCall[]>
+}
+
+/** The key alone is no id, because a new host process reuses the keys of delivered calls. */
+export function idOf({ key, send }: Waiting): string {
+  return createHash('sha256').update(`${key} ${send.at}`).digest('hex').slice(0, 12)
+}
+
+export function toQueuedCall(waiting: Waiting): QueuedCall {
+  const { send, attempts, lastError, maybeRan, isUnderWay = false } = waiting
+  const mayHaveRun = maybeRan || isUnderWay
+  const { peer, className, version, method, at: queuedMs } = send
+  return {
+    id: idOf(waiting),
+    peer,
+    className,
+    version,
+    method,
+    queuedMs,
+    attempts,
+    mayHaveRun,
+    ...defined({ lastError })
+  }
+}

@@ -1,0 +1,49 @@
+import { InstarError } from '@instar/core'
+import type { Waiting } from './queued-call.js'
+
+interface Removal {
+  readonly calls: ReadonlySet<Waiting>
+  readonly resolve: (removed: Promise<readonly Waiting[]>) => void
+  readonly reject: (error: InstarError) => void
+}
+
+/**
+ * Keeps an operator's requests to remove calls until their delivery is between two attempts. During an attempt, a removal could not tell
+ * whether the call has run, and the failed attempt would store the call again.
+ */
+export class Removals {
+  #pending: Removal[] = []
+  #requested = new AbortController()
+
+  /** Is aborted while a request is pending, so that the delivery can end its pause. */
+  get signal(): AbortSignal {
+    return this.#requested.signal
+  }
+
+  /** Resolves with those of the calls that were still queued, and are now removed. @throws InstarError Stopped */
+  request(calls: ReadonlySet<Waiting>): Promise<readonly Waiting[]> {
+    this.#requested.abort()
+    return new Promise((resolve, reject) => this.#pending.push({ calls, resolve, reject }))
+  }
+
+  /** Passes the calls of each pending request to `remove`. */
+  perform(remove: (calls: ReadonlySet<Waiting>) => Promise<readonly Waiting[]>): void {
+    for (const { calls, resolve } of this.#take()) resolve(remove(calls))
+  }
+
+  cancel(): void {
+    for (const { reject } of this.#take()) reject(outboxStopped())
+  }
+
+  #take(): readonly Removal[] {
+    const pending = this.#pending
+    if (pending.length === 0) return []
+    this.#pending = []
+    this.#requested = new AbortController()
+    return pending
+  }
+}
+
+export function outboxStopped(): InstarError {
+  return new InstarError('Stopped', 'The host has stopped before it removed all calls: try again.')
+}

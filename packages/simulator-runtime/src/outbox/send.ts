@@ -1,0 +1,139 @@
+import { createHash } from 'node:crypto'
+import { decodeValue, encodeValue } from '../codec/codec.js'
+import type { ByteKey, Layer } from '../state/layer.js'
+import type { CommandAccess } from '../state/request-access.js'
+
+/** A call that a command has queued for another peer. The call is sent once the command is committed (§9). */
+export interface Send {
+  readonly peer: string
+  readonly className: string
+  /** The version of the code that made the call (R2). It stays the same, even if this peer upgrades before it sends the call. */
+  readonly version: number
+  /** Identifies the called contract even after a fork. Undefined if the class is unknown, or if an older release has stored the call. */
+  readonly contractId: string | undefined
+  readonly method: string
+  readonly args: Uint8Array
+  /** The hop count. It tells the receiver that the call comes from another object. `trail` names the command that made the call. */
+  readonly hops: number
+  readonly trail: string
+}
+
+/** A stored call, with the session and sequence number that all its attempts use (§12). */
+export interface StoredSend extends Send {
+  /** The session at the receiver. Empty until just before the first attempt. A call without a session has not run. */
+  readonly session: string
+  /** The number of the call in the session, or 0 if the call has no session. */
+  readonly seq: number
+  /** When the call was committed, in milliseconds since 1970. */
+  readonly at: number
+  /**
+   * The {@link hashOfSend hashes} of the calls that undone runs of this call have sent. Present only if this is a call to the own object,
+   * and a rollback has restored it.
+   */
+  readonly sent?: readonly string[] | undefined
+}
+
+/** The session and sequence number of a call that has certainly not run. */
+export const unnumbered = { session: '', seq: 0 } as const
+
+/** The key range of the outbox. Upgrades replace only object states, which lie outside this range, so queued calls survive upgrades. */
+export const outboxSpace = { lower: 'o!', lowerInside: true, upper: 'o"', upperInside: false }
+
+const format = 1
+
+/** Returns a key that sorts calls in the order of their commits. */
+export function sendKey(order: number): ByteKey {
+  return `o!${order.toString(16).padStart(14, '0')}`
+}
+
+export function orderOf(key: ByteKey): number {
+  return Number.parseInt(key.slice(2), 16)
+}
+
+/** Returns a hash that is equal for two calls with the same receiver, method and arguments. */
+export function hashOfSend({ peer, method, args }: Send): string {
+  return createHash('sha256').update(`${peer} ${method} `).update(args).digest('base64')
+}
+
+/**
+ * Leaves out the calls that an undone run of the same command has sent already. A rollback to a copy makes the command run again, but cannot
+ * take its calls to other peers back.
+ *
+ * @param sent the hashes of those calls
+ */
+export function withoutSent(queued: readonly Send[], sent: readonly string[] = []): readonly Send[] {
+  const left = [...sent]
+  return queued.filter(send => {
+    const index = left.length === 0 ? -1 : left.indexOf(hashOfSend(send))
+    if (index >= 0) left.splice(index, 1)
+    return index < 0
+  })
+}
+
+export function encodeSend(send: StoredSend): Buffer {
+  const { session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent } = send
+  const record = [format, session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent]
+  return Buffer.from(encodeValue(record))
+}
+
+/** Returns `undefined` for a record that this release cannot read. */
+export function decodeSend(bytes: Uint8Array): StoredSend | undefined {
+  let record: unknown
+  try {
+    record = decodeValue(bytes)
+  } catch {
+    return undefined
+  }
+  if (!Array.isArray(record) || record[0] !== format) return undefined
+  const [, session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent] =
+    record as unknown[]
+  const isWhole =
+    [session, peer, className, method, trail, contractId ?? ''].every(each => typeof each === 'string') &&
+    [seq, at, version, hops].every(each => typeof each === 'number') &&
+    args instanceof Uint8Array &&
+    (sent === undefined || (Array.isArray(sent) && sent.every(each => typeof each === 'string')))
+  return isWhole
+    ? ({ session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent } as StoredSend)
+    : undefined
+}
+
+const mark = Buffer.alloc(0)
+
+/** Returns the key prefix under which one version's outgoing calls are staged. */
+export function stagePrefixOf(prefix: ByteKey): ByteKey {
+  return `o+${prefix}`
+}
+
+/**
+ * The calls that a running command has queued for other peers. Each call is stored as one of the command's writes. So undoing part of the
+ * command also cancels the calls queued by that part (R12).
+ */
+export class StagedSends {
+  readonly #sends = new Map<ByteKey, Send>()
+  #bytes = 0
+
+  get bytes(): number {
+    return this.#bytes
+  }
+
+  /** Counts the calls, including those that were rolled back. */
+  count(peer: string): { readonly calls: number; readonly toPeer: number } {
+    let toPeer = 0
+    for (const send of this.#sends.values()) if (send.peer === peer) toPeer++
+    return { calls: this.#sends.size, toPeer }
+  }
+
+  stage(access: CommandAccess, facadePrefix: ByteKey, send: Send): void {
+    const key = `${stagePrefixOf(facadePrefix)}${this.#sends.size}`
+    access.write(key, mark)
+    this.#sends.set(key, send)
+    this.#bytes += send.args.byteLength
+  }
+
+  /** Returns the calls that were not rolled back, in order. Removes their entries from the command's writes. */
+  take(layer: Layer): readonly Send[] {
+    const standing: Send[] = []
+    for (const [key, send] of this.#sends) if (layer.entries.delete(key)) standing.push(send)
+    return standing
+  }
+}

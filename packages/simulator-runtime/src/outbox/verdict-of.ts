@@ -1,0 +1,81 @@
+import { CallError, dependsOnCode, isRetryable } from '@instar/core'
+import { answerTooLarge } from '../sessions/session-records.js'
+
+/**
+ * What happens with a call after an attempt to send it:
+ *
+ * - `delivered`: the call has run once
+ * - `refused`: the call has not run and never will
+ * - `retry`: send it again with the same number
+ * - `retryOnce`: send it again with the same number, but only once, because the call itself may make the receiver fail
+ * - `renumber`: the call has not run. Send it later with a new number.
+ * - `park`: the call has not run, and has failed in code that the receiver may replace. Send it again when that code is committed or gone.
+ * - `lost`: it is impossible to find out whether the call has run, so it must not be sent again (§12)
+ */
+export type SendVerdict = 'delivered' | 'refused' | 'retry' | 'retryOnce' | 'renumber' | 'park' | 'lost'
+
+/** @param maybeRan whether this attempt or an earlier one may have run */
+export function verdictOf(thrown: unknown, maybeRan: boolean): SendVerdict {
+  if (!(thrown instanceof CallError)) return 'retry'
+  const isDisallowedForNow = thrown.code === 'Disallowed' && mayEndWithCode(thrown)
+  // Only a stored error proves that no earlier attempt has run. A retry with the same number gets that stored error.
+  if (!isDisallowedForNow && mayEndWithCode(thrown))
+    return !maybeRan || thrown.detail.isStored === true ? 'park' : 'retry'
+  const isTemporary = isRetryable(thrown.code) || thrown.code === 'DeadlineExceeded' || isDisallowedForNow
+  // The receiver has stored a temporary error, so every retry with this sequence number would get the same error.
+  if (isTemporary && thrown.detail.isStored === true) return thrown.detail.executed === 'no' ? 'renumber' : 'lost'
+  // A call that has not run waits without a number. After a restart, the sender must assume that a numbered call may have run. It would
+  // then drop the call if the receiver had evicted the session.
+  const later = maybeRan || thrown.detail.executed === 'unknown' ? 'retry' : 'renumber'
+  if (isRetryable(thrown.code) || isDisallowedForNow) return later
+  switch (thrown.code) {
+    case 'SessionLost':
+      return maybeRan ? 'lost' : 'renumber'
+    case 'AnswerTooOld':
+      // An interrupted call may have had no effect, and a rollback may have undone a call.
+      return thrown.detail.reason === answerTooLarge ? 'delivered' : 'lost'
+    case 'MethodBanned':
+      // The receiver has temporarily banned this caller from the method because of an earlier call. Retry, because the ban will expire.
+      return later
+    case 'DeadlineExceeded':
+      // The receiver may have stored this timeout under the current sequence number, so use a new one. Exception: if the call may have run,
+      // keep the number, so that it cannot run twice.
+      return later
+    case 'Retired':
+    case 'Superseded':
+    case 'UnknownVersion':
+    case 'UnknownClass':
+    case 'Diverged':
+      // The receiver has refused this attempt without running it. But an earlier attempt may have run.
+      return maybeRan ? 'lost' : 'refused'
+    default:
+      return thrown.detail.executed === 'unknown' ? 'retryOnce' : 'refused'
+  }
+}
+
+/**
+ * Whether the receiver holds a call back for a reason that will end: a ban, a version that it does not serve yet, or code that it has not
+ * committed. Such a call expires much later. Otherwise a caller could make innocent calls expire, by making the sender forward a harmful
+ * input, or by delaying the receiver's upgrade.
+ *
+ * @param wasTried whether the receiver may have started the call. Such a call may have caused the ban. It must expire, or it would block
+ *   the calls behind it forever.
+ * @param isInTheWay whether the sender has rolled back or unloaded the code that queued the call, and newer calls wait behind it or lack
+ *   room. The receiver may never get the undone version, so the call must expire too.
+ */
+export function isHeldByReceiver(
+  thrown: unknown,
+  { wasTried, isInTheWay }: { readonly wasTried: boolean; readonly isInTheWay: boolean }
+): boolean {
+  if (!(thrown instanceof CallError)) return false
+  if (thrown.code === 'NotYet') return !isInTheWay
+  return thrown.code === 'MethodBanned' ? !wasTried : mayEndWithCode(thrown)
+}
+
+/**
+ * Whether the call has failed in code that the receiver may replace. The receiver marks such an error with a retry time. A stored error
+ * may come from code that is already gone. But if that error says that the call may have had an effect, other code cannot help.
+ */
+function mayEndWithCode({ code, detail: { executed, retryAfterMs, isStored } }: CallError): boolean {
+  return dependsOnCode(code) && (isStored === true ? executed === 'no' : retryAfterMs !== undefined)
+}

@@ -1,0 +1,105 @@
+import { InstarError, messageOf, type StateMeta, type UpgradeStep } from '@instar/core'
+import { OldAccess } from '../build/build-access.js'
+import { EntryOfState } from '../build/state-mapping.js'
+import { shown } from '../build/mapping-run.js'
+import type { FacadeCode } from '../code/facade.js'
+import { findDirectory } from '../directory/directories.js'
+import type { StepCode } from '../code/load-code.js'
+import { stateError, type Place, machineFaultIn } from '../state/database.js'
+import { bytesIn } from '../state/size-of-state.js'
+import { prefixOf, withinSpace } from '../state/spaces.js'
+import { statesOf, viewOf } from '../open/transform.js'
+import { partsOf, storedEntries } from '../state/merged-entries.js'
+import { prefixRange, type View } from '../state/view.js'
+
+export interface StepTaken {
+  readonly step: UpgradeStep
+  readonly from: StateMeta
+  readonly to: StateMeta
+}
+
+/** Runs the author's `verify` function for one step. @throws InstarError TransformFailed with its message */
+export async function verifyStep(
+  { db, directory }: Place,
+  { verify }: StepCode,
+  { step, from, to }: StepTaken
+): Promise<void> {
+  if (verify === undefined) return
+  let unread: unknown
+  const access = new OldAccess(
+    db,
+    () => undefined,
+    () => undefined,
+    error => (unread ??= error)
+  )
+  const view = (space: string | undefined): View => viewOf(access, space ?? `${to.spaces.object}.none`)
+  const stateOf = async (space: string) => (await findDirectory(directory, space)) ?? view(space)
+  const states = statesOf(await stateOf(from.spaces.object), await stateOf(to.spaces.object), {
+    futureState: view(from.spaces.future[step.toRevision]),
+    pastState: view(to.spaces.past[step.fromRevision])
+  })
+  try {
+    await verify(states)
+    if (unread !== undefined) throw unread as Error
+  } catch (error) {
+    const fault = machineFaultIn(unread ?? error)
+    if (fault !== undefined) throw stateError(fault, directory)
+    const what = `The author's check rejects the state after the upgrade to version ${step.to}: ${messageOf(error)}`
+    throw new InstarError('TransformFailed', sentence(what), { cause: error })
+  }
+}
+
+export interface Examined {
+  readonly entries: number
+  readonly bytes: number
+  /** True if the class has a function `readEntry`, so that its entries were checked. */
+  readonly isRead: boolean
+}
+
+/**
+ * Checks that a class can read every entry of its state, with the author's function `readEntry`.
+ *
+ * @param maker the code that built the state, for messages
+ * @throws InstarError TransformFailed, which names the first entry that the class cannot read
+ */
+export async function examineSpace(
+  { db, directory }: Place,
+  space: string,
+  code: FacadeCode,
+  signal: AbortSignal,
+  maker = 'The upgrade'
+): Promise<Examined> {
+  const prefix = prefixOf(space)
+  let entries = 0
+  let bytes = 0
+  for await (const part of partsOf(storedEntries(db, prefixRange(prefix)))) {
+    signal.throwIfAborted()
+    for (const [key, value] of part) {
+      entries++
+      bytes += key.length - prefix.length + value.byteLength
+      if (code.readEntry !== undefined) await readOne(code, key, value, maker)
+    }
+  }
+  const files = await findDirectory(directory, space)
+  if (files !== undefined) bytes += await bytesIn(files)
+  return { entries, bytes, isRead: code.readEntry !== undefined }
+}
+
+async function readOne(
+  { readEntry, role, className, revision }: FacadeCode,
+  key: string,
+  value: Buffer,
+  maker: string
+): Promise<void> {
+  try {
+    await readEntry?.(new EntryOfState(withinSpace(key), value))
+  } catch (error) {
+    const who = role === 'object' ? className : `the ${role} simulation object of version ${revision}`
+    const what = `${maker} writes the entry ${shown(key)}, which ${who} cannot read: ${messageOf(error)}`
+    throw new InstarError('TransformFailed', sentence(what), { cause: error })
+  }
+}
+
+function sentence(text: string): string {
+  return /[.!?]$/.test(text) ? text : `${text}.`
+}

@@ -1,0 +1,311 @@
+import { hash, randomBytes } from 'node:crypto'
+import { CallError, InFlightMap } from '@instar/core'
+import type { HostRuntimeLimits } from '../host-types.js'
+import type { ByteKey, Layer } from '../state/layer.js'
+import type { Database } from '../level/open-verified.js'
+import { busy } from '../code/failures.js'
+import {
+  RecordGroups,
+  contentOf,
+  eachRecord,
+  encodeRecord,
+  outcomeIn,
+  tooOld,
+  type Content,
+  type Outcome
+} from './session-records.js'
+
+export type SessionLimits = Pick<
+  HostRuntimeLimits,
+  'sessionsMax' | 'outcomesMax' | 'sessionWindow' | 'keptAnswerBytesMax'
+>
+
+export interface SessionRequest {
+  readonly caller: string
+  readonly session: string
+  readonly seq: number
+  readonly doneBelow: number
+  /** True if the caller has sent this request before, which means that it may already have run. */
+  readonly isRepeat?: boolean | undefined
+  readonly method: string
+}
+
+/**
+ * Which of its caller's quotas a session uses. The outbox of a trusted peer has its own, because strangers can make that peer open many
+ * sessions for flows.
+ */
+export type Quota = 'untrusted' | 'trusted' | 'trustedOutbox'
+
+/** How a request in a session proceeds: it gets a stored answer, joins a run that is already in progress, or runs now. */
+export type Begun = { readonly answer: Outcome } | { readonly join: Promise<Uint8Array> } | { readonly turn: Turn }
+
+/** The permission to run one request of a session. To release it, call either `keep` followed by `committed`, or `drop`. */
+export interface Turn {
+  readonly session: string
+  readonly seq: number
+  /** Records that the request has begun, so that no retry reruns it. A flow must call this before its first effect (§9). */
+  begin(layer: Layer): void
+  /** Registers the request's pending answer, so that a retry that arrives while the request runs can wait for it. */
+  answeredBy(answer: Promise<Uint8Array>): void
+  /** Adds the outcome to the batch that stores the command's effects. For `nextBatch`, see {@link RecordGroups.append}. */
+  keep(outcome: Outcome, layer: Layer, nextBatch?: Layer): void
+  committed(): void
+  /** Releases the request without storing an outcome. A retry can then run the request, unless `begin` was called. */
+  drop(): void
+}
+
+interface Session {
+  readonly name: string
+  readonly owner: Owner
+  /** The caller that opened the session. After a restart, the caller is unknown until the session is used again. */
+  caller: string | undefined
+  lastUse: number
+  doneBelow: number
+  /** The sequence numbers of the requests that have a stored record. */
+  readonly kept: Set<number>
+  readonly records: RecordGroups
+  readonly running: InFlightMap<number, Promise<Uint8Array> | undefined>
+  /** The sequence numbers of records that are no longer needed. The session's next request deletes these records. */
+  stale: number[]
+}
+
+/** The number of idle sessions, and the number of records stored for them. */
+interface AtRest {
+  sessions: number
+  outcomes: number
+}
+
+interface Owner extends AtRest {
+  /** The totals of all trusted callers, or of all other callers. */
+  readonly pool: AtRest
+  /** The number of the caller's sessions, including those with running requests. */
+  names: number
+}
+
+/**
+ * Ensures that each request of a session runs only once (§12). A request's outcome is stored in the same batch as its effects, and a retry
+ * gets the stored outcome. Errors are stored too, so that a delayed duplicate of a refused request cannot run.
+ *
+ * The database holds only request records, not a list of sessions. After a restart, a session exists if it has a record.
+ *
+ * Deleting a session is safe, because requests of unknown sessions never run and names are never reused. All of a session's records are
+ * deleted in one batch.
+ *
+ * If there are too many sessions, the caller with the most sessions loses its least recently used session. Sessions with running requests
+ * are never deleted. Each {@link Quota} has a pool of its own, so that strangers cannot evict the sessions of trusted callers or outboxes.
+ */
+export class Sessions {
+  readonly #db: Database
+  readonly #limits: SessionLimits
+  readonly #version: number
+  readonly #sessions = new Map<string, Session>()
+  readonly #owners = new Map<string, Owner>()
+  /** The pools, by the mark of their quota. */
+  readonly #pools = new Map<string, AtRest>()
+  #uses = 0
+  /** Keys of the records of deleted sessions. The next batch deletes these records. */
+  #forgotten: ByteKey[] = []
+
+  private constructor(db: Database, limits: SessionLimits, version: number) {
+    this.#db = db
+    this.#limits = limits
+    this.#version = version
+  }
+
+  static async read(db: Database, limits: SessionLimits, version: number): Promise<Sessions> {
+    const sessions = new Sessions(db, limits, version)
+    await eachRecord(db, (name, seq, { doneBelow, use }, key) => {
+      const session = sessions.#sessions.get(name) ?? sessions.#add(name)
+      session.kept.add(seq)
+      session.records.found(seq, key)
+      session.doneBelow = Math.max(session.doneBelow, doneBelow)
+      session.lastUse = Math.max(session.lastUse, use)
+      sessions.#uses = Math.max(sessions.#uses, use)
+    })
+    for (const session of sessions.#sessions.values()) {
+      markStale(session)
+      sessions.#count(session, 1)
+    }
+    for (const pool of sessions.#pools.values()) sessions.#makeRoom(pool)
+    return sessions
+  }
+
+  get size(): number {
+    return this.#sessions.size
+  }
+
+  /** Opens a session for the caller and returns the session's name. The name becomes valid once the batch is written. */
+  open(caller: string, quota: Quota, layer: Layer): string {
+    const session = this.#add(`${tagOf(caller)}${marks[quota]}${randomBytes(7).toString('hex')}`)
+    session.caller = caller
+    session.lastUse = ++this.#uses
+    this.#write(session, openingSeq, '', ['opened'], layer)
+    session.stale.push(openingSeq)
+    this.#count(session, 1)
+    this.#makeRoom(session.owner.pool)
+    return session.name
+  }
+
+  /**
+   * @throws CallError if the request is not allowed to run: its session is unknown, its numbers are invalid, or too many requests are open
+   */
+  begin(request: SessionRequest): Begun {
+    const { seq, method } = request
+    const doneBelow = Math.max(request.doneBelow, 1)
+    const session = this.#known(request)
+    if (!Number.isSafeInteger(seq) || !Number.isSafeInteger(doneBelow) || seq < doneBelow) {
+      const message = 'the numbers of a session start at 1, and doneBelow must not exceed seq'
+      throw new CallError('InvalidInput', { message })
+    }
+    session.lastUse = ++this.#uses
+    if (seq < session.doneBelow) throw tooOld('the caller has already acknowledged this answer')
+    const join = session.running.get(seq)
+    if (join !== undefined) return { join }
+    if (session.kept.has(seq)) {
+      return { answer: outcomeIn(session.records.read(this.#db, seq), method) }
+    }
+    if (seq >= Math.max(doneBelow, session.doneBelow) + this.#limits.sessionWindow) {
+      throw busy(`at most ${this.#limits.sessionWindow} requests of a session may be open`)
+    }
+    if (session.running.size === 0) this.#count(session, -1)
+    if (doneBelow > session.doneBelow) {
+      session.doneBelow = doneBelow
+      markStale(session)
+    }
+    session.running.set(seq, undefined)
+    return { turn: this.#turn(session, seq, method) }
+  }
+
+  /** Returns the session. @throws CallError if it does not exist or belongs to another caller */
+  #known({ caller, session: name, isRepeat = false }: SessionRequest): Session {
+    const session = this.#sessions.get(name)
+    if (session?.caller === caller) return session
+    if (session !== undefined && name.startsWith(tagOf(caller))) {
+      session.caller = caller
+      return session
+    }
+    const message = isRepeat
+      ? 'this peer does not know the session of a repeated request: whether the request ran before is unknown'
+      : 'this peer does not know the session of the request, which was not executed'
+    throw new CallError('SessionLost', { message, executed: isRepeat ? 'unknown' : 'no' })
+  }
+
+  #add(name: string): Session {
+    const tag = name.slice(0, ownerDigits)
+    const mark = tag.slice(tagDigits)
+    const pool = this.#pools.get(mark) ?? { sessions: 0, outcomes: 0 }
+    this.#pools.set(mark, pool)
+    const owner = this.#owners.get(tag) ?? { pool, names: 0, sessions: 0, outcomes: 0 }
+    owner.names++
+    this.#owners.set(tag, owner)
+    const session: Session = {
+      name,
+      owner,
+      caller: undefined,
+      lastUse: 0,
+      doneBelow: 1,
+      kept: new Set(),
+      records: new RecordGroups(name),
+      running: new InFlightMap(),
+      stale: []
+    }
+    this.#sessions.set(name, session)
+    return session
+  }
+
+  #turn(session: Session, seq: number, method: string): Turn {
+    let hasBegun = false
+    return {
+      session: session.name,
+      seq,
+      answeredBy: answer => session.running.set(seq, answer),
+      begin: layer => {
+        hasBegun = true
+        session.kept.add(seq)
+        this.#write(session, seq, method, ['begun'], layer)
+      },
+      keep: (outcome, layer, nextBatch) => {
+        const content = contentOf(outcome, this.#limits.keptAnswerBytesMax)
+        // If `begin` wrote a record, the outcome must overwrite it. The outcome then cannot share a database entry with other records.
+        this.#write(session, seq, method, content, layer, hasBegun ? undefined : nextBatch)
+      },
+      committed: () => {
+        if (seq >= session.doneBelow) session.kept.add(seq)
+        else session.stale.push(seq)
+        this.#ended(session, seq)
+      },
+      drop: () => this.#ended(session, seq)
+    }
+  }
+
+  #write(session: Session, seq: number, method: string, content: Content, layer: Layer, nextBatch?: Layer): void {
+    for (const old of session.stale) session.records.delete(old, layer)
+    session.stale = []
+    for (const key of this.#forgotten) layer.entries.set(key, null)
+    this.#forgotten = []
+    const { doneBelow, lastUse: use } = session
+    const record = encodeRecord({ doneBelow, use, version: this.#version, method, content })
+    if (nextBatch === undefined) layer.entries.set(session.records.keyOf(seq), record)
+    else session.records.append(seq, record, layer, nextBatch)
+  }
+
+  #ended(session: Session, seq: number): void {
+    if (!session.running.delete(seq) || session.running.size > 0) return
+    session.records.shrink()
+    this.#count(session, 1)
+    this.#makeRoom(session.owner.pool)
+  }
+
+  /** @param sign 1 when the session becomes idle, -1 when it becomes active */
+  #count({ owner, kept }: Session, sign: 1 | -1): void {
+    for (const each of [owner, owner.pool]) {
+      each.sessions += sign
+      each.outcomes += sign * kept.size
+    }
+  }
+
+  #makeRoom(pool: AtRest): void {
+    const { sessionsMax, outcomesMax } = this.#limits
+    while (pool.sessions > sessionsMax) this.#forgetOneOfMost(pool, 'sessions')
+    while (pool.outcomes > outcomesMax) this.#forgetOneOfMost(pool, 'outcomes')
+  }
+
+  #forgetOneOfMost(pool: AtRest, what: keyof AtRest): void {
+    let found: Session | undefined
+    for (const each of this.#sessions.values()) {
+      if (each.running.size > 0 || each.owner.pool !== pool) continue
+      const more = found === undefined ? 1 : each.owner[what] - found.owner[what] || found.lastUse - each.lastUse
+      if (more > 0) found = each
+    }
+    if (found === undefined) return
+    const { name, owner, kept, stale } = found
+    this.#count(found, -1)
+    this.#sessions.delete(name)
+    if (--owner.names === 0) this.#owners.delete(name.slice(0, ownerDigits))
+    for (const seq of [...kept, ...stale]) this.#forgotten.push(found.records.keyOf(seq))
+  }
+}
+
+/**
+ * The sequence number of the placeholder record that marks a session as open. The placeholder is deleted once the session has another
+ * record.
+ */
+const openingSeq = 0
+const tagDigits = 16
+/** The two digits that record the quota in a session's name. They follow the caller's tag. */
+const marks: Readonly<Record<Quota, string>> = { untrusted: '00', trusted: '01', trustedOutbox: '02' }
+const ownerDigits = tagDigits + marks.trusted.length
+
+/** Returns a hash of the caller, used as the first half of a session's name. The hash identifies the session's owner after a restart. */
+function tagOf(caller: string): string {
+  return hash('sha256', caller).slice(0, tagDigits)
+}
+
+/** Marks records for deletion once the caller has received their answers. */
+function markStale({ kept, stale, doneBelow }: Session): void {
+  for (const seq of kept) {
+    if (seq >= doneBelow) continue
+    kept.delete(seq)
+    stale.push(seq)
+  }
+}

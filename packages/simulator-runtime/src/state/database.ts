@@ -1,0 +1,142 @@
+import { errorCodeOf, InstarError, messageOf, type ErrorCode } from '@instar/core'
+import { Level } from 'level'
+import { toBytes, type ByteKey } from './layer.js'
+import { type Database, openVerified, type Patience } from '../level/open-verified.js'
+import type { TableVerifier } from '../level/table.js'
+
+/**
+ * Opens the state database of a peer and verifies that no stored batch is missing.
+ *
+ * @param how.tables checks the database files for damage. Omit it if the files are new or already checked.
+ * @param how.patience how long to wait for a process that is about to close the database
+ * @throws InstarError DataDirectoryInUse, StateDamaged, DiskFull
+ */
+export async function openDatabase(
+  directory: string,
+  how: { readonly tables?: TableVerifier; readonly patience?: Patience } = {}
+): Promise<Database> {
+  try {
+    return await openVerified({
+      directory,
+      damaged: damagedState,
+      ...how,
+      make: () => new Level<Buffer, Buffer>(directory, { keyEncoding: 'buffer', valueEncoding: 'buffer' })
+    })
+  } catch (error) {
+    throw stateError(error, directory)
+  }
+}
+
+/** Returns the error for a state file whose contents have changed since they were written. */
+export function damagedState(path: string, what: string): InstarError {
+  return new InstarError(
+    'StateDamaged',
+    `The state is damaged: ${path} has changed since it was written (${what}). Restore the state and the journal from the same moment, or start over with a new peer.`,
+    { detail: { path } }
+  )
+}
+
+/** Node-only methods of `level`. Its type declarations omit them because they do not exist in browsers. */
+interface OnDisk {
+  compactRange(start: Buffer, end: Buffer): Promise<void>
+  approximateSize(start: Buffer, end: Buffer): Promise<number>
+}
+
+/** A key that is greater than every stored key. */
+const afterAllKeys = Buffer.from([0xff])
+
+/** Moves all entries from LevelDB's log into its tables. LevelDB does this whenever it is asked to compact, even for an empty range. */
+export async function writeTables(db: Database): Promise<void> {
+  await (db as Database & OnDisk).compactRange(afterAllKeys, afterAllKeys)
+}
+
+/** Estimates how many bytes a range of entries uses in LevelDB's tables. Entries that are only in the log are not counted. */
+export async function sizeOnDisk(db: Database, from: ByteKey, to: ByteKey): Promise<number> {
+  return (db as Database & OnDisk).approximateSize(toBytes(from), toBytes(to))
+}
+
+/**
+ * Returns the error for an open database that can no longer be written. The message asks the user to restart the peer, because only a
+ * restart reveals whether the data is damaged.
+ */
+export function unwritable(error: unknown, directory: string): InstarError {
+  const explained = stateError(error, directory)
+  if (explained.code !== 'StateDamaged') return explained
+  const what = `The state in ${directory} cannot be written any more (${messageOf(causeOf(error))}): start the peer again. If that does not help, restore the state from a copy.`
+  return failureIn(directory, error)('StateDamaged', what)
+}
+
+/**
+ * Returns the error for a new state that could not be built. The message does not ask the user to restore anything, because the current
+ * state is not affected.
+ */
+export function unbuildable(error: unknown, directory: string): InstarError {
+  const explained = stateError(error, directory)
+  if (explained.code !== 'StateDamaged') return explained
+  const what = `A state could not be read or written in ${directory}: ${messageOf(error)}.`
+  return failureIn(directory, error)('StateDamaged', what)
+}
+
+/** Explains an error of the database in one sentence for users. */
+export function stateError(error: unknown, directory: string): InstarError {
+  if (error instanceof InstarError) return error
+  const cause = causeOf(error)
+  const code = errorCodeOf(cause)
+  const text = messageOf(cause)
+  const fail = failureIn(directory, error)
+  if (code === 'LEVEL_LOCKED')
+    return fail('DataDirectoryInUse', `The state in ${directory} is open in another process. Stop that process first.`)
+  if (/no space left|ENOSPC|EDQUOT|quota exceeded/i.test(text) || code === 'ENOSPC')
+    return fail(
+      'DiskFull',
+      `The disk that holds ${directory} is full. Free some space; the peer then continues by itself.`
+    )
+  if (/too many open files|EMFILE|ENFILE/i.test(text))
+    return fail(
+      'ProcessNotStarted',
+      `The state in ${directory} cannot be read or written, because too many files are open on this machine. The peer retries.`
+    )
+  return fail(
+    'StateDamaged',
+    `The state in ${directory} cannot be read or written (${text}): restore it from a copy, or start over with a new peer.`
+  )
+}
+
+function failureIn(directory: string, cause: unknown): (code: ErrorCode, message: string) => InstarError {
+  return (code, message) => new InstarError(code, message, { detail: { directory }, cause })
+}
+
+function causeOf(error: unknown): unknown {
+  return error instanceof Error && error.cause instanceof Error ? error.cause : error
+}
+
+/** A state database and its directory, which also contains the files of classes. */
+export interface Place {
+  readonly db: Database
+  readonly directory: string
+}
+
+/** Error codes of the operating system for a full or failing disk, and for a machine with too many open files. */
+const systemCodes: ReadonlySet<string> = new Set(['ENOSPC', 'EDQUOT', 'EROFS', 'EIO', 'EMFILE', 'ENFILE'])
+const databaseCodes: ReadonlySet<string> = new Set(['LEVEL_IO_ERROR', 'LEVEL_CORRUPTION'])
+const errorCodes: ReadonlySet<ErrorCode> = new Set(['DiskFull', 'ProcessNotStarted', 'StateDamaged'])
+
+/** How many nested causes of an error are searched. */
+const causesMax = 8
+
+/**
+ * Returns the disk or operating system error in an error's `cause` chain, or `undefined` if there is none. Such failures must not be blamed
+ * on the version's code (§1).
+ */
+export function machineFaultIn(error: unknown): Error | undefined {
+  let each = error
+  for (let i = 0; i < causesMax && each instanceof Error; i++, each = each.cause) if (isMachineFault(each)) return each
+  return undefined
+}
+
+function isMachineFault(error: Error & { readonly code?: unknown; readonly syscall?: unknown }): boolean {
+  if (error instanceof InstarError) return errorCodes.has(error.code)
+  if (typeof error.code !== 'string') return false
+  // The author's code can throw errors with any code. Only errors of the operating system have a `syscall` field.
+  return databaseCodes.has(error.code) || (systemCodes.has(error.code) && typeof error.syscall === 'string')
+}

@@ -1,0 +1,96 @@
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import type { StateMeta } from '@instar/core'
+import { deleteOtherDirectories } from '../directory/directories.js'
+import type { HostLog } from '../host-types.js'
+import { Layer } from './layer.js'
+import type { Store } from './store.js'
+import { deleteOtherSpaces, spacesOf } from './spaces.js'
+import { dueToSetAside, setAside } from './set-aside.js'
+
+export interface LeftOversInit {
+  readonly store: Store
+  readonly directory: string
+  /** Returns the current `meta` record, which lists the states in use. It may not be on disk yet. */
+  readonly meta: () => StateMeta
+  /** Returns whether a state is still being built. Such a state must not be deleted, although `meta` does not list it yet. */
+  readonly isBuilding: (space: string) => boolean
+  /** Removes a state from the `meta` record after its data has been set aside. */
+  readonly onSetAside: (space: string) => Promise<void>
+  readonly log: HostLog
+}
+
+/**
+ * Deletes unused states in the background. A state is deleted only after a `meta` record without it has reached the disk. Deleting it
+ * earlier would let a crash leave `meta` pointing to a deleted state.
+ */
+export class LeftOvers {
+  readonly #init: LeftOversInit
+  readonly #stopping = new AbortController()
+  /** The names of the states that the `meta` record on disk may still refer to. */
+  #named: Set<string>
+  #done: Promise<unknown> = Promise.resolve()
+  #runs = 0
+
+  constructor(init: LeftOversInit) {
+    this.#init = init
+    this.#named = new Set(spacesOf(init.meta()))
+  }
+
+  get underWay(): boolean {
+    return this.#runs > 0
+  }
+
+  /** Protects all states listed in the current `meta` record from deletion. Call this method after each change to `meta`. */
+  changed(): void {
+    for (const space of spacesOf(this.#init.meta())) this.#named.add(space)
+  }
+
+  /** Deletes unused states, after waiting for earlier calls of this method to finish. */
+  clean(): void {
+    this.#runs++
+    this.#done = this.#done
+      .then(() => this.#setAside())
+      .then(() => this.#clean())
+      .catch((error: unknown) =>
+        this.#init.log.warn({ err: error }, 'old states could not be deleted; the next start tries again')
+      )
+      .finally(() => this.#runs--)
+  }
+
+  async stop(): Promise<void> {
+    this.#stopping.abort()
+    await this.#done
+  }
+
+  async #setAside(): Promise<void> {
+    const { store, directory, meta, onSetAside, log } = this.#init
+    const { signal } = this.#stopping
+    for (const [space, version] of dueToSetAside(meta())) {
+      try {
+        if (signal.aborted || !(await store.tryCommit(new Layer()))) return
+        await setAside({ db: store.db, directory }, space, version, signal)
+        signal.throwIfAborted()
+        await onSetAside(space)
+      } catch (error) {
+        if (!signal.aborted)
+          log.warn({ err: error, version }, 'data could not be set aside; the next cleanup tries again')
+      }
+    }
+  }
+
+  async #clean(): Promise<void> {
+    const { store, directory, meta, isBuilding } = this.#init
+    const { signal } = this.#stopping
+    const before = this.#named
+    this.#named = new Set(spacesOf(meta()))
+    // After a failed write, protect the previous states again, because the `meta` record on disk may still refer to them.
+    if (!(await store.tryCommit(new Layer()))) for (const space of before) this.#named.add(space)
+    const isNamed = (space: string): boolean => this.#named.has(space) || isBuilding(space)
+    await deleteOtherSpaces(store.db, isNamed, {
+      signal,
+      pause: nextTurn,
+      aside: write => store.aside(write)
+    })
+    await deleteOtherDirectories(directory, isNamed, signal)
+  }
+}

@@ -1,0 +1,84 @@
+import { defined } from '@instar/core'
+import type { EntrySource } from './access.js'
+import { toBytes, type ByteKey, type KeyRange } from './layer.js'
+import type { Database, Snapshot } from '../level/open-verified.js'
+
+type Writes = ReadonlyArray<[key: ByteKey, value: Buffer | null]>
+
+export function storedEntries(
+  db: Database,
+  range: KeyRange,
+  options: { readonly reverse: boolean; readonly limit: number; readonly snapshot?: Snapshot | undefined } = {
+    reverse: false,
+    limit: -1
+  }
+): EntrySource {
+  const iterator = db.iterator({
+    [range.lowerInside ? 'gte' : 'gt']: toBytes(range.lower),
+    [range.upperInside ? 'lte' : 'lt']: toBytes(range.upper),
+    reverse: options.reverse,
+    limit: options.limit,
+    ...defined({ snapshot: options.snapshot })
+  })
+  return {
+    next: async count => {
+      const entries = await iterator.nextv(count)
+      return entries.map(([key, value]): [ByteKey, Buffer] => [key.toString('latin1'), value])
+    },
+    close: () => iterator.close()
+  }
+}
+
+/**
+ * Merges stored entries with writes that are not stored yet. Both must have the same order. A write replaces the stored entry with the same
+ * key.
+ */
+export class MergedEntries implements EntrySource {
+  readonly #stored: EntrySource
+  readonly #writes: Writes
+  readonly #reverse: boolean
+  #at = 0
+  #ahead: Array<[ByteKey, Buffer]> = []
+  #ended = false
+
+  constructor(stored: EntrySource, writes: Writes, reverse: boolean) {
+    this.#stored = stored
+    this.#writes = writes
+    this.#reverse = reverse
+  }
+
+  async next(count: number): Promise<Array<[ByteKey, Buffer]>> {
+    const merged: Array<[ByteKey, Buffer]> = []
+    while (merged.length < count) {
+      if (this.#ahead.length === 0 && !this.#ended) {
+        this.#ahead = (await this.#stored.next(count)).reverse()
+        this.#ended = this.#ahead.length === 0
+      }
+      const old = this.#ahead.at(-1)
+      const write = this.#writes[this.#at]
+      if (old === undefined && write === undefined) break
+      if (write === undefined || (old !== undefined && (this.#reverse ? old[0] > write[0] : old[0] < write[0]))) {
+        merged.push(old as [ByteKey, Buffer])
+        this.#ahead.pop()
+        continue
+      }
+      if (old !== undefined && old[0] === write[0]) this.#ahead.pop()
+      if (write[1] !== null) merged.push([write[0], write[1]])
+      this.#at++
+    }
+    return merged
+  }
+
+  close(): Promise<void> {
+    return this.#stored.close()
+  }
+}
+
+/** Reads a source to its end, in parts. Closes the source afterwards, even if the reader stops early. */
+export async function* partsOf(source: EntrySource, count = 500): AsyncGenerator<Array<[key: ByteKey, value: Buffer]>> {
+  try {
+    for (let part = await source.next(count); part.length > 0; part = await source.next(count)) yield part
+  } finally {
+    await source.close()
+  }
+}

@@ -1,0 +1,103 @@
+// A rollback never deletes acknowledged writes. `StateMeta.unique` marks each state with writes that no other state has. Once such a state
+// is out of use, the host moves it to the folder `aside`, where only the operator deletes it. The mark protects the state until the move is
+// on disk, so a crash only repeats the move.
+
+import { isUtf8 } from 'node:buffer'
+import { existsSync, readdirSync } from 'node:fs'
+import { mkdir, open, rename, statfs, type FileHandle } from 'node:fs/promises'
+import { dirname, join, resolve } from 'node:path'
+import { closing, InstarError, invariant, type StateMeta } from '@instar/core'
+import { rest, restFactor } from './rest.js'
+import { dataFolderOf, findDirectory, syncOne } from '../directory/directories.js'
+import type { Place } from './database.js'
+import { toBytes } from './layer.js'
+import { partsOf, storedEntries } from './merged-entries.js'
+import { prefixRange } from './view.js'
+import { prefixOf, spacesOf, withinSpace } from './spaces.js'
+
+/** Data of a version that the peer has rolled back or unloaded. */
+export interface SetAside {
+  readonly version: number
+  /** A folder with the version's files, or a file with one JSON line for each entry of its state. */
+  readonly path: string
+  /** False while the entries are still in the database, for example because the disk has no room for the file. */
+  readonly isComplete: boolean
+}
+
+const folder = 'aside'
+const partial = '.partial'
+/** Writing a state to a file leaves this much disk space to the running version. */
+const spareBytes = 32 * 1024 * 1024
+
+/** Marks states as holding writes of `version` that no other state has. */
+export function markUnique(meta: StateMeta, spaces: readonly string[], version: number): StateMeta {
+  return { ...meta, unique: { ...Object.fromEntries(spaces.map(space => [space, version])), ...meta.unique } }
+}
+
+/** Removes the mark of a state whose writes are now safe elsewhere. */
+export function unmarkUnique({ unique = {}, ...meta }: StateMeta, space: string | undefined): StateMeta {
+  const others = Object.entries(unique).filter(([each]) => each !== space)
+  return others.length === 0 ? meta : { ...meta, unique: Object.fromEntries(others) }
+}
+
+/** Lists the marked states that are out of use, each with its version. */
+export function dueToSetAside({ unique = {}, ...meta }: StateMeta): Array<[space: string, version: number]> {
+  const used = spacesOf(meta)
+  return Object.entries(unique).filter(([space]) => !used.has(space))
+}
+
+/** Moves a state's files aside, and writes its entries to a file there. It is safe to repeat. @throws InstarError DiskFull */
+export async function setAside(place: Place, space: string, version: number, signal: AbortSignal): Promise<void> {
+  const { db, directory } = place
+  const files = await findDirectory(directory, space)
+  invariant(files !== dataFolderOf(directory), 'the state in the data folder is in use')
+  const { lower, upper } = prefixRange(prefixOf(space))
+  const hasEntries = (await db.keys({ gte: toBytes(lower), lt: toBytes(upper), limit: 1 }).all()).length > 0
+  if (files === undefined && !hasEntries) return
+  const path = join(directory, folder, `version-${version}.${space}`)
+  await mkdir(dirname(path), { recursive: true, mode: 0o700 })
+  await syncOne(directory)
+  if (files !== undefined) await rename(files, path)
+  if (hasEntries) {
+    await closing(await open(`${path}.jsonl${partial}`, 'w', 0o600), file => writeEntries(place, space, file, signal))
+    await rename(`${path}.jsonl${partial}`, `${path}.jsonl`)
+  }
+  await syncOne(dirname(path))
+}
+
+/** Lists the data that is set aside in a state directory. It needs no host. */
+export function listSetAside(stateDirectory: string): SetAside[] {
+  const aside = resolve(stateDirectory, folder)
+  return (existsSync(aside) ? readdirSync(aside) : []).flatMap(name => {
+    const version = /^version-([1-9]\d*)\./.exec(name)?.[1]
+    const path = join(aside, name.replace(partial, ''))
+    return version === undefined ? [] : { version: Number(version), path, isComplete: !name.endsWith(partial) }
+  })
+}
+
+async function writeEntries({ db, directory }: Place, space: string, file: FileHandle, signal: AbortSignal) {
+  try {
+    for await (const part of partsOf(storedEntries(db, prefixRange(prefixOf(space))))) {
+      signal.throwIfAborted()
+      const begunMs = performance.now()
+      const lines = part
+        .map(([key, value]) => ({ ...field('key', toBytes(withinSpace(key))), ...field('value', value) }))
+        .map(entry => `${JSON.stringify(entry)}\n`)
+        .join('')
+      await rest(performance.now() - begunMs, restFactor)
+      const { bavail, bsize } = await statfs(directory)
+      if (bavail * bsize < lines.length + spareBytes)
+        throw new InstarError('DiskFull', `The disk that holds ${directory} has no room for the data to set aside.`)
+      await file.appendFile(lines)
+    }
+    await file.sync()
+  } catch (error) {
+    // Free the disk space, but keep the empty file, so that the status reports the waiting state.
+    await file.truncate()
+    throw error
+  }
+}
+
+function field(name: string, bytes: Buffer): Record<string, string> {
+  return isUtf8(bytes) ? { [name]: bytes.toString() } : { [`${name}Base64`]: bytes.toString('base64') }
+}

@@ -1,0 +1,101 @@
+import type { StateMeta, StateSpaces } from '@instar/core'
+import { toBytes, type ByteKey } from './layer.js'
+import type { Database } from '../level/open-verified.js'
+import { afterPrefix } from './view.js'
+
+const dataPrefix: ByteKey = 'd!'
+const deletedAtOnce = 2000
+
+export function prefixOf(space: string): ByteKey {
+  return `${dataPrefix}${space}!`
+}
+
+/** Strips the prefix that identifies the state from a database key. */
+export function withinSpace(key: ByteKey): ByteKey {
+  return key.slice(key.indexOf('!', dataPrefix.length) + 1)
+}
+
+/** Returns the key prefix for the bookkeeping notes of a state build. The notes are deleted later, together with unused states. */
+export function notesPrefixOf(space: string): ByteKey {
+  return prefixOf(`${space}.notes`)
+}
+
+/**
+ * Creates names for the states that one upgrade attempt will build. Each name contains a random number, so that attempts never share a
+ * name. A reused name could expose stale data, because a power loss can undo a deletion.
+ */
+export function spaceNamer(
+  generation: number,
+  random: () => number
+): (role: 'object' | 'past' | 'future', revision: number) => string {
+  const attempt = Math.floor(random() * 0x1_0000_0000).toString(36)
+  return (role, revision) => `${generation}.${attempt}.${role}.${revision}`
+}
+
+/**
+ * Returns the name of the undo range. This key range stores the values that timers and an object's calls to itself had before the trial. An
+ * empty value marks a key that did not exist then. The host deletes the range once a rollback is no longer possible.
+ */
+export function undoSpaceOf({ spaces }: StateMeta): string {
+  return `${spaces.object}.timers`
+}
+
+export function spacesOf(meta: StateMeta): ReadonlySet<string> {
+  const { before, prepared, walked, kept = [], unique = {} } = meta
+  return new Set([
+    ...listSpaces(meta.spaces),
+    ...(before === undefined ? [] : [...listSpaces(before.spaces), undoSpaceOf(meta)]),
+    ...Object.keys(unique),
+    ...kept.flatMap(each => listSpaces(each.spaces)),
+    ...(prepared === undefined ? [] : [prepared.object, prepared.past]),
+    ...(walked === undefined ? [] : spacesOf(walked.meta))
+  ])
+}
+
+/**
+ * Deletes all states in the database for which `isNamed` returns false. It deletes some entries at a time, with pauses in between, and
+ * stops when `signal` aborts.
+ *
+ * @param isNamed called immediately before a state would be deleted
+ */
+export async function deleteOtherSpaces(
+  db: Database,
+  isNamed: (space: string) => boolean,
+  options: {
+    readonly signal: AbortSignal
+    readonly pause: () => Promise<void>
+    /** Wraps each write. Needed if commands write to the database at the same time. */
+    readonly aside?: (write: () => Promise<void>) => Promise<void>
+  }
+): Promise<number> {
+  const { aside = (write: () => Promise<void>) => write() } = options
+  let deleted = 0
+  let from = dataPrefix
+  for (;;) {
+    const space = options.signal.aborted ? undefined : await nextSpace(db, from)
+    if (space === undefined) return deleted
+    const prefix = prefixOf(space)
+    from = afterPrefix(prefix)
+    if (isNamed(space)) continue
+    deleted++
+    const range = { gte: toBytes(prefix), lt: toBytes(from) }
+    while ((await db.keys({ ...range, limit: 1 }).all()).length > 0) {
+      if (options.signal.aborted) return deleted
+      await aside(() => db.clear({ ...range, limit: deletedAtOnce }))
+      await options.pause()
+    }
+  }
+  return deleted
+}
+
+async function nextSpace(db: Database, from: ByteKey): Promise<string | undefined> {
+  const [key] = await db.keys({ gte: toBytes(from), lt: toBytes(afterPrefix(dataPrefix)), limit: 1 }).all()
+  if (key === undefined) return undefined
+  const text = key.toString('latin1', dataPrefix.length)
+  return text.slice(0, text.indexOf('!'))
+}
+
+/** Lists the spaces of the object and of its simulation objects. */
+export function listSpaces({ object, past, future }: StateSpaces): string[] {
+  return [object, ...Object.values(past), ...Object.values(future)]
+}

@@ -1,0 +1,127 @@
+import { toTimerCaller } from '@instar/core'
+import { encodeValue } from '../codec/codec.js'
+import type { TimerOptions } from '../definition/timer.js'
+import type { Facade, FacadeMethod } from '../code/facade.js'
+import { outOfContract } from '../code/failures.js'
+import { validate } from '../code/validate.js'
+import { stagePrefixOf } from '../outbox/send.js'
+import type { ByteKey, Layer } from '../state/layer.js'
+import type { CommandAccess } from '../state/request-access.js'
+import { anyRevision, type Timer } from './timer.js'
+
+const nameLengthMax = 200
+const argumentBytesMax = 4096
+const everyMsMin = 100
+/** The largest accepted time value, about 3000 years. Adding two such values still gives a valid date. */
+const timeMsMax = 1e14
+
+/** A timer to store, or the name of a timer to remove. */
+type TimerChange = readonly [name: string, timer: Timer | undefined]
+
+/**
+ * The timers that a running command sets and clears. Each change is stored as one of the command's writes. So undoing part of the command
+ * also undoes that part's timer changes (R12).
+ */
+export class StagedTimers {
+  readonly #changes = new Map<ByteKey, TimerChange>()
+  /** The stubs that `ctx.setTimer` has returned, and that the author's code has not yet used to schedule a command. */
+  readonly #unusedStubs = new Map<object, Facade>()
+  readonly #access: CommandAccess
+  readonly #nowMs: number
+  readonly #caller: string
+
+  constructor(access: CommandAccess, nowMs: number, caller: string) {
+    this.#access = access
+    this.#nowMs = nowMs
+    this.#caller = toTimerCaller(caller)
+  }
+
+  /** Returns the result of `ctx.setTimer`: one function for each command. @throws CallError OutOfContract */
+  stub(facade: Facade, name: string, options: TimerOptions): object {
+    const flaw = flawOf(name, options)
+    if (flaw !== undefined) throw outOfContract(facade, 'ctx.setTimer', flaw)
+    const { afterMs, atMs, everyMs = 0, anyVersion = false } = options
+    const dueMs = Math.ceil(atMs ?? this.#nowMs + (afterMs ?? everyMs))
+    const revision = anyVersion ? anyRevision : facade.revision
+    const times = {
+      dueMs,
+      nextMs: dueMs,
+      everyMs: Math.ceil(everyMs),
+      isDate: atMs !== undefined,
+      writtenMs: this.#nowMs
+    }
+    const stub: Record<string, (...args: unknown[]) => void> = {}
+    for (const method of facade.methods.values()) {
+      if (method.kind !== 'command') continue
+      stub[method.name] = (...args) => {
+        const call = { revision, method: method.name, args: encodeArguments(facade, method, args) }
+        this.#stage(facade, [name, { name, ...call, ...times, caller: this.#caller, attempts: 0 }])
+      }
+    }
+    this.#unusedStubs.set(stub, facade)
+    // Mark the stub as used as soon as a method is accessed. If evaluating the arguments throws, the method is never called, and that must
+    // not be reported as a forgotten call.
+    return new Proxy(stub, {
+      get: (_stub, method: string) => {
+        if (Object.hasOwn(stub, method)) this.#unusedStubs.delete(stub)
+        return stub[method]
+      }
+    })
+  }
+
+  /**
+   * Checks that the author's code called a command on every stub that `ctx.setTimer` returned.
+   *
+   * @param only limits the check to the code of this version
+   * @throws CallError OutOfContract
+   */
+  assertComplete(only?: Facade): void {
+    for (const facade of this.#unusedStubs.values())
+      if (only === undefined || facade === only)
+        throw outOfContract(
+          facade,
+          'ctx.setTimer',
+          'the timer has no command to run: write ctx.setTimer(name, contract, options).method(…)'
+        )
+  }
+
+  /** @throws CallError OutOfContract */
+  clear(facade: Facade, name: unknown): void {
+    if (typeof name !== 'string') throw outOfContract(facade, 'ctx.clearTimer', 'the name must be a text')
+    this.#stage(facade, [name, undefined])
+  }
+
+  /** Returns the changes that were not rolled back, in order. Removes their entries from the command's writes. */
+  take(layer: Layer): readonly TimerChange[] {
+    return [...this.#changes].filter(([key]) => layer.entries.delete(key)).map(([, change]) => change)
+  }
+
+  #stage(facade: Facade, change: TimerChange): void {
+    const key = `${stagePrefixOf(facade.prefix)}timer${this.#changes.size}`
+    this.#access.write(key, Buffer.alloc(0))
+    this.#changes.set(key, change)
+  }
+}
+
+function flawOf(name: unknown, { afterMs, atMs, everyMs }: TimerOptions): string | undefined {
+  // Reject lone UTF-16 surrogates, because encoding replaces them and would change the timer's name.
+  if (typeof name !== 'string' || name === '' || name.length > nameLengthMax || /\p{Surrogate}/u.test(name))
+    return `the name must be a text of 1 to ${nameLengthMax} characters`
+  const times = [afterMs, atMs, everyMs].filter(each => each !== undefined)
+  if (times.length === 0) return 'give afterMs, atMs or everyMs'
+  if (afterMs !== undefined && atMs !== undefined) return 'give afterMs or atMs, but not both'
+  if (!times.every(each => Number.isFinite(each) && each >= 0 && each <= timeMsMax))
+    return `times must be numbers of milliseconds from 0 to ${timeMsMax}`
+  return everyMs !== undefined && everyMs < everyMsMin ? `everyMs must be at least ${everyMsMin}` : undefined
+}
+
+function encodeArguments(facade: Facade, method: FacadeMethod, args: readonly unknown[]): Uint8Array {
+  const refuse = (flaw: string): Error =>
+    outOfContract(facade, 'ctx.setTimer', `the arguments for ${method.name} ${flaw}`)
+  const valid = validate(method.input, args, flaw => refuse(`are invalid: ${flaw}`))
+  // Do not wait for an asynchronous validator, because the arguments are validated again when the timer runs.
+  if (valid instanceof Promise) valid.catch(() => undefined)
+  const bytes = encodeValue(args)
+  if (bytes.byteLength <= argumentBytesMax) return bytes
+  throw refuse(`have more than ${argumentBytesMax} bytes: put the data into the state, and pass its key`)
+}

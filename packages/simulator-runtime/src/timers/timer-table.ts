@@ -1,0 +1,112 @@
+import type { StateMeta } from '@instar/core'
+import { prefixOf, undoSpaceOf } from '../state/spaces.js'
+import type { ByteKey, Layer } from '../state/layer.js'
+import { partsOf } from '../state/merged-entries.js'
+import { CommandAccess } from '../state/request-access.js'
+import type { Store } from '../state/store.js'
+import { prefixRange } from '../state/view.js'
+import { decodeTimer, encodeTimer, type Timer } from './timer.js'
+
+interface Summary {
+  /** The number of timers per contract version. Versions without timers are omitted. */
+  readonly counts: Readonly<Record<string, number>>
+  /** The latest system time at which a timer was written. */
+  readonly clockMs: number
+}
+
+const summaryKey = 't!summary'
+
+/**
+ * Stores timers in the state database, outside the states that upgrades replace. Each contract version has a queue sorted by time, and an
+ * index maps timer names to queue entries. Nothing is loaded into memory, so the number of timers does not affect a host's startup time.
+ */
+export class TimerTable {
+  readonly #store: Store
+  readonly #meta: () => StateMeta
+
+  constructor(store: Store, meta: () => StateMeta) {
+    this.#store = store
+    this.#meta = meta
+  }
+
+  /** @param layer writes that are not committed yet */
+  summary(layer?: Layer): Summary {
+    const bytes = this.#read(summaryKey, layer)
+    return bytes === undefined ? { counts: {}, clockMs: 0 } : (JSON.parse(bytes.toString()) as Summary)
+  }
+
+  get(name: string, layer?: Layer): Timer | undefined {
+    const key = this.#read(indexKey(name), layer)
+    const bytes = key && this.#read(key.toString('latin1'), layer)
+    return bytes && decodeTimer(bytes)
+  }
+
+  /** Adds the writes that replace or remove a timer. The caller must commit the layer before another command runs. */
+  put(layer: Layer, name: string, timer: Timer | undefined): void {
+    const old = this.get(name, layer)
+    if (old === undefined && timer === undefined) return
+    const summary = this.summary(layer)
+    const counts = { ...summary.counts }
+    if (old !== undefined) {
+      this.#write(layer, queueKey(old), null)
+      counts[old.revision] = (counts[old.revision] ?? 0) - 1
+    }
+    if (timer !== undefined) {
+      this.#write(layer, queueKey(timer), encodeTimer(timer))
+      counts[timer.revision] = (counts[timer.revision] ?? 0) + 1
+    }
+    this.#write(layer, indexKey(name), timer === undefined ? null : Buffer.from(queueKey(timer), 'latin1'))
+    this.putSummary(layer, {
+      counts: Object.fromEntries(Object.entries(counts).filter(([, count]) => count > 0)),
+      clockMs: Math.max(summary.clockMs, timer?.writtenMs ?? 0)
+    })
+  }
+
+  /** Notes the hashes of the calls that a run has queued, if a rollback would repeat this run. Call it after the timer's `put`. */
+  markSent(layer: Layer, { name, dueMs }: Timer, hashes: readonly string[]): void {
+    const meta = this.#meta()
+    if (meta.before === undefined) return
+    const prefix = prefixOf(undoSpaceOf(meta))
+    const undoKey = prefix + (this.#read(prefix + indexKey(name), layer)?.toString('latin1') ?? '')
+    const bytes = this.#read(undoKey, layer)
+    const original = bytes && decodeTimer(bytes)
+    if (original?.dueMs === dueMs)
+      layer.entries.set(undoKey, encodeTimer({ ...original, sent: [...(original.sent ?? []), ...hashes] }))
+  }
+
+  putSummary(layer: Layer, summary: Summary): void {
+    this.#write(layer, summaryKey, Buffer.from(JSON.stringify(summary)))
+  }
+
+  /** Reads the timers of a contract version, earliest first. */
+  async *queue(revision: number): AsyncGenerator<Timer> {
+    const source = new CommandAccess(this.#store).entries(prefixRange(queuePrefix(revision)), false, -1)
+    for await (const part of partsOf(source, 64)) yield* part.flatMap(([, value]) => decodeTimer(value) ?? [])
+  }
+
+  #read(key: ByteKey, layer: Layer | undefined): Buffer | undefined {
+    const own = layer?.get(key)
+    return own === undefined ? this.#store.read(key) : (own ?? undefined)
+  }
+
+  /** Writes a key. If a rollback would restore a copy of the state, also saves the key's original value in the undo range. */
+  #write(layer: Layer, key: ByteKey, value: Buffer | null): void {
+    const meta = this.#meta()
+    const undoKey = prefixOf(undoSpaceOf(meta)) + key
+    if (meta.before !== undefined && this.#read(undoKey, layer) === undefined)
+      layer.entries.set(undoKey, this.#read(key, layer) ?? Buffer.alloc(0))
+    layer.entries.set(key, value)
+  }
+}
+
+function indexKey(name: string): ByteKey {
+  return `t!name!${Buffer.from(name).toString('latin1')}`
+}
+
+function queuePrefix(revision: number): ByteKey {
+  return `t!queue!${revision}!`
+}
+
+function queueKey({ revision, nextMs, name }: Timer): ByteKey {
+  return `${queuePrefix(revision)}${Math.ceil(nextMs).toString(16).padStart(14, '0')}!${Buffer.from(name).toString('latin1')}`
+}

@@ -1,0 +1,88 @@
+import { toTimerCaller } from '@instar/core'
+import { decodeValue, encodeValue } from '../codec/codec.js'
+
+/** A scheduled call to one of the object's own commands. All timestamps are in milliseconds since 1970. */
+export interface Timer {
+  readonly name: string
+  /** The contract version to call, or {@link anyRevision}. */
+  readonly revision: number
+  readonly method: string
+  readonly args: Uint8Array
+  /** The caller name that the peer uses when it runs the command; see `toTimerCaller`. */
+  readonly caller: string
+  readonly dueMs: number
+  /** The period of a recurring timer, or 0. */
+  readonly everyMs: number
+  /** True if the author gave `dueMs` as a date and not as a delay. */
+  readonly isDate: boolean
+  /** The number of attempts to run the command since it became due. */
+  readonly attempts: number
+  /** The moment of the next attempt. */
+  readonly nextMs: number
+  /** The system time when this record was written. Used to correct the timer if the clock is set back. */
+  readonly writtenMs: number
+  /** The hashes of the calls that the due run had already queued before a rollback undid that run. */
+  readonly sent?: readonly string[]
+}
+
+/** A special value for `revision`: the timer calls whichever version the peer is running. */
+export const anyRevision = 0
+
+const retryMsMin = 1000
+const retryMsMax = 600_000
+
+/** Returns the timer with a retry already scheduled. It is stored before each attempt, so that even a crash leads to a retry. */
+export function beforeAttempt(timer: Timer, nowMs: number): Timer {
+  const pauseMs = Math.min(retryMsMin * 2 ** timer.attempts, retryMsMax)
+  return { ...timer, attempts: timer.attempts + 1, nextMs: nowMs + pauseMs, writtenMs: nowMs }
+}
+
+/** Returns the timer after its command has run, or undefined if it does not recur. Missed runs are skipped. */
+export function afterRun(timer: Timer, nowMs: number): Timer | undefined {
+  const { everyMs } = timer
+  if (everyMs === 0) return undefined
+  // Do not schedule the same run again if the clock was set back during the run.
+  const writtenMs = Math.max(nowMs, timer.writtenMs)
+  const dueMs = timer.dueMs + (Math.floor((writtenMs - timer.dueMs) / everyMs) + 1) * everyMs
+  return { ...timer, dueMs, nextMs: dueMs, isDate: false, attempts: 0, writtenMs, sent: [] }
+}
+
+/** Corrects a timer that was written while the clock was ahead. A delay restarts from now, and a recurring timer shifts by whole intervals. */
+export function afterClockJumpedBack(timer: Timer, nowMs: number): Timer {
+  const { everyMs, isDate, attempts } = timer
+  const aheadMs = isDate ? 0 : timer.writtenMs - nowMs
+  const dueMs = timer.dueMs - (everyMs === 0 ? aheadMs : aheadMs - (aheadMs % everyMs))
+  return { ...timer, dueMs, nextMs: attempts > 0 && !isDate ? nowMs : dueMs, writtenMs: nowMs }
+}
+
+const format = 1
+
+export function encodeTimer(timer: Timer): Buffer {
+  const { name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, caller } = timer
+  const fields = [format, name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, caller]
+  const { sent = [] } = timer
+  return Buffer.from(encodeValue(sent.length === 0 ? fields : [...fields, sent]))
+}
+
+/** Returns `undefined` for a record that this release cannot read. */
+export function decodeTimer(bytes: Uint8Array): Timer | undefined {
+  let record: unknown
+  try {
+    record = decodeValue(bytes)
+  } catch {
+    return undefined
+  }
+  if (!Array.isArray(record) || record[0] !== format) return undefined
+  const [, name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, setBy, sent] =
+    record as unknown[]
+  // Records written by earlier releases have no `caller` field.
+  const caller = toTimerCaller(typeof setBy === 'string' ? setBy : '')
+  const isWhole =
+    [name, method].every(each => typeof each === 'string') &&
+    [revision, dueMs, everyMs, attempts, nextMs, writtenMs].every(each => typeof each === 'number') &&
+    typeof isDate === 'boolean' &&
+    args instanceof Uint8Array
+  if (!isWhole) return undefined
+  const timer = { name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, caller } as Timer
+  return Array.isArray(sent) ? { ...timer, sent: sent.map(String) } : timer
+}

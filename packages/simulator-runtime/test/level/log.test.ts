@@ -1,0 +1,133 @@
+import { copyFile, mkdir, mkdtemp, readdir, readFile, rm, truncate, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { Level } from 'level'
+import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { damagedState, openDatabase } from '../../src/state/database.js'
+import { assureWritten, readUnwritten } from '../../src/level/open-verified.js'
+
+let folder: string
+let state: string
+beforeEach(async () => {
+  folder = await mkdtemp(join(tmpdir(), 'instar-level-log-'))
+  state = join(folder, 'state')
+})
+afterEach(() => rm(folder, { recursive: true, force: true }))
+
+/** Each batch writes one key. Every seventh value is so large that it needs several blocks of the log. */
+const batchesCount = 30
+const valueOf = (i: number): Buffer => Buffer.alloc(i % 7 === 0 ? 40_000 : 100 + i, i + 1)
+const keyOf = (i: number): Buffer => Buffer.from(`key-${String(i).padStart(3, '0')}`)
+
+/** Creates the files that a killed process leaves. All data is still in the log. Returns the path of the log. */
+async function leaveBehind(): Promise<string> {
+  const alive = join(folder, 'alive')
+  const db = new Level<Buffer, Buffer>(alive, { keyEncoding: 'buffer', valueEncoding: 'buffer' })
+  await db.open()
+  for (let i = 0; i < batchesCount; i++)
+    await db.batch([
+      { type: 'put', key: keyOf(i), value: valueOf(i) },
+      { type: 'del', key: keyOf(i - 5) }
+    ])
+  await rm(state, { recursive: true, force: true })
+  await mkdir(state)
+  for (const name of await readdir(alive)) if (name !== 'LOCK') await copyFile(join(alive, name), join(state, name))
+  await db.close()
+  await rm(alive, { recursive: true })
+  return join(state, (await readdir(state)).find(name => name.endsWith('.log')) ?? '')
+}
+
+/** Returns the number of the last batch in the database. Fails if an earlier batch is missing. */
+async function held(): Promise<number> {
+  const db = await openDatabase(state)
+  try {
+    const keys = await db.keys().all()
+    const last = Number(keys.at(-1)?.toString().slice(4) ?? -1)
+    expect(keys.map(String)).toEqual(
+      Array.from({ length: Math.min(5, last + 1) }, (_, i) => keyOf(last - Math.min(5, last + 1) + 1 + i).toString())
+    )
+    for (const key of keys) expect(db.getSync(key)).toEqual(valueOf(Number(key.toString().slice(4))))
+    return last + 1
+  } finally {
+    await db.close()
+  }
+}
+
+describe('the log of a state', () => {
+  it('is replayed completely', async () => {
+    await leaveBehind()
+    expect(await held()).toBe(batchesCount)
+    expect(await held(), 'and again').toBe(batchesCount)
+  })
+
+  it('with one changed byte is detected, wherever the byte is, and left unchanged', async () => {
+    const log = await leaveBehind()
+    const bytes = await readFile(log)
+    // Test the first header, the last byte, and some positions in between.
+    const places = [
+      0,
+      4,
+      5,
+      6,
+      7,
+      bytes.length - 1,
+      ...Array.from({ length: 8 }, (_, i) => Math.floor((i * bytes.length) / 8) + i)
+    ]
+    for (const at of places) {
+      const changed = Buffer.from(bytes)
+      changed.writeUInt8(changed.readUInt8(at) ^ (1 << (at % 8)), at)
+      await writeFile(log, changed)
+      await expect(openDatabase(state), `byte ${at}`).rejects.toMatchObject({ code: 'StateDamaged' })
+      expect(await readFile(log)).toEqual(changed)
+    }
+    await writeFile(log, bytes)
+    expect(await held()).toBe(batchesCount)
+  })
+
+  it('that a crash has cut off anywhere ends with the last complete batch', async () => {
+    const log = await leaveBehind()
+    const bytes = await readFile(log)
+    const batches = await readUnwritten(state, damagedState)
+    for (const length of [0, 3, 200, 32_768, 60_000, bytes.length - 1]) {
+      await leaveBehind()
+      await truncate(log, length)
+      const left = await held()
+      expect(left).toBeLessThan(batches.length)
+      expect(left > 0).toBe(length >= 60_000)
+    }
+  })
+
+  it('is read up to the gap if its end was lost, but is damaged if it has zeros in the middle', async () => {
+    const log = await leaveBehind()
+    const bytes = await readFile(log)
+    for (const from of [512, 60_416, bytes.length - (bytes.length % 512)]) {
+      await leaveBehind()
+      await writeFile(log, Buffer.from(bytes).fill(0, from, Math.min(from + 512, bytes.length)))
+      if (from + 512 < bytes.length) await expect(openDatabase(state)).rejects.toMatchObject({ code: 'StateDamaged' })
+      await writeFile(log, Buffer.from(bytes).fill(0, from))
+      expect(await held()).toBeLessThan(batchesCount)
+    }
+  })
+
+  it('that LevelDB has skipped is written again', async () => {
+    const log = await leaveBehind()
+    const batches = await readUnwritten(state, damagedState)
+    // Simulate a read error in LevelDB. It skips the rest of the log and then deletes the log.
+    await truncate(log, 60_000)
+    const db = new Level<Buffer, Buffer>(state, { keyEncoding: 'buffer', valueEncoding: 'buffer' })
+    await db.open()
+    expect(await assureWritten(db, state, batches, damagedState)).toBe(true)
+    await db.close()
+    expect(await held()).toBe(batchesCount)
+  })
+
+  it('that another process has continued is left unchanged', async () => {
+    await leaveBehind()
+    const batches = (await readUnwritten(state, damagedState)).slice(0, 20)
+    const db = new Level<Buffer, Buffer>(state, { keyEncoding: 'buffer', valueEncoding: 'buffer' })
+    await db.open()
+    expect(await assureWritten(db, state, batches, damagedState)).toBe(false)
+    await db.close()
+    expect(await held()).toBe(batchesCount)
+  })
+})
