@@ -3,7 +3,7 @@
 import { reportsFailure, timeIn, type ClassUpgrade, type PeerFacts, type PeerState, type Phase } from '@instar/core'
 import { evaluate } from '@instar/scheduler'
 import { describe, expect, it } from 'vitest'
-import { placeOf } from '../../packages/core/src/gates/roll-out-position.js'
+import { placeOf } from '../../packages/core/src/roster/roll-out-position.js'
 import { certificate, claim, hear } from '../../packages/core/test/claims.js'
 import { classUpgrade, repair, versions } from '../../packages/core/test/descriptors.js'
 import { phaseOf } from '../../packages/core/test/one-peer.js'

@@ -4,7 +4,7 @@ import { defined, openAdmission, timeIn, type ClassUpgrade, type PeerState, type
 import { evaluate } from '@instar/scheduler'
 import { describe, expect, it } from 'vitest'
 import { peerWaits } from '../../packages/core/src/gates/peer-waits.js'
-import { placeOf } from '../../packages/core/src/gates/roll-out-position.js'
+import { placeOf } from '../../packages/core/src/roster/roll-out-position.js'
 import { certificate, claim, hear } from '../../packages/core/test/claims.js'
 import { classUpgrade, descriptor, repair, versions } from '../../packages/core/test/descriptors.js'
 import { phaseOf } from '../../packages/core/test/one-peer.js'

@@ -15,9 +15,10 @@ export {
   reportsFailure,
   type Announcement,
   type AnnouncementContent,
-  type VersionRef
+  type VersionRef,
+  waitKinds
 } from './announcement/announcement.js'
-export { flawOfLabels, type Labels } from './announcement/labels.js'
+export { flawOfLabels, type Labels } from './descriptor/labels.js'
 export {
   chooseRun,
   refusesCommands,
@@ -86,7 +87,14 @@ export {
   type Program,
   type ProgramPlan
 } from './descriptor/program.js'
-export { peerIdText } from './descriptor/fields.js'
+export {
+  peerIdText,
+  simulationModels,
+  stateKinds,
+  transformKinds,
+  type CodeRef,
+  type SimulationModel
+} from './descriptor/fields.js'
 export { flawOfHealth, readyCheckMs, readyProbeMethod, healthPolicyOf, type Health } from './descriptor/health.js'
 export {
   functionsOf,
@@ -118,29 +126,23 @@ export { parseScheduleDecision } from './gates/schedule-decision.js'
 export {
   namedMax,
   placeSteps,
-  waitKinds,
   type PeerCount,
   type PeerFacts,
   type ScheduleDecision,
   type ScheduleInputs,
   type SelfFacts,
   type WaitKind
-} from './gates/schedule-inputs.js'
+} from './state/schedule-inputs.js'
 export { gatesInForce } from './lifecycle/gates-in-force.js'
 export { waitedForBySchedule } from './lifecycle/upgrade/schedule-inputs.js'
 export {
   codeOfPlan,
   programsOfPlan,
-  simulationModels,
-  stateKinds,
   switchStages,
-  transformKinds,
-  type CodeRef,
   type HostPlan,
   type KeptState,
   type ObjectPlan,
   type ReverseStep,
-  type SimulationModel,
   type SimulationPlan,
   type StateKind,
   type StateMeta,
@@ -152,7 +154,7 @@ export {
 } from './host-plan/host-plan.js'
 export { canExtendChain } from './host-plan/can-extend-chain.js'
 export { futureChain, lowestServable, pastChain, type ServableChain, type Simulated } from './host-plan/servable.js'
-export { decodeJournal, encodeJournalRecord } from './journal/record.js'
+export { decodeJournal, encodeJournalRecord } from './codec/journal-record.js'
 export {
   comparePhases,
   isStopped,
@@ -162,19 +164,19 @@ export {
   occupiesLimit,
   phases,
   type Phase
-} from './lifecycle/phase.js'
+} from './phase.js'
 export { encodeTicket, parseTicket, type Ticket, type TicketInvitation } from './ticket/ticket.js'
 export { accept, ignore, reject, type Verdict } from './verdict.js'
 export { firstClosed, gatesOf } from './gates/all-gates.js'
 export { healthGate } from './gates/health-gate.js'
-export { gates, namePeers, type GateName, type GateState } from './gates/gate.js'
-export { weekdays, type MaintenanceWindow } from './gates/maintenance-window.js'
-export { timeIn, type LocalTime } from './gates/local-time.js'
+export { gates, namePeers, type GateName, type GateState } from './state/gate.js'
+export { weekdays, type MaintenanceWindow } from './descriptor/maintenance-window.js'
+export { timeIn, type LocalTime } from './descriptor/local-time.js'
 export { deadlineOf, overdueVersions } from './gates/overdue.js'
 export { peerWaits, type PeerWait } from './gates/peer-waits.js'
-export { isJournalEntry, type JournalEntry, type OperatorCommand } from './journal/entries.js'
+export { isJournalEntry, type JournalEntry, type OperatorCommand } from './state/journal-entries.js'
 export { floorOf } from './lifecycle/announce.js'
-export { isVouchedCaller, differsFrom } from './roster/count.js'
+export { isVouchedCaller, differsFrom } from './gates/count.js'
 export { alarmingFailures } from './gates/pause.js'
 export {
   guides,
@@ -182,33 +184,34 @@ export {
   waitsForTicketPeer,
   waitsForUnknownVersion,
   isAlone
-} from './lifecycle/versions/join.js'
+} from './lifecycle/join.js'
 export { compactEntries } from './lifecycle/start/compact.js'
-export { divergedAt } from './lifecycle/versions/history.js'
-export { haltOrForkOf, divergedWords, isLeftBehind } from './lifecycle/versions/stop.js'
-export { defaultTiming, type PeerConfig, type Timing } from './lifecycle/config.js'
+export { divergedAt } from './state/history.js'
+export { haltOrForkOf, divergedWords, isLeftBehind } from './state/stop.js'
 export {
+  defaultTiming,
+  type PeerConfig,
+  type Timing,
   defaultPolicy,
   type LocalPolicy,
   type PolicyField,
   type PolicyOverrides
-} from './lifecycle/policy/local-policy.js'
-export { effectivePolicy } from './lifecycle/policy/policy.js'
-export { crashLoopOf, crashLoopWords } from './lifecycle/host/supervise.js'
-export type { Effect } from './lifecycle/effect.js'
-export type { CallFigures } from './lifecycle/trial/error-rate.js'
-export type { Fact, FailedCall, FoundState, Now, Outcome, ProbeOutcome, RehearsalOutcome } from './lifecycle/input.js'
+} from './config.js'
+export { effectivePolicy, trialPolicy } from './state/policy.js'
+export { crashLoopOf, crashLoopWords } from './hosting/supervise.js'
+export type { Effect } from './state/effect.js'
+export type { CallFigures } from './state/error-rate.js'
+export type { Fact, FailedCall, FoundState, Outcome, ProbeOutcome, RehearsalOutcome } from './state/input.js'
+export type { Now } from './now.js'
 export { introduceOverMsDefault } from './lifecycle/introduce/ramp.js'
-export type { MachineFacts } from './lifecycle/introduce/machine.js'
+export type { MachineFacts, OldState } from './state/host-state.js'
 export { servedOldVersions, type Need } from './lifecycle/retire/retire.js'
-export { routesOf, servedRange, type Route, type Routes } from './lifecycle/host/routes.js'
-export { createPeerState, type PeerState, type VersionProgress } from './lifecycle/state.js'
-export { nextVersion } from './lifecycle/host/goal.js'
-export { effectiveBack, needsRoundTrip } from './lifecycle/upgrade/round-trip.js'
-export type { RehearsedState, RoundTrip, RoundTripPlans } from './lifecycle/upgrade/rehearsed-state.js'
-export { rehearsalPlan, type RehearsedPlans } from './lifecycle/upgrade/rehearse-state.js'
+export { routesOf, servedRange, type Route, type Routes } from './hosting/routes.js'
+export { createPeerState, type PeerState, type VersionProgress } from './state/state.js'
+export { nextVersion, effectiveBack, needsRoundTrip } from './hosting/goal.js'
+export type { RehearsedState, RoundTrip, RoundTripPlans } from './state/rehearsed-state.js'
+export { rehearsalPlan, type RehearsedPlans } from './lifecycle/introduce/rehearse-state.js'
 export { step } from './lifecycle/step.js'
-export { trialPolicy } from './lifecycle/trial/trial-policy.js'
 export { trialReport, type TrialReport } from './lifecycle/trial/trial-report.js'
 export { flawOfCertificate, openAdmission, type Admission } from './roster/admission.js'
 export {
@@ -246,8 +249,7 @@ export {
   type VersionLog
 } from './version-log/version-log.js'
 export { previewCleanUp, whyNotCleaned, type Staying } from './lifecycle/retire/clean.js'
-export type { OldState } from './lifecycle/retire/old-state.js'
 export { whyNotRestored } from './lifecycle/retire/old-states.js'
-export { refusedProgram } from './lifecycle/host/programs.js'
+export { refusedProgram } from './hosting/programs.js'
 export { isRevertible, lacksUpgrade, layoutOf } from './version-log/layout.js'
 export { createThrottle } from './throttle.js'

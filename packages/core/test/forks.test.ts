@@ -15,7 +15,7 @@ import {
   type Phase,
   type VersionLog
 } from '../src/index.js'
-import { peersWhere } from '../src/roster/count.js'
+import { peersWhere } from '../src/gates/count.js'
 import { classUpgrade, descriptor, twinUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'

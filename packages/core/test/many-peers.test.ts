@@ -1,7 +1,7 @@
 import { expect, it, vi } from 'vitest'
 import { admittedMax, openAdmission, type Phase } from '../src/index.js'
 import { schedulePeers } from '../src/lifecycle/upgrade/schedule-peers.js'
-import { talliesOf } from '../src/roster/count.js'
+import { talliesOf } from '../src/gates/count.js'
 import { certificate, claim, hear } from './claims.js'
 import { versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'

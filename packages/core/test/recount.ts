@@ -1,9 +1,9 @@
-import { occupiesLimit } from '../src/lifecycle/phase.js'
+import { occupiesLimit } from '../src/phase.js'
 // A naive reference implementation that scans the whole roster for each query about other peers. Tests compare the cached results against
 // it.
 
-import { placeOf } from '../src/gates/roll-out-position.js'
-import { namedMax, placeSteps } from '../src/gates/schedule-inputs.js'
+import { placeOf } from '../src/roster/roll-out-position.js'
+import { namedMax, placeSteps } from '../src/state/schedule-inputs.js'
 import {
   admittedPeers,
   comparePhases,

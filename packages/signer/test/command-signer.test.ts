@@ -2,7 +2,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
-import { verifies } from '../src/keys/public-key.js'
+import { verifies } from '../src/metadata/public-key.js'
 import { addKeys, createKeyPair, loadKeystore, schemes, type KeyPair, type Scheme, type Signer } from '../src/index.js'
 
 let directory: string

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { inspect } from 'node:util'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { verifies } from '../src/keys/public-key.js'
+import { verifies } from '../src/metadata/public-key.js'
 import { createKeyPair, createKeystore, loadKeystore, openLedger, type LedgerEntry } from '../src/index.js'
 
 let directory: string

@@ -2,7 +2,7 @@ import { createPublicKey, generateKeyPairSync } from 'node:crypto'
 import type { Json } from '@instar/core'
 import { describe, expect, it } from 'vitest'
 import { canonicalHash, type JsonObject } from '../src/metadata/canonical.js'
-import { createPublicKeyOf, publicKeyOf, readKeyJson, toKeyJson, verifies } from '../src/keys/public-key.js'
+import { createPublicKeyOf, publicKeyOf, readKeyJson, toKeyJson, verifies } from '../src/metadata/public-key.js'
 import { createKeyPair, schemes } from '../src/index.js'
 
 const bytes = Buffer.from('what is signed')

@@ -1,6 +1,6 @@
 import { defined, type Json } from '@instar/core'
 import { signDocument, toExpires } from '../src/authoring/bodies.js'
-import { toKeyJson } from '../src/keys/public-key.js'
+import { toKeyJson } from '../src/metadata/public-key.js'
 import { hashOf, type JsonObject } from '../src/metadata/canonical.js'
 import { createKeyPair, RepositoryClient, type KeyPair, type RefreshedRepository } from '../src/index.js'
 

@@ -1,6 +1,6 @@
 import { generateKeyPairSync, sign } from 'node:crypto'
 import { describe, expect, it } from 'vitest'
-import { toKeyJson } from '../src/keys/public-key.js'
+import { toKeyJson } from '../src/metadata/public-key.js'
 import { canonicalHash, hashOf, type JsonObject } from '../src/metadata/canonical.js'
 import { createKeyPair, type KeyPair } from '../src/index.js'
 import { dayMs, ScriptedRepository, startMs, TestClient, topRoles } from './repository-kit.js'

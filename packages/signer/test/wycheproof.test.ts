@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { describe, expect, it } from 'vitest'
-import { createPublicKeyOf, verifies, type Scheme } from '../src/keys/public-key.js'
+import { createPublicKeyOf, verifies, type Scheme } from '../src/metadata/public-key.js'
 import { parseSignatures } from '../src/metadata/document.js'
 
 interface Vectors {

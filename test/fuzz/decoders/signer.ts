@@ -25,7 +25,7 @@ import {
 import { composeHeadMessage } from '../../../packages/network/dist/overlay/head-message.js'
 import { encodeKeyFile, parseKeyFile, type PrivatePart } from '../../../packages/signer/dist/keys/key-file.js'
 import { parseLedger } from '../../../packages/signer/dist/keys/ledger.js'
-import { toKeyJson, readKeyJson } from '../../../packages/signer/dist/keys/public-key.js'
+import { toKeyJson, readKeyJson } from '../../../packages/signer/dist/metadata/public-key.js'
 import { canonicalHash, flawOfValues } from '../../../packages/signer/dist/metadata/canonical.js'
 import { parseShape } from '../../../packages/signer/dist/metadata/document.js'
 import {

@@ -2,7 +2,7 @@ import { cpuTimeMs } from '../processes/usage.js'
 import { Worker } from '../processes/worker.js'
 import type { DriverRequest, DriverResult } from './driver/main.js'
 import { InstarPeers, type PeerKind } from './instar-peers.js'
-import type { Load } from './load.js'
+import type { Load } from '../measurement/load.js'
 import type { ServedKind, Target } from './subjects/target.js'
 
 /** One RPC implementation to measure, for example gRPC. It has a server process and a client process. */

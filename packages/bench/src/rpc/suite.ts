@@ -2,7 +2,7 @@ import { measureCases } from '../measurement/cases.js'
 import { compare } from '../measurement/measurement.js'
 import { importFrom, ofOtherBuild } from '../other-build.js'
 import type { Suite } from '../suite.js'
-import { loads, loadUnits, type Load } from './load.js'
+import { loads, loadUnits, type Load } from '../measurement/load.js'
 import { bareName, grpcName, startSubjects, subjectPlans, type Subject, type Subjects } from './start-subjects.js'
 
 const runsDefault = 5

@@ -1,11 +1,22 @@
 import * as z from 'zod'
 import { parseBoundedJson, toCanonicalJson, type Json } from '../codec/json.js'
 import { chainIdPrefix, className, groupName, hexDigest, peerIdText, versionNumber } from '../descriptor/fields.js'
-import { waitKinds } from '../gates/schedule-inputs.js'
-import { isFailurePhase, phases } from '../lifecycle/phase.js'
+import { isFailurePhase, phases } from '../phase.js'
 import { accept, reject, type Verdict } from '../verdict.js'
-import { labelsSchema } from './labels.js'
+import { labelsSchema } from '../descriptor/labels.js'
 import { runSchema } from './duplicate-run.js'
+
+/**
+ * What a schedule is waiting for, in machine-readable form.
+ *
+ * - `time`: a specific time has not come yet.
+ * - `peers`: other peers must act first.
+ * - `failures`: the version has failed at other peers.
+ * - `load`: this peer is too busy.
+ * - `approval`: the operator has not approved the version.
+ * - `condition`: any other reason.
+ */
+export const waitKinds = ['time', 'peers', 'failures', 'load', 'approval', 'condition'] as const
 
 /** The size limit of an announcement. */
 export const announcementBytesMax = 16 * 1024

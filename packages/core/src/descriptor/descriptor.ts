@@ -1,9 +1,18 @@
 import * as z from 'zod'
 import { parseBoundedJson, toCanonicalJson, type Json } from '../codec/json.js'
 import { sha256Hex } from '../codec/hash.js'
-import { simulationModels, stateKinds, transformKinds, type CodeRef } from '../host-plan/host-plan.js'
+import {
+  simulationModels,
+  stateKinds,
+  transformKinds,
+  type CodeRef,
+  className,
+  durationUpTo,
+  hexDigest,
+  isoTime,
+  versionNumber
+} from './fields.js'
 import { accept, reject, type Verdict } from '../verdict.js'
-import { className, durationUpTo, hexDigest, isoTime, versionNumber } from './fields.js'
 import { healthSchema } from './health.js'
 import { needsSchema } from './needs.js'
 import { flawOfReplicated, programSchema } from './program.js'

@@ -18,3 +18,41 @@ export const durationUpTo = (days: number) =>
     .int()
     .min(0)
     .max(days * dayMs)
+
+/**
+ * Which calls a simulation object receives (R11). Each simulation object passes calls to its *delegate*: either the running object, or the
+ * next simulation object in the chain that leads to the running object.
+ *
+ * - `direct`: it receives only calls to its own version.
+ * - `interceptor`: it also receives all calls that are meant for its delegate.
+ * - `shadowed`: it is notified of each command that its delegate runs.
+ * - `twin`: it is the class of the other version, with a complete state of its own. The twin and its delegate notify each other of their
+ *   commands.
+ */
+export const simulationModels = ['direct', 'interceptor', 'shadowed', 'twin'] as const
+
+/** One of {@link simulationModels}. */
+export type SimulationModel = (typeof simulationModels)[number]
+
+/**
+ * Where a class keeps its state: in keys and values that the host manages (`managed`), or in files in a directory of its own (`directory`,
+ * §8).
+ */
+export const stateKinds = ['managed', 'directory'] as const
+
+/**
+ * How an upgrade creates the new state.
+ *
+ * - `none`: the new class reads the old state without a change.
+ * - `whole`: the new state is built from the complete old state while calls wait.
+ * - `entries`: the new state is built entry by entry while the old version answers calls. Calls wait only while the last changes are added.
+ * - `mapping`: the new state is built before the upgrade, while the old version answers calls. Both states are then kept up to date (a
+ *   twin).
+ */
+export const transformKinds = ['none', 'whole', 'entries', 'mapping'] as const
+
+/** A reference to a module in a bundle. The process that starts the host converts the reference to a file path. */
+export interface CodeRef {
+  readonly bundle: string
+  readonly entry: string
+}

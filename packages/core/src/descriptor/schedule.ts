@@ -1,6 +1,6 @@
 import * as z from 'zod'
-import { labelsSchema } from '../announcement/labels.js'
-import { weekdays } from '../gates/maintenance-window.js'
+import { labelsSchema } from './labels.js'
+import { weekdays } from './maintenance-window.js'
 import { className, durationUpTo, groupName, hexDigest, isoTime, peerIdText } from './fields.js'
 
 const timeOfDay = z.string().regex(/^([01]\d|2[0-3]):[0-5]\d$/)

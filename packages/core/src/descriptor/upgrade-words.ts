@@ -1,4 +1,4 @@
-import type { SimulationModel } from '../host-plan/host-plan.js'
+import type { SimulationModel } from './fields.js'
 import type { ClassUpgrade } from './descriptor.js'
 import { healthWords } from './health.js'
 import { keepsSnapshot } from './program.js'

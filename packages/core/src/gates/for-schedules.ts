@@ -2,6 +2,6 @@
 // import any package.
 
 export { defined } from '../defined.js'
-export { namePeers } from './gate.js'
-export { isOpenAt, openingAfter } from './maintenance-window.js'
-export { timeIn } from './local-time.js'
+export { namePeers } from '../state/gate.js'
+export { isOpenAt, openingAfter } from '../descriptor/maintenance-window.js'
+export { timeIn } from '../descriptor/local-time.js'

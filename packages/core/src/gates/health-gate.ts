@@ -1,14 +1,14 @@
-import { isFailurePhase, type Phase } from '../lifecycle/phase.js'
-import type { Now } from '../lifecycle/input.js'
-import { newestKnown, type PeerState } from '../lifecycle/state.js'
+import { isFailurePhase, type Phase } from '../phase.js'
+import type { Now } from '../now.js'
+import { newestKnown, type PeerState } from '../state/state.js'
 import type { CountedPeer } from '../roster/counted-peer.js'
 import { phaseAt } from '../roster/entry.js'
-import { whoFailed } from '../roster/failures.js'
-import { countPeers, stoppingClasses } from '../roster/count.js'
+import { whoFailed } from './failures.js'
+import { countPeers, stoppingClasses } from './count.js'
 import { byId, type RosterQuery } from '../roster/tally.js'
-import { trialPolicy } from '../lifecycle/trial/trial-policy.js'
+import { trialPolicy } from '../state/policy.js'
 import { supersederOf, upgradeAt, type VersionLog } from '../version-log/version-log.js'
-import { closed, namePeers, open, type GateState } from './gate.js'
+import { closed, namePeers, open, type GateState } from '../state/gate.js'
 
 /** How many other peers must fail before the health gate closes. A single failure must never stop the whole network. */
 const abortCountMin = 2

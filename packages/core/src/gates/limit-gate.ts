@@ -1,5 +1,5 @@
-import type { PeerState } from '../lifecycle/state.js'
-import { open, type GateState } from './gate.js'
+import type { PeerState } from '../state/state.js'
+import { open, type GateState } from '../state/gate.js'
 
 /**
  * Always open for now. Once implemented, this gate will limit how many members of a group are down at the same time (R17). Until then, the

@@ -4,7 +4,8 @@ import { toOneLine } from '../codec/printable.js'
 import { defined } from '../defined.js'
 import { peerIdText } from '../descriptor/fields.js'
 import { accept, reject, type Verdict } from '../verdict.js'
-import { waitKinds, type ScheduleDecision } from './schedule-inputs.js'
+import type { ScheduleDecision } from '../state/schedule-inputs.js'
+import { waitKinds } from '../announcement/announcement.js'
 
 const reason = z.string().transform(text => toOneLine(text.slice(0, 300)))
 /** The upper bound is about 3,000 years, so adding the current time still gives a valid `Date`. */

@@ -1,7 +1,7 @@
-import type { Now } from '../lifecycle/input.js'
-import type { PeerState } from '../lifecycle/state.js'
-import { haltOrForkOf } from '../lifecycle/versions/stop.js'
-import { closed, open, type GateState } from './gate.js'
+import type { Now } from '../now.js'
+import type { PeerState } from '../state/state.js'
+import { haltOrForkOf } from '../state/stop.js'
+import { closed, open, type GateState } from '../state/gate.js'
 
 /**
  * Allows a version if the trust metadata have not expired and the version is neither halted nor forked (§1). A closed gate keeps new work

@@ -1,4 +1,4 @@
-import type { SimulationModel } from './host-plan.js'
+import type { SimulationModel } from '../descriptor/fields.js'
 
 /**
  * Whether a simulation object of this model can be added to a host's chain of simulation objects, at the end farthest from the object (R7,

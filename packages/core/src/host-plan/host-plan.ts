@@ -1,4 +1,5 @@
 import type { ProgramPlan } from '../descriptor/program.js'
+import { type SimulationModel, stateKinds, transformKinds, type CodeRef } from '../descriptor/fields.js'
 
 /**
  * The versions and the code that a host process runs (§10). A running host never loads more code, so a change usually needs a new process
@@ -82,20 +83,6 @@ export interface SimulationPlan extends CallingCode {
   readonly model: SimulationModel
 }
 
-/**
- * Which calls a simulation object receives (R11). Each simulation object passes calls to its *delegate*: either the running object, or the
- * next simulation object in the chain that leads to the running object.
- *
- * - `direct`: it receives only calls to its own version.
- * - `interceptor`: it also receives all calls that are meant for its delegate.
- * - `shadowed`: it is notified of each command that its delegate runs.
- * - `twin`: it is the class of the other version, with a complete state of its own. The twin and its delegate notify each other of their
- *   commands.
- */
-export const simulationModels = ['direct', 'interceptor', 'shadowed', 'twin'] as const
-/** One of {@link simulationModels}. */
-export type SimulationModel = (typeof simulationModels)[number]
-
 export interface UpgradeStep extends CodeRef {
   /** The external program of version `to`, if there is one. The step runs the program's `migrate` command. */
   readonly program?: ProgramPlan
@@ -117,32 +104,11 @@ export interface ReverseStep extends Omit<UpgradeStep, 'transform'> {
   readonly from: number
 }
 
-/**
- * How an upgrade creates the new state.
- *
- * - `none`: the new class reads the old state without a change.
- * - `whole`: the new state is built from the complete old state while calls wait.
- * - `entries`: the new state is built entry by entry while the old version answers calls. Calls wait only while the last changes are added.
- * - `mapping`: the new state is built before the upgrade, while the old version answers calls. Both states are then kept up to date (a
- *   twin).
- */
-export const transformKinds = ['none', 'whole', 'entries', 'mapping'] as const
 /** One of {@link transformKinds}. */
 export type TransformKind = (typeof transformKinds)[number]
 
-/**
- * Where a class keeps its state: in keys and values that the host manages (`managed`), or in files in a directory of its own (`directory`,
- * §8).
- */
-export const stateKinds = ['managed', 'directory'] as const
 /** One of {@link stateKinds}. */
 export type StateKind = (typeof stateKinds)[number]
-
-/** A reference to a module in a bundle. The process that starts the host converts the reference to a file path. */
-export interface CodeRef {
-  readonly bundle: string
-  readonly entry: string
-}
 
 /** Returns all modules that a host with this plan loads. */
 export function codeOfPlan({ object, past, future, steps, reverse = [], rollback }: HostPlan): readonly CodeRef[] {

@@ -1,7 +1,7 @@
 import type { ClassUpgrade } from '../descriptor/descriptor.js'
 import { upgradeAt, upgradePathTo, type Lineage, type VersionLog } from '../version-log/version-log.js'
 import { canExtendChain } from './can-extend-chain.js'
-import type { SimulationModel } from './host-plan.js'
+import type { SimulationModel } from '../descriptor/fields.js'
 
 // These functions say which versions an object can serve beside its own (§7). Each contract change in between needs a simulation object
 // that fits into the chain.

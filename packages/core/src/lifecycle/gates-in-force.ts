@@ -1,7 +1,7 @@
 import { gatesOf, loadingGates, type NamedGate } from '../gates/all-gates.js'
-import type { Now } from './input.js'
-import { isFailurePhase, type Phase } from './phase.js'
-import type { PeerState, VersionProgress } from './state.js'
+import type { Now } from '../now.js'
+import { isFailurePhase, type Phase } from '../phase.js'
+import type { PeerState, VersionProgress } from '../state/state.js'
 import { walkGate } from './upgrade/catch-up.js'
 
 const gatedPhases: ReadonlySet<Phase> = new Set<Phase>(['introducing', 'introduced', 'waiting', 'halted', 'forked'])

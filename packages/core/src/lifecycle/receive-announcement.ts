@@ -1,8 +1,8 @@
 import { decisivePartOf } from '../announcement/announcement.js'
 import type { RosterEntry } from '../roster/entry.js'
 import { isSameJson } from '../codec/json.js'
-import type { Fact } from './input.js'
-import { wakeAtWall, type Turn } from './turn.js'
+import type { Fact } from '../state/input.js'
+import { wakeAtWall, type Turn } from '../state/turn.js'
 
 /**
  * When this many peers are known, further peers with an expired certificate are ignored. The holder of an expired invitation can create any

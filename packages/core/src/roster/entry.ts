@@ -1,7 +1,7 @@
 import { repeatMsMin, type AnnouncedProgress, type Announcement } from '../announcement/announcement.js'
-import type { Placed } from '../gates/roll-out-position.js'
-import type { Now } from '../lifecycle/input.js'
-import type { Phase } from '../lifecycle/phase.js'
+import type { Placed } from './roll-out-position.js'
+import type { Now } from '../now.js'
+import type { Phase } from '../phase.js'
 import type { VersionLog } from '../version-log/version-log.js'
 import { flawOfCertificate, type Admission } from './admission.js'
 

@@ -1,5 +1,5 @@
 import { isSameJson } from '../codec/json.js'
-import type { Now } from '../lifecycle/input.js'
+import type { Now } from '../now.js'
 import { reportsFailure } from '../announcement/announcement.js'
 import type { Admission } from './admission.js'
 import { isSameViewpoint, silenceLimitsMs, type Viewpoint } from './counted-peer.js'

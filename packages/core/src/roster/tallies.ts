@@ -1,4 +1,4 @@
-import type { Now } from '../lifecycle/input.js'
+import type { Now } from '../now.js'
 import { toCountedPeer, type Viewpoint } from './counted-peer.js'
 import type { RosterEntry } from './entry.js'
 import type { SortedList } from './sorted-list.js'

@@ -1,4 +1,4 @@
-import type { PeerConfig } from '../lifecycle/config.js'
+import type { PeerConfig } from '../config.js'
 import type { RosterEntry } from './entry.js'
 
 // Anyone can create identities, so another peer is trusted only if a certificate or the operator *vouches* for it. All rules that use other

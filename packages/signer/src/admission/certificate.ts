@@ -1,6 +1,6 @@
 import { accept, ignore, peerIdText, reject, type Verdict } from '@instar/core'
 import * as z from 'zod'
-import { verifies } from '../keys/public-key.js'
+import { verifies } from '../metadata/public-key.js'
 import { field, type JsonObject } from '../metadata/canonical.js'
 import { admissionOf } from '../trust/admission.js'
 import type { TrustState } from '../trust/state.js'

@@ -1,7 +1,7 @@
 import { accept, reject, type Verdict } from '@instar/core'
 import * as z from 'zod'
 import { signBody } from '../authoring/bodies.js'
-import { createPublicKeyOf, type PublicKey } from '../keys/public-key.js'
+import { createPublicKeyOf, type PublicKey } from '../metadata/public-key.js'
 import { createKeyPair, importKeyPair, type KeyPair, type Signer } from '../keys/signer.js'
 import { canonicalBytes } from '../metadata/canonical.js'
 import { encodeBounded, envelopeJson, readEnvelope, type AdmissionEnvelope } from './envelope.js'

@@ -1,5 +1,5 @@
 import { accept, ignore, reject, type Verdict } from '@instar/core'
-import { verifies } from '../keys/public-key.js'
+import { verifies } from '../metadata/public-key.js'
 import type { Signature } from '../metadata/document.js'
 import { authorizedKeys, keyOf, thresholdOf } from '../trust/holders.js'
 import type { TrustState } from '../trust/state.js'

@@ -1,5 +1,5 @@
 import type { Json } from '@instar/core'
-import { toKeyJson, type PublicKey } from '../keys/public-key.js'
+import { toKeyJson, type PublicKey } from '../metadata/public-key.js'
 import type { Signer } from '../keys/signer.js'
 import { canonicalBytes, hashOf, type JsonObject } from '../metadata/canonical.js'
 import {

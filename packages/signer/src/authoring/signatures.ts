@@ -1,4 +1,4 @@
-import { verifies } from '../keys/public-key.js'
+import { verifies } from '../metadata/public-key.js'
 import { isDelegated, type MetadataRole, type Signature } from '../metadata/document.js'
 import type { Delegator } from '../metadata/role-keys.js'
 import { readRootKeys } from '../metadata/root.js'

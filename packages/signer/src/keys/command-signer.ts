@@ -1,6 +1,6 @@
 import { spawn, type ChildProcess } from 'node:child_process'
 import { InstarError, messageOf } from '@instar/core'
-import { verifies, type PublicKey } from './public-key.js'
+import { verifies, type PublicKey } from '../metadata/public-key.js'
 import type { Signer } from './signer.js'
 
 /** An external program that holds a key: for example an agent, a hardware token's tool, or a script that calls another machine. */

@@ -1,7 +1,7 @@
 import { InstarError } from '@instar/core'
 import * as z from 'zod'
 import { metadataRoles, type MetadataRole } from '../metadata/document.js'
-import { readKeyJson, toKeyJson, type PublicKey } from './public-key.js'
+import { readKeyJson, toKeyJson, type PublicKey } from '../metadata/public-key.js'
 
 /** A public key and the role that it was created for. The owner sends both to the people who add keys to the trust documents. */
 export interface ExportedKey {

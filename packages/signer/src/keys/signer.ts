@@ -1,6 +1,6 @@
 import { defined } from '@instar/core'
 import { createPrivateKey, createPublicKey, generateKeyPairSync, sign, type KeyObject } from 'node:crypto'
-import { digestOf, publicKeyOf, type PublicKey, type Scheme } from './public-key.js'
+import { digestOf, publicKeyOf, type PublicKey, type Scheme } from '../metadata/public-key.js'
 
 /**
  * Signs with one key. The key can be in memory, encrypted in a file, or held by an external command. It signs the bytes themselves, not a

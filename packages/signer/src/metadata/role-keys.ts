@@ -1,5 +1,5 @@
 import type { Json } from '@instar/core'
-import { readKeyJson, type PublicKey } from '../keys/public-key.js'
+import { readKeyJson, type PublicKey } from './public-key.js'
 import { field, isArray, isObject, positiveInteger, type JsonObject } from './canonical.js'
 import { signaturesMax, type MetadataRole } from './document.js'
 

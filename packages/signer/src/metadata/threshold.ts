@@ -1,5 +1,5 @@
 import { accept, ignore, reject, type Verdict } from '@instar/core'
-import { verifies } from '../keys/public-key.js'
+import { verifies } from './public-key.js'
 import type { Document, Envelope, MetadataRole, Signature } from './document.js'
 import type { Delegator } from './role-keys.js'
 

@@ -1,6 +1,6 @@
 import { constants, createPublicKey, verify } from 'node:crypto'
 import type { Json } from '@instar/core'
-import { publicKeyOf, verifies, type Scheme } from '../keys/public-key.js'
+import { publicKeyOf, verifies, type Scheme } from '../metadata/public-key.js'
 import { field, isObject, type JsonObject } from '../metadata/canonical.js'
 
 /** A key in a repository. The repository chooses the ids of its keys freely, so compare keys by `identity`. */

@@ -1,4 +1,4 @@
-import type { PublicKey } from '../keys/public-key.js'
+import type { PublicKey } from '../metadata/public-key.js'
 import type { MetadataRole } from '../metadata/document.js'
 import { delegatorOf } from './settle.js'
 import type { TrustState } from './state.js'

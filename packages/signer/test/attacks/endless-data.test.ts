@@ -1,6 +1,6 @@
 import { beforeAll, describe, expect, it } from 'vitest'
 import { signDocument } from '../../src/authoring/bodies.js'
-import { toKeyJson } from '../../src/keys/public-key.js'
+import { toKeyJson } from '../../src/metadata/public-key.js'
 import { canonicalHash } from '../../src/metadata/canonical.js'
 import { createKeyPair, trust } from '../../src/index.js'
 import {

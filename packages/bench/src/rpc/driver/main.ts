@@ -2,10 +2,10 @@
 // the code for several protocols at once, and this would change the results.
 
 import { answerParent } from '../../processes/answer-parent.js'
-import type { DriveSample, Load } from '../load.js'
+import type { DriveSample, Load } from '../../measurement/load.js'
 import { connectTo } from '../subjects/connect-to.js'
 import type { Target } from '../subjects/target.js'
-import { drive, type Echo } from './drive.js'
+import { drive, type Echo } from '../../measurement/drive.js'
 
 export type DriverRequest =
   | { readonly connect: Target }

@@ -1,5 +1,5 @@
 import { Channel, Libp2pTransport } from '@instar/rpc'
-import type { Echo } from '../driver/drive.js'
+import type { Echo } from '../../measurement/drive.js'
 import { listenFor, openStream } from './libp2p-node.js'
 import type { Target } from './target.js'
 

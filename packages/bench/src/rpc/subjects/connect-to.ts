@@ -1,4 +1,4 @@
-import type { Echo } from '../driver/drive.js'
+import type { Echo } from '../../measurement/drive.js'
 import { connectBare } from './bare.js'
 import { connectChannel } from './channel.js'
 import { connectGrpc } from './grpc.js'

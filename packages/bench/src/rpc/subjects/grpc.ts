@@ -8,7 +8,7 @@ import {
   type ServiceDefinition
 } from '@grpc/grpc-js'
 import { fromJSON } from '@grpc/proto-loader'
-import type { Echo } from '../driver/drive.js'
+import type { Echo } from '../../measurement/drive.js'
 import { createSelfSigned } from './self-signed.js'
 import type { Target } from './target.js'
 

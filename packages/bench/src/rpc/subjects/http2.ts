@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { connect, createSecureServer } from 'node:http2'
 import type { AddressInfo } from 'node:net'
-import type { Echo } from '../driver/drive.js'
+import type { Echo } from '../../measurement/drive.js'
 import { createSelfSigned } from './self-signed.js'
 import type { Target } from './target.js'
 

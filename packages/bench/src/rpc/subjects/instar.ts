@@ -1,6 +1,6 @@
 import { connect } from '@instar/client'
 import { bench } from '../../fixtures/contract.js'
-import type { Echo } from '../driver/drive.js'
+import type { Echo } from '../../measurement/drive.js'
 import type { Target } from './target.js'
 
 /**

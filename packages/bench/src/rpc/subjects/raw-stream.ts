@@ -1,5 +1,5 @@
 import type { Stream } from '@libp2p/interface'
-import type { Echo } from '../driver/drive.js'
+import type { Echo } from '../../measurement/drive.js'
 import { listenFor, openStream } from './libp2p-node.js'
 import type { Target } from './target.js'
 

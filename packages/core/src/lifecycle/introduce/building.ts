@@ -1,6 +1,6 @@
 import { classAt } from '../../version-log/version-log.js'
-import type { PeerState, VersionProgress } from '../state.js'
-import { wakeAtWall, type Turn } from '../turn.js'
+import type { PeerState, VersionProgress } from '../../state/state.js'
+import { wakeAtWall, type Turn } from '../../state/turn.js'
 import { maybeMeasureMachine } from './preflight.js'
 
 /**

@@ -1,10 +1,10 @@
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import { functionsOf, type Schedule } from '../../descriptor/schedule.js'
-import { backoffMs } from '../config.js'
-import { bundlesToRun, currentAndPendingUpgrades } from '../host/programs.js'
-import type { LoadOutcome } from '../input.js'
-import type { BundleState } from '../state.js'
-import { nextEffectId, wakeAtMono, type Turn } from '../turn.js'
+import { backoffMs } from '../../config.js'
+import { bundlesToRun, currentAndPendingUpgrades } from '../../hosting/programs.js'
+import type { LoadOutcome } from '../../state/input.js'
+import type { BundleState } from '../../state/state.js'
+import { nextEffectId, wakeAtMono, type Turn } from '../../state/turn.js'
 
 /** Fetches a bundle if it is missing, and retries after failures. */
 export function ensureBundle(turn: Turn, bundle: string): BundleState {

@@ -1,16 +1,16 @@
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
-import { namePeers } from '../../gates/gate.js'
-import { isPlacedBefore, placeOf } from '../../gates/roll-out-position.js'
-import { countPeers, vouchedOfOwnClass } from '../../roster/count.js'
+import { namePeers } from '../../state/gate.js'
+import { isPlacedBefore, placeOf } from '../../roster/roll-out-position.js'
+import { countPeers, vouchedOfOwnClass } from '../../gates/count.js'
 import { rollOutPositionOf, type CountedPeer } from '../../roster/counted-peer.js'
 import { phaseAt, serves } from '../../roster/entry.js'
 import { joined, type Sequence } from '../../roster/sorted-list.js'
 import { byId } from '../../roster/tally.js'
 import { entryOf } from '../../version-log/version-log.js'
-import type { Now } from '../input.js'
-import { comparePhases, isStopped, isFailurePhase, type Phase } from '../phase.js'
-import type { PeerState, VersionProgress } from '../state.js'
-import { wakeAtMono, type Turn } from '../turn.js'
+import type { Now } from '../../now.js'
+import { comparePhases, isStopped, isFailurePhase, type Phase } from '../../phase.js'
+import type { PeerState, VersionProgress } from '../../state/state.js'
+import { wakeAtMono, type Turn } from '../../state/turn.js'
 
 // Peers load a new version gradually, so that a bad module is noticed before it runs in every host.
 //

@@ -1,8 +1,8 @@
 import { neededBundles, type NeededBundles } from './needed.js'
-import type { Now } from '../input.js'
+import type { Now } from '../../now.js'
 import { retainedStates } from './old-states.js'
-import type { PeerState } from '../state.js'
-import { nextEffectId, type Turn } from '../turn.js'
+import type { PeerState } from '../../state/state.js'
+import { nextEffectId, type Turn } from '../../state/turn.js'
 
 /** The bundles and states that a clean-up would keep now. */
 export interface Staying {

@@ -2,12 +2,12 @@ import { bundlesOfUpgrade } from '../../descriptor/descriptor.js'
 import { durationWords } from '../../descriptor/duration-words.js'
 import { admittedPeers, byPeer, isAdmitted, type RosterEntry } from '../../roster/entry.js'
 import { classAt } from '../../version-log/version-log.js'
-import { bundlesOf } from '../host/goal.js'
-import { rollbackTargetOf } from '../versions/history.js'
-import { isAlone } from '../versions/join.js'
-import type { Now } from '../input.js'
+import { bundlesOf } from '../../hosting/goal.js'
+import { rollbackTargetOf } from '../../state/history.js'
+import { isAlone } from '../join.js'
+import type { Now } from '../../now.js'
 import { retainedStates } from './old-states.js'
-import type { PeerState } from '../state.js'
+import type { PeerState } from '../../state/state.js'
 
 /** The bundles that the peer must keep. `because` gives the operator the reason, as a part of a sentence. */
 export interface NeededBundles {

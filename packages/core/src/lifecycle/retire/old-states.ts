@@ -1,9 +1,9 @@
 import { chainIdPrefix, classAt, type Lineage } from '../../version-log/version-log.js'
-import type { OldState } from './old-state.js'
-import { updateRanVersions } from '../versions/skipped-versions.js'
-import { effectivePolicy, holdAll } from '../policy/policy.js'
-import type { PeerState } from '../state.js'
-import { newProgress, setPhase, type Turn } from '../turn.js'
+import type { OldState } from '../../state/host-state.js'
+import { updateRanVersions } from '../../state/history.js'
+import { effectivePolicy, holdAll } from '../../state/policy.js'
+import type { PeerState } from '../../state/state.js'
+import { newProgress, setPhase, type Turn } from '../../state/turn.js'
 
 /** Returns the state backups that the operator's policy keeps: the newest ones that fit into the size limit and are not too old. */
 export function retainedStates(state: Readonly<PeerState>, wallMs: number): readonly OldState[] {

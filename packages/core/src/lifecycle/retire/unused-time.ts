@@ -1,8 +1,8 @@
-import type { JournalEntry } from '../../journal/entries.js'
+import type { JournalEntry } from '../../state/journal-entries.js'
 import { chainIdPrefix } from '../../version-log/version-log.js'
-import type { Now } from '../input.js'
-import type { PeerState, Quiet } from '../state.js'
-import { wakeAtMono, type Turn } from '../turn.js'
+import type { Now } from '../../now.js'
+import type { PeerState, Quiet } from '../../state/state.js'
+import { wakeAtMono, type Turn } from '../../state/turn.js'
 import { defined } from '../../defined.js'
 
 // A peer retires an old version after a long enough *quiet time*, in which no call has used the version (§14). Refused calls do not count

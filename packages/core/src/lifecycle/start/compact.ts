@@ -1,8 +1,8 @@
-import type { JournalEntry } from '../../journal/entries.js'
+import type { JournalEntry } from '../../state/journal-entries.js'
 import { chainIdPrefix } from '../../version-log/version-log.js'
-import type { Now } from '../input.js'
+import type { Now } from '../../now.js'
 import { unusedTimeEntry } from '../retire/unused-time.js'
-import type { PeerState } from '../state.js'
+import type { PeerState } from '../../state/state.js'
 import { compactTrial } from '../trial/trial-journal.js'
 import { defined } from '../../defined.js'
 

@@ -1,11 +1,11 @@
 import type { CallErrorCode } from '../../call/call-error.js'
 import { classAt, upgradeAt } from '../../version-log/version-log.js'
 import { healthPolicyOf, readyProbeMethod } from '../../descriptor/health.js'
-import { nextVersion } from '../host/goal.js'
-import type { ProbeOutcome } from '../input.js'
-import type { PeerState, VersionProgress } from '../state.js'
-import { nextEffectId, progressOf, wakeAtMono, type Turn } from '../turn.js'
-import { trialPolicy } from './trial-policy.js'
+import { nextVersion } from '../../hosting/goal.js'
+import type { ProbeOutcome } from '../../state/input.js'
+import type { PeerState, VersionProgress } from '../../state/state.js'
+import { nextEffectId, progressOf, wakeAtMono, type Turn } from '../../state/turn.js'
+import { trialPolicy } from '../../state/policy.js'
 
 /**
  * Sends the health probe that the descriptor defines (§15). The probe's target depends on the phase:

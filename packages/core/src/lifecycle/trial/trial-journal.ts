@@ -1,11 +1,11 @@
 import { healthPolicyOf } from '../../descriptor/health.js'
-import type { JournalEntry } from '../../journal/entries.js'
+import type { JournalEntry } from '../../state/journal-entries.js'
 import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
-import { createTrialWatch, type TrialWatch } from './health.js'
-import type { Now } from '../input.js'
-import type { PeerState, VersionProgress } from '../state.js'
-import { trialPolicy } from './trial-policy.js'
-import { wakeAtMono, type Turn } from '../turn.js'
+import { createTrialWatch, type TrialWatch } from '../../state/health.js'
+import type { Now } from '../../now.js'
+import type { PeerState, VersionProgress } from '../../state/state.js'
+import { trialPolicy } from '../../state/policy.js'
+import { wakeAtMono, type Turn } from '../../state/turn.js'
 import { defined } from '../../defined.js'
 
 // The journal stores when a trial began, its baseline, its crashes and all decisions (§11). It does not store the calls and probes during

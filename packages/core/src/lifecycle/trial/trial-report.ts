@@ -1,8 +1,8 @@
 import { upgradeAt } from '../../version-log/version-log.js'
-import { errorPercentOf } from './error-rate.js'
-import { keptCrashingBefore, type TrialWatch } from './health.js'
-import type { PeerState } from '../state.js'
-import { trialPolicy } from './trial-policy.js'
+import { errorPercentOf } from '../../state/error-rate.js'
+import { keptCrashingBefore, type TrialWatch } from '../../state/health.js'
+import type { PeerState } from '../../state/state.js'
+import { trialPolicy } from '../../state/policy.js'
 import { defined } from '../../defined.js'
 
 /** Describes a trial to people (R18). */

@@ -1,8 +1,8 @@
-import { backoffMs } from '../config.js'
-import type { LoadOutcome } from '../input.js'
-import type { PeerState, Walk } from '../state.js'
-import { haltOrForkOf } from '../versions/stop.js'
-import { progressOf, setPhase, type Turn } from '../turn.js'
+import { backoffMs } from '../../config.js'
+import type { LoadOutcome } from '../../state/input.js'
+import type { PeerState, Walk } from '../../state/state.js'
+import { haltOrForkOf } from '../../state/stop.js'
+import { progressOf, setPhase, type Turn } from '../../state/turn.js'
 
 /** Returns the multi-version upgrade that leads to this version, while that upgrade's host switch or trial is in progress (§14). */
 export function walkTo({ walk }: Readonly<PeerState>, version: number): Walk | undefined {

@@ -1,9 +1,9 @@
 import type { Announcement } from '../../announcement/announcement.js'
-import { namedMax, placeSteps, type PeerCount, type PeerFacts } from '../../gates/schedule-inputs.js'
+import { namedMax, placeSteps, type PeerCount, type PeerFacts } from '../../state/schedule-inputs.js'
 import type { CountedPeer } from '../../roster/counted-peer.js'
 import { groupsOf, phaseAt } from '../../roster/entry.js'
 import { prefixLength, type SortedList } from '../../roster/sorted-list.js'
-import type { Phase } from '../phase.js'
+import type { Phase } from '../../phase.js'
 
 // A schedule sees peers with identical attributes as one row with a count. This file builds these rows, and caches them.
 

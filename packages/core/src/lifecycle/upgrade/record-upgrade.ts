@@ -1,15 +1,13 @@
 import { defined } from '../../defined.js'
 import { chainIdPrefix, upgradeAt, upgradePathTo, type Lineage } from '../../version-log/version-log.js'
-import { isInHost } from '../phase.js'
-import { rollbackTargetOf } from '../versions/history.js'
-import { updateRanVersions } from '../versions/skipped-versions.js'
-import { lowestAfterRollback } from '../host/goal.js'
+import { isInHost } from '../../phase.js'
+import { rollbackTargetOf, updateRanVersions, startAgain, stopWork } from '../../state/history.js'
+import { lowestAfterRollback } from '../../hosting/goal.js'
 import { retireBelow } from '../retire/retire.js'
-import { recentCrashes, resetCrashCounts } from '../host/supervise.js'
+import { recentCrashes, resetCrashCounts } from '../../hosting/supervise.js'
 import { inheritProbeBaseline } from '../trial/probe.js'
 import { beginTrial } from '../trial/trial-journal.js'
-import { startAgain, stopWork } from '../versions/start-again.js'
-import { newProgress, progressOf, setPhase, type Turn } from '../turn.js'
+import { newProgress, progressOf, setPhase, type Turn } from '../../state/turn.js'
 
 // These functions change the running version after an upgrade or after a rollback. They run when a host switch finishes, when a restart
 // finds a finished switch, or when a version needs no switch because the class is unchanged.

@@ -1,7 +1,7 @@
 import { upgradeAt } from '../../version-log/version-log.js'
-import { occupiesLimit, type Phase } from '../phase.js'
-import type { PeerState, Waited } from '../state.js'
-import { trialPolicy } from '../trial/trial-policy.js'
+import { occupiesLimit, type Phase } from '../../phase.js'
+import type { PeerState, Waited } from '../../state/state.js'
+import { trialPolicy } from '../../state/policy.js'
 
 // A schedule can make this peer wait until other peers have upgraded. A peer that never upgrades must not delay the roll-out until the
 // deadline. So this peer adds up how long it has waited for each other peer. The schedule then ignores peers that take longer than a normal

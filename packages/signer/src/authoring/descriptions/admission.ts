@@ -9,7 +9,7 @@ import type { JsonObject } from '../../metadata/canonical.js'
 import { latestAdmission } from '../../trust/admission.js'
 import type { TrustState } from '../../trust/state.js'
 import type { AdmissionChange } from '../kinds/admission.js'
-import { listOf, plural } from './text.js'
+import { listOf, plural } from '../../text.js'
 import { missingBaseWarning } from './missing-base.js'
 
 /**

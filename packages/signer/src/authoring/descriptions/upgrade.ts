@@ -15,7 +15,7 @@ import type { TrustState } from '../../trust/state.js'
 import type { UpgradeChange } from '../kinds/upgrade.js'
 import { duration, strategyWords } from './strategy.js'
 import { describeVersions } from './targets.js'
-import { plural } from './text.js'
+import { plural } from '../../text.js'
 
 export function describeUpgrade(trusted: TrustState, change: UpgradeChange, body: JsonObject): readonly string[] {
   const { descriptor } = change

@@ -1,6 +1,6 @@
 import type { Json } from '@instar/core'
 import * as z from 'zod'
-import { createPublicKeyOf, schemes, toKeyJson, type PublicKey } from '../../keys/public-key.js'
+import { createPublicKeyOf, schemes, toKeyJson, type PublicKey } from '../../metadata/public-key.js'
 import { field, isObject, type JsonObject } from '../../metadata/canonical.js'
 import { digest } from '../../metadata/delegated-targets.js'
 import { cannotPropose } from '../register.js'

@@ -1,0 +1,160 @@
+import type { Labels } from './descriptor/labels.js'
+import type { MaintenanceWindow } from './descriptor/maintenance-window.js'
+
+/** Identity and settings of one peer. They do not change after the start. */
+export interface PeerConfig {
+  readonly peer: string
+  /**
+   * The name of the class to run, at the version where this peer joins the network. Read only at the first start. Not needed if the network
+   * has a single class.
+   */
+  readonly className: string | undefined
+  readonly groups: readonly string[]
+  /** The labels that the operator has given to this peer. The schedule of any peer can read them. */
+  readonly labels: Labels
+  /** The release of Instar, for announcements. */
+  readonly instar: string
+  /** Whether the peer runs without neighbours. If so, a new peer begins at version 1 without waiting for announcements. */
+  readonly alone: boolean
+  /**
+   * The peers listed in the operator's ticket or configuration. In an open network, only these peers are trusted to speed up this peer's
+   * upgrades.
+   */
+  readonly namedPeers: ReadonlySet<string>
+  readonly timing: Timing
+  /** The policy of the configuration file; see `effectivePolicy`. */
+  readonly policy: LocalPolicy
+  /** Whether this peer keeps all bundles, so that other peers can catch up from any version (§14). */
+  readonly archive: boolean
+  /** How long the peer holds a call during an upgrade before the call fails. Default: no limit. */
+  readonly holdMs?: number
+  /** Present if the operator allows programs. `platform` selects their files, for example `linux-x64`. */
+  readonly programs?: { readonly platform: string }
+}
+
+/** A peer's timeouts, delays and intervals, in milliseconds. */
+export interface Timing {
+  /**
+   * Schedules treat a peer as unreachable if it is silent for longer than this. With a higher value, roll-outs wait longer for dead peers.
+   */
+  readonly unreachableAfterMs: number
+  /**
+   * The status shows another peer as silent once it has been disconnected and impossible to dial for this long. This affects only the
+   * display.
+   */
+  readonly lostAfterMs: number
+  /**
+   * In an open network, a peer that is silent for longer than this is treated as gone, so old versions can be retired without it. In a
+   * network with certificates, a silent peer is gone only when its certificate expires.
+   */
+  readonly departedAfterMs: number
+  /** An upgrade waits until the other peers serve the new version, but ignores peers that have been silent for longer than this (§1). */
+  readonly introduceGraceMs: number
+  /**
+   * The maximum interval between evaluations of the lifecycle rules. Polling is needed because some changes, such as another peer going
+   * silent, produce no event.
+   */
+  readonly lookEveryMs: number
+  readonly cleanEveryMs: number
+  /** The pause before the first retry. It doubles with each further failure, up to `retryMaxMs`. */
+  readonly retryMinMs: number
+  readonly retryMaxMs: number
+  /** A version fails after this many attempts in which its process was killed from outside, as Linux does when memory runs out. */
+  readonly upgradeAttemptsMax: number
+  /** When a switch to a new host process begins, running calls get this much time to finish. */
+  readonly drainMs: number
+  readonly loadMs: number
+  readonly transformMs: number
+  readonly heapMiB: number
+  /**
+   * A host process whose event loop is blocked for this long is killed and restarted. With a value below one second, a busy machine can be
+   * mistaken for a blocked host.
+   */
+  readonly stallMs: number
+  /** A program that gives no answer for this long is restarted. The peer runs its `ready` check twelve times in this period. */
+  readonly programSilenceMs: number
+  /** A host process that uses more memory than this, buffers included, is killed and restarted. */
+  readonly memoryMiB: number
+}
+
+/** The default timeouts, delays and limits. */
+export const defaultTiming: Timing = Object.freeze({
+  unreachableAfterMs: 25 * 60_000,
+  lostAfterMs: 30_000,
+  departedAfterMs: 30 * 86_400_000,
+  introduceGraceMs: 10 * 60_000,
+  lookEveryMs: 30_000,
+  cleanEveryMs: 10 * 60_000,
+  retryMinMs: 1_000,
+  retryMaxMs: 5 * 60_000,
+  upgradeAttemptsMax: 5,
+  drainMs: 10_000,
+  loadMs: 30_000,
+  transformMs: 30 * 60_000,
+  heapMiB: 512,
+  stallMs: 10_000,
+  programSilenceMs: 60_000,
+  memoryMiB: 1536
+})
+
+/** Returns the pause before the next attempt, after this many failures in a row. */
+export function backoffMs(timing: Timing, attempt: number): number {
+  return Math.min(timing.retryMaxMs, timing.retryMinMs * 2 ** Math.min(attempt - 1, 20))
+}
+
+/** Whether a failed attempt to load or convert makes the version fail. The peer retries only if its machine may be at fault. */
+export function isFinalFailure(
+  { upgradeAttemptsMax }: Timing,
+  attempt: number,
+  { transient, wasKilled }: { readonly transient?: boolean; readonly wasKilled?: boolean }
+): boolean {
+  return transient !== true && (wasKilled !== true || attempt >= upgradeAttemptsMax)
+}
+
+/**
+ * The operator's limits on what a peer may do, set in the configuration file or at run time. The policy overrides schedules and their
+ * deadlines, but cannot override a halt, the health check or the availability limit (§1). It does not stop an upgrade that has already
+ * begun, and never prevents a rollback.
+ */
+export interface LocalPolicy {
+  /** If true, the peer starts no upgrades. */
+  readonly hold: boolean
+  /** Whether the operator approves every version in advance. Schedules such as `manual` wait for an approval. */
+  readonly approve: boolean
+  /** Whether the peer upgrades without waiting for schedules. `highestVersion` and `windows` still apply. */
+  readonly goNow: boolean
+  /** The highest version that the peer is allowed to upgrade to. Default: no limit. */
+  readonly highestVersion?: number
+  /**
+   * Applies to versions that `hold` or `highestVersion` block. If true, the peer loads none of their code. If false, the peer still
+   * rehearses them and serves them with simulation objects.
+   */
+  readonly keepOut: boolean
+  /** The maintenance windows in which upgrades can begin. If omitted, upgrades can begin at any time. */
+  readonly windows?: readonly MaintenanceWindow[]
+  /** How long to keep the states of earlier versions, and their total size limit. */
+  readonly oldStates: { readonly keepMs: number; readonly bytesMax: number }
+  /**
+   * After a committed version crashes this many times in a row, the host stays down until the operator resumes it. If omitted, the host is
+   * always restarted.
+   */
+  readonly restartLimit?: number
+}
+
+/** The name of a setting of {@link LocalPolicy}. */
+export type PolicyField = keyof LocalPolicy
+
+/**
+ * The policy settings that the operator has changed at run time. `null` selects the default. Absent settings come from the configuration
+ * file.
+ */
+export type PolicyOverrides = { readonly [Field in PolicyField]?: LocalPolicy[Field] | null }
+
+/** The policy of a peer without any settings. */
+export const defaultPolicy: LocalPolicy = Object.freeze({
+  hold: false,
+  approve: false,
+  goNow: false,
+  keepOut: false,
+  oldStates: Object.freeze({ keepMs: 7 * 86_400_000, bytesMax: 10 * 2 ** 30 })
+})

@@ -1,0 +1,95 @@
+import type { Announcement } from '../announcement/announcement.js'
+import type { Now } from '../now.js'
+import type { PeerState } from '../state/state.js'
+import { conflictAt } from '../state/history.js'
+import { classKey, type CountedPeer } from '../roster/counted-peer.js'
+import { isAdmitted } from '../roster/entry.js'
+import { firstDifference } from '../roster/same-history.js'
+import { SortedList } from '../roster/sorted-list.js'
+import type { Tallies } from '../roster/tallies.js'
+import { byId, type RosterQuery } from '../roster/tally.js'
+import { isVouchedFor, stoppingShare } from '../roster/vouched.js'
+
+/**
+ * Groups the admitted peers into one list per key, using a cached query. Only the first call scans all peers. The lists are updated in
+ * place as peers change, so do not keep them.
+ *
+ * Lifecycle rules must read other peers only through this function. An announcement makes the rules run again only if it changes the result
+ * of such a query.
+ */
+export function countPeers<Item>(
+  state: Readonly<PeerState>,
+  now: Now,
+  question: RosterQuery<Item>
+): ReadonlyMap<string, SortedList<Item>> {
+  return talliesOf(state, now).answer(question, state.roster.values(), now)
+}
+
+/** Returns the sorted ids of all peers that match a condition. This is a shortcut for `countPeers`. */
+export function peersWhere(
+  state: Readonly<PeerState>,
+  now: Now,
+  name: string,
+  version: number,
+  matches: (peer: CountedPeer) => boolean
+): SortedList<string> {
+  const keyOf = (peer: CountedPeer) => (matches(peer) ? name : undefined)
+  return countPeers(state, now, { name, version, keyOf, listing: byId }).get(name) ?? new SortedList(byId.isBefore)
+}
+
+/** Updates and returns the cached results of queries about other peers. */
+export function talliesOf(state: Readonly<PeerState>, now: Now): Tallies {
+  const { roster, config, log, lineage } = state
+  return roster.talliesAt({ config, log, lineage, forks: forksOf(state) }, now)
+}
+
+/**
+ * Returns the classes in which enough peers object to an upgrade to block it. The result is sorted by class and lists the objecting peers.
+ * The threshold is a share of the class's trusted peers, including this peer. Silent peers are left out, because replaced machines
+ * would otherwise outnumber the live ones. Each class is counted separately, so that a large class cannot outvote a small one.
+ *
+ * @param objections a query for the objecting peers, keyed by `objectsIn`
+ */
+export function stoppingClasses(
+  state: Readonly<PeerState>,
+  now: Now,
+  objections: RosterQuery<string>
+): Array<[key: string, peers: SortedList<string>]> {
+  const objecting = countPeers(state, now, objections)
+  if (objecting.size === 0) return []
+  const vouched = countPeers(state, now, {
+    name: 'vouched',
+    version: objections.version,
+    keyOf: peer => (peer.isVouched && peer.isReachable ? peer.objectsIn : undefined),
+    listing: byId
+  })
+  const own = state.lineage === undefined ? undefined : classKey(state.lineage)
+  return [...objecting]
+    .filter(([key, peers]) => peers.length >= stoppingShare * ((vouched.get(key)?.length ?? 0) + (key === own ? 1 : 0)))
+    .sort(([a], [b]) => (a < b ? -1 : 1))
+}
+
+/** Counts the other trusted peers that run this peer's class and share its history up to this version. */
+export function vouchedOfOwnClass(state: Readonly<PeerState>, version: number, now: Now): number {
+  return peersWhere(state, now, 'vouched of own class', version, peer => peer.isVouched && peer.isOwnClass).length
+}
+
+/** Returns the first version at which another peer follows a different history (§6), or Infinity if no difference is known. */
+export function differsFrom(state: Readonly<PeerState>, announcement: Announcement): number {
+  return firstDifference(state.log, forksOf(state), announcement)
+}
+
+function forksOf(state: Readonly<PeerState>): readonly number[] {
+  const conflict = conflictAt(state)
+  const forks = conflict === undefined ? [] : [conflict]
+  for (const version of state.forked) forks.push(version)
+  for (const version of state.decided.keys()) forks.push(version)
+  return forks
+}
+
+/** Whether a caller is trusted: it has a valid certificate, the operator has listed it, or it is this peer itself. */
+export function isVouchedCaller(state: Readonly<PeerState>, caller: string, now: Now): boolean {
+  if (caller === state.config.peer) return true
+  const entry = state.roster.get(caller)
+  return entry !== undefined && isAdmitted(state, entry, now) && isVouchedFor(state.config, entry)
+}

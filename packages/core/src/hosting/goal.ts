@@ -1,0 +1,332 @@
+import { isSameJson } from '../codec/json.js'
+import { invariant } from '../errors.js'
+import { isOnSameState, type ClassUpgrade } from '../descriptor/descriptor.js'
+import {
+  codeOfPlan,
+  programsOfPlan,
+  type HostPlan,
+  type ObjectPlan,
+  type ReverseStep,
+  type SimulationPlan,
+  type UpgradeStep,
+  type Rollback
+} from '../host-plan/host-plan.js'
+import type { SimulationModel } from '../descriptor/fields.js'
+import { futureChain, lowestServable, pastChain } from '../host-plan/servable.js'
+import { contractIdsAt } from '../version-log/same-contract.js'
+import {
+  chainIdPrefix,
+  classAt,
+  entryOf,
+  upgradeAt,
+  versionBefore,
+  upgradePathTo,
+  type ClassAt,
+  type Lineage
+} from '../version-log/version-log.js'
+import { rollbackTargetOf } from '../state/history.js'
+import { isLeftOut } from './probation.js'
+import { isSwitching, occupiesLimit, type Phase } from '../phase.js'
+import type { Goal } from '../state/host-state.js'
+import { codeOf } from './programs.js'
+import type { PeerState } from '../state/state.js'
+import { defined } from '../defined.js'
+
+/**
+ * Decides which versions the host process must serve, based on the phases of all versions. This is the only place that makes this decision.
+ * New versions are added one at a time, so that a host failure shows which version is at fault.
+ */
+export function desiredGoal(state: PeerState): Goal | undefined {
+  const lineage = state.lineage
+  if (lineage === undefined) return undefined
+  const object = objectVersion(state)
+  let high = Math.max(object, state.running)
+  for (const version of versionsAbove(state, high)) {
+    const { phase, missedProbation } = state.versions.get(version) ?? {}
+    if (phase === 'superseded') continue
+    if (phase === undefined || !inPlan(phase)) break
+    // The switch to an earlier version must not load unwatched code. The peer first starts this introduction over.
+    if (missedProbation && !isSwitching(phase)) break
+    if (isLeftOutAt(state, version)) break
+    if (phase === 'introducing' && state.foreign.has(version)) break
+    if (!isServableBefore(state, lineage, version, object)) break
+    high = version
+    if (phase === 'introducing' && (state.host.goal === undefined || state.host.goal.high < version)) break
+  }
+  const { low } = goalAt(state, object)
+  const rollBack = object < state.running
+  return { object, high, low: rollBack ? Math.max(low, lowestAfterRollback(state, lineage)) : low, rollBack }
+}
+
+/**
+ * Returns the lowest version that the peer can serve after a rollback from the running version. A simulation object that was not served
+ * during the trial has missed its commands. That does no harm if the rollback restores a copy, or if the simulation object is `direct`.
+ */
+export function lowestAfterRollback(state: PeerState, lineage: Lineage): number {
+  const { log, running } = state
+  const upgrade = upgradeAt(log, lineage, running)
+  if (upgrade === undefined || effectiveBack(state, running, upgrade) === 'copy') return lineage.since
+  const lowestIntact = Math.min(rollbackTargetOf(state, running), lowestServable(log, lineage, running))
+  const { revision } = classAt(log, lineage, lowestIntact)
+  return upgradeAt(log, lineage, revision)?.past === 'direct' ? lineage.since : revision
+}
+
+/** Returns the versions that a host serves while its object runs this version: this one, and as many older ones as possible. */
+export function goalAt(state: PeerState, object: number): Goal {
+  const low =
+    state.lineage === undefined ? object : Math.max(state.lowest, lowestServable(state.log, state.lineage, object))
+  return { object, high: object, low, rollBack: false }
+}
+
+function objectVersion(state: PeerState): number {
+  const switching = [...state.versions.values()].filter(({ phase }) => isSwitching(phase))
+  // An upgrade to a later version takes priority over a rollback, so a fix can still be installed when the rollback fails (§4).
+  const next = switching.find(({ version }) => version > state.running)
+  if (next !== undefined) return next.version
+  const left = switching.find(({ phase }) => phase === 'rollingBack')
+  // If a failed rollback left the host process down, first restart it with the current version, and only then retry the rollback (P2).
+  if (left === undefined || (left.attempt > 0 && state.host.status === 'down')) return state.running
+  return rollbackTargetOf(state, left.version)
+}
+
+function isLeftOutAt({ versions }: PeerState, version: number): boolean {
+  const progress = versions.get(version)
+  return progress !== undefined && isLeftOut(progress)
+}
+
+function inPlan(phase: Phase): boolean {
+  return (
+    phase === 'introducing' ||
+    phase === 'probation' ||
+    phase === 'introduced' ||
+    phase === 'waiting' ||
+    isSwitching(phase)
+  )
+}
+
+function* versionsAbove(state: PeerState, version: number): Generator<number> {
+  for (let v = version + 1; v <= state.log.length; v++) yield v
+}
+
+/** Returns the next version to upgrade to. Superseded versions are skipped (R4). */
+export function nextVersion(state: PeerState): number | undefined {
+  for (const version of versionsAbove(state, state.running)) {
+    if (state.versions.get(version)?.phase !== 'superseded') return version
+  }
+  return undefined
+}
+
+/** Whether the peer can serve this version while its object still runs an older one (§7). */
+export function isServableBefore(
+  state: PeerState,
+  lineage: Lineage,
+  version: number,
+  object: number = state.running
+): boolean {
+  return futureChainUpTo(state, lineage, object, version).endsAt === undefined
+}
+
+/** Returns the host plan that serves the given versions. The `plan` parameter is only a sequence number. */
+export function planOf(state: PeerState, goal: Goal, plan: number): HostPlan {
+  const lineage = state.lineage
+  invariant(lineage !== undefined, 'a peer that has not joined has no plan')
+  const object = classAt(state.log, lineage, goal.object)
+  const rollback = rollbackModeOf(state, lineage, object)
+  return {
+    format: 1,
+    plan,
+    className: object.className,
+    object: objectPlan(state, object),
+    past: pastPlans(state, lineage, goal),
+    future: futurePlans(state, lineage, goal),
+    steps: upgradeSteps(state, lineage, goal.object),
+    ...(goal.rollBack ? rollbackFrom(state, lineage, object) : { rollBack: undefined }),
+    ...defined({ rollback, configChanges: state.host.configChanges }),
+    durability: object.upgrade.durability,
+    limits: {
+      loadMs: state.config.timing.loadMs,
+      drainMs: state.config.timing.drainMs,
+      transformMs: state.config.timing.transformMs,
+      heapMiB: state.config.timing.heapMiB
+    }
+  }
+}
+
+/**
+ * Returns the host plan that applies right after an upgrade to this version. It includes the rollback, so a rehearsal can test both
+ * directions.
+ */
+export function upgradePlanOf(state: PeerState, version: number): HostPlan {
+  const { lineage } = state
+  invariant(lineage !== undefined, 'a peer that has not joined has no plan')
+  const plan = planOf(state, goalAt(state, version), 0)
+  const rollback = rollbackTo(state, lineage, classAt(state.log, lineage, version))
+  return rollback === undefined ? plan : { ...plan, rollback }
+}
+
+function objectPlan(state: PeerState, { codeVersion, revision, upgrade }: ClassAt): ObjectPlan {
+  const chainId = chainIdPrefix(state.log, codeVersion) ?? ''
+  const contractIds = contractIdsAt(state.log, codeVersion)
+  return { version: codeVersion, chainId, revision, contractIds, ...codeOf(state.config, upgrade) }
+}
+
+function rollbackFrom(state: PeerState, lineage: Lineage, to: ClassAt): Pick<HostPlan, 'rollBack' | 'reverse'> {
+  const from = classAt(state.log, lineage, state.running)
+  const back = effectiveBack(state, from.codeVersion, from.upgrade)
+  if (back === 'none') return { rollBack: undefined }
+  return back === 'transform' ? { rollBack: back, reverse: [reverseStep(state, from, to)] } : { rollBack: back }
+}
+
+/** Returns the host plan for a rollback that runs the version's reverse transform. */
+export function planBack(state: PeerState, version: number, before: number): HostPlan {
+  const { lineage, log } = state
+  invariant(lineage !== undefined, 'a peer that has not joined has no plan')
+  const low = Math.min(before, goalAt(state, before).low)
+  const old = planOf(state, { object: before, high: before, low, rollBack: false }, 0)
+  const reverse = [reverseStep(state, classAt(log, lineage, version), classAt(log, lineage, before))]
+  return { ...old, future: [], steps: [], rollBack: 'transform', reverse }
+}
+
+/** Returns the step that converts the state of version `from` back to version `to`. */
+function reverseStep({ log, config }: Readonly<PeerState>, from: ClassAt, to: ClassAt): ReverseStep {
+  return {
+    from: from.codeVersion,
+    to: to.codeVersion,
+    chainId: chainIdPrefix(log, to.codeVersion) ?? '',
+    fromRevision: from.revision,
+    toRevision: to.revision,
+    ...codeOf(config, from.upgrade)
+  }
+}
+
+/** Returns how the object can roll back. Undefined unless it is on trial or the host is switching versions. */
+function rollbackModeOf(state: PeerState, lineage: Lineage, object: ClassAt): Rollback | undefined {
+  const phase = state.versions.get(object.codeVersion)?.phase
+  if (phase === undefined || !occupiesLimit(phase)) return undefined
+  return rollbackTo(state, lineage, object)
+}
+
+function rollbackTo(state: PeerState, lineage: Lineage, { codeVersion, upgrade }: ClassAt): Rollback | undefined {
+  if (upgrade.back === 'none') return undefined
+  if (upgrade.back === 'transform') return { by: 'transform' }
+  const before = classAt(state.log, lineage, rollbackTargetOf(state, codeVersion))
+  if (effectiveBack(state, codeVersion, upgrade) === 'copy') return { by: 'copy', to: before.codeVersion }
+  const isRepaired = isPatchOfBadCode(state, codeVersion) || undefined
+  return { by: 'exact', object: objectPlan(state, before), ...defined({ isRepaired }) }
+}
+
+/** Whether the version is a patch here, and supersedes the code that it replaces. */
+export function isPatchOfBadCode(state: PeerState, version: number): boolean {
+  const { log, lineage } = state
+  const upgrade = lineage && upgradeAt(log, lineage, version)
+  if (lineage === undefined || upgrade === undefined || !isOnSameState(upgrade)) return false
+  const { codeVersion } = classAt(log, lineage, rollbackTargetOf(state, version))
+  return entryOf(log, version).descriptor.supersedes.includes(codeVersion)
+}
+
+function pastPlans(state: PeerState, lineage: Lineage, goal: Goal): SimulationPlan[] {
+  return pastChain(state.log, lineage, goal.object, goal.low).found.map(({ version, upgrade }) => {
+    const { revision } = classAt(state.log, lineage, versionBefore(state.log, lineage, version))
+    return {
+      ...simulationPlan(state, revision, upgrade.past, upgrade),
+      ...defined({ className: upgrade.program && upgrade.oldClass })
+    }
+  })
+}
+
+function futurePlans(state: PeerState, lineage: Lineage, goal: Goal): SimulationPlan[] {
+  return futureChainUpTo(state, lineage, goal.object, goal.high).found.map(({ version, upgrade }) =>
+    simulationPlan(state, version, upgrade.future, upgrade)
+  )
+}
+
+function simulationPlan(
+  { log }: PeerState,
+  revision: number,
+  model: SimulationModel,
+  { bundle, entry }: ClassUpgrade
+): SimulationPlan {
+  return { revision, model, bundle, entry, contractIds: contractIdsAt(log, revision) }
+}
+
+/** Returns the future simulation objects for the versions up to `high`. */
+function futureChainUpTo({ log, versions, lowest }: PeerState, lineage: Lineage, object: number, high: number) {
+  const above = Array.from({ length: high - object }, (_, i) => object + 1 + i)
+  const served = above.filter(version => versions.get(version)?.phase !== 'superseded')
+  return futureChain(log, lineage, served, pastChain(log, lineage, object, lowest))
+}
+
+/** Returns the upgrade steps from this peer's initial version to the given version. The host skips steps that are already applied. */
+function upgradeSteps(state: PeerState, lineage: Lineage, object: number): UpgradeStep[] {
+  const steps: UpgradeStep[] = []
+  let before = classAt(state.log, lineage, state.joinedAt)
+  for (const v of upgradePathTo(state.log, lineage, object)) {
+    if (v <= state.joinedAt) continue
+    const upgrade = upgradeAt(state.log, lineage, v)
+    if (upgrade === undefined) continue
+    const after = classAt(state.log, lineage, v)
+    steps.push({
+      from: before.codeVersion,
+      to: v,
+      chainId: chainIdPrefix(state.log, v) ?? '',
+      fromRevision: before.revision,
+      toRevision: after.revision,
+      transform: upgrade.transform,
+      ...codeOf(state.config, upgrade)
+    })
+    before = after
+  }
+  // Steps to committed versions are left out, because they can never run again.
+  const current = classAt(state.log, lineage, state.running).codeVersion
+  return steps.filter(
+    step => step.to > current || (state.host.stateVersion !== undefined && step.to > state.host.stateVersion)
+  )
+}
+
+/** Whether two host plans have the same content, ignoring their sequence numbers. */
+export function isSameHost(a: HostPlan, b: HostPlan): boolean {
+  const shape = (plan: HostPlan): unknown[] => [
+    plan.object,
+    plan.past,
+    plan.future,
+    plan.rollBack,
+    plan.rollback,
+    plan.durability,
+    plan.configChanges
+  ]
+  return isSameJson(shape(a), shape(b))
+}
+
+/** Returns the ids of the bundles that a host with this plan needs. */
+export function bundlesOf(plan: HostPlan): string[] {
+  return [...new Set([...codeOfPlan(plan), ...programsOfPlan(plan)].map(each => each.bundle))]
+}
+
+// Instar does not know the file format of a class that keeps its state in a directory. New code may convert the files when it opens them,
+// and after a rollback the old code may misread them.
+//
+// So each peer tests a lossless rollback (`back: exact`) with a *round trip* on a copy of its state. It runs the old version, the new
+// version, and then the old version again. Unless this test has passed, the peer rolls back from a copy of the old state (`back: copy`,
+// §8).
+
+/** Whether a rehearsal must show that the old version can still read its files after the new version has opened them. */
+export function needsRoundTrip({ back, state, program }: Pick<ClassUpgrade, 'back' | 'state' | 'program'>): boolean {
+  // Replicated programs skip the test. A failed test makes the peer roll back from an old copy of the state, and a cluster member would
+  // then forget its votes and acknowledged entries.
+  return back === 'exact' && state === 'directory' && program?.replicated !== true
+}
+
+/**
+ * Returns the rollback mode that this peer uses for the upgrade to `version`. This is the descriptor's `back`, except that `exact` becomes
+ * `copy` if a required rollback test has not passed.
+ */
+export function effectiveBack(
+  state: Readonly<PeerState>,
+  version: number,
+  upgrade: ClassUpgrade
+): ClassUpgrade['back'] {
+  if (!needsRoundTrip(upgrade) || state.lineage === undefined) return upgrade.back
+  const passed = state.versions.get(version)?.rehearsal.passed
+  const before = classAt(state.log, state.lineage, rollbackTargetOf(state, version))
+  return passed?.stateVersion === before.codeVersion && passed.roundTrip?.failures.length === 0 ? 'exact' : 'copy'
+}

@@ -1,0 +1,153 @@
+import { desiredGoal } from './goal.js'
+import type { Goal } from '../state/host-state.js'
+import { isSwitching, type Phase } from '../phase.js'
+import { effectivePolicy } from '../state/policy.js'
+import type { PeerState } from '../state/state.js'
+import { keepsCrashing } from '../state/health.js'
+import { setPhase, wakeAtMono, type Turn } from '../state/turn.js'
+
+/** After this many failed starts or exits outside any call, the host counts as unable to stay up. */
+const loopFrom = 5
+
+/** Describes a running version that keeps crashing. */
+export interface CrashLoop {
+  readonly crashes: number
+  readonly cause: string
+  /** If true, the peer restarts the host only at an operator's request. */
+  readonly staysDown: boolean
+}
+
+/** Resets the crash count after the host has run long enough without a crash. */
+export function watchCrashLoop(turn: Turn): void {
+  const { state, now } = turn
+  const { host, config } = state
+  if (host.status !== 'up' || host.loopCrashes === 0) return
+  if (lastCrashIsOver(host, config.timing.retryMaxMs, now.monoMs)) host.loopCrashes = 0
+  else wakeAtMono(turn, host.upMonoMs + config.timing.retryMaxMs + 1)
+}
+
+/** Returns the current crash loop of this peer, or undefined if its host does not keep crashing (R18). */
+export function crashLoopOf(state: Readonly<PeerState>, monoMs: number): CrashLoop | undefined {
+  const recent = recentCrashes(state, monoMs)
+  const last = recent[keepsCrashing.times - 1]
+  return restartLoopOf(state, monoMs) ?? (last && { crashes: recent.length, cause: last.cause, staysDown: false })
+}
+
+export function recordObjectCrash({ state: { host }, now }: Turn, cause: string): void {
+  host.objectCrashes = [...host.objectCrashes, { monoMs: now.monoMs, cause }].slice(-keepsCrashing.times)
+}
+
+/** Returns the recent crashes of the running code, oldest first. At most `keepsCrashing.times` are kept. */
+export function recentCrashes({ host }: Readonly<PeerState>, monoMs: number): PeerState['host']['objectCrashes'] {
+  return host.objectCrashes.filter(each => each.monoMs >= monoMs - keepsCrashing.withinMs)
+}
+
+function restartLoopOf({ host, config }: Readonly<PeerState>, monoMs: number): CrashLoop | undefined {
+  const { keptDown, loopCrashes: crashes, lastError } = host
+  if (keptDown !== undefined) return { crashes: keptDown.crashes, cause: keptDown.cause, staysDown: true }
+  if (crashes < loopFrom || lastCrashIsOver(host, config.timing.retryMaxMs, monoMs)) return undefined
+  return { crashes, cause: host.loopCause ?? lastError ?? 'unknown', staysDown: false }
+}
+
+/**
+ * Whether the host cannot stay up, so that only an upgrade can help. The peer then does not load a new version in advance, because the
+ * new version could be blamed for the crashes. The peer upgrades directly instead. That disturbs no caller, because the host answers no
+ * calls anyway (decision 51).
+ */
+export function isLooping({ state, now }: Turn): boolean {
+  return restartLoopOf(state, now.monoMs) !== undefined
+}
+
+/** Returns the versions that the host must serve now. During a crash loop, versions above the running one are left out. */
+export function goalNow(turn: Turn): Goal | undefined {
+  const goal = desiredGoal(turn.state)
+  return goal === undefined || !isLooping(turn) ? goal : { ...goal, high: Math.max(goal.object, turn.state.running) }
+}
+
+/** Describes a crash loop in words, for people. */
+export function crashLoopWords({ crashes, cause, staysDown }: CrashLoop): string {
+  return staysDown
+    ? `its host stays down after ${crashes} crashes in a row: ${cause}`
+    : `its host process keeps crashing: ${cause}`
+}
+
+function lastCrashIsOver(host: PeerState['host'], runsWellAfterMs: number, monoMs: number): boolean {
+  return host.status === 'up' && monoMs - host.upMonoMs > runsWellAfterMs
+}
+
+/**
+ * Counts a crash or a failed start of the host towards the `restartLimit` of the local policy. At that limit, the host is no longer
+ * restarted. Nothing is counted during a trial, because the peer can roll back.
+ */
+export function countHostCrash(turn: Turn, cause: string): void {
+  const { state, now } = turn
+  const { host } = state
+  if (!isObjectCommitted(state) && !isHeldOnTrial(state)) {
+    host.loopCrashes = 0
+    return
+  }
+  host.loopCrashes++
+  host.loopCause = cause
+  if (host.loopCrashes >= loopFrom) releaseSuspects(turn)
+  const { restartLimit } = effectivePolicy(state)
+  if (restartLimit === undefined || host.loopCrashes < restartLimit) return
+  host.keptDown = { crashes: host.loopCrashes, cause, sinceWallMs: now.wallMs }
+  turn.entries.push({ type: 'hostKeptDown', crashes: host.loopCrashes, cause, atMs: now.wallMs })
+}
+
+/** Retries the versions that were unloaded because they seemed to crash the host. The host still crashes, so they were not the cause. */
+function releaseSuspects(turn: Turn): void {
+  for (const { version, phase, isSuspected } of turn.state.versions.values())
+    if (phase === 'introduceFailed' && isSuspected) setPhase(turn, version, 'known')
+}
+
+function isObjectCommitted({ versions, running }: PeerState): boolean {
+  const phase = versions.get(running)?.phase
+  return phase === undefined || (phase !== 'trial' && !isSwitching(phase))
+}
+
+/** Whether the peer keeps running a version that has failed its trial. As with committed code, the peer cannot end its crashes by itself. */
+function isHeldOnTrial({ versions, running }: PeerState): boolean {
+  return versions.get(running)?.trial?.failure !== undefined
+}
+
+/** Resets the crash counts, so that the host restarts immediately. Called at an operator's request or when the running version changes. */
+export function resetCrashCounts(turn: Turn): void {
+  const { host } = turn.state
+  if (host.keptDown !== undefined) turn.entries.push({ type: 'hostReleased' })
+  host.keptDown = undefined
+  host.objectCrashes = []
+  host.loopCrashes = 0
+  host.failures = 0
+  host.retryMonoMs = 0
+}
+
+/** Requests a new host with the operator's new configuration, and cancels any retry delays that the old configuration may have caused. */
+export function configChanged(turn: Turn): void {
+  const { host, versions } = turn.state
+  host.configChanges = (host.configChanges ?? 0) + 1
+  resetCrashCounts(turn)
+  for (const progress of versions.values()) {
+    progress.neededConfig = undefined
+    progress.retryMonoMs = 0
+    if (progress.phase !== 'rehearsing') continue
+    // A rehearsal that uses the old configuration proves nothing about the new configuration.
+    if (progress.effect !== undefined) turn.effects.push({ effect: 'cancelRehearsal', id: progress.effect })
+    progress.effect = undefined
+    progress.isRehearsed = false
+  }
+}
+
+const inHost: ReadonlySet<Phase> = new Set<Phase>(['introducing', 'probation', 'introduced', 'waiting'])
+
+/**
+ * Handles a host process that failed to start because its configuration is invalid. A new version may be at fault, and it must not keep the
+ * running version from starting (P2). So the peer removes from the host all new versions that it does not serve yet, and rehearses them
+ * again.
+ */
+export function rehearsePendingAgain(turn: Turn): void {
+  const { host, versions, running } = turn.state
+  const served = host.status === 'up' ? (host.goal?.high ?? running) : running
+  for (const { version, phase } of versions.values())
+    if (version > served && inHost.has(phase)) setPhase(turn, version, 'known')
+}

@@ -1,0 +1,47 @@
+import { backoffMs } from '../../config.js'
+import type { HostExited } from '../../state/input.js'
+import { simulationCrashed } from '../../hosting/probation.js'
+import { pastCrashed } from './simulation-failed.js'
+import { countHostCrash, recordObjectCrash } from '../../hosting/supervise.js'
+import { crashedOnTrial, restartStablePeriod } from '../trial/trial.js'
+import type { Turn } from '../../state/turn.js'
+
+/** Handles an unexpected exit of the running host: plans the restart, and counts a crash against the code that has caused it. */
+export function hostExited(turn: Turn, fact: HostExited): void {
+  const { state, now } = turn
+  const { host } = state
+  const { plan, cause, suspect, crash, by } = fact
+  if (host.plan?.plan !== plan || host.switching !== undefined) return
+  host.status = 'down'
+  host.isSpent = false
+  host.lastError = cause
+  host.crashes++
+  // The host has run for a long time since the last crash, so earlier crashes no longer count.
+  if (now.monoMs - host.upMonoMs > state.config.timing.retryMaxMs) {
+    host.failures = 0
+    host.loopCrashes = 0
+  }
+  host.failures++
+  // If one method or call has crashed the host, the next host can probably serve the others. So it starts after a short pause at most.
+  const isKnown = suspect !== undefined || by !== undefined
+  const pauses = isKnown ? Math.min(host.failures - 1, 1) : host.failures - 1
+  host.retryMonoMs = now.monoMs + (pauses === 0 ? 0 : backoffMs(state.config.timing, pauses))
+
+  if (crash !== true && suspect === undefined) {
+    countHostCrash(turn, cause)
+    return restartStablePeriod(turn)
+  }
+  // If the host cannot name the code that crashed, blame the newest code.
+  const object = host.plan.object.revision
+  const blamed = suspect ?? host.plan.future.at(-1)?.revision ?? object
+  if (blamed < object) return pastCrashed(turn, blamed, fact)
+  if (blamed > object) {
+    simulationCrashed(turn, blamed, fact, by !== undefined && by.revision < blamed)
+    const progress = state.versions.get(blamed)
+    if (progress?.phase === 'introduceFailed') progress.isSuspected = suspect === undefined
+    return
+  }
+  recordObjectCrash(turn, cause)
+  if (by === undefined) countHostCrash(turn, cause)
+  crashedOnTrial(turn, cause, by)
+}

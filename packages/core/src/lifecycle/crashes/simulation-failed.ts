@@ -1,0 +1,98 @@
+import { classAt, upgradeAt, type Lineage } from '../../version-log/version-log.js'
+import { backoffMs } from '../../config.js'
+import type { Fact, HostExited } from '../../state/input.js'
+import { failIntroduction, simulationCrashed } from '../../hosting/probation.js'
+import { retireBelow } from '../retire/retire.js'
+import { isSkipped } from '../../state/history.js'
+import { isIntroduced, isSwitching } from '../../phase.js'
+import type { PeerState } from '../../state/state.js'
+import { recordObjectCrash } from '../../hosting/supervise.js'
+import { crashedOnTrial, rollBack } from '../trial/trial.js'
+import { setPhase, type Turn } from '../../state/turn.js'
+
+/**
+ * Handles a failed simulation object (§7, P2). Before the commit, the failure counts as a crash of the new version. If the peer cannot roll
+ * back, it retires the versions that a failed *past* simulation object has served.
+ */
+export function simulationFailed(turn: Turn, fact: Extract<Fact, { fact: 'simulationFailed' }>): void {
+  const { state } = turn
+  const { lineage, host } = state
+  const { revision, cause, by } = fact
+  // Ignore reports from a replaced host, but accept reports from a host that is still starting.
+  const plan = [host.plan, host.switching?.plan].find(each => each?.plan === fact.plan)
+  if (lineage === undefined || plan === undefined) return
+  if (revision > plan.object.revision) futureFailed(turn, fact)
+  else if (revision === plan.object.revision) return
+  // If the host names a call, only that call has failed. Otherwise the host has already stopped serving the old version.
+  else if (by !== undefined && isOnTrialWithRollback(state, lineage)) crashedOnTrial(turn, cause, by)
+  else pastFailed(turn, lineage, revision, cause)
+}
+
+function futureFailed(turn: Turn, fact: Extract<Fact, { fact: 'simulationFailed' }>): void {
+  const { revision, cause, transient, by } = fact
+  const { host, versions } = turn.state
+  const cannotConvert =
+    by === undefined && host.building.has(revision) && versions.get(revision)?.phase === 'introducing'
+  if (transient === true) postpone(turn, revision, cause)
+  else if (cannotConvert) failIntroduction(turn, revision, cause)
+  else simulationCrashed(turn, revision, fact, true)
+}
+
+/** If a past simulation object crashes the host this many times in a row, the peer stops serving the old versions that depend on it. */
+const blamedAfter = 2
+
+/** Handles a crash of the host in a past simulation object. */
+export function pastCrashed(turn: Turn, revision: number, { cause, by }: HostExited): void {
+  const { state } = turn
+  const { lineage, host } = state
+  if (lineage === undefined) return
+  crashedOnTrial(turn, cause, by)
+  if (isOnTrialWithRollback(state, lineage)) return
+  // Retiring is final, so a call to the old version itself must not cause it.
+  if (by !== undefined && by.revision <= revision) return recordObjectCrash(turn, cause)
+  const times = host.suspect?.revision === revision && host.failures > 1 ? host.suspect.times + 1 : 1
+  host.suspect = { revision, times }
+  if (times >= blamedAfter) pastFailed(turn, lineage, revision, cause)
+}
+
+/**
+ * Handles a twin (a simulation object with a full state) that lacked the resources to build its state, such as disk space. The version is
+ * not at fault (§1). The peer runs without the twin, and retries after a pause once the machine has enough resources.
+ */
+function postpone(turn: Turn, version: number, cause: string): void {
+  const { state, now } = turn
+  const { host } = state
+  const progress = state.versions.get(version)
+  if (progress === undefined || (progress.phase !== 'introducing' && !isIntroduced(progress.phase))) return
+  if (isSwitching(progress.phase)) return
+  progress.attempt++
+  progress.retryMonoMs = now.monoMs + backoffMs(state.config.timing, progress.attempt)
+  progress.isRehearsed = true
+  // Discard the measurement of free resources, because it was taken before the failed attempt.
+  state.machine.facts = undefined
+  setPhase(turn, version, 'rehearsing', { cause, reason: cause })
+  if (host.plan === undefined || host.goal === undefined) return
+  host.plan = { ...host.plan, future: host.plan.future.filter(each => each.revision < version) }
+  host.goal = { ...host.goal, high: Math.min(host.goal.high, version - 1) }
+  host.building = new Set([...host.building].filter(each => each < version))
+}
+
+function pastFailed(turn: Turn, lineage: Lineage, revision: number, cause: string): void {
+  const { state } = turn
+  if (isOnTrialWithRollback(state, lineage)) {
+    rollBack(turn, state.running, cause)
+    return
+  }
+  // Do not retire the old version during a rollback to it, even though its simulation object may fail again in the meantime.
+  if (state.versions.get(state.running)?.phase === 'rollingBack') return
+  // Retire all versions that depend on the failed simulation object.
+  let low = state.lowest
+  while (low < state.running && (isSkipped(state, low) || classAt(state.log, lineage, low).revision <= revision)) low++
+  retireBelow(turn, low, cause)
+}
+
+function isOnTrialWithRollback(state: PeerState, lineage: Lineage): boolean {
+  if (state.versions.get(state.running)?.phase !== 'trial') return false
+  const upgrade = upgradeAt(state.log, lineage, state.running)
+  return upgrade !== undefined && upgrade.back !== 'none'
+}

@@ -1,0 +1,197 @@
+import { healthGate } from '../../gates/health-gate.js'
+import { trustGate } from '../../gates/trust-gate.js'
+import { durationWords } from '../../descriptor/duration-words.js'
+import type { HostPlan } from '../../host-plan/host-plan.js'
+import { chainIdPrefix, upgradeAt } from '../../version-log/version-log.js'
+import { backoffMs } from '../../config.js'
+import { bundlesOf, goalAt, planBack, planOf, upgradePlanOf, needsRoundTrip } from '../../hosting/goal.js'
+import { programRefusal } from '../../hosting/programs.js'
+import { rollbackTargetOf } from '../../state/history.js'
+import type { RehearsalOutcome } from '../../state/input.js'
+import type { Now } from '../../now.js'
+import type { RehearsedState, RoundTripPlans } from '../../state/rehearsed-state.js'
+import type { PeerState, VersionProgress } from '../../state/state.js'
+import { stopOf } from '../../state/stop.js'
+import { isLooping } from '../../hosting/supervise.js'
+import { nextEffectId, setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
+import { defined } from '../../defined.js'
+import type { ClassUpgrade } from '../../descriptor/descriptor.js'
+import { healthPolicyOf } from '../../descriptor/health.js'
+import { isSwitching } from '../../phase.js'
+
+// A transform can fail on a single entry among a million. So the peer first rehearses the whole transform on a copy of its real state (R13,
+// P2), while the host keeps serving. The stored result stays valid until the state's version changes.
+//
+// - If the rehearsal succeeds, the peer announces how long the upgrade will pause calls.
+// - If the transform fails, the new version is `failed` until it is resumed (§4). The running version keeps serving (P2).
+// - If the rehearsal could not run, for example because the disk was full, the peer reports the reason and retries later.
+//
+// Stopping a version also cancels its rehearsal (P1).
+
+/**
+ * Starts a dry run of the version's transform if one is needed, and returns why the upgrade must wait for it. Returns undefined if no dry
+ * run is needed, or if the trust or health gate blocks the upgrade anyway.
+ */
+export function rehearseBeforeUpgrade(turn: Turn, progress: VersionProgress): string | undefined {
+  const { state, now } = turn
+  const { version, rehearsal } = progress
+  if (!needsRehearsal(state, version) || rehearsalOf(state, progress) !== undefined) return undefined
+  // Skip the rehearsal if the host keeps crashing. Only a running host can copy the state, and a failed upgrade would disturb no calls
+  // anyway.
+  if (state.host.status === 'down' && isLooping(turn)) return undefined
+  const hasTransform = state.lineage !== undefined && upgradeAt(state.log, state.lineage, version)?.transform !== 'none'
+  const subject = hasTransform ? 'its transform' : 'the new release'
+  const onCopy = `on a copy of the state${hasTransform ? ' (R13)' : ''}`
+  if (rehearsal.effect !== undefined) return `testing ${subject} ${onCopy}`
+  const tried =
+    rehearsal.cause === undefined ? undefined : `${subject} could not be tried yet: ${rehearsal.cause}; it is retried`
+  if (now.monoMs < rehearsal.retryMonoMs) {
+    wakeAtMono(turn, rehearsal.retryMonoMs)
+    return tried
+  }
+  // Do not rehearse while the trust or health gate is closed. The caller reports the closed gate.
+  if (!trustGate(state, version, now).open || !healthGate(state, version, now).open) return tried
+  const plan = rehearsalPlan(state, version, now)
+  if ('refused' in plan) return tried ?? `${subject} has yet to be tried ${onCopy}: ${plan.refused}`
+  rehearsal.effect = nextEffectId(turn)
+  const { back, roundTrip } = plan
+  turn.effects.push({
+    effect: 'rehearseState',
+    id: rehearsal.effect,
+    version,
+    plan: plan.plan,
+    ...defined({ back, roundTrip })
+  })
+  return tried ?? `testing ${subject} ${onCopy}`
+}
+
+/** Whether the upgrade or its rollback runs the author's code over the whole state. */
+function needsRehearsal({ log, lineage }: Readonly<PeerState>, version: number): boolean {
+  const upgrade = lineage === undefined ? undefined : upgradeAt(log, lineage, version)
+  if (upgrade?.program !== undefined && upgrade.program.replicated !== true) return true
+  if (upgrade !== undefined && needsRoundTrip(upgrade)) return true
+  return upgrade?.transform === 'whole' || upgrade?.transform === 'entries' || upgrade?.back === 'transform'
+}
+
+/** Returns the result of the last successful rehearsal, or undefined if it does not apply to the current state. */
+export function rehearsalOf(
+  { host }: Readonly<PeerState>,
+  { rehearsal: { passed } }: VersionProgress
+): RehearsedState | undefined {
+  return passed?.stateVersion === host.stateVersion ? passed : undefined
+}
+
+/** The host plans that a rehearsal tests: `plan` for the upgrade, and `back` for the rollback if there is a reverse transform. */
+export interface RehearsedPlans {
+  readonly plan: HostPlan
+  readonly back?: HostPlan
+  readonly roundTrip?: RoundTripPlans
+  readonly stateVersion: number
+}
+
+/**
+ * Returns the host plans for a rehearsal on a copy of the state, or the reason why it cannot run now. A rehearsal loads code, so the trust
+ * metadata must be fresh (P1). Failures at other peers do not prevent a rehearsal.
+ */
+export function rehearsalPlan(
+  state: Readonly<PeerState>,
+  version: number,
+  now: Now
+): RehearsedPlans | { readonly refused: string } {
+  const { lineage, running, host } = state
+  if (lineage === undefined) return refused('it has not joined the network yet')
+  if (version <= running) return refused(`version ${running} runs here already`)
+  const upgrade = upgradeAt(state.log, lineage, version)
+  if (upgrade === undefined)
+    return refused(`version ${version} does not change the class: there is nothing to rehearse`)
+  const refusal = programRefusal(state.config, upgrade)
+  if (refusal !== undefined) return refused(refusal)
+  const stop = stopOf(state, version)
+  if (stop !== undefined) return refused(stop.reason)
+  const trust = trustGate(state, version, now)
+  if (!trust.open) return refused(trust.reason)
+  if (host.status !== 'up' || host.stateVersion === undefined) return refused('its host is down')
+  if (host.switching !== undefined) return refused('its host process is being replaced')
+  const plan = upgradePlanOf(state, version)
+  const before = rollbackTargetOf(state, version)
+  const back = upgrade.back === 'transform' ? planBack(state, version, before) : undefined
+  const needed = [...bundlesOf(plan), ...(back === undefined ? [] : bundlesOf(back))]
+  const missing = needed.find(bundle => state.bundles.get(bundle)?.status !== 'ready')
+  if (missing !== undefined) return refused(`bundle ${missing.slice(0, 12)}… is not here yet`)
+  const roundTrip =
+    needsRoundTrip(upgrade) && plan.steps.length === 1 ? roundTripPlans(state, plan, upgrade) : undefined
+  return { plan: roundTrip?.upgraded ?? plan, ...defined({ back, roundTrip }), stateVersion: host.stateVersion }
+}
+
+function roundTripPlans(state: Readonly<PeerState>, plan: HostPlan, upgrade: ClassUpgrade): RoundTripPlans {
+  const before = planOf(state, goalAt(state, state.running), 0)
+  return {
+    before,
+    upgraded: { ...plan, rollback: { by: 'exact', object: before.object } },
+    back: { ...before, rollBack: 'exact' },
+    ...defined({ probe: upgrade.health?.probe && healthPolicyOf(upgrade).probe })
+  }
+}
+
+function refused(reason: string): { readonly refused: string } {
+  return { refused: reason }
+}
+
+/** Stores the result of a rehearsal, whether it ran automatically or at an operator's request. */
+export function stateRehearsed(turn: Turn, progress: VersionProgress, outcome: RehearsalOutcome): void {
+  const { state, now } = turn
+  const { version, rehearsal } = progress
+  rehearsal.effect = undefined
+  if (outcome.ok) {
+    if (outcome.rehearsed.stateVersion !== state.host.stateVersion) return
+    // Ignore a result that arrives after the upgrade has begun. By then, the peer has already decided whether to keep a copy of the old
+    // state.
+    if (isSwitching(progress.phase)) return
+    Object.assign(rehearsal, { attempt: 0, retryMonoMs: 0, cause: undefined, passed: outcome.rehearsed })
+    const chainId = chainIdPrefix(state.log, version) ?? ''
+    turn.entries.push({ type: 'rehearsed', version, chainId, ...outcome.rehearsed })
+  } else if (outcome.transient) {
+    rehearsal.attempt++
+    rehearsal.cause = outcome.cause
+    rehearsal.retryMonoMs = now.monoMs + backoffMs(state.config.timing, rehearsal.attempt)
+  } else if (isDue(progress)) {
+    const reason = `its rehearsal on a copy of the state failed: ${outcome.cause}`
+    setPhase(turn, version, 'failed', { cause: outcome.cause, reason })
+  }
+}
+
+/** Ends rehearsals that are no longer needed, because the version was stopped or the upgrade has begun. */
+export function endRehearsals(turn: Turn): void {
+  const { state } = turn
+  for (const progress of state.versions.values()) {
+    const { rehearsal, version } = progress
+    if (rehearsal.effect === undefined) continue
+    if (isDue(progress) && version > state.running && stopOf(state, version) === undefined) continue
+    turn.effects.push({ effect: 'cancelRehearsal', id: rehearsal.effect })
+    rehearsal.effect = undefined
+  }
+}
+
+function isDue({ phase }: VersionProgress): boolean {
+  return phase === 'introduced' || phase === 'waiting'
+}
+
+/** Extends a status text with how long calls will have to wait during the upgrade (§8). */
+export function withPause(state: Readonly<PeerState>, progress: VersionProgress, reason: string): string {
+  const pause = pauseReason(state, progress).reason
+  return pause === undefined ? reason : `${reason}; ${pause}`
+}
+
+/** Describes how long calls will wait during the upgrade, if a rehearsal has measured that pause. The peer announces the text in advance. */
+export function pauseReason(state: Readonly<PeerState>, progress: VersionProgress): { readonly reason?: string } {
+  const passed = rehearsalOf(state, progress)
+  if (passed === undefined) return {}
+  return {
+    reason: `calls will wait about ${durationWords(Math.max(1, passed.pauseMs))}, based on a rehearsal with ${sizeWords(passed)}`
+  }
+}
+
+function sizeWords({ entries, files }: RehearsedState): string {
+  const parts = [entries > 0 || files === 0 ? `${entries} entries` : '', files > 0 ? `${files} files` : '']
+  return parts.filter(part => part !== '').join(' and ')
+}

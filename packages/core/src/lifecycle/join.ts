@@ -1,0 +1,202 @@
+import { differsFrom, peersWhere } from '../gates/count.js'
+import { classKey, type CountedPeer } from '../roster/counted-peer.js'
+import type { RosterEntry } from '../roster/entry.js'
+import type { SortedList } from '../roster/sorted-list.js'
+import { stoppingShare } from '../roster/vouched.js'
+import { chainIdPrefix, findLineage, supersederOf, type Lineage, type VersionLog } from '../version-log/version-log.js'
+import { learnVersions } from '../state/history.js'
+import type { Now } from '../now.js'
+import { effectivePolicy } from '../state/policy.js'
+import { newestKnown, type PeerState } from '../state/state.js'
+import { haltOrForkOf } from '../state/stop.js'
+import type { Turn } from '../state/turn.js'
+
+/**
+ * Joins the network at the first start (§14). The peer begins at the newest version that most other peers have committed; see
+ * `versionsInUse`. The operator's policy can require a lower version. A peer that runs alone begins at the first version of its class.
+ */
+export function maybeJoin(turn: Turn): void {
+  const { state } = turn
+  if (!state.started || state.lineage !== undefined || state.damage !== undefined || state.log.length === 0) return
+  const lineage = lineageToJoin(state)
+  if (lineage === undefined) return
+  if (!isAlone(state) && (waitsForTicketPeer(state) || !hasSyncedWithTrustedPeer(state, turn.now))) return
+  const { committed, served } = versionsInUse(state, lineage, turn.now)
+  // A stranger may have sent old documents. Their newest version can be one that the network has halted and skipped.
+  if (committed > newestKnown(state)) return
+  const version = newestAllowed(state, lineage.since, committed)
+  if (version === undefined) return
+  state.lineage = lineage
+  state.joinedAt = version
+  state.running = version
+  state.lowest = Math.max(lineage.since, Math.min(version, served))
+  discardOrdersBeforeJoin(state)
+  turn.entries.push(
+    { type: 'joined', lineage, version, chainId: chainIdPrefix(state.log, version) ?? '' },
+    { type: 'served', low: state.lowest }
+  )
+  learnVersions(turn)
+}
+
+/** Whether a newcomer cannot join, because the network runs a version that is missing from the newcomer's trust documents. */
+export function waitsForUnknownVersion(state: Readonly<PeerState>, now: Now): boolean {
+  const lineage = lineageToJoin(state)
+  // The unknown version may be the one that adds this peer's class.
+  const committed =
+    lineage === undefined ? committedByMost(state, guides(state, now)) : versionsInUse(state, lineage, now).committed
+  return committed > newestKnown(state)
+}
+
+function lineageToJoin({ config, log }: Readonly<PeerState>): Lineage | undefined {
+  const className = config.className ?? onlyClass(log)
+  return className === undefined ? undefined : findLineage(log, className)
+}
+
+/**
+ * Returns the newest version that most trusted peers have committed, and the oldest version that is still served.
+ *
+ * Other classes prove nothing about this class's code: a peer commits a version at once if the version does not change its class. So most
+ * peers of this class must have committed the version too. If none of them is a trusted neighbour, the silent and untrusted ones are
+ * asked. Those peers can only lower the version.
+ */
+function versionsInUse(state: Readonly<PeerState>, lineage: Lineage, now: Now): { committed: number; served: number } {
+  const all = guides(state, now)
+  const committed = Math.min(committedByMost(state, all), committedByTicketPeer(state, all))
+  const ofClass = entriesOf(
+    state,
+    peersWhere(state, now, `class ${classKey(lineage)}`, 0, peer => peer.objectsIn === classKey(lineage))
+  )
+  const trusted = ofClass.filter(({ announcement }) => guideIds(state, now).has(announcement.peer))
+  if (trusted.length > 0)
+    return { committed: Math.min(committed, committedByMost(state, trusted)), served: lowestServed(trusted) }
+  const served = lowestServed(all)
+  if (ofClass.length === 0) return { committed, served }
+  // Do not take a vote here, because strangers could outvote the honest peer that lowers the version.
+  const floor = ofClass.reduce((lowest, { announcement }) => Math.min(lowest, announcement.floor), Infinity)
+  return {
+    committed: Math.min(committed, floor),
+    served: Math.max(served, lowestServed(ofClass))
+  }
+}
+
+/**
+ * Returns the newest version that a live peer of the ticket has committed, or Infinity without such a peer. The vote rests on that peer's
+ * sample, which liars can distort while the peer is itself new. They cannot distort what the peer has committed.
+ */
+function committedByTicketPeer({ config }: Readonly<PeerState>, peers: readonly RosterEntry[]): number {
+  const named = peers.filter(({ announcement }) => config.namedPeers.has(announcement.peer))
+  return named.length === 0 ? Infinity : Math.max(...named.map(acceptedFloor))
+}
+
+/** Returns the newest version that a peer has committed, below any version that the root has rejected or that the peer has skipped (§6). */
+function acceptedFloor({ announcement: { floor, versions } }: RosterEntry): number {
+  const unproven = versions.filter(({ phase }) => phase === 'diverged' || phase === 'superseded')
+  return Math.min(floor, ...unproven.map(({ version }) => version - 1))
+}
+
+/** Returns the newest version that more than half of these peers have committed, or 0 without peers. */
+function committedByMost(state: Readonly<PeerState>, peers: readonly RosterEntry[]): number {
+  const floors = peers
+    .filter(({ announcement }) => announcement.floor < differsFrom(state, announcement))
+    .map(acceptedFloor)
+    .sort((a, b) => b - a)
+  return floors[Math.floor(floors.length / 2)] ?? 0
+}
+
+/**
+ * Returns the oldest version that a share of these peers serves. One peer is enough only if there are at most two. Otherwise a single liar
+ * could make this peer wait forever for the code of a retired version.
+ */
+function lowestServed(peers: readonly RosterEntry[]): number {
+  const lows = peers.flatMap(({ announcement }) => announcement.served?.[0] ?? [])
+  const needed = lows.length <= 2 ? 1 : Math.max(2, Math.ceil(lows.length * stoppingShare))
+  return lows.sort((a, b) => a - b)[needed - 1] ?? Infinity
+}
+
+/**
+ * Returns the neighbours from which a new peer learns which version the network runs. They are trusted, and have announced themselves
+ * recently.
+ */
+export function guides(state: Readonly<PeerState>, now: Now): readonly RosterEntry[] {
+  return entriesOf(state, guideIds(state, now))
+}
+
+function entriesOf({ roster }: Readonly<PeerState>, peers: Iterable<string>): RosterEntry[] {
+  return [...peers].flatMap(peer => roster.get(peer) ?? [])
+}
+
+function guideIds(state: Readonly<PeerState>, now: Now): SortedList<string> {
+  return peersWhere(state, now, 'guides', 0, isGuide)
+}
+
+function isGuide({ isVouched, isReachable }: CountedPeer): boolean {
+  return isVouched && isReachable
+}
+
+/**
+ * Whether this peer has synced with a trusted neighbour (see {@link guides}). A sync should deliver every announcement that the neighbour
+ * knows. An untrusted neighbour could send only the announcements of the few peers that have already upgraded. This peer would then start
+ * at a version that most peers have not committed.
+ */
+export function hasSyncedWithTrustedPeer(state: Readonly<PeerState>, now: Now): boolean {
+  const ids = guideIds(state, now)
+  return [...state.asked].some(peer => ids.has(peer))
+}
+
+/**
+ * Whether a new peer has yet to sync with a peer of its ticket. Any other neighbour may have been revoked, and can hide this by sending old
+ * documents. A peer that was reset does not wait: it has documents of its own, and its ticket may be years old.
+ */
+export function waitsForTicketPeer({ config: { namedPeers }, asked, isReset }: Readonly<PeerState>): boolean {
+  return !isReset && namedPeers.size > 0 && ![...namedPeers].some(peer => asked.has(peer))
+}
+
+const askedMax = 1000
+
+/** Records a neighbour with which this peer has completed a sync. See {@link hasSyncedWithTrustedPeer}. */
+export function recordSyncedPeer(state: PeerState, peer: string): void {
+  const { asked, lineage, config } = state
+  // A newcomer ignores what other neighbours relay before it has reached a peer of its ticket, so such a sync has brought no sample.
+  if (lineage === undefined && waitsForTicketPeer(state) && !config.namedPeers.has(peer)) return
+  const [oldest] = asked
+  if (asked.size >= askedMax && oldest !== undefined) asked.delete(oldest)
+  asked.add(peer)
+}
+
+/** Discards the operator's earlier commands for versions up to the one at which this peer joins. */
+export function discardOrdersBeforeJoin({ versions, running }: PeerState): void {
+  for (const version of [...versions.keys()]) if (version <= running) versions.delete(version)
+}
+
+/**
+ * Returns the newest version up to `committed` at which this peer can begin, or undefined if there is none. Halted, forked and superseded
+ * versions are never allowed (P1, §4).
+ *
+ * The operator's policy can lower the result. The result is at most `highestVersion`, and lower than every version that is on hold. If all
+ * upgrades are on hold, only the first version of the class is allowed.
+ */
+function newestAllowed(state: Readonly<PeerState>, since: number, committed: number): number | undefined {
+  const { hold, highestVersion = Infinity } = effectivePolicy(state)
+  if (highestVersion < since) return undefined
+  const held = [...state.versions.values()].filter(each => each.held).map(each => each.version - 1)
+  const highest = hold ? since : Math.min(committed, highestVersion, state.log.length, ...held)
+  for (let version = Math.max(since, highest); version >= since; version--)
+    if (supersederOf(state.log, version) === undefined && haltOrForkOf(state, version) === undefined) return version
+  return undefined
+}
+
+/** Whether this peer must choose its initial version without asking other peers. */
+export function isAlone({ config, isReset }: Readonly<PeerState>): boolean {
+  return config.alone && !isReset
+}
+
+function onlyClass(log: VersionLog): string | undefined {
+  const lineages = new Map<string, string>()
+  for (const { version, descriptor } of log) {
+    for (const { newClass } of descriptor.classes) {
+      const lineage = findLineage(log, newClass, version)
+      if (lineage !== undefined) lineages.set(`${lineage.since} ${lineage.className}`, newClass)
+    }
+  }
+  return lineages.size === 1 ? [...lineages.values()][0] : undefined
+}

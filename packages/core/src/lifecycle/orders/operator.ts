@@ -1,0 +1,73 @@
+import { isPaused } from '../../gates/pause.js'
+import type { OperatorCommand } from '../../state/journal-entries.js'
+import { chainIdPrefix } from '../../version-log/version-log.js'
+import { isFailurePhase } from '../../phase.js'
+import { holdAll } from '../../state/policy.js'
+import { stopOf } from '../../state/stop.js'
+import { recordResume } from './stops.js'
+import { approveTrial, rollBack, restartTrialChecks } from '../trial/trial.js'
+import type { PeerState, VersionProgress } from '../../state/state.js'
+import { newProgress, type Turn } from '../../state/turn.js'
+
+/**
+ * Applies a command from this peer's operator. Commands override the schedule, but not a halt or the availability limit. They persist
+ * across restarts.
+ */
+export function applyOperatorOrder(turn: Turn, word: OperatorCommand, version: number | undefined): void {
+  const { state } = turn
+  if (version === undefined) {
+    if (word === 'hold' || word === 'resume') holdAll(turn, word === 'hold')
+    return
+  }
+  turn.entries.push({ type: 'operator', word, ...ofVersion(turn, version) })
+  if (state.lineage === undefined) {
+    foldOrder(state, version, word, turn.now.wallMs)
+    return
+  }
+  const progress = state.versions.get(version)
+  if (progress === undefined) return
+  // An approval passes only a pause that the operator can know of. An earlier approval does not.
+  if ((word === 'approve' || word === 'goNow') && isPaused(state, progress, turn.now))
+    applyOperatorOrder(turn, 'passPause', version)
+  const endsOnlyHold = progress.held && version > state.running && !isFailurePhase(progress.phase)
+  // Discard the result of any running schedule evaluation, because it predates the operator's command.
+  state.rosterRevision++
+  state.schedulesRestMonoMs = -Infinity
+  progress.schedule = undefined
+  applyOrder(progress, word)
+  if (word === 'approve') approveTrial(turn, progress)
+  if (word === 'rollBack') rollBack(turn, version, 'an operator requested a rollback')
+  if (word !== 'resume' || endsOnlyHold) return
+  restartTrialChecks(turn, progress)
+  progress.attempt = 0
+  progress.retryMonoMs = 0
+  // A failed version is retried only after a `resume` (§4), and only if it is not halted.
+  if (version > state.running && stopOf(state, version) === undefined) recordResume(turn, version)
+}
+
+/**
+ * Stores an operator's command for a version, even if the peer does not know the version yet. Used before the peer joins the network and
+ * during journal replay.
+ */
+export function foldOrder({ versions }: PeerState, version: number, word: OperatorCommand, wallMs: number): void {
+  const progress = versions.get(version) ?? newProgress(version, 'known', wallMs)
+  versions.set(version, progress)
+  applyOrder(progress, word)
+}
+
+function applyOrder(progress: VersionProgress, word: OperatorCommand): void {
+  if (word === 'approve') progress.approved = true
+  if (word === 'goNow') progress.goNow = true
+  if (word === 'passPause') progress.passesPause = true
+  if (word === 'hold') progress.held = true
+  if (word === 'resume') progress.held = false
+}
+
+/**
+ * Returns the version number with its history hash (chain id). After a fork, two versions can share a number, and the hash ties an
+ * operator's command to the right one (§6).
+ */
+function ofVersion({ state }: Turn, version: number): { version: number; chainId?: string } {
+  const chainId = chainIdPrefix(state.log, version)
+  return chainId === undefined ? { version } : { version, chainId }
+}

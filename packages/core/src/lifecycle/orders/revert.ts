@@ -1,0 +1,54 @@
+import { lacksApproval, policyGate } from '../../gates/schedule-gate.js'
+import { trustGate } from '../../gates/trust-gate.js'
+import { lowestServable } from '../../host-plan/servable.js'
+import { isRevertible } from '../../version-log/layout.js'
+import { entryOf, upgradeAt } from '../../version-log/version-log.js'
+import { nextVersion } from '../../hosting/goal.js'
+import { resetCrashCounts } from '../../hosting/supervise.js'
+import { retireBelow } from '../retire/retire.js'
+import { rollBack } from '../trial/trial.js'
+import { newProgress, progressOf, setPhase, type Turn } from '../../state/turn.js'
+import { rollbackTargetOf } from '../../state/history.js'
+import { isLeftBehind } from '../../state/stop.js'
+
+/**
+ * Rolls back the running version if its repair has no upgrade from it (§4). The peer then installs the repair from the version before.
+ * A committed version rolls back only if the authors have signed a revert, and only in a way that keeps the current data.
+ */
+export function maybeRollBackForRepair(turn: Turn): void {
+  const { state, now } = turn
+  const repair = nextVersion(state)
+  if (repair === undefined || !isLeftBehind(state, repair) || !trustGate(state, repair, now).open) return
+  const phase = state.versions.get(state.running)?.phase
+  if (phase === 'trial') rollBack(turn, state.running, `version ${repair} supersedes it, and has no upgrade from it`)
+  else if (phase === 'committed' && entryOf(state.log, repair).descriptor.reverts && !isHeld(turn, repair))
+    maybeRevert(turn, `version ${repair} reverts it`)
+}
+
+/** The operator's hold, maintenance windows and approval apply to a revert as they do to an upgrade. */
+function isHeld({ state, now }: Turn, repair: number): boolean {
+  const progress = progressOf(state, repair)
+  return entryOf(state.log, repair).descriptor.classes.some(
+    ({ schedule }) => !policyGate(state, progress, schedule, now).open || lacksApproval(state, progress, schedule)
+  )
+}
+
+function maybeRevert(turn: Turn, cause: string): void {
+  const { state, now } = turn
+  const { log, lineage, running } = state
+  if (lineage === undefined || running === state.joinedAt) return
+  const upgrade = upgradeAt(log, lineage, running)
+  const target = rollbackTargetOf(state, running)
+  // A retired twin has missed commands.
+  if (upgrade === undefined || !isRevertible(upgrade) || (upgrade.past === 'twin' && target < state.lowest)) return
+  // The commit has deleted the states of the simulation objects that the running version cannot serve.
+  const lowestIntact = Math.min(target, lowestServable(log, lineage, running))
+  retireBelow(turn, lowestIntact, `it has missed the commands of version ${running}`)
+  if (!state.versions.has(target)) state.versions.set(target, newProgress(target, 'retired', now.wallMs))
+  setPhase(turn, target, 'committed')
+  state.lowest = Math.min(state.lowest, target)
+  turn.entries.push({ type: 'served', low: state.lowest })
+  // A crash loop may keep the host down, and the rollback needs a host.
+  resetCrashCounts(turn)
+  setPhase(turn, running, 'rollingBack', { cause, reason: cause })
+}

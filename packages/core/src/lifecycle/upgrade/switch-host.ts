@@ -1,0 +1,267 @@
+import { durationWords } from '../../descriptor/duration-words.js'
+import { healthGate } from '../../gates/health-gate.js'
+import { trustGate } from '../../gates/trust-gate.js'
+import type { HostPlan, SwitchStage } from '../../host-plan/host-plan.js'
+import { classAt, upgradeAt } from '../../version-log/version-log.js'
+import { ensureBundle } from '../introduce/bundles.js'
+import { backoffMs, isFinalFailure, type Timing } from '../../config.js'
+import { isBeingBuilt } from '../introduce/building.js'
+import { bundlesOf, isSameHost, planOf } from '../../hosting/goal.js'
+import { failIntroduction } from '../../hosting/probation.js'
+import type { SwitchOutcome } from '../../state/input.js'
+import { isStopped, isSwitching, type Phase } from '../../phase.js'
+import { recordUpgradeTo, leave } from './record-upgrade.js'
+import { stopOf } from '../../state/stop.js'
+import { needsRefusedProgram } from '../../hosting/programs.js'
+import { rehearsePendingAgain, countHostCrash, goalNow } from '../../hosting/supervise.js'
+import { crashesMax } from '../../state/health.js'
+import { failTrial, recordUnreadableData, rollbackFailed } from '../trial/trial.js'
+import type { Goal, SwitchPurpose } from '../../state/host-state.js'
+import type { PeerState } from '../../state/state.js'
+import { nextEffectId, progressOf, setPhase, wakeAtMono, type Turn } from '../../state/turn.js'
+import { abortWalk, isWalkStopped, walkFailed, walkTo } from './multi-version-upgrade.js'
+
+/**
+ * Starts or replaces the host process whenever a phase change alters the versions that it must serve. Only one `switchHost` effect runs at
+ * a time (§10). The running process is kept if it can already serve those versions, for example after an upgrade that does not change the
+ * class.
+ */
+export function driveHost(turn: Turn): void {
+  const { state, now } = turn
+  const { host } = state
+  if (state.damage !== undefined || (host.keptDown !== undefined && !isUpgrading(state))) return
+  if (host.switching !== undefined) {
+    cancelIfUnwanted(turn)
+    return
+  }
+  const goal = gatedGoal(turn)
+  if (goal === undefined) return
+  const plan = planOf(state, goal, host.lastPlan + 1)
+  if (host.status === 'up' && !host.isSpent && host.plan !== undefined && isSameHost(plan, host.plan)) {
+    host.goal = goal
+    reached(turn, goal)
+    return
+  }
+  if (now.monoMs < host.retryMonoMs) {
+    wakeAtMono(turn, host.retryMonoMs)
+    return
+  }
+  if (needsRefusedProgram(state, plan)) return
+  const missing = bundlesOf(plan).filter(bundle => ensureBundle(turn, bundle).status !== 'ready')
+  if (missing.length > 0) return
+  switchHost(turn, goal, plan)
+}
+
+/** Whether an upgrade is in progress. During an upgrade, the host may start even if the old version has reached the restart limit. */
+function isUpgrading({ versions, running }: PeerState): boolean {
+  return [...versions.values()].some(({ version, phase }) => version > running && isSwitching(phase))
+}
+
+/**
+ * Returns the versions that the host must serve. A new version is left out while the trust or health check forbids running its code (P1).
+ */
+function gatedGoal(turn: Turn): Goal | undefined {
+  const { state, now } = turn
+  const goal = goalNow(turn)
+  if (goal === undefined) return undefined
+  const introducing = state.versions.get(goal.high)
+  if (introducing?.phase !== 'introducing' || goal.high === goal.object) return goal
+  const isOpen = trustGate(state, goal.high, now).open && healthGate(state, goal.high, now).open
+  return isOpen ? goal : { ...goal, high: Math.max(goal.object, goal.high - 1) }
+}
+
+function switchHost(turn: Turn, goal: Goal, plan: HostPlan): void {
+  const { host } = turn.state
+  host.lastPlan = plan.plan
+  const { purpose, version } = purposeOf(turn.state, goal)
+  const effect = nextEffectId(turn)
+  host.switching = { effect, goal, plan, purpose, version, stage: undefined, isCancelled: false }
+  turn.effects.push({ effect: 'switchHost', id: effect, plan, purpose, version })
+}
+
+function purposeOf(state: PeerState, goal: Goal): { purpose: SwitchPurpose; version: number | undefined } {
+  const before = state.host.goal
+  if (goal.rollBack) return { purpose: 'rollBack', version: state.running }
+  if (goal.object > state.running) return { purpose: 'upgrade', version: goal.object }
+  if (before === undefined || state.host.status === 'down') return { purpose: 'start', version: undefined }
+  if (goal.high > before.high) return { purpose: 'introduce', version: goal.high }
+  if (goal.high < before.high) return { purpose: 'withdraw', version: before.high }
+  if (goal.low > before.low) return { purpose: 'retire', version: undefined }
+  const { isSpent, configChanges, plan } = state.host
+  return { purpose: isSpent || configChanges !== plan?.configChanges ? 'renew' : 'commit', version: undefined }
+}
+
+/**
+ * Cancels a running host switch if its version has been stopped in the meantime, for example by a halt. A rollback also cancels a switch
+ * that loads a new version. The switch ends at its next safe point (§10, P1).
+ */
+function cancelIfUnwanted(turn: Turn): void {
+  const { state } = turn
+  const { switching } = state.host
+  if (switching?.version === undefined || switching.isCancelled) return
+  const { purpose, version } = switching
+  if (purpose !== 'upgrade' && purpose !== 'introduce') return
+  const phase = state.versions.get(version)?.phase
+  const walk = walkTo(state, version)
+  const isUnwanted =
+    purpose === 'upgrade'
+      ? stopOf(state, version) !== undefined || (walk !== undefined && isWalkStopped(state, walk))
+      : (phase !== undefined && isStopped(phase)) || state.versions.get(state.running)?.phase === 'rollingBack'
+  if (!isUnwanted) return
+  switching.isCancelled = true
+  turn.effects.push({ effect: 'cancelSwitch', id: switching.effect })
+}
+
+/** Advances the phase of each version that was waiting for the host process to serve it. */
+function reached(turn: Turn, goal: Goal): void {
+  const { state } = turn
+  for (const progress of [...state.versions.values()]) {
+    const { version, phase } = progress
+    if (phase === 'introducing' && version <= goal.high && version > goal.object) {
+      if (isBeingBuilt(state, version)) {
+        const slow = progress.isBuildSlow ? '; this takes so long that other peers no longer wait for it' : ''
+        progress.reason = `its state is being built while the old version runs${slow}`
+        continue
+      }
+      progress.watchedMonoMs = turn.now.monoMs
+      progress.attempt = 0
+      // Only a future simulation object runs new code before the upgrade. Without one, a probation would watch the old code.
+      const hasNewCode =
+        state.lineage !== undefined && upgradeAt(state.log, state.lineage, version)?.future !== undefined
+      setPhase(turn, version, hasNewCode ? 'probation' : 'introduced')
+    } else if (isSwitching(phase) && phase !== 'rollingBack' && version === goal.object) {
+      recordUpgradeTo(turn, version)
+    } else if (phase === 'rollingBack' && goal.rollBack) {
+      leave(turn, version)
+    }
+  }
+}
+
+const phaseOfStage: Readonly<Partial<Record<SwitchStage, Phase>>> = {
+  holding: 'draining',
+  transforming: 'transforming',
+  transformed: 'activating'
+}
+
+/** Updates the version's phase as the host switch progresses, so that other peers can see the progress. */
+export function switchStage(turn: Turn, effect: number, stage: SwitchStage): void {
+  const { switching } = turn.state.host
+  if (switching?.effect !== effect) return
+  switching.stage = stage
+  if (switching.purpose !== 'upgrade' || switching.version === undefined) return
+  const phase = phaseOfStage[stage]
+  if (phase !== undefined) setPhase(turn, switching.version, phase)
+}
+
+export function switched(turn: Turn, outcome: SwitchOutcome): void {
+  const { state } = turn
+  const { host } = state
+  const { switching } = host
+  if (switching === undefined) return
+  host.switching = undefined
+  // After a failed upgrade or introduction, the read-only process may still run and must be replaced. If its replacement fails, the peer
+  // reports `hostSpent` again later.
+  if (outcome.ok || !outcome.restored || switching.purpose === 'renew') host.isSpent = false
+  if (outcome.ok) {
+    host.status = 'up'
+    host.goal = switching.goal
+    host.plan = switching.plan
+    host.stateVersion = outcome.stateVersion
+    host.building = new Set(outcome.building)
+    host.lastError = undefined
+    host.upMonoMs = turn.now.monoMs
+    for (const version of state.foreign) if (version > switching.goal.high) state.foreign.delete(version)
+    if (!host.began) turn.entries.push({ type: 'began' })
+    host.began = true
+    reached(turn, switching.goal)
+    if (switching.unreadable !== undefined) recordUnreadableData(turn, switching.plan.plan, switching.unreadable)
+    return
+  }
+  host.lastError = outcome.cause
+  if (outcome.stateVersion !== undefined) host.stateVersion = outcome.stateVersion
+  if (!outcome.restored) host.status = 'down'
+  switchFailed(turn, switching, outcome)
+  if (outcome.needsConfig !== true) return
+  rehearsePendingAgain(turn)
+  // The operator changed the service's configuration during the switch, so retry without a delay.
+  if (switching.plan.configChanges !== host.configChanges) host.retryMonoMs = 0
+}
+
+type SwitchFailure = Extract<SwitchOutcome, { ok: false }>
+
+function switchFailed(
+  turn: Turn,
+  switching: NonNullable<PeerState['host']['switching']>,
+  outcome: SwitchFailure
+): void {
+  const { state, now } = turn
+  const { timing } = state.config
+  const { host } = state
+  const { purpose, version } = switching
+  const isResourceShortage = outcome.transient === true && !switching.isCancelled
+  if (purpose === 'upgrade' && version !== undefined) {
+    const moved =
+      outcome.stateVersion === switching.plan.object.version &&
+      switching.plan.object.version !== codeOf(state, state.running)
+    // If the stored state is already at the new version, the upgrade has happened and can no longer be cancelled (R13).
+    const walk = walkTo(state, version)
+    if (moved) recordUpgradeTo(turn, version)
+    else if (walk !== undefined && switching.isCancelled) abortWalk(turn, walk)
+    else if (walk !== undefined) walkFailed(turn, walk, outcome.step)
+    else if (switching.isCancelled) setPhase(turn, version, 'introduced')
+    else upgradeFailed(turn, version, outcome)
+  } else if (switching.isCancelled) {
+    // The phase needs no update here: the halt or failure that cancelled the switch has already set it.
+  } else if (purpose === 'introduce' && version !== undefined && isComplete(turn, switching.plan)) {
+    if (isFinalFailure(timing, ++progressOf(state, version).attempt, outcome))
+      failIntroduction(turn, version, outcome.cause)
+  }
+  // If the stored state is already at the old version, the rollback has succeeded. Only the host still needs to start.
+  if (purpose === 'rollBack' && outcome.stateVersion !== switching.plan.object.version)
+    rollbackFailed(turn, outcome.cause, isResourceShortage)
+  if (host.status === 'down' || isResourceShortage || (purpose !== 'upgrade' && purpose !== 'introduce')) {
+    host.failures++
+    host.retryMonoMs = now.monoMs + backoffMs(timing, host.failures)
+    if (purpose === 'start' && !isResourceShortage) startFailed(turn, switching.plan, outcome)
+  }
+}
+
+/** If the host fails to start twice, the newest uncommitted code in it has failed. This holds even if its health checks are off. */
+function startFailed(turn: Turn, plan: HostPlan, outcome: SwitchFailure): void {
+  const { cause } = outcome
+  const { host, versions, running, config } = turn.state
+  const future = plan.future.at(-1)?.revision
+  if (future === undefined) countHostCrash(turn, cause)
+  const progress = versions.get(future ?? running)
+  if (progress === undefined || host.failures < crashesMax || !isFinalFailure(config.timing, host.failures, outcome))
+    return
+  if (future === undefined) return failTrial(turn, progress, `it does not start: ${cause}`)
+  failIntroduction(turn, future, cause)
+  progress.isSuspected = true
+}
+
+/** Whether all bundles of a plan are on the disk. If one is missing, a failed start must not be blamed on the version. */
+function isComplete(turn: Turn, plan: HostPlan): boolean {
+  return bundlesOf(plan).every(bundle => turn.state.bundles.get(bundle)?.status === 'ready')
+}
+
+function codeOf(state: PeerState, version: number): number {
+  return state.lineage === undefined ? 0 : classAt(state.log, state.lineage, version).codeVersion
+}
+
+/** Marks the version as `failed`, or retries the upgrade after a pause if the machine was at fault. */
+function upgradeFailed(turn: Turn, version: number, outcome: SwitchFailure): void {
+  const { cause } = outcome
+  const { timing } = turn.state.config
+  const progress = progressOf(turn.state, version)
+  if (isFinalFailure(timing, ++progress.attempt, outcome))
+    return setPhase(turn, version, 'failed', { cause, reason: cause })
+  const pauseMs = backoffMs(timing, progress.attempt)
+  progress.retryMonoMs = turn.now.monoMs + pauseMs
+  setPhase(turn, version, 'introduced', { cause })
+  setPhase(turn, version, 'waiting', { reason: retryReason(timing, progress.attempt, cause) })
+}
+
+export function retryReason(timing: Timing, attempt: number, cause: string): string {
+  return `attempt ${attempt} failed: ${cause}; it is retried after ${durationWords(backoffMs(timing, attempt))}`
+}

@@ -1,0 +1,80 @@
+import type { AnnouncementContent } from '../announcement/announcement.js'
+import type { Schedule } from '../descriptor/schedule.js'
+import type { ScheduleInputs } from './schedule-inputs.js'
+import type { HostPlan } from '../host-plan/host-plan.js'
+import type { CodeRef } from '../descriptor/fields.js'
+import type { JournalEntry } from './journal-entries.js'
+import type { SwitchPurpose } from './host-state.js'
+import type { RoundTripPlans } from './rehearsed-state.js'
+
+/**
+ * The actions that the core asks the calling code to run. The calling code first writes `persist` to disk (§11), then starts the other
+ * effects in order without awaiting them. If an effect has an id, its result returns as a `done` event. Every effect except `persist` is
+ * idempotent.
+ */
+export type Effect =
+  | { readonly effect: 'persist'; readonly entries: readonly JournalEntry[] }
+  | { readonly effect: 'fetchBundle'; readonly id: number; readonly bundle: string }
+  /**
+   * Measure this machine's resources, and check that these bundles are complete. Report `bundleLost` for each incomplete bundle, and then
+   * `done`.
+   */
+  | { readonly effect: 'preflight'; readonly id: number; readonly version: number; readonly code: readonly CodeRef[] }
+  /** Load these host plans in order in a scratch process. All plans share one state, which is initially empty (§2a). */
+  | { readonly effect: 'rehearse'; readonly id: number; readonly version: number; readonly plans: readonly HostPlan[] }
+  | {
+      readonly effect: 'switchHost'
+      readonly id: number
+      readonly plan: HostPlan
+      readonly purpose: SwitchPurpose
+      readonly version: number | undefined
+    }
+  /** Stop the switch to a new host process at its next safe point. The switch still reports its result with a `done` event. */
+  | { readonly effect: 'cancelSwitch'; readonly id: number }
+  /** Run the transform to this version on a copy of the real state, while the host continues to serve (R13). */
+  | {
+      readonly effect: 'rehearseState'
+      readonly id: number
+      readonly version: number
+      readonly plan: HostPlan
+      /** The host plan for the rollback, if the rollback runs a reverse transform. */
+      readonly back?: HostPlan
+      readonly roundTrip?: RoundTripPlans
+    }
+  /** Stop a `rehearse` or `rehearseState` whose result is no longer needed. */
+  | { readonly effect: 'cancelRehearsal'; readonly id: number }
+  | {
+      readonly effect: 'evaluateSchedule'
+      readonly id: number
+      readonly schedule: Schedule
+      readonly inputs: ScheduleInputs
+    }
+  /** Run a query on the object, as a normal caller would (§15). Fail immediately if no host accepts calls. `args` is a JSON array as text. */
+  | {
+      readonly effect: 'probe'
+      readonly id: number
+      readonly version: number
+      readonly className: string
+      readonly revision: number
+      readonly method: string
+      readonly args: string
+      readonly timeoutMs: number
+    }
+  /**
+   * Remove left-over files in the background, and all bundles and old states except those listed here. Keep anything that a later effect
+   * needs. Report `done` even if something could not be removed.
+   */
+  | {
+      readonly effect: 'clean'
+      readonly id: number
+      readonly bundles: readonly string[] | 'all'
+      /** The generation numbers of the old states to keep. */
+      readonly states: readonly number[] | 'all'
+      /** True if the operator requested this cleanup. Unneeded files are then removed without the usual delay. */
+      readonly isAsked: boolean
+    }
+  | { readonly effect: 'announce'; readonly content: AnnouncementContent }
+  /** These peers have departed (§14). Delete their stored announcements. */
+  | { readonly effect: 'forgetPeers'; readonly peers: readonly string[] }
+  /** Send a `tick` event after this delay. This effect replaces the previous `wake`. */
+  | { readonly effect: 'wake'; readonly afterMs: number }

@@ -1,0 +1,147 @@
+import { durationWords } from '../descriptor/duration-words.js'
+import type { HealthPolicy } from '../descriptor/health.js'
+import type { FailedCall } from './input.js'
+import type { Now } from '../now.js'
+import { errorPercentOf, errorsMin, hasRisen, type CallFigures } from './error-rate.js'
+
+// Judges a version that is not committed yet (docs/health.md). The same judge watches a simulation object before the upgrade, and the
+// object on trial. It reads three signals: crashes, probes and the error rate. Each is compared with the previous version at this peer.
+//
+// The judge never asks who has called. A bad version and a bad input look the same.
+
+/** What a peer has observed of a new version, and of the version before it. */
+export interface HealthSignals {
+  /** Stalls, full memory and failed simulation objects count as crashes. */
+  crashes: number
+  lastCrash: { readonly cause: string; readonly call: FailedCall | undefined } | undefined
+  /** How often the previous version had crashed recently. */
+  crashesBefore: number
+  /** The number of probes missed in a row, the number of all answered probes, and the last error. */
+  readonly probes: { missed: number; answered: number; cause: string | undefined }
+  /** Whether the previous version missed the probe too. */
+  missedBefore: boolean
+  figures: CallFigures | undefined
+  lastError: FailedCall | undefined
+  /** The results of calls to the previous version. The error rate is judged only after this baseline has arrived. */
+  before: CallFigures | undefined
+}
+
+/** Everything that a peer knows about the current trial. */
+export interface TrialWatch extends HealthSignals {
+  /** When the trial began, on the monotonic clock. After a restart, this is the restart time minus the trial's duration so far. */
+  begunMonoMs: number
+  /** The wall clock time at which the trial began, for display. */
+  readonly beganAtMs: number
+  /** The monotonic time at which the trial's duration was last written to the journal. */
+  writtenMonoMs: number
+  /** Whether too many calls have failed at some time of this round. Unlike `figures`, this survives a restart. */
+  wasSuspect: boolean
+  /** The number of successful calls since the trial began. */
+  answered: number
+  /** Why the trial failed. Used if the peer keeps running the failed version instead of rolling back. */
+  failure: string | undefined
+  /** Describes a state entry that the previous version cannot read. While this is set, the peer does not roll back automatically (§8). */
+  unreadable: string | undefined
+  /** Whether an operator has approved the version, which turns off the trial's health checks. */
+  approved: boolean
+  /** Increases each time an operator restarts the trial's health check. Results from earlier rounds are ignored. */
+  round: number
+}
+
+export function createHealthSignals(crashesBefore = 0): HealthSignals {
+  return {
+    crashes: 0,
+    lastCrash: undefined,
+    crashesBefore,
+    probes: { missed: 0, answered: 0, cause: undefined },
+    missedBefore: false,
+    figures: undefined,
+    lastError: undefined,
+    before: undefined
+  }
+}
+
+export function createTrialWatch({ wallMs, monoMs }: Now): TrialWatch {
+  return {
+    ...createHealthSignals(),
+    begunMonoMs: monoMs,
+    beganAtMs: wallMs,
+    writtenMonoMs: monoMs,
+    wasSuspect: false,
+    answered: 0,
+    failure: undefined,
+    unreadable: undefined,
+    approved: false,
+    round: 0
+  }
+}
+
+/** A version fails at this crash. A single crash might be unrelated to the version. */
+export const crashesMax = 2
+
+/** A version "keeps crashing" if it has crashed this often within this time. */
+export const keepsCrashing = { times: 3, withinMs: 10 * 60_000 } as const
+
+/** Returns why the version has failed, or undefined if it has not. */
+export function judgeHealth(signals: HealthSignals, policy: HealthPolicy): string | undefined {
+  if (policy.off) return undefined
+  return crashCause(signals) ?? probeCause(signals, policy) ?? errorCause(signals, policy)
+}
+
+/** Whether crashes say nothing about a version, because the previous version kept crashing too. */
+export function keptCrashingBefore({ crashesBefore }: HealthSignals): boolean {
+  return crashesBefore >= keepsCrashing.times
+}
+
+function crashCause(signals: HealthSignals): string | undefined {
+  const { crashes, crashesBefore, lastCrash } = signals
+  if (crashes < crashesMax || crashes <= crashesBefore || keptCrashingBefore(signals)) return undefined
+  return `it crashed ${crashes} times${callWords(lastCrash?.call)}: ${lastCrash?.cause ?? 'no cause is known'}`
+}
+
+function probeCause({ probes, missedBefore }: HealthSignals, { probe }: HealthPolicy): string | undefined {
+  if (probe === undefined || missedBefore || probes.missed < probe.missesMax) return undefined
+  return `it missed ${probes.missed} probes of ${probe.method} in a row: ${probes.cause ?? 'no cause is known'}`
+}
+
+function errorCause({ figures, before, lastError }: HealthSignals, policy: HealthPolicy): string | undefined {
+  if (figures === undefined || before === undefined) return undefined
+  const { calls, errors } = figures
+  if (calls < policy.minCalls || errors < errorsMin || !hasRisen(figures, before, policy)) return undefined
+  const usual = before.calls === 0 ? 'no calls' : `${errorPercentOf(before)} %`
+  return `${errorPercentOf(figures)} % of its calls failed (${errors} of ${calls}; before: ${usual})${callWords(lastError)}`
+}
+
+function callWords(call: FailedCall | undefined): string {
+  return call === undefined ? '' : `, last in ${call.method} called by ${call.caller}`
+}
+
+/** Whether the error rate is too high so far, even if the calls are too few for a verdict. */
+export function isSuspect({ figures, before }: HealthSignals, policy: HealthPolicy): boolean {
+  return figures !== undefined && before !== undefined && hasRisen(figures, before, policy)
+}
+
+/** Returns what a trial that has not failed still lacks for its commit. The calling code checks the trial's minimum duration. */
+export function missingEvidence(watch: TrialWatch, policy: HealthPolicy, elapsedMs: number): string | undefined {
+  if (policy.off || watch.approved) return undefined
+  return missingProbe(watch, policy) ?? missingCalls(watch, policy, elapsedMs)
+}
+
+function missingProbe({ probes, missedBefore }: TrialWatch, { probe }: HealthPolicy): string | undefined {
+  if (probe === undefined || missedBefore) return undefined
+  if (probes.missed > 0) return `its last probe of ${probe.method} was missed: ${probes.cause ?? 'no cause is known'}`
+  return probes.answered === 0 ? `its first probe of ${probe.method} has not been answered` : undefined
+}
+
+/** Fewer than `errorsMin` errors prolong a trial to this length at most. One failed call at a quiet peer must not stall the roll-out. */
+const doubtMsMax = 10 * 60_000
+
+function missingCalls(watch: TrialWatch, policy: HealthPolicy, elapsedMs: number): string | undefined {
+  const { calls = 0, errors = 0 } = watch.figures ?? {}
+  const isInDoubt = isSuspect(watch, policy) || (watch.wasSuspect && calls < policy.minCalls)
+  // The text omits live call counts, because each change would trigger a new announcement.
+  if (isInDoubt && (errors >= errorsMin || elapsedMs < doubtMsMax))
+    return 'calls have failed, but too few for a verdict: waiting for more calls or `instar upgrade approve`'
+  if (watch.answered >= policy.minCalls || elapsedMs >= policy.idleCommitMs) return undefined
+  return `fewer than ${policy.minCalls} calls have succeeded; it can be committed anyway ${durationWords(policy.idleCommitMs)} after the switch`
+}

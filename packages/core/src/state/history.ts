@@ -1,0 +1,251 @@
+import type { VersionRef } from '../announcement/announcement.js'
+import { descriptorHash, type Descriptor } from '../descriptor/descriptor.js'
+import type { JournalEntry } from './journal-entries.js'
+import {
+  appendVersion,
+  chainId,
+  chainIdPrefix,
+  classAt,
+  upgradeAt,
+  type Lineage,
+  type VersionEntry,
+  type VersionLog,
+  supersederOf,
+  upgradePathTo
+} from '../version-log/version-log.js'
+import { isSwitching, type Phase } from '../phase.js'
+import type { PeerState, VersionProgress } from './state.js'
+import { newProgress, setPhase, type Turn, newRehearsal, newWaited } from './turn.js'
+import { defined } from '../defined.js'
+
+// A peer keeps two version histories, because authors can fork a version by signing two descriptors for it (§6). `log` is the peer's own
+// history, which always contains the running version. `trusted` is the network's history. They differ if the root key holders reject a
+// descriptor in `log`, or a key rotation invalidates it.
+//
+// The peer's reaction depends on its running version:
+//
+// - The version predates the fork: the peer unloads all rejected versions, and then adopts `trusted`.
+// - The version is rejected, but did not change the class: the peer only lowers its version number.
+// - The version is rejected and still on trial: the peer rolls back if it can, and then adopts `trusted`.
+// - The version is rejected and cannot be rolled back: the peer is *diverged*. It refuses calls to rejected versions and waits for its
+//   operator. It does not start, commit or retire any version.
+//
+// The peer does not store which case applies, but derives it by comparing the two histories.
+
+/** Adds a version to the history of the network. A different descriptor for a known version replaces that version and all later ones. */
+export function trustVersion(state: PeerState, descriptor: Descriptor): void {
+  const known = state.trusted[descriptor.version - 1]
+  if (known?.descriptorHash === descriptorHash(descriptor)) return
+  state.trusted = appendVersion(state.trusted.slice(0, descriptor.version - 1), descriptor)
+}
+
+/** Adds the new versions above the running one, in the phase `known`. */
+export function learnVersions(turn: Turn): void {
+  const { state } = turn
+  if (state.lineage === undefined) return
+  for (const entry of state.log) {
+    if (entry.version <= state.running || state.versions.has(entry.version)) continue
+    state.versions.set(entry.version, newProgress(entry.version, 'known', turn.now.wallMs))
+  }
+}
+
+/**
+ * Applies the root key holders' choice between two descriptors of a version. If the network's history contains the rejected descriptor,
+ * that version and all later ones are removed until the chosen descriptor arrives.
+ */
+export function decide(state: PeerState, version: number, keep: string): void {
+  state.decided.set(version, keep)
+  state.forked.delete(version)
+  const named = state.trusted[version - 1]
+  if (named !== undefined && named.descriptorHash !== keep) state.trusted = state.trusted.slice(0, version - 1)
+}
+
+/** Returns the first version at which this peer's history contradicts the network's, or undefined if they agree. */
+export function conflictAt({ log, trusted, decided }: Readonly<PeerState>): number | undefined {
+  if (log === trusted) return undefined
+  const common = Math.min(log.length, trusted.length)
+  for (let i = 0; i < common; i++) if (log[i]?.descriptorHash !== trusted[i]?.descriptorHash) return i + 1
+  // The local history can be longer than the network's. That is a conflict only if the root key holders have rejected the first extra
+  // version.
+  const next = log[trusted.length]
+  const kept = next === undefined ? undefined : decided.get(next.version)
+  return kept === undefined || kept === next?.descriptorHash ? undefined : next?.version
+}
+
+/**
+ * Returns the first version at which this peer is diverged (§6), or undefined. Diverged means that the peer runs a version that the network
+ * does not accept, and cannot roll back from it.
+ */
+export function divergedAt(state: Readonly<PeerState>): number | undefined {
+  const at = conflictAt(state)
+  if (at === undefined || state.lineage === undefined || state.running < at) return undefined
+  if (classAt(state.log, state.lineage, state.running).codeVersion < at) return undefined
+  return canLeave(state, at) ? undefined : at
+}
+
+/**
+ * Whether the peer can roll back to a version before this one. This is possible only during a trial, or while the peer is already rolling
+ * back.
+ */
+function canLeave(state: Readonly<PeerState>, at: number): boolean {
+  const { running, lineage, log, versions } = state
+  const phase: Phase | undefined = versions.get(running)?.phase
+  if (lineage === undefined || (phase !== 'trial' && phase !== 'rollingBack')) return false
+  return rollbackTargetOf(state, running) < at && upgradeAt(log, lineage, running)?.back !== 'none'
+}
+
+/** Returns the version that the peer would run after a rollback from this one. */
+export function rollbackTargetOf({ versions, joinedAt, walk }: Readonly<PeerState>, version: number): number {
+  if (walk?.isBegun === true && walk.to === version) return walk.from
+  for (let v = version - 1; v > joinedAt; v--) if (versions.get(v)?.phase !== 'superseded') return v
+  return joinedAt
+}
+
+/** Switches this peer to the network's version history as soon as the peer no longer runs code from a rejected history. */
+export function followTrusted(turn: Turn): void {
+  const { state } = turn
+  const { log, trusted, lineage } = state
+  const at = conflictAt(state)
+  if (at === undefined) {
+    if (trusted.length >= log.length) state.log = trusted
+    return
+  }
+  if (lineage !== undefined) {
+    if (state.running >= at && classAt(log, lineage, state.running).codeVersion < at)
+      setNumberBack(turn, lineage, at - 1)
+    if (!isClearOf(state, at)) return
+    dropWalkInto(turn, at)
+    // Reset the rejected versions to `known` in the journal. If the root key holders later accept them after all, a restart must not
+    // continue from their old phases.
+    for (const { version } of [...state.versions.values()].filter(each => each.version >= at)) {
+      setPhase(turn, version, 'known')
+      state.versions.delete(version)
+    }
+  }
+  state.log = trusted
+}
+
+/** Lowers the running version number. The object stays the same, because the abandoned versions did not change its class. */
+function setNumberBack(turn: Turn, { since, className }: Lineage, version: number): void {
+  const { state, entries } = turn
+  const chainId = chainIdPrefix(state.log, version) ?? ''
+  if (version < state.joinedAt) {
+    state.joinedAt = version
+    entries.push({ type: 'joined', lineage: { since, className }, version, chainId })
+  }
+  // The peer may have retired this number already. It must serve the number again, or it would serve nothing.
+  if (state.versions.get(version)?.phase === 'retired') setPhase(turn, version, 'committed')
+  state.lowest = Math.min(state.lowest, version)
+  state.running = version
+  entries.push({ type: 'served', low: state.lowest }, { type: 'running', version, chainId })
+}
+
+/** Cancels a multi-version upgrade that leads to version `at` or a later one. */
+function dropWalkInto({ state, effects }: Turn, at: number): void {
+  const { walk } = state
+  if (walk === undefined || walk.to < at) return
+  if (walk.effect !== undefined) effects.push({ effect: 'cancelRehearsal', id: walk.effect })
+  state.walk = undefined
+}
+
+/**
+ * Whether the host has unloaded all code of version `at` and later. Only then may the peer switch to another version history. A simulation
+ * object's state is labelled only with a version number, so code from the new history could open the wrong state.
+ */
+function isClearOf({ running, host }: PeerState, at: number): boolean {
+  return running < at && (host.goal?.high ?? 0) < at && (host.switching?.goal.high ?? 0) < at
+}
+
+/**
+ * Returns the version history under which the journal was written: the network's current history, or one that this peer followed earlier.
+ *
+ * @param others stored descriptors that the network does not accept
+ */
+export function historyOfJournal(
+  trusted: VersionLog,
+  others: readonly Descriptor[],
+  entries: readonly JournalEntry[]
+): VersionLog {
+  for (const tip of tipsOf(entries)) {
+    if (chainIdPrefix(trusted, tip.version) === tip.chainId) return trusted
+    const own = logThrough(trusted, others, tip)
+    if (own !== undefined) return own
+  }
+  return trusted
+}
+
+/**
+ * Returns the versions that the object may be running according to the journal, highest first. An interrupted upgrade leaves several
+ * candidates.
+ */
+function tipsOf(entries: readonly JournalEntry[]): VersionRef[] {
+  let running: VersionRef | undefined
+  const phases = new Map<number, VersionRef & { phase: Phase }>()
+  for (const entry of entries) {
+    if (entry.type === 'joined' || entry.type === 'running') running = entry
+    if (entry.type === 'phase') phases.set(entry.version, entry)
+  }
+  if (running === undefined) return []
+  const { version } = running
+  const underWay = [...phases.values()].filter(each => each.version > version && isSwitching(each.phase))
+  return [...underWay, running].sort((a, b) => b.version - a.version)
+}
+
+/** Rebuilds the history that ends at `tip`, by following each descriptor's `previous` link down to version 1. */
+function logThrough(trusted: VersionLog, others: readonly Descriptor[], tip: VersionRef): VersionLog | undefined {
+  const held = new Map<string, VersionEntry>(trusted.map(each => [each.chainId, each]))
+  for (const descriptor of others) {
+    const hash = descriptorHash(descriptor)
+    const { version, previous } = descriptor
+    const id = chainId(previous, version, hash)
+    if (!held.has(id)) held.set(id, { version, chainId: id, descriptorHash: hash, descriptor })
+  }
+  let entry = [...held.values()].find(each => each.version === tip.version && each.chainId.startsWith(tip.chainId))
+  const way: VersionEntry[] = []
+  for (; entry !== undefined; entry = held.get(entry.descriptor.previous)) {
+    way.push(entry)
+    if (entry.version === 1) return way.reverse()
+  }
+  return undefined
+}
+
+/**
+ * Updates `lineage.ran`, the list of superseded versions that this object has run (§4). Versions that were skipped or rolled back are not
+ * listed.
+ */
+export function updateRanVersions(state: PeerState): void {
+  const { lineage, log, versions, joinedAt, running } = state
+  if (lineage === undefined) return
+  const ran: number[] = []
+  for (let version = joinedAt; version <= Math.min(running, log.length); version++) {
+    const isOwn = version === joinedAt || versions.get(version)?.phase !== 'superseded'
+    if (isOwn && supersederOf(log, version) !== undefined) ran.push(version)
+  }
+  if (ran.join() === (lineage.ran ?? []).join()) return
+  const { since, className } = lineage
+  state.lineage = { since, className, ...defined({ ran: ran.length === 0 ? undefined : ran }) }
+}
+
+/** Whether this object skipped the version, and so never served it, because a later version superseded it (§4). */
+export function isSkipped({ log, lineage, running }: Readonly<PeerState>, version: number): boolean {
+  return lineage !== undefined && version < running && !upgradePathTo(log, lineage, running).includes(version)
+}
+
+/** Cancels the rehearsal of a version, and forgets the decision of its schedule. */
+export function stopWork(turn: Turn, progress: VersionProgress): void {
+  if (progress.phase === 'rehearsing' && progress.effect !== undefined)
+    turn.effects.push({ effect: 'cancelRehearsal', id: progress.effect })
+  progress.effect = undefined
+  progress.schedule = undefined
+  progress.waited = newWaited()
+}
+
+/** Returns a version to the phase `known`, and forgets the results of earlier attempts. */
+export function startAgain(turn: Turn, progress: VersionProgress): void {
+  progress.attempt = 0
+  progress.retryMonoMs = 0
+  progress.cause = undefined
+  progress.rehearsal = { ...newRehearsal(), effect: progress.rehearsal.effect }
+  progress.retryTrialMonoMs = undefined
+  setPhase(turn, progress.version, 'known')
+}

@@ -1,0 +1,140 @@
+import type { HostPlan, SwitchStage } from '../host-plan/host-plan.js'
+
+/**
+ * The versions that the host must serve. `object` is the version that its object runs, and `low` and `high` are the lowest and highest
+ * version that it serves. `planOf` creates the host plan from this goal.
+ */
+export interface Goal {
+  readonly object: number
+  readonly high: number
+  readonly low: number
+  readonly rollBack: boolean
+}
+
+/** The reason for replacing the host. */
+export type SwitchPurpose = 'start' | 'introduce' | 'withdraw' | 'upgrade' | 'rollBack' | 'commit' | 'retire' | 'renew'
+
+/** What the core knows about the host process. */
+export interface HostState {
+  /** The host is `down` if it was never started, has crashed, or was not restored after a failed switch. */
+  status: 'down' | 'up'
+  /** Whether the object has ever had a stored state. */
+  began: boolean
+  goal: Goal | undefined
+  plan: HostPlan | undefined
+  /** The contract revisions of the twins whose state is still being built. A twin is a simulation object with its own complete state. */
+  building: Set<number>
+  /** The last known version of the stored state. Undefined if there is no state yet. */
+  stateVersion: number | undefined
+  /** The host can no longer write its state. Another process with the same plan must replace it. */
+  isSpent: boolean
+  /** How many times the service's configuration has changed. The next host plan copies this value. */
+  configChanges: number | undefined
+  /** The contract revisions that the object's timers will call. The list is complete only after a host has started. */
+  timerRevisions: readonly number[]
+  /** The number of the newest plan. */
+  lastPlan: number
+  switching:
+    | {
+        effect: number
+        goal: Goal
+        plan: HostPlan
+        purpose: SwitchPurpose
+        version: number | undefined
+        stage: SwitchStage | undefined
+        /** Set once the core has cancelled the switch. An unsuccessful result is then not treated as a failure. */
+        isCancelled: boolean
+        /** Why the previous version cannot read the state, if the new host reported this before the switch finished. */
+        unreadable?: string
+      }
+    | undefined
+  /** The number of consecutive crashes and failed starts, which determines the restart backoff. */
+  failures: number
+  /** The contract revision whose code caused the last crash, and the number of consecutive crashes that it caused. */
+  suspect: { readonly revision: number; readonly times: number } | undefined
+  /** When the host last started, on the monotonic clock. */
+  upMonoMs: number
+  /** Crashes since the start of the peer. */
+  crashes: number
+  /** The last few crashes of the running code, oldest first. */
+  objectCrashes: ReadonlyArray<{ readonly monoMs: number; readonly cause: string }>
+  /** The number of failed starts and of exits outside any call, in a row; see `isLooping`. */
+  loopCrashes: number
+  /** The cause of the last of these crashes. */
+  loopCause: string | undefined
+  /** Set while the host stays down after too many crashes. Cleared when the operator resumes the host or the running version changes. */
+  keptDown: { readonly crashes: number; readonly cause: string; readonly sinceWallMs: number } | undefined
+  retryMonoMs: number
+  lastError: string | undefined
+}
+
+export function createHostState(): HostState {
+  return {
+    status: 'down',
+    began: false,
+    goal: undefined,
+    plan: undefined,
+    building: new Set(),
+    stateVersion: undefined,
+    isSpent: false,
+    configChanges: undefined,
+    timerRevisions: [],
+    lastPlan: 0,
+    switching: undefined,
+    failures: 0,
+    suspect: undefined,
+    upMonoMs: 0,
+    crashes: 0,
+    objectCrashes: [],
+    loopCrashes: 0,
+    loopCause: undefined,
+    keptDown: undefined,
+    retryMonoMs: 0,
+    lastError: undefined
+  }
+}
+
+/** The steps of an upgrade that need resources of the machine. */
+export type PreflightStep = 'fetch' | 'introduce' | 'upgrade'
+
+/** The measured resources of this machine. A value that could not be measured is absent and is not checked. */
+export interface MachineFacts {
+  /** Operating system and processor as Node names them, for example `linux-x64`. */
+  readonly platform: string
+  /** The release of Node, for example `24.1.0`. */
+  readonly node: string
+  /** Bytes that this process can still write to the disk of the data directory. */
+  readonly freeDiskBytes?: number
+  /** Bytes that the stored states use on the disk, including backups and states that are being built. */
+  readonly stateBytes?: number
+  /** Bytes of memory that another process could use. */
+  readonly freeMemoryBytes?: number
+}
+
+export interface Machine {
+  measuring: number | undefined
+  facts: MachineFacts | undefined
+  measuredMonoMs: number
+}
+
+/** A resource shortage that blocks an upgrade. `times` counts the consecutive measurements that found a shortage. */
+export interface Lack {
+  readonly words: string
+  readonly times: number
+  readonly step: PreflightStep
+  readonly measuredMonoMs: number
+}
+
+/** A backup of the state of an earlier version, which the operator can restore. */
+export interface OldState {
+  readonly generation: number
+  /** The version of the code that wrote the state (`ObjectPlan.version`). */
+  readonly version: number
+  readonly chainId: string
+  /** The wall clock time at which the object stopped using this state. The backup lacks all later changes. */
+  readonly sinceMs: number
+  /** The approximate size on disk. */
+  readonly bytes: number
+  /** Set if a restore has replaced this state. Its last writes exist nowhere else, so a clean-up sets it aside instead of deleting it. */
+  readonly isUnique?: true
+}

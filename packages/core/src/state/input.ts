@@ -1,0 +1,245 @@
+import type { Announcement, VersionRef } from '../announcement/announcement.js'
+import type { CallErrorCode } from '../call/call-error.js'
+import type { Descriptor } from '../descriptor/descriptor.js'
+import type { ScheduleDecision } from './schedule-inputs.js'
+import type { SwitchStage } from '../host-plan/host-plan.js'
+import type { JournalEntry, OperatorCommand } from './journal-entries.js'
+import type { MachineFacts, OldState } from './host-state.js'
+import type { Admission } from '../roster/admission.js'
+import type { RehearsedState } from './rehearsed-state.js'
+import type { PolicyField, PolicyOverrides } from '../config.js'
+import type { CallFigures } from './error-rate.js'
+import type { Now } from '../now.js'
+
+/**
+ * The version of the stored state, from its `meta` record (§10). After an interrupted upgrade through several versions, `walkedTo` is the
+ * last version for which the state was fully converted (§14).
+ */
+export type FoundState = VersionRef & { readonly walkedTo?: number }
+
+/** The call in which code has failed. Messages name its caller, but no verdict depends on the caller. */
+export interface FailedCall {
+  readonly caller: string
+  readonly method: string
+  /** The contract revision at which the call was made. */
+  readonly revision: number
+}
+
+/** An event that is fed into the core. The calling code must already have verified any data from other peers. */
+export type Fact =
+  /**
+   * The first input after each start of the peer. `found` is the version of the stored state (§10), or undefined if there is no state yet.
+   */
+  | {
+      readonly fact: 'start'
+      readonly epoch: number
+      readonly entries: readonly JournalEntry[]
+      readonly found: FoundState | undefined
+      readonly bundles: readonly string[]
+      /**
+       * Stored descriptors that the network no longer accepts, for example after a fork. The running version may still depend on one of
+       * them (§6).
+       */
+      readonly others?: readonly Descriptor[]
+    }
+  /**
+   * The trust documents now contain this version. Versions arrive in order. A different descriptor for a known version replaces that
+   * version and all later ones.
+   */
+  | { readonly fact: 'versionTrusted'; readonly descriptor: Descriptor }
+  | { readonly fact: 'freshUntil'; readonly untilMs: number }
+  /** This version has two valid descriptors (R20). */
+  | { readonly fact: 'forked'; readonly version: number }
+  /** The version is no longer forked, because the signers of one descriptor are no longer trusted. */
+  | { readonly fact: 'unforked'; readonly version: number }
+  /**
+   * The root key holders have chosen the valid descriptor of a forked version (§6). If this changes the history, `versionTrusted` events
+   * for the new versions follow.
+   */
+  | { readonly fact: 'decided'; readonly version: number; readonly keep: string }
+  /** A signed halt. It takes effect at once, even if other trust metadata are stale (P1, §4). The peer might not know the version yet. */
+  | { readonly fact: 'halt'; readonly version: number; readonly unload: boolean; readonly reason: string }
+  /**
+   * The halt of this version has ended. `order` is the id of the signed resume order. The event is repeated at every start, but the core
+   * applies each order only once.
+   */
+  | { readonly fact: 'resume'; readonly version: number; readonly order: string }
+  /** Another peer's announcement, which arrived `ageMs` ago. At startup, the calling code replays the stored announcements. */
+  | {
+      readonly fact: 'announcement'
+      readonly announcement: Announcement
+      readonly ageMs: number
+      readonly admission: Admission
+    }
+  /** The admission status of these peers has changed. Only admitted peers affect decisions (R21). */
+  | { readonly fact: 'admissions'; readonly admissions: ReadonlyMap<string, Admission> }
+  /** This peer has completed a sync with this neighbour. `isNewcomer` is true if that is a peer of the ticket, and had not joined yet. */
+  | { readonly fact: 'synced'; readonly peer: string; readonly isNewcomer?: boolean }
+  | { readonly fact: 'operator'; readonly word: OperatorCommand; readonly version?: number }
+  /** The operator changes the local policy. `set` contains new settings, and `unset` names the settings to remove. */
+  | { readonly fact: 'policy'; readonly set: PolicyOverrides; readonly unset: readonly PolicyField[] }
+  /**
+   * A write error, such as a full disk, has left the running host read-only. The cause is fixed, but only a new host process can write
+   * again. The old host answers queries until the new one starts.
+   */
+  | { readonly fact: 'hostSpent'; readonly plan: number }
+  /** The operator has changed the service's configuration. The core never sees the values. */
+  | { readonly fact: 'configChanged' }
+  /** The operator restarts a host that stays down after too many crashes. */
+  | { readonly fact: 'restartHost' }
+  /**
+   * The contract revisions that the object's pending timers will call. A new host process reports them while it starts, and again after
+   * each change.
+   */
+  | { readonly fact: 'timers'; readonly revisions: readonly number[] }
+  /** This peer has just run a call at this version. */
+  | { readonly fact: 'used'; readonly version: number }
+  /** A bundle that was fully downloaded is now damaged or missing, and must be fetched again. */
+  | { readonly fact: 'bundleLost'; readonly bundle: string }
+  /**
+   * The running host exited unexpectedly.
+   * - `suspect` is the contract revision whose code caused the exit, if known.
+   * - `crash` means that the process crashed, as opposed to being killed externally or ending on a full disk.
+   * - `by` is the call that was running, if there was one and it is known.
+   */
+  | {
+      readonly fact: 'hostExited'
+      readonly plan: number
+      readonly cause: string
+      readonly suspect?: number
+      readonly crash?: true
+      readonly by?: FailedCall
+    }
+  /**
+   * A simulation object of the running host failed (§7). The host has already removed it, or is waiting for a rollback. This event can
+   * arrive more than once.
+   *
+   * - `revision` identifies the simulation object's contract.
+   * - `transient` means that its state could not be built because the disk is full or failing. The code is not at fault, so a retry can
+   *   help.
+   */
+  | {
+      readonly fact: 'simulationFailed'
+      readonly plan: number
+      readonly revision: number
+      readonly cause: string
+      readonly transient?: boolean
+      readonly by?: FailedCall
+    }
+  /** The version on trial has written a state entry that the previous version would be unable to read after a rollback (§8). */
+  | { readonly fact: 'unreadable'; readonly plan: number; readonly cause: string }
+  /** A simulation object with its own complete state (a twin) has finished building that state, so its version can be served (§8). */
+  | { readonly fact: 'simulationBuilt'; readonly plan: number; readonly revision: number }
+  /**
+   * Call statistics for a version that is not committed, sent about once a second while they change.
+   *
+   * - `before` contains the statistics of the previous version, if they were measured.
+   * - `round` increases when an operator restarts the health checks, so that stale statistics can be ignored.
+   */
+  | {
+      readonly fact: 'health'
+      readonly version: number
+      readonly round: number
+      readonly figures: CallFigures
+      /** Successful calls since the trial began. */
+      readonly answered: number
+      readonly before?: CallFigures
+      readonly lastError?: FailedCall
+    }
+  /** A call or probe has failed while the disk was full, and was not counted. */
+  | { readonly fact: 'machineFault' }
+  | { readonly fact: 'switchStage'; readonly id: number; readonly stage: SwitchStage }
+  /** The result of a rehearsal that an operator requested. It runs the transform on a copy of the state. */
+  | { readonly fact: 'stateRehearsed'; readonly version: number; readonly outcome: RehearsalOutcome }
+  /** The recent rate of calls to the object, per second. Sent whenever the rate changes. */
+  | { readonly fact: 'load'; readonly callsPerSecond: number }
+  /** The current list of state backups from earlier versions. Sent whenever the list changes. */
+  | { readonly fact: 'oldStates'; readonly states: readonly OldState[] }
+  /** The operator asks the peer to remove unneeded bundles and states now. */
+  | { readonly fact: 'clean' }
+  | { readonly fact: 'done'; readonly id: number; readonly outcome: Outcome }
+  | { readonly fact: 'tick' }
+
+/** The result of an effect. The core ignores results with an unknown or old id. */
+export type Outcome =
+  | LoadOutcome
+  | PreflightOutcome
+  | SwitchOutcome
+  | ScheduleOutcome
+  | RehearsalOutcome
+  | ProbeOutcome
+  | { readonly of: 'clean'; readonly ok: true }
+
+export type LoadOutcome =
+  | { readonly of: 'fetchBundle' | 'rehearse'; readonly ok: true }
+  /** `transient`: the code is not at fault, and a retry can help. */
+  | {
+      readonly of: 'fetchBundle' | 'rehearse'
+      readonly ok: false
+      readonly cause: string
+      readonly transient: boolean
+      /** A configuration value is missing or invalid. */
+      readonly needsConfig?: boolean
+      /** The process was killed from outside, so a retry may help. */
+      readonly wasKilled?: boolean
+      /** If a multi-version upgrade failed: the version that caused the failure, if known. */
+      readonly step?: number
+    }
+
+interface PreflightOutcome {
+  readonly of: 'preflight'
+  readonly ok: true
+  readonly facts: MachineFacts
+}
+
+export type SwitchOutcome =
+  /** `building` lists the contract revisions of the simulation objects (twins) that are still building their state. */
+  | {
+      readonly of: 'switchHost'
+      readonly ok: true
+      readonly stateVersion: number
+      readonly building: readonly number[]
+    }
+  /** `restored` means that the previous host serves again. `stateVersion` is the last known version of the stored state. */
+  | {
+      readonly of: 'switchHost'
+      readonly ok: false
+      readonly cause: string
+      /** The code is not at fault, because the machine lacked disk space or memory. A retry can help. */
+      readonly transient?: boolean
+      /** A configuration value is missing or invalid. */
+      readonly needsConfig?: boolean
+      /** The process was killed from outside, so a retry may help. */
+      readonly wasKilled?: boolean
+      readonly stage: SwitchStage | undefined
+      readonly restored: boolean
+      readonly stateVersion: number | undefined
+      /** If a multi-version upgrade failed: the version that caused the failure, if known. */
+      readonly step?: number
+    }
+
+/** The result of a rehearsal, which runs a transform on a copy of the real state (R13). */
+export type RehearsalOutcome =
+  | { readonly of: 'rehearseState'; readonly ok: true; readonly rehearsed: RehearsedState }
+  /** `transient` means that the rehearsal could not run, so the transform is not at fault. */
+  | { readonly of: 'rehearseState'; readonly ok: false; readonly cause: string; readonly transient: boolean }
+
+export type ScheduleOutcome =
+  | { readonly of: 'evaluateSchedule'; readonly ok: true; readonly decision: ScheduleDecision }
+  | { readonly of: 'evaluateSchedule'; readonly ok: false; readonly cause: string }
+
+/** The result of one call to the health probe (§15). */
+export type ProbeOutcome =
+  | { readonly of: 'probe'; readonly ok: true }
+  | {
+      readonly of: 'probe'
+      readonly ok: false
+      readonly code: CallErrorCode
+      readonly cause: string
+    }
+
+/** An event with the time at which it arrived. */
+export type Input = Fact & { readonly now: Now }
+
+/** The fact that the running host exited unexpectedly. */
+export type HostExited = Extract<Fact, { fact: 'hostExited' }>

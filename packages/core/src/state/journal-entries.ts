@@ -1,0 +1,152 @@
+import type { CallFigures } from './error-rate.js'
+import type { PastFailure, Phase } from '../phase.js'
+import type { RehearsedState } from './rehearsed-state.js'
+import type { PolicyOverrides } from '../config.js'
+import type { Lineage } from '../version-log/version-log.js'
+
+/**
+ * An entry of the journal. The peer writes each entry to disk before acting on it (§11), and rebuilds its state from the entries after a
+ * restart. A fork can give two versions the same number, so some entries also contain the version's history hash (`chainId`, R1).
+ */
+export type JournalEntry =
+  /** The peer has joined the network. Its object begins at `version` and has never run a lower version. */
+  | { readonly type: 'joined'; readonly lineage: Lineage; readonly version: number; readonly chainId: string }
+  /** The object now has a stored state. If the state directory is empty later, the state was lost. */
+  | { readonly type: 'began' }
+  /** The lowest version that this peer serves. */
+  | { readonly type: 'served'; readonly low: number }
+  /**
+   * A version has changed phase.
+   * - `cause` describes the last failure.
+   * - `attempt` counts the failed attempts of the current transition.
+   * - `readyMs` is when the peer became ready to upgrade.
+   * - `pastFailure` says how a superseded version had failed.
+   * - `missedProbation` marks a version that counts as introduced, although its code was not in the host for a whole probation.
+   */
+  | {
+      readonly type: 'phase'
+      readonly version: number
+      readonly chainId: string
+      readonly phase: Phase
+      readonly cause?: string
+      readonly attempt?: number
+      readonly readyMs?: number
+      readonly pastFailure?: PastFailure
+      readonly missedProbation?: true
+    }
+  /**
+   * A dry run of the upgrade's transform succeeded on a copy of the state. The result is valid as long as the state is still at version
+   * `stateVersion`.
+   */
+  | ({ readonly type: 'rehearsed'; readonly version: number; readonly chainId: string } & RehearsedState)
+  /**
+   * The data needed to continue a trial after a restart (§15). An entry with `beganAtMs` begins a new trial. Any other entry updates only
+   * the fields that it contains. `lastedMs` is the peer's uptime during the trial, stored as a duration so that clock jumps cannot affect
+   * it.
+   */
+  | {
+      readonly type: 'trial'
+      readonly version: number
+      readonly chainId: string
+      readonly beganAtMs?: number
+      readonly lastedMs?: number
+      readonly crashes?: number
+      /** The crashes, missed probes and calls of the previous version; see `HealthSignals`. */
+      readonly crashesBefore?: number
+      readonly missedBefore?: true
+      readonly before?: CallFigures
+      /** Whether too many calls have failed during the trial, so that it must not be committed as idle. */
+      readonly wasSuspect?: boolean
+      /** Why the trial failed. Used if the peer keeps the failed version instead of rolling back. An empty string clears the failure. */
+      readonly failure?: string
+      /** Why the previous version cannot use the current state (§8). */
+      readonly unreadable?: string
+      /** An operator has approved the version. */
+      readonly approved?: true
+      /** How many trials ended in a rollback. `retryAtMs` is the time of the next automatic retry. */
+      readonly returns?: number
+      readonly retryAtMs?: number
+    }
+  /** The object now runs this version, after an upgrade or after a rollback. */
+  | { readonly type: 'running'; readonly version: number; readonly chainId: string }
+  /**
+   * The peer begins to upgrade from `from` to `version` in a single host switch. A rollback returns to `from` (§14). This entry is written
+   * before the `preparing` phase.
+   */
+  | { readonly type: 'walk'; readonly from: number; readonly version: number; readonly chainId: string }
+  /** An operator's command for one version, such as `approve` or `hold`. */
+  | { readonly type: 'operator'; readonly word: OperatorCommand; readonly version: number; readonly chainId?: string }
+  /** All policy settings that the operator has made at run time. The entry replaces the previous one of this type. */
+  | { readonly type: 'policy'; readonly set: PolicyOverrides }
+  /** The host process has crashed too often. It is not restarted until a `hostReleased` entry follows. */
+  | { readonly type: 'hostKeptDown'; readonly crashes: number; readonly cause: string; readonly atMs: number }
+  | { readonly type: 'hostReleased' }
+  /**
+   * How long a version has received no calls, excluding this peer's downtime (§14). `usedAtMs` is the wall clock time of the last known
+   * call. The peer writes at most two such entries per hour for each old version that it serves.
+   */
+  | {
+      readonly type: 'quiet'
+      readonly version: number
+      readonly chainId: string
+      readonly quietMs: number
+      readonly usedAtMs?: number
+    }
+  /**
+   * An operator is restoring the state of this version from a backup. The entry is written before the state changes. It tells the next
+   * start to check whether the restore succeeded. The next `running` entry marks the end of the restore.
+   */
+  | { readonly type: 'restore'; readonly version: number; readonly chainId: string; readonly atMs: number }
+  /** An operator has reset this peer. It joins the network like a new peer, even if it once created the network (§6). */
+  | { readonly type: 'reset'; readonly atMs: number }
+  /**
+   * A version was resumed at the wall clock time `atMs`. `order` is the id of the signed resume order, and is absent if the local operator
+   * resumed the version.
+   */
+  | {
+      readonly type: 'resumed'
+      readonly version: number
+      readonly chainId: string
+      readonly atMs: number
+      readonly order?: string
+      /** Set if the version had failed at this peer before the signed order. */
+      readonly isExcused?: true
+    }
+
+/**
+ * The commands that an operator can give for one version.
+ *
+ * - `approve`: approves a manual upgrade, or lets a trial succeed.
+ * - `goNow`: upgrades without waiting for the schedule.
+ * - `passPause`: upgrades although the version has failed at other peers. An `approve` during a pause implies this.
+ * - `hold`: prevents the upgrade, even after the deadline.
+ * - `resume`: ends a hold, clears a failure, and restarts a trial's health checks.
+ * - `rollBack`: ends a trial with a rollback.
+ */
+export type OperatorCommand = 'approve' | 'goNow' | 'passPause' | 'hold' | 'resume' | 'rollBack'
+
+/** Whether a value from a journal file has a type that this release knows. */
+export function isJournalEntry(value: unknown): value is JournalEntry {
+  if (typeof value !== 'object' || value === null) return false
+  const { type } = value as { readonly type?: unknown }
+  return typeof type === 'string' && types.has(type)
+}
+
+const types: ReadonlySet<string> = new Set<JournalEntry['type']>([
+  'joined',
+  'began',
+  'served',
+  'phase',
+  'trial',
+  'running',
+  'walk',
+  'operator',
+  'policy',
+  'hostKeptDown',
+  'hostReleased',
+  'resumed',
+  'reset',
+  'rehearsed',
+  'quiet',
+  'restore'
+])

@@ -1,0 +1,35 @@
+import { defaultPolicy, type LocalPolicy, type PolicyField, type PolicyOverrides } from '../config.js'
+import type { PeerState } from './state.js'
+import type { Turn } from './turn.js'
+import { healthPolicyOf, type HealthPolicy } from '../descriptor/health.js'
+import { upgradeAt } from '../version-log/version-log.js'
+
+/** Returns the policy that applies now. Each setting made at run time replaces the one in the configuration file. */
+export function effectivePolicy({ config, policy }: Readonly<Pick<PeerState, 'config' | 'policy'>>): LocalPolicy {
+  const said = Object.entries(policy).map(([field, value]) => [field, value ?? defaultPolicy[field as PolicyField]])
+  return { ...config.policy, ...(Object.fromEntries(said) as Partial<LocalPolicy>) }
+}
+
+/** Changes policy settings at run time. `unset` names the settings to remove. The changes stay valid after a restart. */
+export function changePolicy(turn: Turn, set: PolicyOverrides, unset: readonly PolicyField[] = []): void {
+  const { state } = turn
+  const kept = Object.entries({ ...state.policy, ...set }).filter(([field]) => !unset.includes(field as PolicyField))
+  state.policy = Object.fromEntries(kept)
+  // The journal entry contains all settings, so only the newest entry matters.
+  turn.entries.push({ type: 'policy', set: state.policy })
+  // Invalidate all schedule decisions, because they were based on the old policy.
+  state.rosterRevision++
+  state.schedulesRestMonoMs = -Infinity
+  for (const progress of state.versions.values()) progress.schedule = undefined
+}
+
+/** Holds or resumes all upgrades. Handles the `hold` and `resume` commands when no version is given. */
+export function holdAll(turn: Turn, isHeld: boolean): void {
+  if (isHeld || turn.state.config.policy.hold) changePolicy(turn, { hold: isHeld })
+  else changePolicy(turn, {}, ['hold'])
+}
+
+/** Returns the rules by which this peer judges the trial of a version. */
+export function trialPolicy({ lineage, log }: Readonly<PeerState>, version: number): HealthPolicy {
+  return healthPolicyOf(lineage === undefined ? undefined : upgradeAt(log, lineage, version))
+}

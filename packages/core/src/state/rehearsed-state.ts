@@ -1,0 +1,47 @@
+import type { HostPlan } from '../host-plan/host-plan.js'
+
+/** The result of running a transform on a copy of the state. */
+export interface RehearsedState {
+  /** The version of the copied state. The result does not apply to the state of another version. */
+  readonly stateVersion: number
+  readonly atMs: number
+  /** The estimated time in milliseconds for which calls must wait during the upgrade. */
+  readonly pauseMs: number
+  /** The duration of the transform in milliseconds. An entry-by-entry transform does part of its work before calls are paused. */
+  readonly transformMs: number
+  /** The size of the copied state. */
+  readonly entries: number
+  readonly files: number
+  /**
+   * The sizes in bytes of the copied state and of the new state. `diskBytes` is the most disk space that the upgrade needs besides the
+   * current state.
+   */
+  readonly bytesBefore: number
+  readonly bytesAfter: number
+  readonly diskBytes: number
+  /** Why the rehearsal only copied the files, and tested neither the program nor its migration. `pauseMs` then omits their time. */
+  readonly skipped?: string
+  readonly roundTrip?: RoundTrip
+}
+
+/**
+ * The result of testing a lossless rollback (`back: exact`). The test runs the old version, the new version and then the old version again
+ * on a copy of the files.
+ */
+export interface RoundTrip {
+  /** The number of calls whose answers were compared. */
+  readonly calls: number
+  /** The queries that returned no data to compare. */
+  readonly unchecked: readonly string[]
+  /** Why the old version cannot use the files after the new version has opened them. Empty if the test has passed. */
+  readonly failures: readonly string[]
+}
+
+/** The host plans for testing a rollback, in order: the old version, the new version, and the old version again. */
+export interface RoundTripPlans {
+  readonly before: HostPlan
+  readonly upgraded: HostPlan
+  readonly back: HostPlan
+  /** The upgrade's health probe. The rollback test treats it as one more query whose answers must match. `args` is a JSON array. */
+  readonly probe?: { readonly method: string; readonly args: string }
+}

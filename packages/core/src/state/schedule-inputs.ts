@@ -1,0 +1,112 @@
+import type { Labels } from '../descriptor/labels.js'
+import type { Phase } from '../phase.js'
+import { waitKinds } from '../announcement/announcement.js'
+
+/** Everything that a schedule may read (R15), as plain JSON. Peers that have received the same announcements get the same peer data. */
+export interface ScheduleInputs {
+  readonly version: number
+  /** Wall clock, milliseconds since 1970. */
+  readonly nowMs: number
+  /** Whether the operator of this peer has approved the version (`instar upgrade approve`). */
+  readonly approved: boolean
+  /** How long the new version must run on trial before the peer commits it. */
+  readonly stableMs: number
+  readonly self: SelfFacts
+  /** The other members of this peer's groups, sorted by id. If `isWholeClass` is true, the list has all other peers of the class. */
+  readonly members: readonly PeerFacts[]
+  /** Whether `members` contains all other peers of the class. */
+  readonly isWholeClass: boolean
+  /** Counts of the other admitted peers that are not in `members`. Peers with identical attributes share one row. */
+  readonly counts: readonly PeerCount[]
+}
+
+/** The attributes of any peer that a schedule can read. */
+interface CommonFacts {
+  /** The name of the peer's class in the version being scheduled. */
+  readonly class: string
+  readonly groups: readonly string[]
+  /** Key-value pairs that the operator has attached to the peer, for example `region: 'eu'`. */
+  readonly labels: Labels
+  readonly running: number
+  /** The phase of the version at the described peer. Absent if that peer has not announced a phase. */
+  readonly phase?: Phase
+  /** Set if the version has failed at the peer, but still runs there. A committed version has failed if it keeps crashing. */
+  readonly hasFailed?: true
+  /**
+   * The peer's position in the roll-out order, from 0 to 1, evenly distributed by a hash. The first reachable peer of each class gets
+   * position 0. So does the first trusted (`vouched`) peer, unless the local peer is ahead of it in the order. An untrusted peer with a
+   * failure also gets position 0, if only untrusted peers without a failure are ahead of it.
+   */
+  readonly place: number
+}
+
+/** The attributes of the local peer that a schedule can read. */
+export interface SelfFacts extends CommonFacts {
+  readonly peer: string
+  /** The number of calls to the object per second, averaged over the last few seconds. */
+  readonly callsPerSecond: number
+  /** The size of the stored state. Absent if it could not be measured yet. */
+  readonly stateBytes?: number
+  /** The wall clock time at which this peer became ready to upgrade, plus the length of any pauses of the whole roll-out, such as halts. */
+  readonly readyMs: number
+  /** The wall clock time since which only the schedule has kept this peer waiting. Absent while anything else does. */
+  readonly freeSinceMs?: number
+}
+
+/** The attributes of another peer that a schedule can read. */
+export interface PeerFacts extends CommonFacts {
+  readonly peer: string
+  /** Calls per second, in coarse steps: 0, 1, 3, 10, 30, 100, and so on. */
+  readonly load: number
+  /** Whether the peer has announced itself recently enough. */
+  readonly reachable: boolean
+  /**
+   * Whether the peer is trusted, because it has a certificate or the operator has listed it (docs/protocol/claims.md). Only announcements
+   * of trusted peers may speed up an upgrade.
+   */
+  readonly vouched: boolean
+  /** Whether the other peer has kept this peer waiting for longer than a normal upgrade takes. */
+  readonly overstays: boolean
+  /** Set if the peer cannot upgrade for a reason of its own, such as a hold or a full disk. */
+  readonly isBlocked?: true
+  /** If failures have paused the roll-out at the peer: the id of one of the failed peers. */
+  readonly pausedBy?: string
+}
+
+/** A set of other peers with identical attributes, summarised as one row with a count. */
+export interface PeerCount extends CommonFacts {
+  readonly reachable: boolean
+  readonly vouched: boolean
+  /** The roll-out position of the peers in this row, rounded up to one of {@link placeSteps}. Position 0 stays 0. */
+  readonly place: number
+  readonly count: number
+  /** The lowest peer ids in this row, at most `namedMax`. A schedule can list them to explain which peers it is waiting for. */
+  readonly named: readonly string[]
+}
+
+/** The values to which {@link PeerCount} rounds roll-out positions. With exact positions, each peer would need its own row. */
+export const placeSteps = [0.01, 0.02, 0.05, 0.1, 0.2, 0.25, 0.3, 0.4, 0.5, 0.6, 0.7, 0.75, 0.8, 0.9, 1] as const
+
+/** The maximum number of peer ids listed in one {@link PeerCount} row. */
+export const namedMax = 3
+
+/** One of {@link waitKinds}. */
+export type WaitKind = (typeof waitKinds)[number]
+
+/** The answer of a schedule, as plain JSON. */
+export type ScheduleDecision =
+  | { readonly decision: 'upgrade'; readonly reason: string }
+  | {
+      readonly decision: 'wait'
+      readonly kind: WaitKind
+      /** Why the peer must wait, worded so that it can be embedded in a sentence. */
+      readonly reason: string
+      /** The ids of the peers that must act first. Operators see this list. The wait for each listed peer eventually times out. */
+      readonly waitsFor?: readonly string[]
+      /** Further peers to show to operators. Unlike `waitsFor`, this list starts no timeout, and stays whole when `and` joins two waits. */
+      readonly blockedBy?: readonly string[]
+      /** The wall clock time at which the wait ends. Present only if the wait depends on time alone. */
+      readonly untilMs?: number
+      /** The peer evaluates the schedule again after this delay, or earlier if the status of another peer changes. */
+      readonly lookAgainMs?: number
+    }

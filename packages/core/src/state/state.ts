@@ -1,0 +1,343 @@
+import type { PeerCount } from './schedule-inputs.js'
+import type { AnnouncedWait, AnnouncementContent, VersionRef } from '../announcement/announcement.js'
+import type { WaitCause } from './gate.js'
+import { Roster } from '../roster/roster.js'
+import type { Lineage, VersionLog } from '../version-log/version-log.js'
+import type { PeerConfig, PolicyOverrides } from '../config.js'
+import type { HealthSignals, TrialWatch } from './health.js'
+import { createHostState, type HostState, type OldState, type Lack, type Machine } from './host-state.js'
+import type { PastFailure, Phase } from '../phase.js'
+import type { RehearsedState } from './rehearsed-state.js'
+
+/**
+ * Everything that one peer knows and has decided. Only `step` changes it. `step` can modify this object in place, so callers must continue
+ * with the state that it returns.
+ */
+export interface PeerState {
+  readonly config: PeerConfig
+  started: boolean
+  /** A message for the operator, set if the journal contradicts the stored state. The peer starts nothing until the damage is repaired. */
+  damage: string | undefined
+  epoch: number
+  /** The id of the last effect. Ids can safely restart from 0 in each process, because results from an earlier process never arrive. */
+  lastEffect: number
+
+  // Knowledge about the network
+  /**
+   * The version history that this peer follows. It always contains the running version, even if the network has since rejected that version
+   * (§6).
+   */
+  log: VersionLog
+  /** The version history of the network, according to the trust documents. */
+  trusted: VersionLog
+  /** The wall clock time at which the trust metadata expire. 0 means that the peer has never had unexpired metadata. */
+  freshUntilMs: number
+  /** The forked versions. Each has two valid descriptors, and the root key holders have not chosen between them yet (R20). */
+  forked: Set<number>
+  /** How the root key holders resolved each forked version: the hash of the chosen descriptor, or `none`. */
+  decided: Map<number, string>
+  halted: Map<number, Halt>
+  /** For each resumed version, the id of the newest signed order that ended its halt. */
+  resumed: Map<number, string>
+  /** When this peer last resumed each version, whether by a signed order or an operator's command. */
+  resumedHere: Map<number, ResumedHere>
+  roster: Roster
+  /** A counter that grows with each change to the data that schedules read. Schedules are then evaluated again. */
+  rosterRevision: number
+  /** Changes at other peers trigger no schedule evaluation before this monotonic time. This limits the rate of evaluations. */
+  schedulesRestMonoMs: number
+  /** The monotonic time of the next check for departed peers. */
+  forgetMonoMs: number
+  /** The next wall clock time at which a known peer's certificate may become valid or expire. */
+  admissionChangesAtMs: number
+  /** Whether this peer has completed a sync with a neighbour since its start. */
+  synced: boolean
+  /** The neighbours with which this peer has completed a sync since its start; see `hasSyncedWithTrustedPeer`. */
+  readonly asked: Set<string>
+
+  // This peer's own state
+  /** An operator has reset this peer, and it has not joined the network again. It waits for its neighbours, like a new peer. */
+  isReset: boolean
+  lineage: Lineage | undefined
+  /** The version at which this peer joined the network. Its object has never run a lower version. */
+  joinedAt: number
+  /** The version that the object runs. While the phase of this version is `trial`, the peer can still roll back. */
+  running: number
+  /** The progress of each known version above `joinedAt`. Also includes the versions below `running` that this peer still serves. */
+  versions: Map<number, VersionProgress>
+  /** The lowest version that this peer still serves. All lower versions are retired. */
+  lowest: number
+  /** The policy settings that the operator has changed at run time; see `effectivePolicy`. */
+  policy: PolicyOverrides
+
+  /**
+   * The versions whose simulation objects may have left state from a rejected fork on the disk (§6). A version is removed from this set
+   * once a host has started without that version.
+   */
+  foreign: Set<number>
+
+  /**
+   * The version of the backup that the operator began to restore, according to the journal. The next start checks whether the restore
+   * finished.
+   */
+  restoring: VersionRef | undefined
+  /** The state backups from earlier versions. Undefined until the host has reported them. */
+  oldStates: readonly OldState[] | undefined
+  /** An upgrade through several versions in one switch (§14). Set from before its rehearsal until the end of its trial. */
+  walk: Walk | undefined
+  /** The versions that this peer upgrades to one at a time, because a combined upgrade through them failed. */
+  oneByOne: { readonly first: number; readonly last: number } | undefined
+
+  host: HostState
+  bundles: Map<string, BundleState>
+  /** For each version, when it was last called. */
+  quiet: Map<number, Quiet>
+  /** The total time without a serving host, from the peer's start to the last call of `step`. */
+  readonly downtime: { ms: number; lookMonoMs: number }
+  startedMonoMs: number
+  /** The lifecycle rules need not run again before this monotonic time, unless their inputs change. */
+  idleUntilMonoMs: number
+  /** The recent rate of calls to the object, per second, as measured by the calling code. */
+  callsPerSecond: number
+  /** The latest measurement of this machine's resources. */
+  machine: Machine
+  clean: { effect: number | undefined; isAsked: boolean; dueMonoMs: number }
+
+  announced: AnnouncementContent | undefined
+}
+
+/** A signed order that stops the roll-out of one version (§4). */
+interface Halt {
+  /** Whether peers must also unload the version's simulation objects, and so stop serving the version. */
+  readonly unload: boolean
+  readonly reason: string
+}
+
+/** Records that this peer has resumed a version, because of a signed resume order or an operator's command. */
+interface ResumedHere {
+  /**
+   * The id of the signed resume order, kept so that the order is applied only once. Undefined if only the operator has resumed the version.
+   */
+  readonly order: string | undefined
+  /** Whether the operator has resumed the version since that order. */
+  readonly isByOperator: boolean
+  /** Failures that other peers reported before this monotonic time no longer count against the version (§1). */
+  readonly monoMs: number
+  readonly wallMs: number
+  /** Whether the version had failed here before a signed order. Further failures at this peer then pause no other peer. */
+  readonly isExcused: boolean
+}
+
+/** An upgrade through several versions in one switch (§14). */
+export interface Walk {
+  /** The version at which the upgrade starts. If the trial fails, the peer rolls back to this version. */
+  readonly from: number
+  readonly to: number
+  /** True from the start of the host switch until the trial of the target version ends. */
+  isBegun: boolean
+  isRehearsed: boolean
+  effect: number | undefined
+  /** How many rehearsals could not run. The next attempt starts at the monotonic time `retryMonoMs`. */
+  attempt: number
+  retryMonoMs: number
+}
+
+/** The progress of one version at this peer. */
+export interface VersionProgress {
+  readonly version: number
+  phase: Phase
+  /** Wall clock time of the last change of phase, to show to people. */
+  sinceWallMs: number
+  /** The wall clock time at which this peer became ready to upgrade, by reaching the phase `introduced`. */
+  readyMs: number | undefined
+  /** How long the whole roll-out has been paused since `readyMs`, for example by a halt; see `countStandstill`. */
+  standstill: { readonly endedMs: number; readonly sinceMonoMs: number | undefined } | undefined
+  /** The wall clock time since which only the strategy has kept this peer from upgrading. */
+  freeSinceMs: number | undefined
+  /** Whether the build of this version's twin takes too long for other peers to wait for. */
+  isBuildSlow: boolean
+  /** For a superseded version: how it had failed here. The peer keeps announcing this, for peers that do not know the repair yet. */
+  pastFailure: PastFailure | undefined
+  /** Why the version is still in its current phase, worded so that it can be embedded in a sentence (R18). */
+  reason: string | undefined
+  /** The machine-readable form of `reason`. Set only while a gate is closed. */
+  wait: AnnouncedWait | undefined
+  /** The last failure. */
+  cause: string | undefined
+  /** How many attempts of the current transition have failed. */
+  attempt: number
+  retryMonoMs: number
+  /** The id of the effect whose result this phase waits for. */
+  effect: number | undefined
+  approved: boolean
+  held: boolean
+  goNow: boolean
+  /** Whether the operator has approved the version while failures at other peers had paused its roll-out. */
+  passesPause: boolean
+  /** The value of `rosterRevision` when the current evaluation of the schedule began. */
+  evaluating: number
+  /** The `counts` input of that evaluation. */
+  evaluatingCounts: readonly PeerCount[]
+  schedule: ScheduleAnswer | undefined
+  /** How long the schedule has made this peer wait for each other peer. Empty after a restart. */
+  waited: Waited
+  /** Whether the version has passed its rehearsal, a dry run in a scratch process. */
+  isRehearsed: boolean
+  /** The introduction failed because the host kept crashing, and the faulty code could not be identified. */
+  isSuspected: boolean
+  /** Set if the code was not in the host for a whole probation. The peer introduces the version again once it can load the code. */
+  missedProbation: true | undefined
+  /** What the peer has observed of this version's simulation object, from the time of its loading until the upgrade. */
+  probation: HealthSignals
+  /** Set while the host must run without the version's simulation object. `briefly` lasts until the host has dropped its stale state. */
+  leftOut: 'briefly' | 'untilUpgrade' | undefined
+  /** This peer's progress in the staggered introduction of the version (§2b). Set once the version is ready to be introduced. */
+  ramp: Ramp | undefined
+  /** The resources that this machine lacked at the last check for the next step. */
+  lack: Lack | undefined
+  /** A message that lists the configuration values that the rehearsal lacked. The upgrade is paused until the operator changes a value. */
+  neededConfig: string | undefined
+  /** The monotonic time since which the version has been monitored: the start of its probation, or of its trial's `stableMs` period. */
+  watchedMonoMs: number
+  rehearsal: StateRehearsal
+  /** The evidence on which the trial is judged (§15). Set only during the trial. */
+  trial: TrialWatch | undefined
+  /** How many trials of this version have failed. */
+  returns: number
+  /** The monotonic time of the next automatic retry after a failed trial (§15). */
+  retryTrialMonoMs: number | undefined
+  /** The state of the health probe, a query that the peer calls regularly to check the version. */
+  probe: ProbeState
+}
+
+interface ScheduleAnswer {
+  readonly decision: 'upgrade' | 'wait'
+  readonly reason: string
+  /** When to evaluate the schedule again. The monotonic time is a fallback in case the wall clock is set back. */
+  readonly lookAgainAtMs: number
+  readonly lookAgainMonoMs: number
+  /** The schedule's decision stays cached until this time, even if the status of other peers changes. */
+  readonly keptUntilMonoMs: number
+  /** How many evaluations in a row have failed. */
+  readonly failuresCount: number
+  readonly rosterRevision: number
+  readonly waitsFor: readonly string[]
+  /** Further peers that `instar why` names; see `ScheduleDecision`. */
+  readonly blockedBy?: readonly string[]
+  /** The input of the schedule, from which it has taken its samples of peers. */
+  readonly counts?: readonly PeerCount[]
+  /** Why the peer waits. Ignored if the schedule allows the upgrade. */
+  readonly cause: WaitCause
+}
+
+/** How long this peer has waited for other peers, by peer id. */
+export interface Waited {
+  /** The total length of the waits that have ended. */
+  readonly endedMs: Map<string, number>
+  /** The monotonic time at which each ongoing wait began. */
+  readonly sinceMonoMs: Map<string, number>
+}
+
+/** The rehearsal of a transform on a copy of the real state (R13). */
+export interface StateRehearsal {
+  effect: number | undefined
+  /** How many times in a row the rehearsal could not run. `cause` is the latest reason. */
+  attempt: number
+  retryMonoMs: number
+  cause: string | undefined
+  passed: RehearsedState | undefined
+}
+
+interface ProbeState {
+  effect: number | undefined
+  nextMonoMs: number
+  /** How the running version has answered the probe. Undefined until the first of these probes has ended. */
+  before: 'answered' | 'missed' | 'unknown' | undefined
+}
+
+/** A peer's progress in the staggered introduction of a version. */
+interface Ramp {
+  /** The monotonic time at which the version became ready to be introduced. */
+  readonly sinceMonoMs: number
+  /** The monotonic time since which only trusted peers have kept this peer waiting. Undefined while an untrusted peer delays this peer. */
+  vouchedSinceMonoMs?: number | undefined
+  /** When this peer may load the version. Set once the version has passed probation at enough peers. `wallMs` is for display only. */
+  turn: { readonly monoMs: number; readonly wallMs: number } | undefined
+  /** The peers that must pass probation first. This peer stops waiting for them at the monotonic time `untilMonoMs`. */
+  waits: { readonly ahead: Iterable<string>; readonly untilMonoMs: number } | undefined
+  /** Whether the staggered roll-out has reached this peer. Once true, it stays true. */
+  isOpen: boolean
+}
+
+/** Records when calls last used one version. */
+export interface Quiet {
+  /** When the version became idle, on the `servingMs` clock. Idle time survives restarts, so this can be before the peer's last start. */
+  fromMs: number
+  /** The wall clock time of the last call, for people. Undefined if no call is known. */
+  usedAtMs: number | undefined
+  /** When the peer last wrote this version's idle time to the journal. */
+  writtenMs: number
+  /** The value of `fromMs` in the last journal entry about this version. */
+  writtenFromMs: number
+}
+
+export interface BundleState {
+  status: 'wanted' | 'fetching' | 'ready'
+  effect: number | undefined
+  attempt: number
+  retryMonoMs: number
+  cause: string | undefined
+}
+
+/** Returns the state that a peer has before its first input. */
+export function createPeerState(config: PeerConfig): PeerState {
+  return {
+    config,
+    started: false,
+    damage: undefined,
+    epoch: 0,
+    lastEffect: 0,
+    log: [],
+    trusted: [],
+    freshUntilMs: 0,
+    forked: new Set(),
+    decided: new Map(),
+    halted: new Map(),
+    resumed: new Map(),
+    resumedHere: new Map(),
+    roster: new Roster(),
+    rosterRevision: 0,
+    schedulesRestMonoMs: -Infinity,
+    forgetMonoMs: -Infinity,
+    admissionChangesAtMs: Number.POSITIVE_INFINITY,
+    synced: false,
+    asked: new Set(),
+    isReset: false,
+    lineage: undefined,
+    joinedAt: 0,
+    running: 0,
+    versions: new Map(),
+    lowest: 0,
+    policy: {},
+    foreign: new Set(),
+    walk: undefined,
+    oneByOne: undefined,
+    host: createHostState(),
+    restoring: undefined,
+    oldStates: undefined,
+    bundles: new Map(),
+    quiet: new Map(),
+    downtime: { ms: 0, lookMonoMs: 0 },
+    startedMonoMs: 0,
+    idleUntilMonoMs: -Infinity,
+    callsPerSecond: 0,
+    machine: { measuring: undefined, facts: undefined, measuredMonoMs: -Infinity },
+    clean: { effect: undefined, isAsked: false, dueMonoMs: Number.POSITIVE_INFINITY },
+    announced: undefined
+  }
+}
+
+/** Returns the newest version that this peer knows. A diverged peer knows two histories, and the longer one counts. */
+export function newestKnown({ log, trusted }: Readonly<PeerState>): number {
+  return Math.max(log.length, trusted.length)
+}

@@ -1,0 +1,72 @@
+import { supersederOf } from '../version-log/version-log.js'
+import { conflictAt } from './history.js'
+import { effectivePolicy } from './policy.js'
+import type { PeerState } from './state.js'
+import { lacksUpgrade } from '../version-log/layout.js'
+
+/** The reason why this peer must stop working on a version, such as a halt or a fork. It applies even if all upgrade checks pass. */
+export interface Stop {
+  readonly phase: 'halted' | 'forked' | 'superseded'
+  readonly rule: string
+  readonly reason: string
+}
+
+/**
+ * Returns why this peer must stop working on a version, or undefined if there is no reason. `superseded` takes priority over other reasons,
+ * because the peer skips a superseded version anyway (R4).
+ */
+export function stopOf(state: Readonly<PeerState>, version: number): Stop | undefined {
+  const by = supersederOf(state.log, version)
+  if (by !== undefined) return { phase: 'superseded', rule: '§4', reason: `version ${by} supersedes it` }
+  if (isKeptOut(state, version)) return { phase: 'halted', rule: '§1', reason: keptOutReason }
+  if (!isLeftBehind(state, version)) return haltOrForkOf(state, version)
+  return { phase: 'halted', rule: '§4', reason: `it has no upgrade from version ${state.running}, which runs here` }
+}
+
+/** Whether a repair has no upgrade from the version that this peer runs (§4). */
+export function isLeftBehind({ log, lineage, running }: Readonly<PeerState>, repair: number): boolean {
+  return lineage !== undefined && repair <= log.length && lacksUpgrade(log, lineage, running, repair)
+}
+
+/** The message shown if the operator's `keepOut` policy forbids loading a version's code. */
+export const keptOutReason =
+  'the policy of this peer does not load held versions; `instar policy set keep-out off` allows it'
+
+/** Whether the operator forbids this peer to load any code of the version, even for a rehearsal (policy `keepOut`). */
+export function isKeptOut(state: Readonly<PeerState>, version: number): boolean {
+  const { keepOut, hold, highestVersion = Infinity } = effectivePolicy(state)
+  if (!keepOut || version <= state.running) return false
+  return hold || version > highestVersion || state.versions.get(version)?.held === true
+}
+
+/** Returns the fork or halt that stops this version, or undefined (R20, §6, §4). */
+export function haltOrForkOf(state: Readonly<PeerState>, version: number): Stop | undefined {
+  const forked = Math.min(...[...state.forked].filter(each => each <= version))
+  if (Number.isFinite(forked)) {
+    const reason = `two valid descriptors of version ${forked} are known: no peer upgrades to it until the root role decides`
+    return { phase: 'forked', rule: 'R20', reason }
+  }
+  const at = conflictAt(state)
+  if (at !== undefined && at <= version) return { phase: 'forked', rule: '§6', reason: decisionWords(state, at) }
+  const halt = state.halted.get(version)
+  if (halt === undefined) return undefined
+  return {
+    phase: 'halted',
+    rule: '§4',
+    reason: `version ${version} is halted: ${halt.reason}; \`instar resume ${version}\` ends that`
+  }
+}
+
+/** Explains why the network does not accept this peer's descriptor of a version. */
+export function decisionWords({ trusted, decided }: Readonly<PeerState>, version: number): string {
+  if (decided.get(version) === 'none') return `the root role has decided that there is no version ${version}`
+  if (decided.has(version)) return `the root role has chosen another descriptor for version ${version}`
+  return trusted.length < version
+    ? `the network has no valid version ${version}`
+    : `the network uses another descriptor for version ${version}`
+}
+
+/** Returns the error message of a diverged peer, which has committed a version that the network does not accept. */
+export function divergedWords(state: Readonly<PeerState>, at: number): string {
+  return `${decisionWords(state, at)}, and this peer has committed its own; it answers no call at version ${at} or above until you run \`instar peer reset\``
+}

@@ -1,0 +1,148 @@
+import type { AnnouncedWait } from '../announcement/announcement.js'
+import { invariant } from '../errors.js'
+import type { JournalEntry } from './journal-entries.js'
+import { chainIdPrefix } from '../version-log/version-log.js'
+import type { Effect } from './effect.js'
+import type { Now } from '../now.js'
+import { isIntroduced, occupiesLimit, type PastFailure, type Phase } from '../phase.js'
+import type { PeerState, StateRehearsal, VersionProgress, Waited } from './state.js'
+import { createHealthSignals } from './health.js'
+import { defined } from '../defined.js'
+
+/**
+ * The working context of one call of `step`. Lifecycle rules change `state` and append journal entries and effects, which `step` returns.
+ */
+export interface Turn {
+  readonly state: PeerState
+  readonly now: Now
+  readonly entries: JournalEntry[]
+  readonly effects: Effect[]
+  /** The monotonic time at which the lifecycle rules must next run. */
+  wakeMonoMs: number
+}
+
+export function beginTurn(state: PeerState, now: Now): Turn {
+  return { state, now, entries: [], effects: [], wakeMonoMs: Number.POSITIVE_INFINITY }
+}
+
+export function nextEffectId(turn: Turn): number {
+  return ++turn.state.lastEffect
+}
+
+/** Requests that the rules run again at this time of the monotonic clock. */
+export function wakeAtMono(turn: Turn, monoMs: number): void {
+  turn.wakeMonoMs = Math.min(turn.wakeMonoMs, monoMs)
+}
+
+/**
+ * Requests that the rules run again at this time of the wall clock. The rules repeat the request each time they run, which corrects for
+ * clock jumps.
+ */
+export function wakeAtWall(turn: Turn, wallMs: number): void {
+  wakeAtMono(turn, turn.now.monoMs + Math.max(0, wallMs - turn.now.wallMs))
+}
+
+export function progressOf(state: PeerState, version: number): VersionProgress {
+  const progress = state.versions.get(version)
+  invariant(progress !== undefined, `version ${version} has no phase here`)
+  return progress
+}
+
+export function newProgress(version: number, phase: Phase, wallMs: number): VersionProgress {
+  return {
+    version,
+    phase,
+    sinceWallMs: wallMs,
+    readyMs: undefined,
+    standstill: undefined,
+    freeSinceMs: undefined,
+    isBuildSlow: false,
+    pastFailure: undefined,
+    reason: undefined,
+    wait: undefined,
+    cause: undefined,
+    attempt: 0,
+    retryMonoMs: 0,
+    effect: undefined,
+    approved: false,
+    held: false,
+    goNow: false,
+    passesPause: false,
+    evaluating: 0,
+    evaluatingCounts: [],
+    schedule: undefined,
+    waited: newWaited(),
+    isRehearsed: false,
+    isSuspected: false,
+    missedProbation: undefined,
+    probation: createHealthSignals(),
+    leftOut: undefined,
+    ramp: undefined,
+    lack: undefined,
+    neededConfig: undefined,
+    watchedMonoMs: 0,
+    rehearsal: newRehearsal(),
+    trial: undefined,
+    returns: 0,
+    retryTrialMonoMs: undefined,
+    probe: { effect: undefined, nextMonoMs: 0, before: undefined }
+  }
+}
+
+export function newWaited(): Waited {
+  return { endedMs: new Map(), sinceMonoMs: new Map() }
+}
+
+export function newRehearsal(): StateRehearsal {
+  return { effect: undefined, attempt: 0, retryMonoMs: 0, cause: undefined, passed: undefined }
+}
+
+/** Phases that the journal does not contain, because a restart can derive them from other records. */
+const transientPhases: ReadonlySet<Phase> = new Set<Phase>(['fetching', 'rehearsing', 'probation', 'waiting'])
+
+/** Clears the record of an upgrade through several versions, once the target version is committed, has failed or was stopped. */
+export function endWalk(state: PeerState, version: number, phase: Phase): void {
+  if (state.walk?.isBegun === true && state.walk.to === version && !occupiesLimit(phase)) state.walk = undefined
+}
+
+/** Changes the phase of a version, and writes it to the journal if a restart needs it. */
+export function setPhase(
+  turn: Turn,
+  version: number,
+  phase: Phase,
+  why: { reason?: string; cause?: string; wait?: AnnouncedWait; pastFailure?: PastFailure } = {}
+): void {
+  const progress = progressOf(turn.state, version)
+  progress.reason = why.reason
+  progress.wait = why.wait
+  if (why.cause !== undefined) progress.cause = why.cause
+  if (progress.phase === phase) return
+  progress.phase = phase
+  if (phase !== 'trial') progress.trial = undefined
+  if (!isIntroduced(phase)) progress.missedProbation = undefined
+  progress.isSuspected = false
+  progress.isBuildSlow = false
+  progress.pastFailure = why.pastFailure
+  progress.neededConfig = undefined
+  endWalk(turn.state, version, phase)
+  progress.sinceWallMs = turn.now.wallMs
+  if (phase === 'known') {
+    progress.readyMs = progress.freeSinceMs = progress.standstill = undefined
+    progress.probation = createHealthSignals()
+  }
+  if (phase === 'introduced') progress.readyMs ??= turn.now.wallMs
+  if (transientPhases.has(phase)) return
+  turn.entries.push({
+    type: 'phase',
+    version,
+    chainId: chainIdPrefix(turn.state.log, version) ?? '',
+    phase,
+    ...defined({
+      cause: why.cause,
+      attempt: progress.attempt === 0 ? undefined : progress.attempt,
+      readyMs: progress.readyMs,
+      pastFailure: progress.pastFailure,
+      missedProbation: progress.missedProbation
+    })
+  })
+}
