@@ -28,17 +28,6 @@ describe('a rehearsal on a copy of the state', () => {
     expect([await contains(peer!, 1, 2), await contains(peer!, 13, 2)]).toEqual([true, false])
   })
 
-  it('names the entries that a transform builds differently each time', async () => {
-    const [peer] = await startPeers('peer')
-    await insert(peer!, 1)
-    await publish(peer!, modules.transformDiffers)
-    const { versions, running } = await untilPhase(peer!, 'failed')
-    expect(running.version).toBe(1)
-    expect(versions.find(each => each.version === 2)?.reason).toContain(
-      'builds a different state when it is interrupted and restarted (R13): the entry "drawn/lot" has different values.'
-    )
-  })
-
   it('announces how long calls will wait, runs once, and runs again when an operator requests it', async () => {
     const [peer, neighbour] = await startPeers('peer', 'neighbour')
     for (let element = 0; element < 50; element++) await insert(peer!, element)
@@ -61,7 +50,7 @@ describe('a rehearsal on a copy of the state', () => {
 
     const ran = await runInstar(['upgrade', 'rehearse', '2', '--json', '--data', peer!.dataDirectory])
     expect(ran).toMatchObject({ code: 0 })
-    expect(JSON.parse(ran.out)).toMatchObject({ version: 2, stateVersion: 1, runs: 3 })
+    expect(JSON.parse(ran.out)).toMatchObject({ version: 2, stateVersion: 1 })
     expect(rehearsed(await peer!.status())?.at).not.toBe(at)
     expect(await scratchOf(peer!)).toEqual([])
     await peer!.control.approve(2)

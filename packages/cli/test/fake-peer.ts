@@ -63,7 +63,7 @@ export async function startFakePeer(
       return { peers: found.slice(0, limit), ...defined({ next: last?.peer }) }
     },
     async rehearse(version = 2) {
-      const measured = { copyMs: 20, transformMs: 30, pauseMs: 40, elapsedMs: 100, runs: 3 }
+      const measured = { copyMs: 20, transformMs: 30, pauseMs: 40, elapsedMs: 100 }
       const sizes = { entries: 7, files: 0, bytesBefore: 700, entriesAfter: 7, bytesAfter: 900, diskBytes: 900 }
       return { version, stateVersion: 1, ...sizes, ...measured, unread: [] }
     },

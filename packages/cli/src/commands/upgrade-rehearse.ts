@@ -16,7 +16,7 @@ export function addUpgradeRehearse(upgrade: Command): void {
     .argument('[version]', 'the version to try (default: the next one)', parseVersion)
     .summary('try an upgrade on a copy of the state')
     .description(
-      'Shows how long calls will wait during an upgrade, how much disk space the upgrade needs, and whether the upgrade works with the real data. The peer continues to serve calls during this test. The command copies the state of the peer, and runs the upgrade three times on the copied state. The first run is not interrupted. In the other two runs, the process is killed partway through and restarted. All three runs must give the same result. The command also tests the conversion back to the old state, if the upgrade has one. Peers run this test automatically before each upgrade that converts the state. --timeout has no effect here; Ctrl-C ends the test.'
+      'Shows how long calls will wait during an upgrade, how much disk space the upgrade needs, and whether the upgrade works with the real data. The peer continues to serve calls during this test. The command copies the state of the peer, and runs the upgrade on the copied state. The command also tests the conversion back to the old state, if the upgrade has one. Peers run this test automatically before each upgrade that converts the state. --timeout has no effect here; Ctrl-C ends the test.'
     )
     .examples('instar upgrade rehearse --data ./one', 'instar upgrade rehearse 2 --json | jq .pauseMs')
     .run(async (io, version: number | undefined, options: PeerOptions) => {
@@ -80,7 +80,7 @@ function reportText(report: RehearsalReport): Lines {
     ]
   const filesWords = files === 0 ? '' : ` and ${files} files`
   return [
-    `The upgrade to v${version} works on a copy of the state of v${report.stateVersion}${report.runs > 1 ? `: ${report.runs} runs had the same result` : ''}.`,
+    `The upgrade to v${version} works on a copy of the state of v${report.stateVersion}.`,
     `  calls will wait     about ${durationWords(Math.max(1, pauseMs))}`,
     `  transform           ${durationWords(Math.max(1, transformMs))}`,
     `  state               ${entries} entries${filesWords}, ${toSizeWords(bytesBefore)}; afterwards ${report.entriesAfter} entries, ${toSizeWords(bytesAfter)}`,

@@ -23,7 +23,7 @@ export function progressThrottle(): (what: string) => boolean {
   return createThrottle({ spanMs: 250, now: () => performance.now() })
 }
 
-/** The options that `createRuntime` and `ChildRehearsal` share. */
+/** The options that `createRuntime` and `TransformRehearsal` share. */
 export function codeAndState(
   { plan, network, peer, modules, stateDirectory, hasPrograms }: LoadRequest,
   { onStage, programs }: RuntimeHooks

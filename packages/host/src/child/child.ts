@@ -2,18 +2,18 @@ import { Socket } from 'node:net'
 import { CallError, defined, InstarError, invariant, messageOf, type OldState, type StateMeta } from '@instar/core'
 import { Channel, SocketTransport, type CallHandler } from '@instar/rpc/channel'
 import { refuseNetwork } from '@instar/simulator-runtime/confinement'
-import type {
-  CopiedState,
-  CopyProgress,
-  FacadeDescription,
-  HostRuntime,
-  OutgoingCall,
-  SimulationFailed
+import {
+  type CopiedState,
+  type CopyProgress,
+  type FacadeDescription,
+  type HostRuntime,
+  type OutgoingCall,
+  type SimulationFailed,
+  TransformRehearsal
 } from '@instar/simulator-runtime/host'
 import { ProgramLink } from '../protocol/program-link.js'
 import { answerInEnvelope, isHttpCaller } from '../protocol/envelope.js'
 import { createRedaction, type Redact } from '../protocol/redaction.js'
-import { ChildRehearsal } from './child-rehearsal.js'
 import { codeAndState, createRuntime, progressThrottle, warmUp, type RuntimeHooks } from './child-runtime.js'
 import { dataDescriptor, hostChannelLimits, type LoadRequest, type StageReport } from '../protocol/host-protocol.js'
 import { createHostEnd, type FromHost } from '../protocol/host-requests.js'
@@ -29,7 +29,7 @@ import { Watch } from '../watchdog/watch.js'
  */
 let loaded: LoadRequest | undefined
 let runtime: HostRuntime | undefined
-let rehearsal: ChildRehearsal | undefined
+let rehearsal: TransformRehearsal | undefined
 let channel: Channel | undefined
 /** Resolves when this process has freed all resources of the most recently closed state. */
 let released: Promise<void> = Promise.resolve()
@@ -73,7 +73,12 @@ async function load(request: LoadRequest): Promise<readonly FacadeDescription[]>
   loaded = request
   if (Object.keys(request.config).length > 0) redact = createRedaction(request.config)
   if (scratch === 'copy') {
-    rehearsal = new ChildRehearsal({ ...codeAndState(request, hooks), ...defined({ back }) })
+    // The signal never aborts, because the peer kills this process to end a rehearsal.
+    rehearsal = new TransformRehearsal({
+      signal: new AbortController().signal,
+      ...codeAndState(request, hooks),
+      ...defined({ back })
+    })
     await rehearsal.load()
     return []
   }
@@ -276,12 +281,11 @@ process.on(
       giveUp: () => preparing.abort(new InstarError('Stopped', 'The switch was cancelled.')),
       settle: () => runtime?.settle(),
       copyState: (to, { signal, report }) => copyState(to, signal, report),
-      rehearse: (first, { report }) => {
+      rehearse: (_, { report }) => {
         invariant(rehearsal !== undefined, 'only the process of a rehearsal rehearses')
         onStage = report
-        return rehearsal.run(first)
+        return rehearsal.run()
       },
-      dieRehearsing: share => rehearsal?.dieOnTheWay(share),
       drain: async deadlineMs => ({ cut: (await runtime?.drain(deadlineMs))?.cut ?? 0 }),
       close,
       keepStates,

@@ -1,4 +1,4 @@
-import type { ErrorDetail, HostPlan, OldState, StateMeta, StateSpaces, SwitchStage } from '@instar/core'
+import type { ErrorDetail, HostPlan, OldState, StateMeta, SwitchStage } from '@instar/core'
 import type { ChannelLimits } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type {
@@ -50,12 +50,8 @@ export interface HostRequests {
   /** Moves entries from the log of the database into its tables, so that the next process can open the state faster. */
   settle: Request<void, void>
   copyState: Request<string, CopiedState, CopyProgress>
-  /**
-   * Runs all transforms on a copy of the state, and leaves the copy unchanged. The argument is the result of the first run, for comparison.
-   */
-  rehearse: Request<StateSpaces | undefined, RehearsalRun, StageReport>
-  /** Repeats the last rehearsal, and kills the process after the given share (0 to 1) of its operations. */
-  dieRehearsing: Request<number, void>
+  /** Runs all transforms on a copy of the state. */
+  rehearse: Request<undefined, RehearsalRun, StageReport>
   /** Refuses new calls and waits for running calls. Interrupts calls that are still running after the given number of milliseconds. */
   drain: Request<number, { readonly cut: number }>
   /** Closes the state, so that another process can open it. The same process can also open it again. */

@@ -19,8 +19,7 @@ import {
   prepareSnapshot,
   removeDirectory,
   takesSnapshot,
-  type CopiedState,
-  type RehearsalRun
+  type CopiedState
 } from '@instar/simulator-runtime/host'
 import { whyNotIsolated } from '../program/isolation.js'
 import { makeRoundTrip, type WithHost } from './round-trip.js'
@@ -28,7 +27,7 @@ import { createRedaction } from '../protocol/redaction.js'
 import type { HostProcessInit } from '../supervisor/host-process-init.js'
 import type { CopyOptions, HostProcess } from '../supervisor/host-process.js'
 import { startRehearsalHost } from './rehearsal.js'
-import { toReport, type Runs, type StateRehearsalReport } from './state-rehearsal-report.js'
+import { toReport, type Outcome, type StateRehearsalReport } from './state-rehearsal-report.js'
 
 export interface StateRehearsalInit extends Pick<
   HostProcessInit,
@@ -59,7 +58,7 @@ export interface StateRehearsalInit extends Pick<
 
 /** The progress of a rehearsal. `done` and `total` count bytes while the state is being copied, and entries while the transform runs. */
 export interface StateRehearsalProgress {
-  readonly stage: 'copying' | `rehearsing ${number} of ${number}` | 'rehearsing old → new → old'
+  readonly stage: 'copying' | 'rehearsing' | 'rehearsing old → new → old'
   readonly done?: number
   readonly total?: number
 }
@@ -70,15 +69,10 @@ export type StateRehearsalResult =
   | { readonly ok: false; readonly error: InstarError; readonly transient: boolean }
 
 /**
- * The rehearsal kills the transform after one third of its operations, and again after two thirds (R13). The last run is not interrupted.
- */
-const interruptions = [1 / 3, 2 / 3]
-
-/**
- * Rehearses an upgrade on a copy of the real state. The transform runs to completion three times. Between these runs, an extra run is
- * killed midway to test crash recovery (R13). All three results must be equal, pass the author's check, and contain only decodable entries.
+ * Rehearses an upgrade once, on a copy of the real state. The result must pass the author's check, and contain only decodable entries.
+ * `instar upgrade check` tests that a transform survives a crash (R13).
  *
- * The serving host makes the copy while it keeps answering calls. The transform runs in separate low-priority processes that can access
+ * The serving host makes the copy while it keeps answering calls. The transform runs in a separate low-priority process that can access
  * only the copy. The copy is deleted afterwards. This function never throws.
  */
 export async function rehearseState(init: StateRehearsalInit): Promise<StateRehearsalResult> {
@@ -114,13 +108,13 @@ async function rehearseIn(init: StateRehearsalInit, scratch: string): Promise<St
     await space.assertRoomFor(bytes, 'a rehearsal on a copy of the state')
     const copied = await copy(init, join(scratch, 'state'), signal)
     const copyMs = now() - begun
-    const runs = await runOrSkip({ ...init, signal }, scratch, copied)
+    const outcome = await runOrSkip({ ...init, signal }, scratch, copied)
     const roundTrip =
       init.roundTrip &&
-      (runs.skipped === undefined
+      (outcome.skipped === undefined
         ? await roundTripIn({ ...init, signal }, init.roundTrip, scratch)
-        : { calls: 0, unchecked: [], failures: [runs.skipped] })
-    return { ...toReport(copied, runs), ...defined({ roundTrip }), copyMs, elapsedMs: now() - begun }
+        : { calls: 0, unchecked: [], failures: [outcome.skipped] })
+    return { ...toReport(copied, outcome), ...defined({ roundTrip }), copyMs, elapsedMs: now() - begun }
   } catch (thrown) {
     // If the disk became too full, report that instead of the thrown error, which is only a consequence.
     isShort.signal.throwIfAborted()
@@ -130,14 +124,14 @@ async function rehearseIn(init: StateRehearsalInit, scratch: string): Promise<St
   }
 }
 
-/** Runs the upgrade on the copy, unless a program could cause harm there, or its failure would say nothing about the new version. */
-async function runOrSkip(init: StateRehearsalInit, scratch: string, copied: CopiedState): Promise<Runs> {
-  const skip = (skipped: string): Runs => ({ whole: [], diskBytes: copied.bytes, skipped })
+/** Outcome the upgrade on the copy, unless a program could cause harm there, or its failure would say nothing about the new version. */
+async function runOrSkip(init: StateRehearsalInit, scratch: string, copied: CopiedState): Promise<Outcome> {
+  const skip = (skipped: string): Outcome => ({ diskBytes: copied.bytes, skipped })
   const obstacle = obstacleToPrograms(init, copied)
   if (obstacle !== undefined) return skip(obstacle)
   const programs = init.programs?.forRehearsal(join(scratch, 'state'))
   try {
-    return await runAll({ ...init, programs }, scratch, copied).finally(() => programs?.close())
+    return await runUpgrade({ ...init, programs }, scratch, copied).finally(() => programs?.close())
   } catch (thrown) {
     // A release may write elsewhere only at its first start. The running version would then pass, although the isolation is the cause.
     if (programs !== undefined && isVerdict(thrown, init.signal) && /read-only file system/i.test(messageOf(thrown)))
@@ -230,87 +224,29 @@ async function copy(init: StateRehearsalInit, to: string, signal: AbortSignal): 
   }
 }
 
-async function runAll(init: StateRehearsalInit, scratch: string, copied: CopiedState): Promise<Runs> {
-  const whole: RehearsalRun[] = []
-  // An empty state needs no interrupted runs. The transform was already tested on an empty state when its bundle arrived (§2a).
-  const isNothing = copied.entries + copied.files === 0 || init.plan.steps.every(each => each.transform === 'none')
-  // Interrupt a program's migration only once, because it always restarts from a fresh copy.
-  const isProgram = init.plan.object.program !== undefined
-  const deaths = isNothing ? [] : isProgram ? [1 / 2] : interruptions
-  const count = deaths.length + 1
+async function runUpgrade(init: StateRehearsalInit, scratch: string, copied: CopiedState): Promise<Outcome> {
   const before = await sizeOfFolder(scratch)
   // A transform function also needs disk space for a temporary copy of the old files. Add the copy's size here: the later measurement of
   // the folder misses it, because the copy is deleted by then.
   const hasFunction = init.plan.steps.some(each => each.transform === 'whole' && each.program?.migrate === undefined)
-  let diskBytes = hasFunction && copied.files > 0 ? copied.bytes : 0
-  const started = new Set<HostProcess>()
-  /** Starts a process and lets it load its code. The next process loads its code while the current one runs the transform. */
-  const start = async (): Promise<{ readonly host: HostProcess; readonly loaded: Promise<void> }> => {
-    const host = await startConfined(init, scratch, 'transform')
-    started.add(host)
-    const loaded = host.load(init.signal)
-    loaded.catch(() => undefined)
-    return { host, loaded }
-  }
+  const temporaryBytes = hasFunction && copied.files > 0 ? copied.bytes : 0
+  const report = (done?: number): void =>
+    init.onProgress({ stage: 'rehearsing', ...defined({ done }), total: copied.entries })
+  const host = await startConfined(init, scratch, 'transform')
   try {
-    let next = start()
-    next.catch(() => undefined)
-    for (const [i, dieAt] of [...deaths, undefined].entries()) {
-      const { host, loaded } = await next
-      await loaded
-      if (dieAt !== undefined) {
-        next = start()
-        next.catch(() => undefined)
-      }
-      const stage = `rehearsing ${i + 1} of ${count}` as const
-      init.onProgress({ stage, total: copied.entries })
-      await prepareRun(init, scratch, copied)
-      const run = await runOnce(init, host, {
-        first: whole[0]?.spaces,
-        signal: init.signal,
-        onStage: (_, { transform }) =>
-          init.onProgress({
-            stage,
-            ...defined({ done: transform?.done }),
-            total: copied.entries
-          })
-      })
-      whole.push(run)
-      if (!isProgram) assertSame(init.plan, run)
-      else if (run.differences !== undefined && run.differences.count > 0)
-        init.log.warn(
-          run.differences,
-          'two runs of the migration wrote different bytes; this is normal if it stores times'
-        )
-      if (i === 0) diskBytes += Math.max(0, (await sizeOfFolder(scratch)) - before)
-      if (dieAt !== undefined) {
-        // Normally the process kills itself after a number of state operations. If the transform performs none, this timeout kills it
-        // midway.
-        const patienceMs = run.operations === 0 ? run.tookMs * dieAt : run.tookMs * 10 + 10_000
-        await prepareRun(init, scratch, copied)
-        await host.dieRehearsing(dieAt, patienceMs, init.signal)
-        init.signal.throwIfAborted()
-      }
-    }
-    return { whole, diskBytes }
-  } finally {
-    await Promise.all([...started].map(host => host.kill()))
-  }
-}
-
-async function runOnce(
-  init: StateRehearsalInit,
-  host: HostProcess,
-  options: Parameters<HostProcess['rehearse']>[0]
-): Promise<RehearsalRun> {
-  try {
-    return await host.rehearse(options)
+    report()
+    await host.load(init.signal)
+    await prepareRun(init, scratch, copied)
+    const run = await host.rehearse({ signal: init.signal, onStage: (_, { transform }) => report(transform?.done) })
+    return { run, diskBytes: temporaryBytes + Math.max(0, (await sizeOfFolder(scratch)) - before) }
   } catch (thrown) {
     init.signal.throwIfAborted()
     // If the process was killed from outside, for example by the kernel when memory ran low, the upgrade is not at fault.
     const exit = host.alive ? undefined : await host.exited
     if (exit?.signal === 'SIGKILL' && exit.watch === undefined) throw new NotTried(thrown)
     throw thrown
+  } finally {
+    await host.kill()
   }
 }
 
@@ -332,21 +268,6 @@ async function startConfined(
     init.log.debug({ err: thrown }, 'could not lower the priority of a scratch process')
   }
   return host
-}
-
-/**
- * Checks that two runs built the same state. A transform must be deterministic, because it runs again after an interruption (R13). @throws
- * InstarError TransformFailed
- */
-function assertSame({ className, object }: HostPlan, { differences }: RehearsalRun): void {
-  if (differences === undefined || differences.count === 0) return
-  const more = differences.count - differences.named.length
-  const named = `${differences.named.join('; ')}${more > 0 ? `; and ${more} more` : ''}`
-  throw new InstarError(
-    'TransformFailed',
-    `The transform to version ${object.version} of ${className} builds a different state when it is interrupted and restarted (R13): ${named}.`,
-    { detail: { differences: differences.count } }
-  )
 }
 
 /** Thrown when a rehearsal fails for a reason unrelated to the upgrade. `cause` holds that reason. */

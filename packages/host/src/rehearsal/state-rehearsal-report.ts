@@ -6,7 +6,6 @@ export interface StateRehearsalReport extends Omit<RehearsedState, 'atMs'> {
   readonly entriesAfter: number
   readonly copyMs: number
   readonly elapsedMs: number
-  readonly runs: number
   /** The states whose entries were counted but not validated, because the class cannot decode individual entries. */
   readonly unread: readonly string[]
   /**
@@ -16,38 +15,27 @@ export interface StateRehearsalReport extends Omit<RehearsedState, 'atMs'> {
   readonly back?: { readonly pauseMs: number; readonly entries: number; readonly differs: number }
 }
 
-export interface Runs {
-  readonly whole: readonly RehearsalRun[]
+export interface Outcome {
+  readonly run?: RehearsalRun
   readonly diskBytes: number
   readonly skipped?: string
 }
 
 export function toReport(
   copied: CopiedState,
-  { whole, diskBytes, skipped }: Runs
+  { run, diskBytes, skipped }: Outcome
 ): Omit<StateRehearsalReport, 'copyMs' | 'elapsedMs'> {
-  const [first] = whole
   return {
     stateVersion: copied.meta.current,
     entries: copied.entries,
     files: copied.files,
     bytesBefore: copied.bytes,
-    entriesAfter: first?.entries ?? 0,
-    bytesAfter: first?.bytes ?? 0,
+    entriesAfter: run?.entries ?? 0,
+    bytesAfter: run?.bytes ?? 0,
     diskBytes,
-    // Report the longest times. The first run is often slower, and a busy machine can slow down any run.
-    transformMs: Math.max(0, ...whole.map(each => each.transformMs)),
-    pauseMs: copied.lastRoundMs + Math.max(0, ...whole.map(each => each.pauseMs)),
-    runs: whole.length,
-    unread: first?.unread ?? [],
-    ...defined({ skipped, back: first?.back && toBack(first.back) })
+    transformMs: run?.transformMs ?? 0,
+    pauseMs: copied.lastRoundMs + (run?.pauseMs ?? 0),
+    unread: run?.unread ?? [],
+    ...defined({ skipped, back: run?.back })
   }
-}
-
-function toBack({
-  tookMs,
-  entries,
-  differences
-}: NonNullable<RehearsalRun['back']>): NonNullable<StateRehearsalReport['back']> {
-  return { pauseMs: tookMs, entries, differs: differences.count }
 }

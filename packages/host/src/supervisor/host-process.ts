@@ -6,7 +6,6 @@ import {
   type HostPlan,
   type OldState,
   type StateMeta,
-  type StateSpaces,
   type SwitchStage
 } from '@instar/core'
 import type { Channel } from '@instar/rpc'
@@ -39,10 +38,6 @@ export interface CopyOptions {
 export interface OpenOptions {
   readonly signal?: AbortSignal | undefined
   readonly onStage?: (stage: SwitchStage, detail: StageDetail) => void
-}
-
-interface RehearsalOptions extends OpenOptions {
-  readonly first?: StateSpaces | undefined
 }
 
 /**
@@ -270,12 +265,12 @@ export class HostProcess {
    *
    * @throws InstarError TransformFailed, TransformTimeout, DiskFull, StateDamaged, Stopped
    */
-  rehearse({ first, signal, onStage }: RehearsalOptions): Promise<RehearsalRun> {
+  rehearse({ signal, onStage }: OpenOptions): Promise<RehearsalRun> {
     const { steps, limits } = this.#plan
     // The host enforces each transform's time limit itself. Allow twice that time here, to cover the author's checks and reading all
     // entries.
     const timeoutMs = Math.min(anyMs, this.#openMs + (2 * steps.length + 1) * limits.transformMs + this.#programsMs())
-    return this.#control.ask('rehearse', first, {
+    return this.#control.ask('rehearse', undefined, {
       task: 'rehearse the transform',
       timeoutMs,
       late: 'TransformTimeout',
@@ -283,16 +278,6 @@ export class HostProcess {
       signal,
       onProgress: ({ stage, detail }) => onStage?.(stage, detail)
     })
-  }
-
-  /**
-   * Repeats the last rehearsal, and resolves when the process has exited. The process kills itself after the fraction `share` (0 to 1) of
-   * the transform's operations. The peer kills a process that is still running after `timeoutMs`.
-   */
-  dieRehearsing(share: number, timeoutMs: number, signal: AbortSignal): Promise<void> {
-    return this.#endBy(
-      this.#control.ask('dieRehearsing', share, { task: 'simulate a crash in the transform', timeoutMs, signal })
-    )
   }
 
   /** Refuses new calls and waits for the running ones. @throws InstarError DrainTimeout if the host does not answer */
@@ -324,8 +309,10 @@ export class HostProcess {
   }
 
   /** Asks the process to exit, and kills it after a timeout. Resolves when the process has exited. */
-  end(): Promise<void> {
-    return this.#endBy(this.#control.ask('exit', undefined, { task: 'end', timeoutMs: closeMs }))
+  async end(): Promise<void> {
+    // If the request fails, the process has already ended, or `kill` ends it.
+    await this.#control.ask('exit', undefined, { task: 'end', timeoutMs: closeMs }).catch(() => undefined)
+    await this.kill()
   }
 
   /** Kills the process. Resolves when it has ended, so that another process can open the state. */
@@ -379,9 +366,4 @@ export class HostProcess {
   }
 
   /** Waits for a request that should make the process exit, and then kills the process if it is still alive. Resolves after the exit. */
-  async #endBy(request: Promise<unknown>): Promise<void> {
-    // If the request fails, the process has already ended, or `kill` ends it.
-    await request.catch(() => undefined)
-    await this.kill()
-  }
 }

@@ -202,7 +202,7 @@ function keepOldState({ plan, rehearsal, nowMs }: ApplyPlanInit, start: StoredMe
 /** Deletes states left behind by interrupted attempts. Otherwise each new attempt would use more disk space. */
 async function dropLeftOvers({ db, directory, signal, rehearsal }: ApplyPlanInit, meta: StateMeta): Promise<void> {
   const named = spacesOf(meta)
-  const stays = (space: string): boolean => named.has(space) || rehearsal?.keeps(space) === true
+  const stays = (space: string): boolean => named.has(space) || rehearsal?.keeps?.(space) === true
   await deleteOtherSpaces(db, stays, { signal, pause: () => Promise.resolve() })
   await deleteOtherDirectories(directory, stays, signal)
 }

@@ -25,10 +25,9 @@ export interface ApplyPlanInit extends Pick<
 /** Functions that a rehearsal adds to the steps of an upgrade. */
 interface RehearsalHooks {
   /** Returns whether the rehearsal still needs a stored state that would otherwise be deleted as unused. */
-  readonly keeps: (space: string) => boolean
-  readonly onAccess: () => void
+  readonly keeps?: (space: string) => boolean
   /** Called after each step. The next step waits for it. */
-  readonly onStep: (step: UpgradeStep, from: StateMeta, to: StateMeta) => Promise<void>
+  readonly onStep?: (step: UpgradeStep, from: StateMeta, to: StateMeta) => Promise<void>
 }
 
 /** Stores changes and the record that describes them in one synced batch. */

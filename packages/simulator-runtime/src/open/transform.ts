@@ -118,7 +118,6 @@ export async function runTransform(init: ApplyPlanInit, to: number, name: string
   let over: InstarError | undefined
   const assertOpen = (): void => {
     if (over !== undefined) throw over
-    init.rehearsal?.onAccess()
   }
   const controller = new AbortController()
   let unread: { readonly error: unknown } | undefined

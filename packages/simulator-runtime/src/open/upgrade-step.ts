@@ -48,7 +48,7 @@ export async function runUpgradeStep(
   await startProgram(init, taken.meta, found)
   await write(init, record(taken))
   if (step.transform !== 'none' || step.program !== undefined) init.onProgress({ stage: 'transformed', to: step.to })
-  await init.rehearsal?.onStep(step, found, taken.meta)
+  await init.rehearsal?.onStep?.(step, found, taken.meta)
   return taken
 }
 

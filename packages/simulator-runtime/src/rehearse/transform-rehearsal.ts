@@ -1,17 +1,13 @@
-import { defined, invariant, type HostPlan, type StateMeta, type StateSpaces } from '@instar/core'
+import { defined, invariant, type HostPlan, type StateMeta } from '@instar/core'
 import { defaultLimits } from '../default-limits.js'
 import type { HostRuntimeInit } from '../host-types.js'
 import { applyPlanToState } from '../open/apply-plan.js'
 import { openDatabase, stateError, type Place } from '../state/database.js'
 import { loadCode, type LoadedCode } from '../code/load-code.js'
-import { putMeta, readMeta, type StoredMeta } from '../state/meta.js'
-import { listSpaces } from '../state/spaces.js'
-import { Layer } from '../state/layer.js'
+import { readMeta } from '../state/meta.js'
 import type { Database } from '../level/open-verified.js'
-import { toOperations } from '../state/store.js'
-import { differencesOf, type Differences } from './differences.js'
-import { examineSpace, verifyStep } from './examine-state.js'
 import { runBack, type BackRun } from './run-back.js'
+import { examineSpace, verifyStep } from './examine-state.js'
 
 /** The input of a rehearsal. `stateDirectory` is the directory with the copy of the state. */
 export interface TransformRehearsalInit extends Pick<
@@ -23,37 +19,28 @@ export interface TransformRehearsalInit extends Pick<
   readonly signal: AbortSignal
 }
 
-/** The results of one complete run. Times are in milliseconds. Sizes are the bytes of keys and values. */
+/** The results of a rehearsal. Times are in milliseconds. Sizes are the bytes of keys and values. */
 export interface RehearsalRun {
-  /** The names of the new states. The states stay on disk, so that later runs can be compared with them. */
-  readonly spaces: StateSpaces
-  /** The time for opening the state and running all steps. It does not include the checks that only a rehearsal makes. */
-  readonly tookMs: number
   /** The time spent in transforms. Callers would wait only for `pauseMs`, which is shorter if part of the work can run in advance. */
   readonly transformMs: number
   readonly pauseMs: number
-  /** The number of reads and writes that the transforms made. The caller uses this count to choose when to kill a later run. */
-  readonly operations: number
   readonly entries: number
   readonly bytes: number
   /** Classes without a function `readEntry`. The entries of their states could not be checked. */
   readonly unread: readonly string[]
-  /** The results of the rehearsed rollback. Present only in the first run, and only if there is a reverse transform. */
+  /** The results of the rehearsed rollback. Present only if there is a reverse transform. */
   readonly back?: BackRun
-  /** The differences from an earlier run. */
-  readonly differences?: Differences
 }
 
 /**
- * Tests an upgrade on a copy of the state, with exactly the same steps as the real upgrade. After each run, the copy is ready for the next
- * one. This also works if the process was killed in the middle of a run (R13). Use it in a separate process.
+ * Tests an upgrade on a copy of the state, with exactly the same steps as the real upgrade. The upgrade changes the copy. Use it in a
+ * separate process.
  */
 export class TransformRehearsal {
   readonly #init: TransformRehearsalInit
   #code: LoadedCode | undefined
   #backCode: LoadedCode | undefined
 
-  /** Creates the rehearsal of an upgrade on a copy of the state (R13). */
   constructor(init: TransformRehearsalInit) {
     this.#init = init
   }
@@ -65,56 +52,23 @@ export class TransformRehearsal {
   }
 
   /**
-   * Makes one complete run. It includes the author's function `verify` and a check of every new entry.
+   * Runs the upgrade once. It includes the author's function `verify`, a check of every new entry, and the rollback.
    *
-   * @param first the states of an earlier run. They are kept, and the result is compared with them.
    * @throws InstarError TransformFailed, TransformTimeout, DiskFull, StateDamaged, Stopped
    */
-  run(first?: StateSpaces): Promise<RehearsalRun> {
+  async run(): Promise<RehearsalRun> {
     const begun = performance.now()
-    return this.#onCopy(async (db, before) => {
-      const watch = new Watch()
-      const meta = await this.#applyPlanToState(db, watch, first)
-      const tookMs = performance.now() - begun - watch.besideMs
-      const place = { db, directory: this.#init.stateDirectory }
-      const examined = await this.#examine(place, meta)
-      const differences =
-        first === undefined ? undefined : await differencesOf(place, first, meta.spaces, this.#init.signal)
-      const pauseMs = tookMs - this.#beforeThePause(watch, before.meta)
-      // Test the rollback only in the first run, because the result is the same in every run.
-      const back = first === undefined ? await this.#rollBack(place, before.meta, meta) : undefined
-      const record = new Layer()
-      putMeta(record, before)
-      await db.batch(toOperations(record), { sync: true })
-      return {
-        spaces: meta.spaces,
-        tookMs,
-        transformMs: watch.transformMs,
-        pauseMs,
-        operations: watch.operations,
-        ...examined,
-        ...defined({ back, differences })
-      }
-    })
-  }
-
-  /** Starts a run, and calls `die` after `operations` reads and writes. */
-  begin(first: StateSpaces, operations: number, die: () => void): Promise<void> {
-    return this.#onCopy(async db => {
-      const watch = new Watch(count => {
-        if (count === operations) die()
-      })
-      await this.#applyPlanToState(db, watch, first)
-    })
-  }
-
-  async #onCopy<T>(work: (db: Database, before: StoredMeta) => Promise<T>): Promise<T> {
     const { stateDirectory: directory, signal } = this.#init
     const db = await openDatabase(directory)
     try {
       const before = await readMeta(db, directory)
       invariant(before !== undefined, 'the copy of a state has a record')
-      return await work(db, before)
+      const watch = new Watch()
+      const meta = await this.#applyPlanToState(db, watch)
+      const pauseMs = performance.now() - begun - watch.besideMs - this.#beforeThePause(watch, before.meta)
+      const examined = await this.#examine({ db, directory }, meta)
+      const back = await this.#rollBack({ db, directory }, before.meta)
+      return { transformMs: watch.transformMs, pauseMs, ...examined, ...defined({ back }) }
     } catch (error) {
       signal.throwIfAborted()
       throw stateError(error, directory)
@@ -123,10 +77,9 @@ export class TransformRehearsal {
     }
   }
 
-  #applyPlanToState(db: Database, watch: Watch, first: StateSpaces | undefined): Promise<StateMeta> {
+  #applyPlanToState(db: Database, watch: Watch): Promise<StateMeta> {
     invariant(this.#code !== undefined, 'a rehearsal loads its code before it runs it')
     const { steps } = this.#code
-    const kept = first === undefined ? [] : listSpaces(first)
     return applyPlanToState({
       ...this.#init,
       db,
@@ -139,8 +92,6 @@ export class TransformRehearsal {
         this.#init.onProgress(progress)
       },
       rehearsal: {
-        keeps: space => kept.includes(space),
-        onAccess: watch.onAccess,
         onStep: async (step, from, to) => {
           const stepCode = steps.get(step.to)
           if (stepCode === undefined) return
@@ -153,14 +104,13 @@ export class TransformRehearsal {
   }
 
   /** Rolls back immediately after the upgrade, as if the trial had failed. */
-  async #rollBack(place: Place, before: StateMeta, { spaces }: StateMeta): Promise<BackRun | undefined> {
+  async #rollBack(place: Place, before: StateMeta): Promise<BackRun | undefined> {
     if (this.#init.back === undefined || this.#backCode === undefined) return undefined
     return runBack({
       ...this.#init,
       plan: this.#init.back,
       code: this.#backCode,
       place,
-      stay: listSpaces(spaces),
       before
     })
   }
@@ -193,22 +143,11 @@ export class TransformRehearsal {
 }
 
 class Watch {
-  operations = 0
   transformMs = 0
   /** The time spent on checks that a rehearsal makes but the real upgrade does not. */
   besideMs = 0
   readonly #read = new Map<number, number>()
-  readonly #onOperation: ((count: number) => void) | undefined
   #begun: number | undefined
-
-  constructor(onOperation?: (count: number) => void) {
-    this.#onOperation = onOperation
-  }
-
-  readonly onAccess = (): void => {
-    this.operations++
-    this.#onOperation?.(this.operations)
-  }
 
   onProgress(progress: Parameters<HostRuntimeInit['onProgress']>[0]): void {
     if (progress.stage === 'transforming') {

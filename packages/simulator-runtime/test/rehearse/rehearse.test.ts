@@ -1,4 +1,4 @@
-// Tests of rehearsals, which run an upgrade several times on a copy of the state (R13).
+// Tests of rehearsals, which run an upgrade on a copy of the state.
 
 import { appendFile, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -132,51 +132,13 @@ describe('a copy of the state', () => {
 })
 
 describe('a rehearsal of an upgrade', () => {
-  it('can run any number of times and changes neither the copy nor the state', async () => {
+  it('does not change the real state', async () => {
     await fill(100)
     const { rehearsal } = await object.rehearse(2)
     const first = await rehearsal.run()
     expect(first).toMatchObject({ entries: 202, unread: [] })
-    expect(first.operations).toBeGreaterThan(200)
-    const second = await rehearsal.run(first.spaces)
-    expect(second.differences).toEqual({ count: 0, named: [] })
     expect(object.current).toBe(1)
     expect(await object.call(1, 'all', [])).toHaveLength(101)
-  })
-
-  it('starts again after a process that was killed in the middle', async () => {
-    await fill(100)
-    const { rehearsal } = await object.rehearse(2)
-    const first = await rehearsal.run()
-    const died = new Error('the process was killed')
-    const dying = rehearsal.begin(first.spaces, Math.floor(first.operations / 2), () => {
-      throw died
-    })
-    await expect(dying).rejects.toMatchObject({ cause: died })
-    expect((await rehearsal.run(first.spaces)).differences).toEqual({ count: 0, named: [] })
-  })
-
-  it('lists the entries that differ between two runs', async () => {
-    let runs = 0
-    transform = async states => {
-      runs++
-      await wrap(states)
-      await states.newState.sublevel('runs').put(`run ${runs}`, true)
-      await states.newState.put('name-0001', { amount: 100 + runs })
-      await states.pastState.put('name-0002', runs)
-    }
-    await fill(3)
-    const { rehearsal } = await object.rehearse(2)
-    const { spaces } = await rehearsal.run()
-    expect((await rehearsal.run(spaces)).differences).toEqual({
-      count: 4,
-      named: [
-        'the entry "runs/run 1" is built by the first run only',
-        'the entry "runs/run 2" is built by the second run only',
-        'the entry "name-0001" has different values',
-        'the entry "name-0002" has different values in the state of the past simulation object of version 1'
-      ]
-    })
   })
 
   it('names the entry of the real state at which a transform throws', async () => {
@@ -243,12 +205,9 @@ describe('a rehearsal of an upgrade with directory state', () => {
       return readdir(join(this.ctx.directory, 'of'))
     }
   }
-  let runs = 0
-  let isMarked = false
 
   beforeEach(async () => {
     await object.close()
-    ;[runs, isMarked] = [0, false]
     object = await start([
       defineClass(names, Files, {
         state: 'directory',
@@ -262,7 +221,7 @@ describe('a rehearsal of an upgrade with directory state', () => {
           await mkdir(join(newDirectory, 'of'))
           for (const name of await readdir(join(oldDirectory, 'of'))) {
             const counts = await readFile(join(oldDirectory, 'of', name, 'counts'), 'utf8')
-            await writeFile(join(newDirectory, 'of', name), `${counts}${isMarked ? ++runs : ''}`)
+            await writeFile(join(newDirectory, 'of', name), counts)
           }
         },
         verify: states => verify?.(states)
@@ -283,23 +242,11 @@ describe('a rehearsal of an upgrade with directory state', () => {
         files.push(await readFile(join(oldDirectory, 'of', name, 'counts'), 'utf8'))
     }
     const first = await rehearsal.run()
-    expect(first).toMatchObject({ operations: 0, bytes: copied.bytes })
-    expect((await rehearsal.run(first.spaces)).differences).toEqual({ count: 0, named: [] })
+    expect(first).toMatchObject({ bytes: copied.bytes })
     // Check that the copy is a consistent snapshot. The files got their second write in order, so the files that have it must all come
     // first.
     const twice = files.slice(0, 20).map(each => each.split('\n').length === 3)
     expect(twice.lastIndexOf(true)).toBe(twice.filter(each => each).length - 1)
-  })
-
-  it('lists the files that differ between two runs', async () => {
-    isMarked = true
-    await fill(1)
-    const { rehearsal } = await object.rehearse(2)
-    const first = await rehearsal.run()
-    expect((await rehearsal.run(first.spaces)).differences).toEqual({
-      count: 1,
-      named: ['the file of/name-0000 has different contents']
-    })
   })
 })
 
@@ -325,27 +272,23 @@ describe('a rehearsal of a reverse transform', () => {
     try {
       await made.call(1, 'put', ['a', 5])
       const { rehearsal } = await made.rehearse(2)
-      const first = await rehearsal.run()
-      return { first, second: await rehearsal.run(first.spaces) }
+      return (await rehearsal.run()).back
     } finally {
       await made.close()
     }
   }
 
-  it('follows the first run, checks the result with the old class, and does not affect later runs', async () => {
+  it('checks the result with the old class', async () => {
     const read: string[] = []
     readOld = ({ key }) => void read.push(key)
     reverse = unwrap
-    const { first, second } = await rehearsed()
-    expect(first.back).toMatchObject({ entries: 2, differences: { count: 0 } })
+    expect(await rehearsed()).toMatchObject({ entries: 2, differs: 0 })
     expect(read).toEqual(['a', 'first'])
-    expect(second.back).toBeUndefined()
-    expect(second).toMatchObject({ entries: first.entries, differences: { count: 0 } })
   })
 
   it('counts the differences from the state before the upgrade', async () => {
     reverse = async ({ oldState }) => oldState.put('a', 6)
-    expect((await rehearsed()).first.back?.differences).toMatchObject({ count: 2 })
+    expect(await rehearsed()).toMatchObject({ differs: 2 })
   })
 
   it.each([

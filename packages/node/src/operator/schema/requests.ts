@@ -38,9 +38,6 @@ export const rehearsalSchema = z.object({
   transformMs: z.number().describe('The longest time of all runs.'),
   pauseMs: z.number().describe('An estimate of how long calls will wait.'),
   elapsedMs: z.number(),
-  runs: count.describe(
-    'The number of completed runs. Each run after the first is a restart of a deliberately interrupted run.'
-  ),
   back: z
     .object({
       pauseMs: z.number().describe('How long calls would wait during the rollback.'),

@@ -95,7 +95,6 @@ const someRehearsal: RehearsalReport = {
   transformMs: 30,
   pauseMs: 55,
   elapsedMs: 2100,
-  runs: 3,
   unread: []
 }
 
