@@ -167,21 +167,6 @@ describe('a keystore', () => {
     expect(store.keys).toMatchObject([{ role: 'targets', key, protection: 'elsewhere' }])
     expect(store.keysFor('targets')).toEqual([])
   })
-
-  it('still reads keys of format 1', async () => {
-    const pair = createKeyPair()
-    const content = {
-      format: 1,
-      role: 'targets',
-      keyId: pair.key.keyId,
-      public: pair.key.public,
-      private: { protection: 'none', pkcs8: pair.exportPrivate() }
-    }
-    await writeFile(join(directory, 'targets-1.key.json'), JSON.stringify(content), { mode: 0o600 })
-    const [signer] = (await loadKeystore(directory)).keysFor('targets')
-    expect(signer!.key).toEqual(pair.key)
-    await expect(signer!.sign(bytes)).resolves.toEqual(await pair.sign(bytes))
-  })
 })
 
 describe('a passphrase file', () => {

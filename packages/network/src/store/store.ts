@@ -48,7 +48,7 @@ interface TrustedSet {
   readonly documents: readonly string[]
   readonly version: number
   readonly chainId: string
-  readonly set?: number
+  readonly set: number
 }
 
 const trustedSetKey = 'set'
@@ -110,8 +110,7 @@ export class Store {
       const { role, version } = document.fields as unknown as Pick<StoredDocument, 'role' | 'version'>
       return { hash, role, version, bytes: document.body }
     })
-    // Default to 0, because earlier releases did not store the sequence number `set`.
-    return { documents: await Promise.all(read), ...fields, set: fields.set ?? 0 }
+    return { documents: await Promise.all(read), ...fields }
   }
 
   /**

@@ -6,7 +6,6 @@ import {
   headerBytesMax,
   offlineFileInvalid,
   offlineMagic,
-  offlineMagics,
   parseOfflineHeader,
   type OfflineRecord
 } from './offline-record.js'
@@ -33,7 +32,7 @@ export async function* readOfflineFile(path: string): AsyncGenerator<OfflineReco
 async function* readRecords(cursor: Cursor, path: string): AsyncGenerator<OfflineRecord> {
   const hash = createHash('sha256')
   const magic = await cursor.take(offlineMagic.byteLength)
-  if (magic === undefined || !offlineMagics.some(each => each.equals(magic))) {
+  if (magic?.equals(offlineMagic) !== true) {
     const isNewer = magic?.toString('latin1').startsWith('instar-offline ') === true
     throw offlineFileInvalid(
       path,

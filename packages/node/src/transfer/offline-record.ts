@@ -1,9 +1,8 @@
 import { bundlePathLengthMax, InstarError, manifestBytesMax, maybeParseJson } from '@instar/core'
 import * as z from 'zod'
 
-/** The first line of an offline file. It contains the number of the file format (§16). Files of format 1 have no announcements. */
+/** The first line of an offline file. It contains the number of the file format (§16). */
 export const offlineMagic = Buffer.from('instar-offline 2\n')
-export const offlineMagics: readonly Buffer[] = [offlineMagic, Buffer.from('instar-offline 1\n')]
 
 export const headerBytesMax = 256 * 1024
 /** The maximum size of a record body. The largest bodies are manifests. */

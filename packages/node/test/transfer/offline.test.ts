@@ -289,20 +289,6 @@ describe('announcements in an offline file', () => {
     expect(asked).toEqual([`${exported.documents} documents`, 'a file', '1 announcements', '3 documents'])
   })
 
-  it('are missing in files of format 1, which can still be read', async () => {
-    const bytes = await readFile(file)
-    const body = Buffer.concat([
-      Buffer.from('instar-offline 1\n'),
-      bytes.subarray(offlineMagic.byteLength, -endOf(bytes).bytes)
-    ])
-    const end = encodeOfflineRecord({ kind: 'end', records: endOf(bytes).records, sha256: sha256Hex(body) })
-    const path = join(await temporaryDirectory(), 'first.instar')
-    await writeFile(path, Buffer.concat([body, end]))
-    const other = await stoppedPeer(net.network)
-    expect(await importTo(other, path)).toMatchObject({ announcements: 0, bundles: [theBundle] })
-    expect(await knows(other)).toMatchObject({ descriptors: 3 })
-  })
-
   it('are limited: a file with more than 1000 is refused', async () => {
     const one: Part = [{ kind: 'announcement', ageMs: 0 }, new Uint8Array(3)]
     const index: OfflineHeader = {

@@ -39,19 +39,16 @@ export const commandPart = z.strictObject({
 })
 const elsewhere = z.strictObject({ protection: z.literal('elsewhere') })
 
-const publicFields = { role: z.enum(metadataRoles), keyId: digest, public: z.string().max(200) }
-const keyFileSchema = z.discriminatedUnion('format', [
-  /** The legacy, unencrypted format of key files. It is still read (§16) but no longer written. */
-  z.strictObject({ format: z.literal(1), ...publicFields, private: unencrypted }),
-  z.strictObject({
-    format: z.literal(2),
-    ...publicFields,
-    scheme: z.enum(schemes),
-    private: z.discriminatedUnion('protection', [sealedSchema, unencrypted, commandPart, elsewhere])
-  })
-])
+const keyFileSchema = z.strictObject({
+  format: z.literal(2),
+  role: z.enum(metadataRoles),
+  keyId: digest,
+  public: z.string().max(200),
+  scheme: z.enum(schemes),
+  private: z.discriminatedUnion('protection', [sealedSchema, unencrypted, commandPart, elsewhere])
+})
 
-type KeyFile = Extract<z.infer<typeof keyFileSchema>, { format: 2 }>
+type KeyFile = z.infer<typeof keyFileSchema>
 export type PrivatePart = KeyFile['private']
 
 export function encodeKeyFile(role: MetadataRole, key: PublicKey, part: PrivatePart): string {
@@ -87,7 +84,7 @@ export async function readKeyFile(file: string, unlock: Unlock): Promise<StoredK
 /** Parses the text of a key file. @throws InstarError BadInput if it is not a key file */
 export function parseKeyFile(text: string, file: string, unlock: Unlock): StoredKey {
   try {
-    const content = parseContent(text)
+    const content = keyFileSchema.parse(JSON.parse(text))
     const { role, private: part } = content
     const key = createPublicKeyOf(content.scheme, content.public)
     if (key.keyId !== content.keyId) throw new TypeError('its key id does not match its key')
@@ -98,11 +95,6 @@ export function parseKeyFile(text: string, file: string, unlock: Unlock): Stored
     // Drop the cause and its message, because the message of a parser can quote the private key.
     throw damaged(file)
   }
-}
-
-function parseContent(text: string): KeyFile {
-  const content = keyFileSchema.parse(JSON.parse(text))
-  return content.format === 2 ? content : { ...content, format: 2, scheme: 'ed25519' }
 }
 
 function damaged(file: string): InstarError {

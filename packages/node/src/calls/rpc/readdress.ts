@@ -1,6 +1,6 @@
 import { CallError, contractIdOf, findSameContract, type CalledClass, type VersionLog } from '@instar/core'
 
-/** The address of a queued call. Calls that an older release has stored lack the `contractId`. */
+/** The address of a queued call. The `contractId` is absent if the called class was unknown. */
 type Queued = CalledClass & { readonly contractId?: string }
 
 /**
