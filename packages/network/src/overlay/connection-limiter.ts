@@ -1,12 +1,11 @@
+import { messageOf, TokenBuckets } from '@instar/core'
 import type { Connection, ConnectionGater, MultiaddrConnection } from '@libp2p/interface'
 import { getNetConfig, isNetworkAddress } from '@libp2p/utils'
 import type { Multiaddr } from '@multiformats/multiaddr'
-import { messageOf } from '@instar/core'
 import { BanList, type BannedPeer } from './ban-list.js'
 import { excessConnections, Handshakes, type OpenConnection } from './excess-connections.js'
 import { connectionLimits } from './limits.js'
 import type { Refusals } from './refusals.js'
-import { TokenBuckets } from './token-bucket.js'
 
 export interface ConnectionLimiterInit {
   /** Whether all peers run on one machine. In that case, the per-host limits would treat them all as a single source. */

@@ -1,11 +1,10 @@
-import { ignore, invariant, messageOf, reject, type Verdict } from '@instar/core'
 import { TopicValidatorResult, type GossipSub } from '@chainsafe/libp2p-gossipsub'
+import { ignore, invariant, messageOf, reject, type Verdict, TokenBuckets } from '@instar/core'
 import type { Logger } from 'pino'
 import { ValidationQueue } from './validation-queue.js'
 import { forgetMessage } from './libp2p-node.js'
 import { gossipLimits } from './limits.js'
 import type { Refusals } from './refusals.js'
-import { TokenBuckets } from './token-bucket.js'
 
 export interface TopicInit {
   readonly topic: string

@@ -1,8 +1,7 @@
+import { messageOf, TokenBuckets } from '@instar/core'
 import type { Logger } from 'pino'
-import { messageOf } from '@instar/core'
 import type { KnownPeer } from '../store/store.js'
 import { peerOf, type AddressBook } from './address-book.js'
-import { TokenBuckets } from './token-bucket.js'
 
 const neighboursWanted = 8
 const dialsAtOnce = 4

@@ -1,7 +1,7 @@
-import type { Connection, Stream, StreamHandler } from '@libp2p/interface'
 import type { GossipSubComponents } from '@chainsafe/libp2p-gossipsub'
+import { TokenBuckets } from '@instar/core'
+import type { Connection, Stream, StreamHandler } from '@libp2p/interface'
 import { gossipLimits } from './limits.js'
-import { TokenBuckets } from './token-bucket.js'
 
 /** The size of the read buffer. It holds the sender's whole flow-control window, in case `limitWindow` fails to shrink that window. */
 const readBufferBytes = 5 * 1024 * 1024

@@ -1,4 +1,4 @@
-import { setNewest } from '@instar/core'
+import { TokenBucket, setNewest } from '@instar/core'
 import type { AuditEntry } from './audit-line.js'
 
 /** Refusals are rate-limited to a burst of 16 lines, then one line every 5 minutes. A constant attack adds only about 40 MB a year. */
@@ -16,14 +16,13 @@ const codesMax = 16
 export class Refusals {
   readonly #now: () => number
   readonly #shownAtMs = new Map<string, number>()
-  #tokens = burst
-  #filledAtMs: number
+  readonly #lines: TokenBucket
   #uncounted = 0
   readonly #codes = new Map<string, number>()
 
   constructor(now: () => number) {
     this.#now = now
-    this.#filledAtMs = now()
+    this.#lines = new TokenBucket(1000 / refillMs, burst, now())
   }
 
   /**
@@ -32,14 +31,12 @@ export class Refusals {
    */
   note(from: string, code: string, detail: string): readonly AuditEntry[] {
     const nowMs = this.#now()
-    this.#refill(nowMs)
     const key = `${from} ${code}`
     const shownAtMs = this.#shownAtMs.get(key)
-    if (this.#tokens < 1 || (shownAtMs !== undefined && Math.abs(nowMs - shownAtMs) < repeatMs)) {
+    if ((shownAtMs !== undefined && Math.abs(nowMs - shownAtMs) < repeatMs) || !this.#lines.take(1, nowMs)) {
       this.#count(code)
       return []
     }
-    this.#tokens--
     setNewest(this.#shownAtMs, key, nowMs, keysMax)
     return [...this.counted(), { event: 'refused', from, code, detail }]
   }
@@ -56,14 +53,5 @@ export class Refusals {
   #count(code: string): void {
     this.#uncounted++
     if (this.#codes.has(code) || this.#codes.size < codesMax) this.#codes.set(code, (this.#codes.get(code) ?? 0) + 1)
-  }
-
-  #refill(nowMs: number): void {
-    const passedMs = nowMs - this.#filledAtMs
-    // If the clock was set back, restart the rate limiter's refill interval. At most one token is lost.
-    if (passedMs < 0) this.#filledAtMs = nowMs
-    const more = Math.floor(Math.max(0, passedMs) / refillMs)
-    this.#tokens = Math.min(burst, this.#tokens + more)
-    this.#filledAtMs += more * refillMs
   }
 }

@@ -1,6 +1,6 @@
+import { TokenBuckets } from '@instar/core'
 import { syncLimits } from '../overlay/limits.js'
 import type { Refusals } from '../overlay/refusals.js'
-import { TokenBuckets } from '../overlay/token-bucket.js'
 
 export interface ServingInit {
   readonly limits?: Partial<typeof syncLimits>

@@ -1,9 +1,8 @@
-import { CallError, InstarError, messageOf } from '@instar/core'
+import { CallError, InstarError, messageOf, TokenBucket } from '@instar/core'
 import type { CallHeader } from '../call/call-header.js'
 import { FrameDecoder } from '../frame/decoder.js'
 import { frameKind, type Frame, type FrameKind, type ProtocolFault } from '../frame/frame.js'
 import type { Chunk, FrameTransport } from '../transport/frame-transport.js'
-import { createRate } from '../connection/rate.js'
 import type { CallHandler, Cancellation } from './call-handler.js'
 import type { CallerQuotas, CallerShare } from './caller-quotas.js'
 import { encodeGoodbye, parseGoodbye, type Goodbye } from './goodbye.js'
@@ -79,7 +78,7 @@ export class Channel {
   readonly #outgoing: OutgoingCalls
   readonly #share: CallerShare | undefined
   readonly #incoming: IncomingCalls
-  readonly #mayAcceptHello: () => boolean
+  readonly #hellos: TokenBucket
   readonly #decoder: FrameDecoder
   readonly #heartbeat: NodeJS.Timeout | undefined
 
@@ -109,7 +108,7 @@ export class Channel {
     this.#share = share
     this.#outgoing = new OutgoingCalls({ outbox, limits, now, onSettled })
     this.#incoming = new IncomingCalls({ outbox, limits, share, handler: init.onCall, isLocal, now, onSettled })
-    this.#mayAcceptHello = createRate({ perSecond: limits.hellosPerSecond, atOnce: limits.hellosAtOnce, now })
+    this.#hellos = new TokenBucket(limits.hellosPerSecond, limits.hellosAtOnce, now())
     this.#decoder = new FrameDecoder(limits.frameBytesMax, frame => this.#onFrame(frame))
     this.#heartbeat = this.#startHeartbeat()
     transport.listen({
@@ -192,7 +191,7 @@ export class Channel {
       case frameKind.pong:
         return
       case frameKind.hello:
-        if (this.#mayAcceptHello()) return this.#onHello(frame.payload)
+        if (this.#hellos.take(1, this.#now())) return this.#onHello(frame.payload)
         return this.#failProtocol({
           code: 'TooManyHellos',
           detail: `more than ${this.#limits.hellosPerSecond} a second`

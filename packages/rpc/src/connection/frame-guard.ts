@@ -1,7 +1,7 @@
+import { TokenBucket } from '@instar/core'
 import type { MessageStream, StreamMessageEvent } from '@libp2p/interface'
 import { readUint32 } from '../frame/frame.js'
 import { connectionLimits } from './limits.js'
-import { createRate } from './rate.js'
 
 /**
  * Ends a connection that sends abusive Yamux frames: frames longer than the window, or too many new streams or pings per second.
@@ -36,7 +36,7 @@ export function createFrameInspector(
   let filled = 0
   /** Bytes of the current frame's body that have not arrived yet. */
   let body = 0
-  const mayOpen = createRate({ perSecond: opensPerSecond, atOnce: opensAtOnce, now })
+  const allowance = new TokenBucket(opensPerSecond, opensAtOnce, now())
 
   function faultOf(): string | undefined {
     const length = readUint32(head, 8)
@@ -45,7 +45,8 @@ export function createFrameInspector(
       body = length
     }
     const opens = ((head[3] ?? 0) & flags.open) !== 0
-    if ((opens || head[1] === kinds.ping) && !mayOpen()) return `more than ${opensPerSecond} streams or pings a second`
+    if ((opens || head[1] === kinds.ping) && !allowance.take(1, now()))
+      return `more than ${opensPerSecond} streams or pings a second`
     return undefined
   }
 
