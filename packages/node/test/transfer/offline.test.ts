@@ -169,15 +169,6 @@ describe('a network exported to one file', () => {
 
 type Part = readonly [OfflineHeader, Uint8Array?]
 
-/** Finds the final record of a file, which holds the record count. */
-function endOf(file: Buffer): { readonly bytes: number; readonly records: number } {
-  const at = file.lastIndexOf('{"kind":"end"')
-  return {
-    bytes: file.byteLength - at + 8,
-    records: (JSON.parse(file.subarray(at).toString()) as { records: number }).records
-  }
-}
-
 /** Writes a file with these records and a valid last record. */
 async function crafted(...records: readonly Part[]): Promise<string> {
   const body = Buffer.concat([offlineMagic, ...records.map(([header, bytes]) => encodeOfflineRecord(header, bytes))])
