@@ -6,6 +6,7 @@ import type { z } from 'zod'
 import { metricsType } from '../metrics/metrics-server.js'
 import { answer, toErrorAnswer } from './error-answer.js'
 import { streamEvents, type EventStream } from './event-stream.js'
+import { toOpenApi } from './openapi.js'
 import type { PeerControl } from './peer-control.js'
 import type { Route } from './route.js'
 import { routes } from './routes/table.js'
@@ -42,7 +43,7 @@ export function createControlApp(init: ControlAppInit, { streams, untilEnded }: 
   app.addContentTypeParser('application/octet-stream', (_request, payload, done) => done(null, payload))
   for (const route of routes) register(app, route, init.control, untilEnded)
 
-  app.get('/openapi.json', async () => (await import('./openapi.js')).toOpenApi(routes, init.instar))
+  app.get('/openapi.json', () => toOpenApi(routes, init.instar))
   app.get('/metrics', async (_request, reply) => reply.type(metricsType).send(await init.control.metrics()))
   app.get('/v1/events', (_request, reply) => {
     if (streams.size >= readersMax)

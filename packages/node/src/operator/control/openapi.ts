@@ -1,5 +1,5 @@
 import { defined } from '@instar/core'
-import { createDocument, type ZodOpenApiContentObject, type ZodOpenApiOperationObject } from 'zod-openapi'
+import * as z from 'zod'
 import type { Route } from './route.js'
 import { components, type ComponentName } from '../schema/components.js'
 
@@ -13,34 +13,27 @@ export function toOpenApi(routes: readonly Route[], release: string): object {
   paths['/v1/events'] = { get: eventsOperation }
   paths['/metrics'] = { get: metricsOperation }
   paths['/openapi.json'] = { get: documentOperation }
-  return createDocument(
-    {
-      openapi: '3.1.0',
-      info: {
-        title: 'Instar control API',
-        version: release,
-        description:
-          'The API of a running peer on the unix socket `control.sock` in its data directory. Each request needs the header from the file `control.auth` there, which is new at each start.'
-      },
-      security: [{ operator: [] }],
-      paths,
-      components: { securitySchemes: { operator: { type: 'http', scheme: 'bearer' } }, schemas: components }
+  return {
+    openapi: '3.1.0',
+    info: {
+      title: 'Instar control API',
+      version: release,
+      description:
+        'The API of a running peer on the unix socket `control.sock` in its data directory. Each request needs the header from the file `control.auth` there, which is new at each start.'
     },
-    {
-      override: ({ jsonSchema }) => {
-        // Omit the long regular expression for timestamps, because `format` already describes them.
-        if (jsonSchema.format === 'date-time') delete jsonSchema.pattern
-      }
-    }
-  )
+    security: [{ operator: [] }],
+    paths,
+    components: { securitySchemes: { operator: { type: 'http', scheme: 'bearer' } }, schemas: schemasOf() }
+  }
 }
 
-function operationOf(route: Route): ZodOpenApiOperationObject {
+function operationOf(route: Route): object {
+  const parameters = [...parametersOf('path', route.params), ...parametersOf('query', route.query)]
   return {
     operationId: route.name,
     summary: route.summary,
-    requestParams: defined({ path: route.params, query: route.query }),
     ...defined({
+      parameters: parameters.length > 0 ? parameters : undefined,
       requestBody: route.body === undefined ? undefined : { required: true, content: contentOf(route.body) }
     }),
     responses: {
@@ -57,7 +50,7 @@ const eventsOperation = {
   responses: {
     200: {
       description: 'A stream that ends when the peer stops; the `data` of each event is one ControlEvent.',
-      content: { 'text/event-stream': { schema: components.ControlEvent } }
+      content: { 'text/event-stream': { schema: reference('ControlEvent') } }
     }
   }
 }
@@ -74,8 +67,39 @@ const documentOperation = {
   responses: { 200: { description: 'Done.', content: { 'application/json': { schema: { type: 'object' } } } } }
 }
 
-function contentOf(body: ComponentName | 'bytes'): ZodOpenApiContentObject {
+function contentOf(body: ComponentName | 'bytes'): object {
   return body === 'bytes'
     ? { 'application/octet-stream': { schema: { type: 'string', format: 'binary' } } }
-    : { 'application/json': { schema: components[body] } }
+    : { 'application/json': { schema: reference(body) } }
+}
+
+function reference(name: ComponentName): object {
+  return { $ref: `#/components/schemas/${name}` }
+}
+
+function parametersOf(place: 'path' | 'query', schema: z.ZodObject | undefined): object[] {
+  if (schema === undefined) return []
+  const { properties = {}, required = [] } = z.toJSONSchema(schema, { io: 'input' })
+  return Object.entries(properties).map(([name, property]) => ({
+    name,
+    in: place,
+    required: required.includes(name),
+    schema: property
+  }))
+}
+
+function schemasOf(): Record<string, object> {
+  const registry = z.registry<{ id: string }>()
+  for (const [id, schema] of Object.entries(components)) registry.add(schema, { id })
+  const { schemas } = z.toJSONSchema(registry, {
+    io: 'input',
+    uri: id => `#/components/schemas/${id}`,
+    override: ({ jsonSchema }) => {
+      // Omit the long regular expression for timestamps, because `format` already describes them.
+      if (jsonSchema.format === 'date-time') delete jsonSchema.pattern
+    }
+  })
+  return Object.fromEntries(
+    Object.entries(schemas).map(([id, { $schema: _schema, $id: _id, ...schema }]) => [id, schema])
+  )
 }
