@@ -1,91 +1,87 @@
+import { existsSync, globSync, readFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { defaultExclude, defineConfig } from 'vitest/config'
+import { BaseSequencer, type TestSpecification } from 'vitest/node'
 
-// INSTAR_LONG=1 makes property tests try more cases (see test/property-budget.ts), so their time limits grow by the same factor.
-const long = process.env['INSTAR_LONG'] === '1'
-const patience = long ? 20 : 1
-
-const env = {
-  // Let Node cache compiled code, because the processes of all tests load the same modules.
-  NODE_COMPILE_CACHE: join(import.meta.dirname, 'node_modules/.cache/compiled'),
-  // Let esbuild, which is written in Go, collect its garbage less often.
-  GOGC: '400'
-}
+const unit = 'packages/*/test/**/*.test.ts'
+const endToEnd = 'test/*/**/*.test.ts'
+// These tests depend on the timing of many peers, or measure processor time, so no other test runs beside them.
+const alone = ['test/docs/demo.test.ts', 'test/peers/many-*.test.ts']
 
 // A file's name says which job runs it. `--mode` names the job; without it, vitest runs the files of all jobs.
-const jobs: Record<string, string> = {
-  quick: '!(*.slow|*.long).test.ts',
-  slow: '*.slow.test.ts',
-  long: '*.long.test.ts'
+const jobs = { quick: '**/!(*.slow|*.long).test.ts', slow: '**/*.slow.test.ts', long: '**/*.long.test.ts' }
+
+/** Returns the files that a mode leaves out. The mode `properties` repeats the searches of the main job with the large budget. */
+function leftOutIn(mode: string): string[] {
+  if (mode in jobs) return Object.entries(jobs).flatMap(([job, files]) => (job === mode ? [] : files))
+  if (mode !== 'properties') return []
+  const cwd = import.meta.dirname
+  const searches = (file: string) => /from '(fast-check|.*property-budget.js)'/.test(codeOf(join(cwd, file)))
+  return [jobs.long, ...globSync([unit, endToEnd], { cwd }).filter(file => !searches(file))]
 }
-const otherJobs = (mode: string): string[] =>
-  Object.entries(jobs).flatMap(([job, name]) => (mode in jobs && job !== mode ? `**/${name}` : []))
 
-// Let Node load the built packages directly. Vitest would transform them first, which makes their code slower.
-const server = { deps: { external: [/packages\/[\w-]+\/dist\//] } }
-
-// No test mocks modules, so test files can share the loaded modules. Loading them again would take a second for each file.
-const isolate = false
-
-// Many tests create short-lived objects very fast. These options of V8 save about a tenth of their processor time.
-const execArgv = ['--single-threaded-gc', '--min-semi-space-size=32']
-
-// These tests use real processes and sockets. Each has a temporary folder and ports of its own.
-const realProcesses = {
-  setupFiles: ['test/set-up-file.ts'],
-  env,
-  server,
-  isolate,
-  testTimeout: 300_000 * patience,
-  hookTimeout: 300_000 * patience
+/** Reads a test file, and the modules that it imports from its own folder. */
+function codeOf(file: string): string {
+  const own = readFileSync(file, 'utf8')
+  const modules = [...own.matchAll(/from '\.\/(.+)\.js'$/gm)].map(([, name]) => join(dirname(file), `${name}.ts`))
+  return [own, ...modules.filter(existsSync).map(path => readFileSync(path, 'utf8'))].join('')
 }
-// The demo depends on the timing of six peers, so no other test runs beside it.
-const alone = ['test/docs/demo.test.ts']
 
-export default defineConfig(({ mode }) => ({
-  test: {
-    globalSetup: 'test/bundle-programs.ts',
-    projects: [
-      {
-        test: {
-          name: 'unit',
-          include: ['packages/*/test/**/*.test.ts', 'packages/*/src/**/*.test.ts'],
-          exclude: [...defaultExclude, ...otherJobs(mode)],
-          setupFiles: ['test/set-up-file.ts'],
-          env,
-          testTimeout: 60_000 * patience,
-          hookTimeout: 60_000 * patience,
-          maxWorkers: '100%',
-          isolate,
-          execArgv,
-          server,
-          sequence: { groupOrder: 1 }
-        }
-      },
-      {
-        // These tests mostly wait for their peers, so three files run at the same time (decision 38).
-        test: {
-          ...realProcesses,
-          name: 'e2e',
-          // Test networks create their keys and upgrades without starting a process for each command, except in the long job.
-          env: { ...env, INSTAR_SET_UP_IN_PROCESS: long ? '0' : '1' },
-          include: ['test/**/*.test.ts'],
-          exclude: [...alone, ...otherJobs(mode)],
-          maxWorkers: long ? 1 : Math.min(3, availableParallelism() + 1),
-          sequence: { groupOrder: 2 }
-        }
-      },
-      {
-        test: {
-          ...realProcesses,
-          name: 'alone',
-          include: alone,
-          exclude: otherJobs(mode),
-          fileParallelism: false,
-          sequence: { groupOrder: 3 }
-        }
-      }
-    ]
+/** Starts the files with the most code first. Vitest counts only the file itself, so it would start a short list of long cases last. */
+class MostCodeFirst extends BaseSequencer {
+  override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
+    const sized = files.map(file => ({ file, size: codeOf(file.moduleId).length }))
+    return sized.sort((a, b) => b.size - a.size).map(({ file }) => file)
   }
-}))
+}
+
+export default defineConfig(({ mode }) => {
+  const exclude = [...defaultExclude, ...leftOutIn(mode)]
+  // The large budget has 20 times as many cases (test/property-budget.ts), so the time limits grow by the same factor.
+  const isLarge = mode === 'properties' || mode === 'long'
+  const timeouts = (ms: number) => ({ testTimeout: isLarge ? 20 * ms : ms, hookTimeout: ms })
+  const shared = {
+    exclude,
+    setupFiles: ['test/set-up-file.ts'],
+    env: {
+      INSTAR_BUDGET: isLarge ? 'large' : 'normal',
+      // Let Node cache compiled code, because the processes of all tests load the same modules.
+      NODE_COMPILE_CACHE: join(import.meta.dirname, 'node_modules/.cache/compiled'),
+      // Let esbuild, which is written in Go, collect its garbage less often.
+      GOGC: '400'
+    },
+    // Let Node load the built packages directly. Vitest would transform them first, which makes their code slower.
+    server: { deps: { external: [/packages\/[\w-]+\/dist\//] } },
+    // No test mocks modules, so test files can share the loaded modules. Loading them again would take a second for each file.
+    isolate: false
+  }
+  const projects = [
+    {
+      ...timeouts(60_000),
+      name: 'unit',
+      include: [unit],
+      maxWorkers: '100%',
+      // Many tests create short-lived objects very fast. These options of V8 save about a tenth of their processor time.
+      execArgv: ['--single-threaded-gc', '--min-semi-space-size=32']
+    },
+    {
+      ...timeouts(300_000),
+      name: 'e2e',
+      include: [endToEnd],
+      exclude: [...exclude, ...alone],
+      // Test networks create their keys and upgrades without starting a process for each command.
+      env: { ...shared.env, INSTAR_SET_UP_IN_PROCESS: '1' },
+      // These tests mostly wait for their peers, and each has a folder and ports of its own, so three files run at the same time.
+      maxWorkers: Math.min(3, availableParallelism() + 1)
+    },
+    { ...timeouts(300_000), name: 'alone', include: alone, fileParallelism: false }
+  ]
+  return {
+    test: {
+      globalSetup: 'test/bundle-programs.ts',
+      sequence: { sequencer: MostCodeFirst },
+      projects: projects.map((project, i) => ({ test: { ...shared, ...project, sequence: { groupOrder: i + 1 } } }))
+    }
+  }
+})

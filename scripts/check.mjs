@@ -17,7 +17,7 @@ const checks = {
   format: ['oxfmt', '--check'],
   published: ['node', 'scripts/check-published.mjs'],
   pins: ['node', 'scripts/check-pins.mjs'],
-  'tests-collected': ['node', 'scripts/check-tests-collected.mjs']
+  'test-files': ['node', 'scripts/check-test-files.mjs']
 }
 
 const asked = process.argv.slice(2)

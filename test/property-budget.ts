@@ -1,17 +1,17 @@
 import { createHash } from 'node:crypto'
 import fc from 'fast-check'
-import { runsEverything } from './fixtures/selection.js'
 
-const longFactor = 20
+// vitest.config.ts sets this variable for `npm run test:properties` and `npm run test:long`.
+const isLarge = process.env['INSTAR_BUDGET'] === 'large'
 
-/** How many random cases a property test tries. The long CI job (`INSTAR_LONG=1`) tries 20 times as many as the main job. */
+/** How many random cases a property test tries. The large budget has 20 times as many. */
 export function propertyRuns(normal: number): number {
-  return runsEverything ? normal * longFactor : normal
+  return budget(normal, 20 * normal)
 }
 
-/** Returns how far a search goes, such as its number of moments or peers. The larger budget must not change what the test asserts. */
-export function budget<T>(normal: T, larger: T): T {
-  return runsEverything ? larger : normal
+/** Returns how far a search goes, such as its number of moments or peers. The large budget must not change what the test asserts. */
+export function budget<T>(normal: T, large: T): T {
+  return isLarge ? large : normal
 }
 
 /**
@@ -19,7 +19,7 @@ export function budget<T>(normal: T, larger: T): T {
  * a new one each time. `INSTAR_SEED` sets the seed (decision 46).
  */
 function propertySeed(): { seed?: number } {
-  const name = process.env['INSTAR_SEED'] ?? (runsEverything ? undefined : 'main')
+  const name = process.env['INSTAR_SEED'] ?? (isLarge ? undefined : 'main')
   return name === undefined ? {} : { seed: createHash('sha256').update(name).digest().readInt32BE(0) }
 }
 

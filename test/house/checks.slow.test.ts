@@ -148,27 +148,32 @@ describe('imports between packages', () => {
   })
 })
 
-describe('collected tests', () => {
-  const script = join(repository, 'scripts', 'check-tests-collected.mjs')
+describe('test files', () => {
+  const script = join(repository, 'scripts', 'check-test-files.mjs')
 
-  test('passes if a project collects every test file', async () => {
+  test('pass if their places and names say which job runs them', async () => {
     const folder = folderWith({
       'packages/a/test/b/c.test.ts': '',
-      'packages/a/src/d.test.ts': '',
-      'test/e.test.ts': ''
+      'packages/a/test/d.slow.test.ts': '',
+      'test/e/f.long.test.ts': ''
     })
     expect(await runScript([script, folder], folder)).toEqual({ code: 0, output: '3 test files, all collected\n' })
   })
 
-  test.each(['packages/a/tests/b.test.ts', 'packages/a/test/b.spec.ts', 'scripts/b.test.mjs'])(
-    'fails for %s, which no project collects',
-    async file => {
-      const folder = folderWith({ 'test/e.test.ts': '', [file]: '' })
-      const { code, output } = await runScript([script, folder], folder)
-      expect(output).toBe(`${file}: no vitest project collects this file (see vitest.config.ts)\n`)
-      expect(code).toBe(1)
-    }
-  )
+  test('fail for a wrong place, a wrong name or a switch', async () => {
+    const misplaced = ['packages/a/tests/b.test.ts', 'packages/a/src/b.test.ts', 'test/b.test.ts']
+    const misnamed = ['packages/a/test/b.spec.ts', 'scripts/b.test.mjs', 'test/a/b.lnog.test.ts']
+    const switches = ['runIf', 'skipIf', 'skip', 'only']
+    const folder = folderWith({
+      ...Object.fromEntries([...misplaced, ...misnamed].map(file => [file, ''])),
+      ...Object.fromEntries(switches.map(name => [`test/a/${name}.test.ts`, `test.${name}()`]))
+    })
+    const { code, output } = await runScript([script, folder], folder)
+    for (const file of misplaced) expect(output).toContain(`${file}: no job runs it`)
+    for (const file of misnamed) expect(output).toContain(`${file}: name it`)
+    for (const name of switches) expect(output).toContain(`${name}.test.ts:1: do not switch tests off`)
+    expect(code).toBe(1)
+  })
 })
 
 describe('pinned dependencies', () => {

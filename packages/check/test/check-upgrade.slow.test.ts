@@ -1,6 +1,5 @@
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
-import { runsEverything } from '../../../test/fixtures/selection.js'
 import { checkUpgrade, defineSpecification, describeReport } from '../src/index.js'
 import {
   callsOf,
@@ -379,10 +378,10 @@ describe('a reverse transform', () => {
     const loses = 'the tags'
     expect(await returning({ loses, transform: back })).toMatchObject({ passed: true })
     const entries: ReverseInit['transform'] = { entries: ({ key }, { oldState }) => oldState.put(key, true) }
-    if (runsEverything) expect(await returning({ loses, transform: entries })).toMatchObject({ passed: true })
+    expect(await returning({ loses, transform: entries })).toMatchObject({ passed: true })
   })
 
-  it.runIf(runsEverything)('may change the answers that it declares as changed', { timeout: 60_000 }, async () => {
+  it('may change the answers that it declares as changed', { timeout: 60_000 }, async () => {
     expect(await returning({ ...forgetful, changes: ['has'] })).toMatchObject({ passed: true })
   })
 
@@ -412,13 +411,9 @@ describe('a reverse transform', () => {
     ],
     ['fails', 'transform', { loses: 'nothing', transform: () => Promise.reject(new Error('no way')) }, /no way/]
   ]
-  it.each(runsEverything ? faulty : faulty.slice(0, 1))(
-    'is reported if it %s (%s)',
-    { timeout: 60_000 },
-    async (_, kind, reverse, says) => {
-      const { failure } = await returning(reverse)
-      expect(failure).toMatchObject({ kind })
-      expect(failure?.text).toMatch(says)
-    }
-  )
+  it.each(faulty)('is reported if it %s (%s)', { timeout: 60_000 }, async (_, kind, reverse, says) => {
+    const { failure } = await returning(reverse)
+    expect(failure).toMatchObject({ kind })
+    expect(failure?.text).toMatch(says)
+  })
 })

@@ -13,7 +13,6 @@ import {
   type TrustState
 } from '@instar/signer'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
-import { runsEverything } from '../../../test/fixtures/selection.js'
 import { startFakePeer, type FakePeer } from './fake-peer.js'
 import { instarHere } from './in-process.js'
 import { objectsOf } from './instar.js'
@@ -151,7 +150,7 @@ describe('instar admit', () => {
     expect([code, objectsOf(out).map(each => each['peer'])]).toEqual([0, [someone, someone, another]])
   })
 
-  it.runIf(runsEverything).each([
+  it.each([
     ['a class that the network does not have', ['admit', someone, '--class', 'count'], 'has no class count'],
     ['an unknown peer', ['admit', 'nobody'], 'matches no known peer'],
     ['more than 90 days', ['admit', someone, '--expires', '91d'], 'from one second to 90 days'],

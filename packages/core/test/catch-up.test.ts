@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest'
-import { runsEverything } from '../../../test/fixtures/selection.js'
 import { routesOf, type ClassUpgrade, type Effect } from '../src/index.js'
 import { classUpgrade, repair, twinUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
+import { budget } from '../../../test/property-budget.js'
 
 type Shape = (version: number) => Partial<ClassUpgrade>
 
@@ -289,7 +289,7 @@ describe('a peer that returns after the others have upgraded', () => {
 
   it('completes a switch through several versions after a crash at any moment', () => {
     let moments = 0
-    for (let dies = 0; dies < 400; dies += runsEverything ? 1 : 7) {
+    for (let dies = 0; dies < 400; dies += budget(7, 1)) {
       const { simulation, away } = late(4)
       let count = 0
       away.killAt = () => {
@@ -304,7 +304,7 @@ describe('a peer that returns after the others have upgraded', () => {
       expect(away.disk.meta?.current).toBe(4)
       if (count <= dies) break
     }
-    expect(moments).toBeGreaterThan(runsEverything ? 40 : 5)
+    expect(moments).toBeGreaterThan(budget(5, 40))
   })
 
   it.each(['nothing else has happened', 'the peer has restarted on trial', 'a caller had got the twin unloaded'])(

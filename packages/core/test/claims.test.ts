@@ -1,7 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { runsEverything } from '../../../test/fixtures/selection.js'
-import { propertyRuns } from '../../../test/property-budget.js'
+import { propertyRuns, budget } from '../../../test/property-budget.js'
 import {
   comparePhases,
   gatesOf,
@@ -208,7 +207,7 @@ describe('dishonest peers with a certificate', () => {
     return gate.open ? undefined : gate
   }
 
-  it.each([10, 40, 100, 400, ...(runsEverything ? [1000] : [])])(
+  it.each([10, 40, 100, budget(400, 1000)])(
     'in a network of %i stop an upgrade only if one peer in twenty reports a failure, and are listed by name',
     n => {
       const peer = among(n - 1)

@@ -3,11 +3,11 @@
 // stopped upgrade.
 
 import { describe, expect, it } from 'vitest'
-import { runsEverything } from '../../../test/fixtures/selection.js'
 import type { ClassUpgrade, Descriptor, HostPlan } from '../src/index.js'
 import { classUpgrade, repair, twinUpgrade, versions } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
+import { budget } from '../../../test/property-budget.js'
 
 const rebootMs = 30
 
@@ -218,7 +218,7 @@ function go(
  * The main CI job tests only every seventh crash point. Crash points alternate between before and after an effect, so an odd step covers
  * both kinds.
  */
-const stride = runsEverything ? 1 : 7
+const stride = budget(7, 1)
 
 describe('a process that crashes at any moment', () => {
   it.each(Object.entries(journeys))('of %s reaches the same final state', (_, journey) => {
@@ -238,7 +238,7 @@ describe.each([
   it.each(Object.entries(journeys))('of %s does not change the final state, with or without a crash', (_, journey) => {
     for (const dies of [false, true]) {
       let moment = dies ? 3 : 0
-      while (go(journey, moment, { dies, jumpMs }).met) moment += runsEverything ? 1 : 23
+      while (go(journey, moment, { dies, jumpMs }).met) moment += budget(23, 1)
       expect(moment).toBeGreaterThan(40)
     }
   })

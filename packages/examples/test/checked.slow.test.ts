@@ -1,7 +1,7 @@
 import type { SimulationDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
 import { checkUpgrade, describeReport, type CheckUpgradeInit } from '@instar/check'
 import { describe, expect, it } from 'vitest'
-import { propertyRuns } from '../../../test/property-budget.js'
+import { propertyRuns, budget } from '../../../test/property-budget.js'
 import fileAccessSpecification from '../src/file-access/v2.specification.js'
 import {
   colorSetV2,
@@ -29,7 +29,6 @@ import countingSpecification from '../src/int-set/v3.specification.js'
 import keyValueV2Specification from '../src/key-value/v2.specification.js'
 import keyValueV3Specification from '../src/key-value/v3.specification.js'
 import keyValueV4Specification from '../src/key-value/v4.specification.js'
-import { runsEverything } from '../../../test/fixtures/selection.js'
 
 type Checked = Pick<CheckUpgradeInit, 'versions' | 'specifications'>
 
@@ -66,7 +65,7 @@ const examples: Readonly<Record<string, Checked>> = {
 }
 
 /** The main CI job uses a fixed seed, so that its result depends only on the commit (decision 46). */
-const seed = runsEverything ? {} : { seed: 1 }
+const seed = budget<{ seed?: number }>({ seed: 1 }, {})
 
 describe('upgrade check finds no mistake in', () => {
   it.each(Object.keys(examples))('%s', { timeout: 120_000 }, async name => {

@@ -2,8 +2,9 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { expect, test } from 'vitest'
 import { cpuTimeMs } from '../../src/processes/usage.js'
+import { needs } from '../../../../test/fixtures/needs.js'
 
-test.runIf(process.platform === 'linux')('includes the processor time of child processes', async () => {
+test('includes the processor time of child processes', needs('Linux'), async () => {
   const burn = 'const until = process.cpuUsage().user + 100_000; while (process.cpuUsage().user < until);'
   const say = 'console.log(1); setInterval(() => undefined, 1000)'
   const start = `require('node:child_process').spawn(process.execPath, ['-e', ${JSON.stringify(burn + say)}], { stdio: 'inherit' }); setInterval(() => undefined, 1000)`

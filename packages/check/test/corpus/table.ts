@@ -1,8 +1,8 @@
 import { checkUpgrade, describeReport } from '@instar/check'
 import { readdir } from 'node:fs/promises'
 import { describe, expect, it } from 'vitest'
-import { runsEverything } from '../../../../test/fixtures/selection.js'
 import type { Checked, Mistake } from './mistake.js'
+import { budget } from '../../../../test/property-budget.js'
 
 const folder = new URL('mistakes/', import.meta.url)
 const files = (await readdir(folder)).filter(each => each.endsWith('.ts')).sort()
@@ -15,12 +15,13 @@ async function load(file: string): Promise<Mistake> {
 
 const slowKinds = new Set<Mistake['needs']>(['a long history', 'a large state', 'another clock'])
 
-/** The main CI job checks only one mistake of each kind. It also skips the kinds that take longest to find. */
-const selected = runsEverything
-  ? mistakes
-  : mistakes.filter(
-      mistake => !slowKinds.has(mistake.needs) && mistake === mistakes.find(each => kindOf(each) === kindOf(mistake))
-    )
+/** The normal budget checks only one mistake of each kind. It also skips the kinds that take longest to find. */
+const selected = budget(
+  mistakes.filter(
+    mistake => !slowKinds.has(mistake.needs) && mistake === mistakes.find(each => kindOf(each) === kindOf(mistake))
+  ),
+  mistakes
+)
 
 function kindOf({ found, needs }: Mistake): string {
   return needs ?? [found.kind].flat().join(' or ')

@@ -7,9 +7,10 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { describeProcessExit } from '../../src/protocol/process-exit.js'
 import { CommandRecord } from '../../src/process/command-record.js'
 import { Launcher, type Command } from '../../src/process/launcher.js'
-import { findProcess, hasProcessTable, readProc } from '../../src/process/process-table.js'
+import { findProcess, readProc } from '../../src/process/process-table.js'
+import { needs } from '../../../../test/fixtures/needs.js'
 
-describe.runIf(hasProcessTable)('the launcher', () => {
+describe('the launcher', needs('Linux'), () => {
   const logged = new EventEmitter()
   const log = pino({ base: null }, { write: line => void logged.emit('line', JSON.parse(line)) })
   let folder: string

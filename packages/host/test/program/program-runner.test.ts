@@ -6,10 +6,10 @@ import { join } from 'node:path'
 import type { HostPlan, ProgramPlan } from '@instar/core'
 import { pino } from 'pino'
 import { beforeEach, expect, it, onTestFinished, vi } from 'vitest'
-import { whyNotIsolated } from '../../src/program/isolation.js'
 import { Launcher } from '../../src/process/launcher.js'
 import type { ProgramLease } from '../../src/program/program-gate.js'
 import { ProgramRunner, type Requester } from '../../src/program/program-runner.js'
+import { needs } from '../../../../test/fixtures/needs.js'
 
 const server = `require('node:http').createServer((_, response) =>
   response.end(JSON.stringify({ pid: process.pid, argv: process.argv.slice(1), env: process.env }))
@@ -102,7 +102,7 @@ it('ends the host of a program that dies, and aborts a request that is never rel
   expect(onCut).toHaveBeenCalledOnce()
 })
 
-it.runIf(process.platform === 'linux')('resumes a program if the host that suspended it ends', async () => {
+it('resumes a program if the host that suspended it ends', needs('Linux'), async () => {
   const { pid } = await started(hostWith())
   const ended = new AbortController()
   await runner.perform({ action: 'suspend' }, { ...hostWith(), signal: ended.signal })
@@ -171,8 +171,9 @@ it('refuses a version outside the plan, and a directory outside the state', asyn
   await expect(runner.perform({ ...start, space: '..' }, hostWith())).rejects.toThrow('not a valid directory name')
 })
 
-it.runIf(whyNotIsolated() === undefined)(
+it(
   'rehearses on a copy at the real path and port, and reaches neither the real files nor the network',
+  needs('bubblewrap'),
   async () => {
     const { port } = await started(hostWith())
     await mkdir(join(folder, 'copy/files/old'), { recursive: true })
@@ -196,20 +197,17 @@ it.runIf(whyNotIsolated() === undefined)(
   }
 )
 
-it.runIf(whyNotIsolated() === undefined)(
-  'keeps a rehearsed migration from the Unix sockets of other services',
-  async () => {
-    const path = join(homedir(), `.instar-test-${process.pid}.sock`)
-    const database = createServer(socket => socket.end()).listen(path)
-    onTestFinished(() => void database.close())
-    await once(database, 'listening')
-    const host = hostWith({ migrate: ['{node}', '-e', `require('node:net').connect('${path}').resume()`] })
-    const migrate = async (at: ProgramRunner) => {
-      await at.perform({ action: 'occupy', space: 'old' }, host)
-      await at.perform({ action: 'migrate', version: 1, from: 'old', to: 'new' }, host)
-    }
-    await migrate(runner)
-    await mkdir(join(folder, 'copy/files/old'), { recursive: true })
-    await expect(migrate(runner.forRehearsal(join(folder, 'copy')))).rejects.toThrow(/connect E/)
+it('keeps a rehearsed migration from the Unix sockets of other services', needs('bubblewrap'), async () => {
+  const path = join(homedir(), `.instar-test-${process.pid}.sock`)
+  const database = createServer(socket => socket.end()).listen(path)
+  onTestFinished(() => void database.close())
+  await once(database, 'listening')
+  const host = hostWith({ migrate: ['{node}', '-e', `require('node:net').connect('${path}').resume()`] })
+  const migrate = async (at: ProgramRunner) => {
+    await at.perform({ action: 'occupy', space: 'old' }, host)
+    await at.perform({ action: 'migrate', version: 1, from: 'old', to: 'new' }, host)
   }
-)
+  await migrate(runner)
+  await mkdir(join(folder, 'copy/files/old'), { recursive: true })
+  await expect(migrate(runner.forRehearsal(join(folder, 'copy')))).rejects.toThrow(/connect E/)
+})

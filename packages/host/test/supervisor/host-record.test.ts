@@ -1,12 +1,12 @@
 import { spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync } from 'node:fs'
 import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pino } from 'pino'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { HostRecord, endOrphans } from '../../src/supervisor/host-record.js'
+import { needs } from '../../../../test/fixtures/needs.js'
 
 const log = pino({ enabled: false })
 let directory: string
@@ -26,7 +26,7 @@ afterEach(async () => {
 
 const isSleep = (commandLine: readonly string[]): boolean => commandLine[0] === 'sleep'
 
-describe.runIf(existsSync('/proc/self/stat'))('a host process that outlives its peer', () => {
+describe('a host process that outlives its peer', needs('Linux'), () => {
   it('is killed at the next start, even if it is suspended', async () => {
     child.kill('SIGSTOP')
     const exited = once(child, 'exit')

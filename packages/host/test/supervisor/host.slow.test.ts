@@ -9,11 +9,11 @@ import { Caller, type Channel } from '@instar/rpc'
 import { encodeValue, openSession } from '@instar/simulator-runtime/codec'
 import { pino } from 'pino'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
-import { runsEverything } from '../../../../test/fixtures/selection.js'
 import { hostModules } from '../host-modules.js'
 import { HostManager } from '../../src/supervisor/host-manager.js'
 import type { HostExit, HostManagerInit } from '../../src/supervisor/host-manager-init.js'
 import { rehearse } from '../../src/rehearsal/rehearsal.js'
+import { budget } from '../../../../test/property-budget.js'
 
 const network = 'ab'.repeat(32)
 
@@ -253,9 +253,10 @@ describe('switching hosts', () => {
     expect(await state()).toEqual([7, 1])
   })
 
-  const stagesBeforeMeta: readonly SwitchStage[] = runsEverything
-    ? ['spawned', 'loaded', 'holding', 'drained', 'closed', 'opened', 'transforming']
-    : ['loaded', 'closed', 'transforming']
+  const stagesBeforeMeta: readonly SwitchStage[] = budget(
+    ['loaded', 'closed', 'transforming'],
+    ['spawned', 'loaded', 'holding', 'drained', 'closed', 'opened', 'transforming']
+  )
   it('gives a reverse transform as much time as a transform', async () => {
     manager = managerOf({ openMs: 200 })
     const patient = { ...limits, transformMs: 30_000 }

@@ -8,11 +8,12 @@ import { Level } from 'level'
 import { describe, expect, it } from 'vitest'
 import { confinement } from '../../src/supervisor/confinement.js'
 import { memoryReport, ownMemory } from '../../src/watchdog/own-memory.js'
+import { needs } from '../../../../test/fixtures/needs.js'
 
 const megabyte = 1024 * 1024
 const stateBytes = 32 * megabyte
 
-describe.runIf(process.platform === 'linux')('the memory of a process', () => {
+describe('the memory of a process', needs('Linux'), () => {
   it('does not include the tables of a state that it has read', async () => {
     const directory = await mkdtemp(join(tmpdir(), 'instar-memory-'))
     const db = new Level<string, Buffer>(directory, { valueEncoding: 'buffer' })

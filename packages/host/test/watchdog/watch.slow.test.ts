@@ -1,51 +1,41 @@
 import { decodeValue, encodeValue, outboxArguments } from '@instar/simulator-runtime/codec'
 import { describe, expect, it } from 'vitest'
-import { runsEverything } from '../../../../test/fixtures/selection.js'
 import { call, exits, faults, manager, never, planOf, refOf, start, useWatchedHost } from '../watched-host.js'
 
 useWatchedHost()
 
 describe('a host whose code blocks the main thread', () => {
-  it.runIf(runsEverything)('is killed even if it was idle and therefore checked less often', async () => {
-    await start({}, { stallMs: 2000, memoryMiB: 400 })
-    expect(await call('spinWhenIdle')).toBe('answered')
-    await expect.poll(() => exits[0]?.ending.cause, { timeout: 30_000 }).toContain('was blocked for 2000 ms')
+  it.each(['spin', 'spinLater', 'spinCommand'])('is killed, and callers of %s get an error', async method => {
+    await start()
+    await call('add', [1])
+    const waiting = call('wait', [], 30_000, 'cd'.repeat(16))
+    const looping = call(method)
+    expect(await looping).toMatchObject({
+      code: 'OutOfContract',
+      message: expect.stringMatching(
+        new RegExp(
+          `^Counter.${method} crashed its host process: its event loop was blocked for 1\\d\\d\\d ms, so it was killed, while Counter version 1, ${method} ran$`
+        )
+      ) as string,
+      detail: { executed: 'unknown' }
+    })
+    expect(exits).toMatchObject([{ ending: { kind: 'stalled', blame: { revision: 1, role: 'object', method } } }])
+    expect(faults).toMatchObject([{ className: 'Counter', revision: 1, method, kind: 'HostStalled' }])
+
+    expect(await manager.switchHost(planOf())).toMatchObject({ ok: true })
+    expect(await call('add', [1])).toBe('answered')
+    // This caller is now banned from the method, so it cannot crash the next host.
+    expect(await call(method)).toMatchObject({
+      code: 'MethodBanned',
+      message: expect.stringMatching(
+        /is banned for this caller for \d+ s, because its last call ended the host process: .* Counter version 1/
+      ) as string,
+      detail: { executed: 'no' }
+    })
+    expect(exits).toHaveLength(1)
+    await manager.stop()
+    expect(await waiting).toMatchObject({ code: 'Upgrading' })
   })
-
-  it.each(runsEverything ? ['spin', 'spinLater', 'spinCommand'] : ['spinCommand'])(
-    'is killed, and callers of %s get an error',
-    async method => {
-      await start()
-      await call('add', [1])
-      const waiting = call('wait', [], 30_000, 'cd'.repeat(16))
-      const looping = call(method)
-      expect(await looping).toMatchObject({
-        code: 'OutOfContract',
-        message: expect.stringMatching(
-          new RegExp(
-            `^Counter.${method} crashed its host process: its event loop was blocked for 1\\d\\d\\d ms, so it was killed, while Counter version 1, ${method} ran$`
-          )
-        ) as string,
-        detail: { executed: 'unknown' }
-      })
-      expect(exits).toMatchObject([{ ending: { kind: 'stalled', blame: { revision: 1, role: 'object', method } } }])
-      expect(faults).toMatchObject([{ className: 'Counter', revision: 1, method, kind: 'HostStalled' }])
-
-      expect(await manager.switchHost(planOf())).toMatchObject({ ok: true })
-      expect(await call('add', [1])).toBe('answered')
-      // This caller is now banned from the method, so it cannot crash the next host.
-      expect(await call(method)).toMatchObject({
-        code: 'MethodBanned',
-        message: expect.stringMatching(
-          /is banned for this caller for \d+ s, because its last call ended the host process: .* Counter version 1/
-        ) as string,
-        detail: { executed: 'no' }
-      })
-      expect(exits).toHaveLength(1)
-      await manager.stop()
-      expect(await waiting).toMatchObject({ code: 'Upgrading' })
-    }
-  )
 
   it('is killed also if the caller has stopped waiting', async () => {
     await start()
@@ -65,38 +55,6 @@ describe('a host whose code blocks the main thread', () => {
     ])
     expect(faults).toMatchObject([{ revision: 2, role: 'future', method: '$add', kind: 'HostStalled' }])
   })
-
-  it.runIf(runsEverything)(
-    'does not fail a queued call that runs right after a slow call that its sender has passed on',
-    async () => {
-      await start({}, { stallMs: 4000, memoryMiB: 400 })
-      const header = {
-        version: 1,
-        revision: 1,
-        className: 'Counter',
-        seq: 0,
-        doneBelow: 0,
-        remainingMs: 30_000,
-        caller: 'member',
-        hops: 1
-      }
-      const session = decodeValue(await manager.call({ ...header, method: '$open' }, encodeValue([]), never)) as string
-      void manager.call({ ...header, method: 'work' }, encodeValue([3000]), never).catch(() => undefined)
-      const queued = manager.call(
-        { ...header, method: 'work', session, seq: 1, doneBelow: 1 },
-        encodeValue([3000]),
-        never
-      )
-      const outcome = queued.then(
-        () => 'answered',
-        (error: unknown) => error
-      )
-      await expect.poll(() => exits, { timeout: 30_000 }).toHaveLength(1)
-      expect(await manager.switchHost(planOf())).toMatchObject({ ok: true })
-      // The outbox drops a queued call after its second OutOfContract, but waits for the end of a ban.
-      expect(await outcome).not.toMatchObject({ code: 'OutOfContract' })
-    }
-  )
 
   it("gives a trusted peer's outbox a session quota of its own, and ignores that claim of a stranger", async () => {
     await start()

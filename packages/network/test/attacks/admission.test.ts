@@ -8,7 +8,6 @@ import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import type { Announcement } from '@instar/core'
 import { parseCertificate } from '@instar/signer'
 import { afterEach, expect, test } from 'vitest'
-import { runsEverything } from '../../../../test/fixtures/selection.js'
 import { sealAnnouncement } from '../../src/overlay/announcement-envelope.js'
 import { announcementTopicName } from '../../src/overlay/topics.js'
 import { follow, startAttacker } from '../attackers.js'
@@ -275,22 +274,19 @@ test("a stranger's gossip about other peers is ignored, but the same message cou
   await until(() => victim.statements.has(member), 'the victim accepts the copy')
 })
 
-test.runIf(runsEverything)(
-  'a flood of peers that are not admitted displaces the oldest of them, and no admitted peer',
-  async () => {
-    const network = await makeNetwork()
-    const victim = await judging(network, network.documents)
-    const friend = await generateKeyPair('Ed25519')
-    const id = peerIdFromPrivateKey(friend).toString()
-    await submit(victim, await statementOf(network.network, friend, await network.admit(id)))
-    for (let i = 0; i < 1010; i++) {
-      const stranger = await generateKeyPair('Ed25519')
-      await submit(victim, await statementOf(network.network, stranger))
-    }
-    expect(victim.announcements.heard()).toHaveLength(1001)
-    expect(victim.announcements.heardOf(id)).toBeDefined()
+test('a flood of peers that are not admitted displaces the oldest of them, and no admitted peer', async () => {
+  const network = await makeNetwork()
+  const victim = await judging(network, network.documents)
+  const friend = await generateKeyPair('Ed25519')
+  const id = peerIdFromPrivateKey(friend).toString()
+  await submit(victim, await statementOf(network.network, friend, await network.admit(id)))
+  for (let i = 0; i < 1010; i++) {
+    const stranger = await generateKeyPair('Ed25519')
+    await submit(victim, await statementOf(network.network, stranger))
   }
-)
+  expect(victim.announcements.heard()).toHaveLength(1001)
+  expect(victim.announcements.heardOf(id)).toBeDefined()
+})
 
 test('a peer uses the valid certificate that expires last, and never one that is not valid yet', async () => {
   const network = await makeNetwork()

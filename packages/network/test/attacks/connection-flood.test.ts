@@ -8,6 +8,7 @@ import { afterEach, expect, test, vi } from 'vitest'
 import { refusalsOf } from '../attackers.js'
 import { makeNetwork } from '../authors.js'
 import { contentAt, startPeer, stopPeers, until, type TestPeer } from '../peers.js'
+import { needs } from '../../../../test/fixtures/needs.js'
 
 const stops: (() => unknown)[] = []
 afterEach(async () => {
@@ -70,7 +71,7 @@ test('a connection flood by one peer leaves that peer a few connections, and aff
   await expectUnharmed(victim, friend, next)
 })
 
-test.runIf(process.platform === 'linux')('sockets without a handshake do not keep out other hosts', async () => {
+test('sockets without a handshake do not keep out other hosts', needs('Linux'), async () => {
   const { network, documents } = await makeNetwork()
   const victim = await startPeer({ network, documents, sameHost: false })
   const port = Number(/tcp\/(\d+)/.exec(victim.address)?.[1])

@@ -5,6 +5,7 @@ import { defined } from '@instar/core'
 import { toDiskError, toPathError } from '@instar/disk'
 import { openDataDirectory } from '@instar/network/store'
 import { afterEach, beforeEach, expect, test } from 'vitest'
+import { needs } from '../../../../test/fixtures/needs.js'
 
 let root: string
 beforeEach(async () => {
@@ -15,10 +16,7 @@ afterEach(() => rm(root, { recursive: true, force: true }))
 const failed = (code: string, syscall: string, path?: string) =>
   Object.assign(new Error(`${code}: it failed, ${syscall}`), { code, syscall, ...defined({ path }) })
 
-const isRoot = process.getuid?.() === 0
-if (!isRoot) console.warn('Tests of files of another user are left out: they change owners, which takes root.')
-
-test.runIf(isRoot)('names the owner of a path that this user may not use, or of the directory above it', async () => {
+test('names the owner of a path that this user may not use, or of the directory above it', needs('root'), async () => {
   await mkdir(join(root, 'peer'))
   await chown(join(root, 'peer'), 65534, 65534)
   const error = toPathError(root, failed('EACCES', 'open', join(root, 'peer', 'control.auth')))
@@ -59,7 +57,7 @@ test('names a file that exists where the data directory should be', async () => 
     })
 })
 
-test.runIf(isRoot)('refuses to run as root in the data directory of another user', async () => {
+test('refuses to run as root in the data directory of another user', needs('root'), async () => {
   const made = await openDataDirectory(root)
   await made.close()
   await chown(made.paths.identityKey, 65534, 65534)

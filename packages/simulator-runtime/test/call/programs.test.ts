@@ -20,6 +20,7 @@ import {
   type DirectoryContext
 } from '../../src/index.js'
 import { createTestObject, type TestObjectInit } from '../../src/testing/index.js'
+import { needs } from '../../../../test/fixtures/needs.js'
 
 let directory: string
 beforeEach(async () => {
@@ -137,20 +138,16 @@ describe('adopting a folder', () => {
     await expect(adopt()).rejects.toThrow(/settings contains the folder's path.*leave out --copy/)
   })
 
-  it.runIf(process.platform === 'linux')(
-    'uses a folder in place, unless a process or another peer uses it',
-    async () => {
-      const inPlace = (state: string) =>
-        adoptDirectory(existing(), join(directory, state), { version: 1, copies: false })
-      const file = await openFile(existing('data'))
-      await expect(inPlace('state-1').finally(() => file.close())).rejects.toThrow('stop the service first')
-      await inPlace('state-1')
-      await inPlace('state-1')
-      await expect(inPlace('other')).rejects.toThrow('state-1 uses it')
-      await writeFile(existing('data'), 'changed')
-      expect(await (await open({ versions })).at(1, contract).read()).toBe('changed')
-    }
-  )
+  it('uses a folder in place, unless a process or another peer uses it', needs('Linux'), async () => {
+    const inPlace = (state: string) => adoptDirectory(existing(), join(directory, state), { version: 1, copies: false })
+    const file = await openFile(existing('data'))
+    await expect(inPlace('state-1').finally(() => file.close())).rejects.toThrow('stop the service first')
+    await inPlace('state-1')
+    await inPlace('state-1')
+    await expect(inPlace('other')).rejects.toThrow('state-1 uses it')
+    await writeFile(existing('data'), 'changed')
+    expect(await (await open({ versions })).at(1, contract).read()).toBe('changed')
+  })
 
   it('refuses a missing folder, a file, a folder that contains the peer, and a link that points outside the folder', async () => {
     await expect(adopt(1, existing('missing'))).rejects.toThrow('does not exist')

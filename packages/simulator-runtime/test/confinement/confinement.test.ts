@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { needs } from '../../../../test/fixtures/needs.js'
 
 const runner = fileURLToPath(new URL('./run.mjs', import.meta.url))
 /** Use a high file descriptor, because Node already hides low descriptors from child processes. */
@@ -47,7 +48,7 @@ async function attack(mode: 'confined' | 'free'): Promise<Outcome> {
   return JSON.parse(stdout) as Outcome
 }
 
-describe.runIf(process.platform === 'linux')('confined code', { timeout: 60_000 }, () => {
+describe('confined code', { ...needs('Linux'), timeout: 60_000 }, () => {
   it('cannot reach anything outside its own folder', async () => {
     const { done, attempts } = await attack('confined')
     expect(done).toEqual([])

@@ -4,8 +4,9 @@ import { join } from 'node:path'
 import { Level } from 'level'
 import { expect, it } from 'vitest'
 import { hideDescriptors } from '../../src/confinement/descriptors.js'
+import { needs } from '../../../../test/fixtures/needs.js'
 
-it.runIf(process.platform === 'linux')('hides files that LevelDB has opened after an earlier call', async () => {
+it('hides files that LevelDB has opened after an earlier call', needs('Linux'), async () => {
   const before = hideDescriptors(0)
   const folder = await mkdtemp(join(tmpdir(), 'instar-descriptors-'))
   const database = new Level(folder)

@@ -1,4 +1,4 @@
-import { execFileSync, spawn, spawnSync } from 'node:child_process'
+import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import fs, { existsSync, mkdirSync, mkdtempSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { syncBuiltinESMExports } from 'node:module'
@@ -7,9 +7,9 @@ import { join } from 'node:path'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { findDirectory, makeDirectory } from '../../src/directory/directories.js'
 import { dataFolderOf, occupy, prepareSnapshot, removeDirectory, takeSnapshot } from '../../src/host.js'
+import { needs } from '../../../../test/fixtures/needs.js'
 
 const { signal } = new AbortController()
-const hasPython = spawnSync('python3', ['-c', 'import mmap']).status === 0
 const shell = (cwd: string, script: string) => execFileSync('sh', ['-ec', script], { cwd, encoding: 'latin1' })
 const listing = (folder: string) =>
   shell(folder, `(find . -mindepth 1 -printf '%p %y %m %U %l\\n'; find . -type f -exec cksum {} +) | sort`)
@@ -46,8 +46,9 @@ async function crashAt(step: number, work: () => Promise<void>): Promise<boolean
 }
 
 // /dev/shm is another file system than the state's, and does not update times after a write through mmap.
-describe.runIf(process.platform === 'linux').each([tmpdir(), '/dev/shm'].filter(each => existsSync(each)))(
+describe.each([tmpdir(), '/dev/shm'].filter(each => existsSync(each)))(
   'a data folder in %s',
+  needs('Linux'),
   parent => {
     async function create(script: string) {
       const state = temporary(tmpdir())
@@ -78,7 +79,7 @@ describe.runIf(process.platform === 'linux').each([tmpdir(), '/dev/shm'].filter(
       expect(listing(data)).toBe(before)
     })
 
-    it.runIf(hasPython)('gets back a second write to the same page of an mmap', async () => {
+    it('gets back a second write to the same page of an mmap', needs('python3'), async () => {
       const { state, data, snapshot } = await create('printf 0 > mapped')
       const script = `import mmap; f = open('mapped', 'r+b'); m = mmap.mmap(f.fileno(), 0)\nm[:] = b'1'; input('written'); m[:] = b'2'`
       const writer = spawn('python3', ['-uc', script], { cwd: data })

@@ -4,6 +4,7 @@ import { expect, test } from 'vitest'
 import { startListener } from '../../http-listener.js'
 import { authenticate } from '../../../src/calls/http/access.js'
 import { parseRequestHead } from '../../../src/calls/http/request-head.js'
+import { needs } from '../../../../../test/fixtures/needs.js'
 
 test('a caller on another machine needs a token, and so does every caller if the operator requires it', () => {
   const head = parseRequestHead({ method: 'GET', url: '/', headers: { host: 'localhost' } })
@@ -50,19 +51,16 @@ test("a public listener leaves logins and Idempotency-Keys to the program, and p
   expect(await ask('GET /.instar/openapi.json', { 'x-forwarded-for': '192.0.2.1' })).toMatchObject({ status: 401 })
 })
 
-test.runIf(process.platform === 'linux')(
-  'one public caller cannot lock out a caller with another address',
-  async () => {
-    const { begin, host, port } = await startListener({
-      settings: { public: true },
-      requestsMax: 3,
-      program: (_, response) => response.flushHeaders()
-    })
-    const answers = [await begin('GET /a'), await begin('GET /a')]
-    answers.push(...((await once(get({ host, port, localAddress: '127.0.0.2' }), 'response')) as [IncomingMessage]))
-    expect(answers.map(answer => answer.destroy().statusCode)).toEqual([200, 503, 200])
-  }
-)
+test('one public caller cannot lock out a caller with another address', needs('Linux'), async () => {
+  const { begin, host, port } = await startListener({
+    settings: { public: true },
+    requestsMax: 3,
+    program: (_, response) => response.flushHeaders()
+  })
+  const answers = [await begin('GET /a'), await begin('GET /a')]
+  answers.push(...((await once(get({ host, port, localAddress: '127.0.0.2' }), 'response')) as [IncomingMessage]))
+  expect(answers.map(answer => answer.destroy().statusCode)).toEqual([200, 503, 200])
+})
 
 test('an allowed web page passes the preflight, and can read answers and errors', async () => {
   const origin = 'https://app.example'

@@ -1,0 +1,66 @@
+# The start of both CI jobs: defines their steps and their report, installs the tools of the tests, and builds the project.
+# The job sets `minutes`, its time limit.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+# The commands that tests need, each with its Debian package.
+declare -A packages=([bwrap]=bubblewrap [curl]=curl [faketime]=faketime [ip]=iproute2 [mkfs.ext4]=e2fsprogs
+  [python3]=python3 [strace]=strace [systemd-analyze]=systemd)
+# A test fails if its tool is missing. Outside CI, it is skipped (test/fixtures/needs.ts).
+export INSTAR_REQUIRE_TOOLS=${INSTAR_REQUIRE_TOOLS:-1}
+
+seconds_max=$((60 * ${CI_MINUTES:-$minutes}))
+seconds_to_end=15 # between the signal that ends a step and the one that kills it
+steps=()
+failed=()
+log=$(mktemp)
+
+step() {
+  local name=$1 begin=$SECONDS code=0 result=passed
+  local left=$((seconds_max - seconds_to_end - begin))
+  shift
+  echo "--- $name: $*"
+  if [ "$left" -gt 0 ]; then
+    timeout --kill-after="$seconds_to_end" "$left" "$@" || code=$?
+    case $code in
+      0) ;;
+      124 | 137) result="stopped: the job has used its $seconds_max s" ;;
+      *) result="failed ($code)" ;;
+    esac
+  else
+    code=124 result="not started: the job has used its $seconds_max s"
+  fi
+  [ "$code" = 0 ] || failed+=("$name")
+  steps+=("$(printf '%-10s %4d s  %s' "$name" $((SECONDS - begin)) "$result")")
+  echo "--- $name: $result after $((SECONDS - begin)) s"
+  return "$code"
+}
+
+# Runs a step whose failed tests the report repeats. The job continues after a failure.
+tests() {
+  step "$@" > >(tee -a "$log") 2>&1 || true
+}
+
+report() {
+  # Repeat the failed tests, because a CI server may show only the end of the output.
+  sed 's/\x1b\[[0-9;]*m//g' "$log" | grep -A 3 -E '^ FAIL |Unhandled (Error|Rejection) ' | cut -c 1-300 | head -n 30 || true
+  rm "$log"
+  echo "--- $([ ${#failed[@]} = 0 ] && echo 'all passed' || echo "failed: ${failed[*]}"), after $SECONDS s of $seconds_max"
+  printf -- '---   %s\n' "${steps[@]}"
+}
+trap report EXIT
+
+missing=()
+for program in "${!packages[@]}"; do
+  command -v "$program" > /dev/null || missing+=("${packages[$program]}")
+done
+if [ ${#missing[@]} -gt 0 ]; then
+  if [ "$(id -u)" = 0 ] && command -v apt-get > /dev/null; then
+    step update apt-get update -qq
+    step programs env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}"
+  else
+    echo "--- missing: ${missing[*]}; tests that need them fail"
+  fi
+fi
+
+step set-up node scripts/setup.mjs
