@@ -12,15 +12,18 @@ export { httpCaller, fromEnvelope, toEnvelope } from './protocol/envelope.js'
 export type { HostPort, HostCallHeader } from './protocol/host-port.js'
 export type { StageDetail } from './protocol/switch-result.js'
 export { type RehearsalResult, rehearse } from './rehearsal/rehearsal.js'
-export { type StateRehearsalProgress, type StateRehearsalResult, rehearseState } from './rehearsal/rehearse-state.js'
-export { fallbackProblems, fallbackReason } from './rehearsal/round-trip-words.js'
-export type { StateRehearsalReport } from './rehearsal/state-rehearsal-report.js'
+export {
+  type StateRehearsalProgress,
+  type StateRehearsalResult,
+  rehearseState,
+  type StateRehearsalReport
+} from './rehearsal/rehearse-state.js'
+export { fallbackProblems, fallbackReason } from './rehearsal/round-trip.js'
 export { defaultHoldLimits, type HoldLimits } from './supervisor/call-queue.js'
 export { type Fault, FaultRecord } from './supervisor/fault-record.js'
-export { isHostCommand } from './supervisor/fork-host.js'
+export { isHostCommand } from './supervisor/host-child.js'
 export { FullDiskRecovery } from './supervisor/full-disk-recovery.js'
 export { type HostStats, HostManager } from './supervisor/host-manager.js'
 export { HostRecord, endOrphans } from './supervisor/host-record.js'
 export { StateSize } from './supervisor/state-size.js'
-export { StateTables } from './supervisor/state-tables.js'
-export { readStateVersion } from './supervisor/state-version.js'
+export { StateTables, readStateVersion } from './supervisor/state-tables.js'

@@ -17,10 +17,10 @@ import { createRedaction, type Redact } from '../protocol/redaction.js'
 import { codeAndState, createRuntime, progressThrottle, warmUp, type RuntimeHooks } from './child-runtime.js'
 import { dataDescriptor, hostChannelLimits, type LoadRequest, type StageReport } from '../protocol/host-protocol.js'
 import { createHostEnd, type FromHost } from '../protocol/host-requests.js'
-import { killHostAndHelpers } from '../process/kill-host.js'
+import { killHostAndHelpers } from '../process/process-table.js'
 import { lockHost } from './lock-host.js'
 import { ownMemory } from '../watchdog/own-memory.js'
-import { serveCall } from '../protocol/served-call.js'
+import { serveCall } from '../protocol/watch-report.js'
 import { Watch } from '../watchdog/watch.js'
 
 /**

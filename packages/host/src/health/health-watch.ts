@@ -11,7 +11,6 @@ import {
 } from '@instar/core'
 import { isBuiltInMethod } from '@instar/simulator-runtime/codec'
 import type { HostCallHeader } from '../protocol/host-port.js'
-import { CallWindow } from './call-window.js'
 
 export interface HealthWatchInit {
   readonly state: () => Readonly<PeerState>
@@ -159,4 +158,46 @@ export class HealthWatch {
 function isFaultOfCode({ code, status = 0, elapsedMs = 0 }: CallFailure): boolean {
   if (code === 'DeadlineExceeded') return elapsedMs >= hangMs
   return code === 'OutOfContract' || code === 'OutgoingCallInCommand' || status >= 500
+}
+
+const spanMs = 10 * 60_000
+const callsMin = 1000
+
+/** Counts recent calls to one version. The window covers the last ten minutes or the last thousand calls, whichever is longer. */
+export class CallWindow {
+  /** The last call that failed. */
+  lastError: FailedCall | undefined
+  /** The number of all successful calls, including those that are no longer recent. */
+  answered = 0
+  // The window consists of two buckets. The older bucket is dropped as a whole, so no per-call data is stored.
+  #current = { calls: 0, errors: 0 }
+  #previous = { calls: 0, errors: 0 }
+  #sinceMs: number
+
+  constructor(nowMs: number) {
+    this.#sinceMs = nowMs
+  }
+
+  countSuccess(): void {
+    this.#current.calls++
+    this.answered++
+  }
+
+  countError({ caller, method, revision }: FailedCall): void {
+    this.#current.calls++
+    this.#current.errors++
+    this.lastError = { caller, method, revision }
+  }
+
+  figures(): CallFigures {
+    return { calls: this.#previous.calls + this.#current.calls, errors: this.#previous.errors + this.#current.errors }
+  }
+
+  /** Discards the counts of calls that have left the window. Call it every few seconds. */
+  rotate(nowMs: number): void {
+    if (nowMs - this.#sinceMs < spanMs || this.#current.calls < callsMin) return
+    this.#previous = this.#current
+    this.#current = { calls: 0, errors: 0 }
+    this.#sinceMs = nowMs
+  }
 }

@@ -1,7 +1,6 @@
 // Reads Linux's list of processes. On a system without /proc, the list is empty.
 
 import { readdirSync, readFileSync } from 'node:fs'
-import { statFields } from './proc-stat.js'
 
 export interface ProcessEntry {
   readonly pid: number
@@ -41,5 +40,39 @@ export function readProc(path: string): string {
   } catch (thrown) {
     if (['ENOENT', 'ESRCH', 'EACCES', 'EPERM'].includes((thrown as NodeJS.ErrnoException).code ?? '')) return ''
     throw thrown
+  }
+}
+
+/**
+ * Splits the text of a `/proc/<pid>/stat` file. The result begins with the third field, the state of the process. The second field is the
+ * program's name in parentheses, which can contain any characters.
+ */
+export function statFields(stat: string): readonly string[] {
+  return stat.slice(stat.lastIndexOf(')') + 2).split(' ')
+}
+
+/**
+ * Kills a host process and the helper processes that its code has started. Does nothing if none of them is left, or if the host does not
+ * lead a process group (see `forkHost`).
+ */
+export function killHostAndHelpers(hostPid: number): void {
+  // The system reads -0 as the caller's own group, and -1 as all processes.
+  if (hostPid <= 1) return
+  // The host's group comes last, because the host itself may be the caller.
+  for (const target of [...helpersOf(hostPid), -hostPid])
+    try {
+      process.kill(target, 'SIGKILL')
+    } catch {
+      // The process has ended, or there is no such group.
+    }
+}
+
+/** Lists the other processes of the host's session. Some of them, such as those under `timeout`, have left the host's process group. */
+function helpersOf(hostPid: number): number[] {
+  try {
+    return listProcesses().flatMap(({ pid, session }) => (session === hostPid && pid !== hostPid ? [pid] : []))
+  } catch {
+    // A confined host cannot read the list of processes, and has no helpers.
+    return []
   }
 }

@@ -2,7 +2,7 @@ import type { ChildProcess } from 'node:child_process'
 import { addAbortListener } from 'node:events'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { HostOutput } from './host-output.js'
-import type { ProcessExit } from '../protocol/process-exit.js'
+import type { ProcessExit } from '../protocol/watch-report.js'
 import type { ProcessTree } from './process-tree.js'
 
 interface RunningCommandInit {

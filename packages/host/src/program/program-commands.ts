@@ -10,7 +10,7 @@ import {
   syncDirectory,
   takeSnapshot
 } from '@instar/simulator-runtime/host'
-import { describeProcessExit, type ProcessExit } from '../protocol/process-exit.js'
+import { describeProcessExit, type ProcessExit } from '../protocol/watch-report.js'
 import { createRedaction } from '../protocol/redaction.js'
 import { toCommandLine } from './command-line.js'
 import { createPortBridge, isolate, type Isolation } from './isolation.js'

@@ -7,7 +7,7 @@
 import { CallError, InstarError, programsOfPlan, readyCheckMs, type HostPlan, type ProgramPlan } from '@instar/core'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { isOccupant, occupy, stateError, type ProgramRequest } from '@instar/simulator-runtime/host'
-import { describeProcessExit } from '../protocol/process-exit.js'
+import { describeProcessExit } from '../protocol/watch-report.js'
 import { configOf } from './command-line.js'
 import {
   readyMsDefault,

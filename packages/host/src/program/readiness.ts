@@ -5,7 +5,7 @@ import { get, type IncomingMessage } from 'node:http'
 import { connect, createServer, type AddressInfo } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
 import { errorCodeOf, InstarError, messageOf, readyCheckMs, type ProgramPlan } from '@instar/core'
-import { describeProcessExit } from '../protocol/process-exit.js'
+import { describeProcessExit } from '../protocol/watch-report.js'
 import type { RunningCommand } from '../process/running-command.js'
 
 /** The `ready` check of one running program. */

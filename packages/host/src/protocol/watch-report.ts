@@ -1,6 +1,6 @@
-import { defined, maybeParseJson } from '@instar/core'
+import { AsyncLocalStorage } from 'node:async_hooks'
 import { writeSync } from 'node:fs'
-import type { ServedCall } from './served-call.js'
+import { defined, maybeParseJson, type FailedCall } from '@instar/core'
 
 /** One function on the stack of the host's main thread. `of` is the class of its `this`, if there is one. */
 export interface StackFrame {
@@ -110,4 +110,72 @@ export function toFrames(value: unknown): readonly StackFrame[] {
 
 function isCount(value: unknown): value is number {
   return typeof value === 'number' && Number.isFinite(value) && value >= 0
+}
+
+/** A method that was running when its host process ended. */
+export interface Running {
+  readonly className: string
+  readonly revision: number
+  readonly method: string
+}
+
+/** A call that a host is answering. */
+export interface ServedCall extends FailedCall {
+  /** Set once the call has its answer. A timer that the call has started keeps its context, and may then work for other callers. */
+  isAnswered?: true
+}
+
+const calls = new AsyncLocalStorage<ServedCall>()
+
+/** Runs `answer` in the context of a call. Within that context, `servedCall` returns the call, even after an `await` or in a timer. */
+export function serveCall<T>(call: ServedCall, answer: () => Promise<T>): Promise<T> {
+  const answered = calls.run(call, answer)
+  const mark = (): void => {
+    call.isAnswered = true
+  }
+  answered.then(mark, mark)
+  return answered
+}
+
+/** Returns the call that the current code is serving. Returns null outside any call, for example in a timer started at import time. */
+export function servedCall(): ServedCall | null {
+  return calls.getStore() ?? null
+}
+
+/** How a host process ended. */
+export interface ProcessExit {
+  readonly code: number | null
+  readonly signal: NodeJS.Signals | null
+  readonly reported?: string
+  /** How the host's program ended. Set only if the peer stopped the host because the program had ended. */
+  readonly program?: string
+  readonly watch?: WatchReport
+  readonly lastStderr: string
+  /** The last lines of both output streams. Set only for programs, which often print their errors to stdout. */
+  readonly lastLines?: readonly string[]
+  readonly uptimeMs: number
+}
+
+/** Describes how the process exited, such as `exit code 1` or `SIGKILL`, followed by any error message. */
+export function describeProcessExit(exit: ProcessExit): string {
+  if (exit.program !== undefined) return exit.program
+  if (exit.watch?.type === 'memory') return `it used more than ${exit.watch.limitMiB} MiB of memory`
+  if (exit.watch?.type === 'stalled') return `its event loop was blocked for ${exit.watch.silentMs} ms`
+  const how = exit.signal ?? (exit.code === null ? 'it could not be started' : `exit code ${exit.code}`)
+  // After a signal, the last line of stdout is usually an ordinary log line.
+  const printed = exit.signal === null ? exit.lastLines?.at(-1) : undefined
+  const message = exit.reported ?? (lastLine(exit.lastStderr) || lastLine(printed ?? ''))
+  return message === '' ? how : `${how}, ${message}`
+}
+
+function lastLine(text: string): string {
+  const lines = text.split('\n').map(line => line.trim())
+  // V8 and Node print the error first, and then a stack trace and the version.
+  const errorLine = lines.find(line => /^(FATAL )?\w*Error\b|^FATAL ERROR/.test(line))
+  return (errorLine ?? lines.findLast(line => line !== '') ?? '').slice(0, 300)
+}
+
+/** Whether V8 has ended the process because its heap was full. */
+export function isHeapFull({ lastStderr }: ProcessExit): boolean {
+  return /heap out of memory|Reached heap limit/.test(lastStderr)
 }

@@ -3,7 +3,7 @@ import { codeOfPlan, InstarError, messageOf, type HostPlan } from '@instar/core'
 import type { ScratchFolder } from '@instar/disk'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { confinement } from '../supervisor/confinement.js'
-import type { HostProcessInit } from '../supervisor/host-process-init.js'
+import type { HostProcessInit } from '../supervisor/host-child.js'
 import { moduleKey } from '../protocol/host-protocol.js'
 import { HostProcess } from '../supervisor/host-process.js'
 

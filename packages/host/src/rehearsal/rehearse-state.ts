@@ -9,7 +9,8 @@ import {
   type ErrorCode,
   type HostPlan,
   type RoundTrip,
-  type RoundTripPlans
+  type RoundTripPlans,
+  type RehearsedState
 } from '@instar/core'
 import { sizeOfFolder, spareBytes, FreeSpaceWatch, type FreeSpace, type ScratchFolder } from '@instar/disk'
 import type { ConfigValues } from '@instar/simulator-runtime'
@@ -19,15 +20,15 @@ import {
   prepareSnapshot,
   removeDirectory,
   takesSnapshot,
-  type CopiedState
+  type CopiedState,
+  type RehearsalRun
 } from '@instar/simulator-runtime/host'
 import { whyNotIsolated } from '../program/isolation.js'
 import { makeRoundTrip, type WithHost } from './round-trip.js'
 import { createRedaction } from '../protocol/redaction.js'
-import type { HostProcessInit } from '../supervisor/host-process-init.js'
+import type { HostProcessInit } from '../supervisor/host-child.js'
 import type { CopyOptions, HostProcess } from '../supervisor/host-process.js'
 import { startRehearsalHost } from './rehearsal.js'
-import { toReport, type Outcome, type StateRehearsalReport } from './state-rehearsal-report.js'
 
 export interface StateRehearsalInit extends Pick<
   HostProcessInit,
@@ -296,3 +297,42 @@ const verdicts: ReadonlySet<ErrorCode> = new Set([
   'BundleLoadFailed',
   'HostFailed'
 ])
+
+/** The measurements of a rehearsal. `diskBytes` is actual disk usage. All other sizes add up the lengths of keys, values and files. */
+export interface StateRehearsalReport extends Omit<RehearsedState, 'atMs'> {
+  readonly entriesAfter: number
+  readonly copyMs: number
+  readonly elapsedMs: number
+  /** The states whose entries were counted but not validated, because the class cannot decode individual entries. */
+  readonly unread: readonly string[]
+  /**
+   * The result of rehearsing a rollback with the reverse transform. `differs` counts the entries and files that differ after upgrading and
+   * rolling back.
+   */
+  readonly back?: { readonly pauseMs: number; readonly entries: number; readonly differs: number }
+}
+
+export interface Outcome {
+  readonly run?: RehearsalRun
+  readonly diskBytes: number
+  readonly skipped?: string
+}
+
+function toReport(
+  copied: CopiedState,
+  { run, diskBytes, skipped }: Outcome
+): Omit<StateRehearsalReport, 'copyMs' | 'elapsedMs'> {
+  return {
+    stateVersion: copied.meta.current,
+    entries: copied.entries,
+    files: copied.files,
+    bytesBefore: copied.bytes,
+    entriesAfter: run?.entries ?? 0,
+    bytesAfter: run?.bytes ?? 0,
+    diskBytes,
+    transformMs: run?.transformMs ?? 0,
+    pauseMs: copied.lastRoundMs + (run?.pauseMs ?? 0),
+    unread: run?.unread ?? [],
+    ...defined({ skipped, back: run?.back })
+  }
+}

@@ -13,12 +13,16 @@ import {
   type ErrorCode,
   type HostPlan,
   type RoundTrip,
-  type RoundTripPlans
+  type RoundTripPlans,
+  effectiveBack,
+  needsRoundTrip,
+  upgradeAt,
+  type PeerState,
+  type VersionProgress
 } from '@instar/core'
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import type { HostProcess } from '../supervisor/host-process.js'
-import { compare, excerptOf, type Answer } from './answers.js'
-import { explore, type Ask, type QueryCall, type Sample } from './explore.js'
+import { compare, excerptOf, type Answer, isContainer } from './answers.js'
 
 /** Opens the copy of the state in a new host, runs `work`, and ends the host. */
 export type WithHost = <T>(plan: HostPlan, work: (host: HostProcess) => Promise<T>) => Promise<T>
@@ -112,4 +116,97 @@ function askerOf({ plan, channel }: HostProcess, stopping: AbortSignal): Ask {
       return { code, error: messageOf(thrown, 200) }
     }
   }
+}
+
+interface QueryCall {
+  readonly method: string
+  readonly args: readonly unknown[]
+}
+
+/** A call, and the old version's answer to it before the upgrade. */
+interface Sample extends QueryCall {
+  readonly value: unknown
+}
+
+type Ask = (call: QueryCall) => Promise<Answer>
+
+/** Items of returned lists are tried as arguments for other queries. This many items are picked from each list, evenly spaced. */
+const itemsMax = 20
+const argumentsMax = 200
+/** The maximum total size of the collected answers, which are kept in memory. No further calls are made once it is reached. */
+const bytesMax = 16 * 1024 * 1024
+
+/**
+ * Finds arguments with which the given queries succeed on the real data.
+ *
+ * Each query is first called without arguments. Queries that need an argument are then tried with parts of those answers. For example, the
+ * notes that `list()` returns provide the ids for `get(id)` and for `GET /notes/{id}`.
+ *
+ * @param given - calls whose arguments the author has specified
+ */
+async function explore(queries: readonly string[], given: readonly QueryCall[], ask: Ask): Promise<Sample[]> {
+  const samples: Sample[] = []
+  const tooSlow = new Set<string>()
+  let bytes = 0
+  async function succeeds(call: QueryCall): Promise<boolean> {
+    if (bytes > bytesMax || tooSlow.has(call.method)) return false
+    const answer = await ask(call)
+    if ('error' in answer) {
+      if (answer.code === 'DeadlineExceeded') tooSlow.add(call.method)
+      return false
+    }
+    bytes += answer.bytes
+    samples.push({ ...call, value: answer.value })
+    return true
+  }
+
+  const needArguments: string[] = []
+  for (const method of queries) if (!(await succeeds({ method, args: [] }))) needArguments.push(method)
+  for (const call of given) if (call.args.length > 0) await succeeds(call)
+  const candidates = [...new Set(samples.flatMap(({ value }) => argumentsIn(value)))]
+  for (const argument of [{}, ...spread(candidates, argumentsMax)])
+    for (const method of needArguments) await succeeds({ method, args: [argument] })
+  return samples
+}
+
+function argumentsIn(value: unknown): unknown[] {
+  if (!isContainer(value)) return couldBeKey(value) ? [value] : []
+  const entries = spread(Object.entries(value), itemsMax)
+  const inside = entries.flatMap(([, each]) => argumentsIn(each))
+  if (Array.isArray(value)) return inside
+  return [Object.fromEntries(entries.filter(([, each]) => couldBeKey(each))), ...inside]
+}
+
+function couldBeKey(value: unknown): boolean {
+  return typeof value === 'number' || (typeof value === 'string' && value.length <= 256)
+}
+
+function spread<T>(items: readonly T[], count: number): readonly T[] {
+  if (items.length <= count) return items
+  return Array.from({ length: count }, (_, i) => items[Math.round((i * (items.length - 1)) / (count - 1))] as T)
+}
+
+/**
+ * Explains why a rollback at this peer would use a copy of the old state (`back: copy`), although the descriptor says `back: exact`.
+ * Undefined if the peer uses `exact`, or has not rehearsed the upgrade yet.
+ */
+export function fallbackReason(state: Readonly<PeerState>, progress: VersionProgress): string | undefined {
+  const { version, phase, rehearsal } = progress
+  const upgrade = state.lineage && upgradeAt(state.log, state.lineage, version)
+  if (upgrade === undefined || !needsRoundTrip(upgrade) || effectiveBack(state, version, upgrade) === 'exact')
+    return undefined
+  if (rehearsal.passed === undefined && phase !== 'trial') return undefined
+  const failures = rehearsal.passed?.roundTrip?.failures ?? []
+  return failures.length === 0
+    ? 'the exact rollback was not tested here'
+    : `the test of the exact rollback failed: ${failures.join('; ')}`
+}
+
+/** Warns about each pending version whose rollback would lose more data than its descriptor promises. */
+export function fallbackProblems(state: Readonly<PeerState>): string[] {
+  return [...state.versions.values()].flatMap(progress => {
+    const reason = ['waiting', 'trial'].includes(progress.phase) ? fallbackReason(state, progress) : undefined
+    if (reason === undefined) return []
+    return `A rollback from version ${progress.version} restores a copy and sets the writes of the trial aside, because ${reason}.`
+  })
 }

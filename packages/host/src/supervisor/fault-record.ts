@@ -1,6 +1,9 @@
-import { setNewest } from '@instar/core'
-import type { FacadeDescription } from '@instar/simulator-runtime/host'
+import { setNewest, defined, type CallError, type CallErrorCode } from '@instar/core'
+import type { FacadeDescription, SimulationFailed } from '@instar/simulator-runtime/host'
 import type { ProgramOutput } from '../program/program-commands.js'
+import type { HostEnding } from './host-ending.js'
+import type { HostCallHeader } from '../protocol/host-port.js'
+import type { HostProcess } from './host-process.js'
 
 /** A failure of one method at one version, for `instar why`. Repeated failures of the same kind are counted. */
 export interface Fault {
@@ -40,5 +43,62 @@ export class FaultRecord {
   /** Returns the newest failure first. */
   list(): readonly Fault[] {
     return [...this.#faults.values()].reverse()
+  }
+}
+
+/**
+ * A timeout is blamed on the service if the call ran for at least this fraction of its time limit. The fraction is below 1 because the
+ * caller's timer starts, and so expires, before this peer's timer.
+ */
+const lateShare = 0.75
+const reportedMax = 100
+const faultCodes: ReadonlySet<CallErrorCode> = new Set(['OutOfContract', 'OutgoingCallInCommand', 'TooManyHops'])
+const faultKinds = { stalled: 'HostStalled', memory: 'OutOfMemory', crashed: 'HostCrashed' } as const
+
+/** Reports failures of the service's code, with class, version and method. */
+export class FaultReporter {
+  readonly #report: (fault: Omit<Fault, 'count' | 'lastWallMs'>) => void
+  readonly #reported = new Set<string>()
+
+  constructor(report: (fault: Omit<Fault, 'count' | 'lastWallMs'>) => void) {
+    this.#report = report
+  }
+
+  /** Reports a call's error if the service's code is at fault (§15), or if the call missed its deadline. */
+  callFailed(
+    { className, revision, method, remainingMs }: HostCallHeader,
+    error: CallError,
+    elapsedMs: number,
+    facades: readonly FacadeDescription[]
+  ): void {
+    const isLate = error.code === 'DeadlineExceeded' && elapsedMs >= remainingMs * lateShare
+    if (!isLate && !faultCodes.has(error.code)) return
+    const role = facades.find(each => each.revision === revision)?.role
+    const cause = isLate ? `it did not answer within ${Math.round(remainingMs)} ms` : error.detail.message
+    this.#report({ className, revision, role, method, kind: error.code, cause })
+  }
+
+  /** Reports that a simulation object failed and is no longer served. Drops duplicates, because every restarted host repeats the report. */
+  withdrawn(host: HostProcess, { revision, role, cause }: SimulationFailed): void {
+    const key = `${revision} ${cause}`
+    if (this.#reported.has(key)) return
+    if (this.#reported.size >= reportedMax) this.#reported.clear()
+    this.#reported.add(key)
+    const className = host.facades.find(each => each.revision === revision)?.className ?? host.plan.className
+    this.#report({ className, revision, role, method: '', kind: 'Withdrawn', cause })
+  }
+
+  hostEnded({ blame, kind, cause, by }: HostEnding): void {
+    if (kind === undefined || blame === undefined) return
+    const { className, revision, role, method } = blame
+    this.#report({
+      className,
+      revision,
+      role,
+      method,
+      kind: faultKinds[kind],
+      cause,
+      ...defined({ caller: by?.caller })
+    })
   }
 }

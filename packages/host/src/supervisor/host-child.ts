@@ -1,15 +1,68 @@
-import type { ChildProcess } from 'node:child_process'
+import { type ChildProcess, fork } from 'node:child_process'
 import type { Socket } from 'node:net'
-import { defined, InstarError } from '@instar/core'
-import { Channel, SocketTransport } from '@instar/rpc'
-import { forkHost } from './fork-host.js'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { defined, InstarError, type CodeRef, type HostPlan, messageOf } from '@instar/core'
+import { Channel, SocketTransport, type CallHandler } from '@instar/rpc'
+import type { ConfigValues } from '@instar/simulator-runtime'
+import { hideDescriptors } from '@instar/simulator-runtime/confinement'
+import type { SimulationFailed } from '@instar/simulator-runtime/host'
+import type { Logger } from 'pino'
 import { followLines, HostOutput } from '../process/host-output.js'
 import { dataDescriptor, hostChannelLimits } from '../protocol/host-protocol.js'
 import type { FromHost, ToHost } from '../protocol/host-requests.js'
-import { killHostAndHelpers } from '../process/kill-host.js'
-import type { ProcessExit } from '../protocol/process-exit.js'
-import { parseReport, reportDescriptor, type WatchReport } from '../protocol/watch-report.js'
-import type { HostProcessInit } from './host-process-init.js'
+import { killHostAndHelpers } from '../process/process-table.js'
+import {
+  type ProcessExit,
+  parseReport,
+  reportDescriptor,
+  type WatchReport,
+  type WatchLimits
+} from '../protocol/watch-report.js'
+import type { ProgramRunner } from '../program/program-runner.js'
+import type { HostRecord } from './host-record.js'
+
+export interface HostProcessInit {
+  readonly plan: HostPlan
+  readonly network: string
+  /** The id of this peer. A rehearsal has none. */
+  readonly peer?: string | undefined
+  /** The operator's configuration values. Default: none. */
+  readonly config?: ConfigValues
+  readonly stateDirectory: string
+  readonly modulePath: (ref: CodeRef) => string | Promise<string>
+  /** Runs the service's programs, with their data in `stateDirectory`. Without this runner, no program or migration is started. */
+  readonly programs?: ProgramRunner | undefined
+  readonly onCall?: CallHandler
+  readonly onBroken?: (error: InstarError) => void
+  readonly onSimulationFailed?: (failed: SimulationFailed) => void
+  readonly onUnreadable?: (cause: string) => void
+  readonly onTimers?: (revisions: readonly number[]) => void
+  readonly onBuilt?: (revision: number) => void
+  readonly openMs?: number
+  /** Whether the host runs `warmUp` while it loads. This helps only if another host answers calls meanwhile. Default: false. */
+  readonly warmsUp?: boolean
+  readonly log: Logger
+  readonly now: () => number
+  readonly watch?: WatchLimits
+  readonly confined?: readonly string[]
+  /**
+   * Whether to restrict the process with `lockHost`. If the serving host is restricted, rehearsal processes must be restricted too.
+   * Default: true if `confined` is set.
+   */
+  readonly locked?: boolean
+  /** Records the host process on disk, so that the peer can find and kill an orphaned host after a crash. */
+  readonly record?: HostRecord
+  /** If set, the process is a rehearsal: it has no network and can access only some folders. */
+  readonly scratch?: {
+    readonly execArgv: readonly string[]
+    readonly isCopy?: boolean
+    readonly back?: HostPlan
+    readonly callsProgram?: boolean
+  }
+  /** For tests: kills the process after this many commands; see `parseFaults`. */
+  readonly dieAfterCommand?: number | undefined
+}
 
 interface HostChildInit extends HostProcessInit {
   readonly name: string
@@ -111,4 +164,58 @@ export class HostChild {
     })
     return promise
   }
+}
+
+interface ForkInit {
+  readonly name: string
+  readonly heapMiB: number
+  readonly watch?: WatchLimits | undefined
+  /** Arguments for Node that limit what the process can access. */
+  readonly execArgv: readonly string[]
+}
+
+/** The main script of a host process: `child.ts` with all its imports, bundled by `scripts/bundle.mjs`. */
+const childModule = fileURLToPath(new URL('../../dist/bundled/child.js', import.meta.url))
+
+/** Whether a command line belongs to a host process, in any installation of Instar. */
+export function isHostCommand(commandLine: readonly string[]): boolean {
+  return commandLine.some(each => each.endsWith(join('dist', 'bundled', 'child.js')))
+}
+
+const stdio = ['ignore', 'pipe', 'pipe', 'ipc', 'pipe', 'pipe'] as const
+
+const defaultWatch: WatchLimits = { stallMs: 10_000, memoryMiB: 1536 }
+
+/**
+ * Starts a host process, which then waits for its first message.
+ *
+ * @throws InstarError ProcessNotStarted
+ */
+function forkHost({ name, heapMiB, watch = defaultWatch, execArgv }: ForkInit): ChildProcess {
+  let why: unknown
+  try {
+    const child = fork(childModule, [watch.stallMs, watch.memoryMiB, heapMiB].map(String), {
+      execPath: process.execPath,
+      // Do not pass on the peer's arguments and environment, which can contain secrets. The host receives all that it needs in messages.
+      execArgv: [`--max-old-space-size=${heapMiB}`, ...execArgv],
+      env: { NODE_ENV: process.env['NODE_ENV'], TZ: process.env['TZ'], TMPDIR: process.env['TMPDIR'] },
+      stdio: [...stdio, ...hideDescriptors(stdio.length)],
+      serialization: 'advanced',
+      // An unconfined host can start helper processes. With a process group of its own, they can be killed together with the host.
+      detached: execArgv.length === 0
+    })
+    // If too many files are open, Node does not throw. It returns a child without `stdio`, although its types say otherwise.
+    if ((child.stdio as unknown) !== undefined) return child
+    child.on('error', () => undefined)
+    why = new Error('too many files are open')
+  } catch (thrown) {
+    why = thrown
+  }
+  throw new InstarError(
+    'ProcessNotStarted',
+    `No process could be started for the host of ${name}: ${messageOf(why)}.`,
+    {
+      cause: why
+    }
+  )
 }

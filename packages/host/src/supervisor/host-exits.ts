@@ -1,12 +1,12 @@
-import type { HostPlan } from '@instar/core'
+import { type HostPlan, CallError, originalCaller, setNewest, type FailedCall } from '@instar/core'
 import type { CallGate } from './call-gate.js'
-import type { FaultReporter } from './fault-reporter.js'
+import type { FaultReporter } from './fault-record.js'
 import { didCrashHost, judge, type HostEnding } from './host-ending.js'
 import type { HostProcess } from './host-process.js'
 import { moduleKey } from '../protocol/host-protocol.js'
-import type { ProcessExit } from '../protocol/process-exit.js'
-import { MethodBans } from './method-bans.js'
-import type { HostManagerInit } from './host-manager-init.js'
+import type { ProcessExit } from '../protocol/watch-report.js'
+import { isAnonymousCaller } from '../protocol/envelope.js'
+import type { HostCallHeader } from '../protocol/host-port.js'
 
 /** Handles the exits of host processes: which code or call was at fault, and what follows for calls and callers. */
 export class HostExits {
@@ -16,7 +16,11 @@ export class HostExits {
   readonly #endings = new WeakMap<HostProcess, HostEnding>()
   #servingCode = ''
 
-  constructor(gate: CallGate, faults: FaultReporter, { now, isCommitted = () => true }: HostManagerInit) {
+  constructor(
+    gate: CallGate,
+    faults: FaultReporter,
+    { now, isCommitted = () => true }: Pick<MethodBansInit, 'now'> & Partial<MethodBansInit>
+  ) {
     this.bans = new MethodBans({ now, isCommitted })
     this.#gate = gate
     this.#faults = faults
@@ -49,4 +53,65 @@ export class HostExits {
     this.#endings.set(host, ending)
     return ending
   }
+}
+
+interface MethodBansInit {
+  /** Whether committed code answers the calls at this contract revision. */
+  readonly isCommitted: (revision: number) => boolean
+  /** Returns monotonic milliseconds. */
+  readonly now: () => number
+}
+
+const firstMs = 30_000
+/** A longer ban would hide that a version keeps crashing, which takes three crashes in ten minutes. */
+const longestMs = 4 * 60_000
+const bansMax = 1024
+
+interface Ban {
+  readonly cause: string
+  readonly lengthMs: number
+  readonly until: number
+}
+
+/**
+ * Bans a caller from a method after its call has crashed the host process. Each repeated ban lasts twice as long.
+ *
+ * Only committed versions are protected, because a ban would hide the faults of a version that can still be rolled back. Callers without a
+ * token share one name, so they are never banned.
+ */
+export class MethodBans {
+  readonly #init: MethodBansInit
+  readonly #bans = new Map<string, Ban>()
+
+  constructor(init: MethodBansInit) {
+    this.#init = init
+  }
+
+  refuse(call: HostCallHeader): CallError | undefined {
+    // Return early in the usual case of no bans, because building the key would slow down every call.
+    if (this.#bans.size === 0 || call.isProbe === true) return undefined
+    const ban = this.#bans.get(keyOf(call))
+    if (ban === undefined || !this.#init.isCommitted(call.revision)) return undefined
+    const retryAfterMs = Math.ceil(ban.until - this.#init.now())
+    if (retryAfterMs <= 0) return undefined
+    const message = `${call.method} is banned for this caller for ${Math.ceil(retryAfterMs / 1000)} s, because its last call ended the host process: ${ban.cause}`
+    return new CallError('MethodBanned', { message, retryAfterMs })
+  }
+
+  /** Records a call that has crashed the host. */
+  add(call: FailedCall, cause: string): void {
+    if (!this.#init.isCommitted(call.revision) || isAnonymousCaller(originalCaller(call.caller))) return
+    const before = this.#bans.get(keyOf(call))
+    const lengthMs = before === undefined ? firstMs : Math.min(longestMs, before.lengthMs * 2)
+    setNewest(this.#bans, keyOf(call), { cause, lengthMs, until: this.#init.now() + lengthMs }, bansMax)
+  }
+
+  /** Lifts all bans. Call it when the host switches to different code. */
+  clear(): void {
+    this.#bans.clear()
+  }
+}
+
+function keyOf({ revision, method, caller }: FailedCall): string {
+  return `${revision} ${method} ${caller}`
 }

@@ -23,11 +23,10 @@ import type {
 } from '@instar/simulator-runtime/host'
 import { replyTo } from '../protocol/program-link.js'
 import { createRedaction, type Redact } from '../protocol/redaction.js'
-import { closeMs, HostChild } from './host-child.js'
+import { closeMs, HostChild, type HostProcessInit } from './host-child.js'
 import { moduleKey, type HostMeasures } from '../protocol/host-protocol.js'
 import { PeerEnd, toError } from '../protocol/host-requests.js'
-import { describeProcessExit, type ProcessExit } from '../protocol/process-exit.js'
-import type { HostProcessInit } from './host-process-init.js'
+import { describeProcessExit, type ProcessExit } from '../protocol/watch-report.js'
 import type { StageDetail } from '../protocol/switch-result.js'
 
 export interface CopyOptions {

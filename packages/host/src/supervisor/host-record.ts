@@ -4,8 +4,7 @@ import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { errorCodeOf, messageOf } from '@instar/core'
 import type { Logger } from 'pino'
-import { killHostAndHelpers } from '../process/kill-host.js'
-import { statFields } from '../process/proc-stat.js'
+import { killHostAndHelpers, statFields } from '../process/process-table.js'
 
 interface Entry {
   readonly boot: string

@@ -11,7 +11,7 @@ import type { Logger } from 'pino'
 import type { ProgramRunner } from '../program/program-runner.js'
 import type { CallGate } from './call-gate.js'
 import type { HostProcess, OpenOptions } from './host-process.js'
-import { describeProcessExit } from '../protocol/process-exit.js'
+import { describeProcessExit } from '../protocol/watch-report.js'
 import type { StageDetail, SwitchResult, SwitchTimings } from '../protocol/switch-result.js'
 
 /**

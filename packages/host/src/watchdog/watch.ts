@@ -1,6 +1,6 @@
 import { Worker } from 'node:worker_threads'
-import { servedCall } from '../protocol/served-call.js'
 import {
+  servedCall,
   busyCheckMs,
   servedCallName,
   watchIndex,

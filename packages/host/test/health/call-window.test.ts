@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { CallWindow } from '../../src/health/call-window.js'
+import { CallWindow } from '../../src/health/health-watch.js'
 
 it('drops an error only after ten more minutes and a thousand more calls', () => {
   const window = new CallWindow(0)

@@ -2,9 +2,7 @@ import type { HostPlan, SimulationPlan } from '@instar/core'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import { describe, expect, it } from 'vitest'
 import { didCrashHost, isUnrelatedToBuild, judge } from '../../src/supervisor/host-ending.js'
-import type { ProcessExit } from '../../src/protocol/process-exit.js'
-import type { ServedCall } from '../../src/protocol/served-call.js'
-import type { StackSnapshot } from '../../src/protocol/watch-report.js'
+import type { ProcessExit, ServedCall, StackSnapshot } from '../../src/protocol/watch-report.js'
 
 const code = { bundle: 'b'.repeat(64), entry: 'code.mjs' }
 const simulation = (revision: number): SimulationPlan => ({ ...code, revision, model: 'direct' })

@@ -1,7 +1,7 @@
 import { toTimerCaller } from '@instar/core'
 import { expect, it } from 'vitest'
 import { httpCaller } from '../../src/protocol/envelope.js'
-import { MethodBans } from '../../src/supervisor/method-bans.js'
+import { MethodBans } from '../../src/supervisor/host-exits.js'
 
 const call = {
   version: 1,

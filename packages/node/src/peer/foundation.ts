@@ -1,8 +1,7 @@
-import { defined, isAdmitted, type Fact } from '@instar/core'
+import { defined, isAdmitted, type Fact, type Json, type JournalEntry } from '@instar/core'
 import { Overlay, Refusals, syncProtocol, type OnlineSigner } from '@instar/network'
-import type { DataDirectory } from '@instar/network/store'
+import type { DataDirectory, AuditEntry } from '@instar/network/store'
 import type { Logger } from 'pino'
-import { auditOfJournal } from '../storage/journal-entries.js'
 import { Engine } from '../engine/engine.js'
 import type { FaultInjector } from '../engine/faults.js'
 import type { GenesisSeed } from '../storage/genesis-seed.js'
@@ -80,4 +79,14 @@ export async function createFoundation(init: PartsInit): Promise<Foundation> {
     ...defined({ faults })
   })
   return { ...init, serviceConfig, events, refusals, overlay, engine, input: fact => engine.input(fact) }
+}
+
+/** Selects the journal entries that also go to the audit log: operators' decisions, and events that need an operator's decision. */
+function auditOfJournal(entries: readonly JournalEntry[]): readonly AuditEntry[] {
+  return entries.flatMap((entry): AuditEntry[] => {
+    if (entry.type === 'policy') return [{ event: 'policyChanged', set: entry.set as unknown as Json }]
+    if (entry.type === 'hostKeptDown')
+      return [{ event: 'hostKeptDown', crashes: entry.crashes, cause: entry.cause.slice(0, 500) }]
+    return entry.type === 'hostReleased' ? [{ event: 'hostReleased' }] : []
+  })
 }

@@ -1,4 +1,4 @@
-import { defined, floorOf, isVouchedCaller, readyProbeMethod, type CodeRef } from '@instar/core'
+import { defined, floorOf, isVouchedCaller, readyProbeMethod, type CodeRef, invariant } from '@instar/core'
 import { isDiskFull, ScratchFolder } from '@instar/disk'
 import {
   askProbe,
@@ -31,7 +31,6 @@ import type { Foundation } from './foundation.js'
 import { helloOf } from './hello.js'
 import { measureMachine } from './machine.js'
 import type { NetworkParts } from './network-parts.js'
-import { OutgoingCalls } from './outgoing-calls.js'
 import { Performer } from '../engine/perform.js'
 import { StateRehearsals, isStopped } from '../engine/state-rehearsals.js'
 
@@ -269,4 +268,21 @@ function createEffectParts(foundation: Foundation, { announcements }: NetworkPar
   events.on('effect', effect => performer.perform(effect))
 
   return { garbage, stateRehearsals, performer }
+}
+
+/**
+ * Forwards the service's outgoing calls from the host process to `Rpc`. The dependency is unavoidably circular: `Rpc` passes incoming calls
+ * to the host, so it has to be created after the host.
+ */
+export class OutgoingCalls {
+  #rpc: Pick<Rpc, 'call'> | undefined
+
+  connect(rpc: Pick<Rpc, 'call'>): void {
+    this.#rpc = rpc
+  }
+
+  send(call: Parameters<Rpc['call']>[0]): Promise<Uint8Array> {
+    invariant(this.#rpc !== undefined, 'outgoing calls are connected before a host starts')
+    return this.#rpc.call(call)
+  }
 }

@@ -1,11 +1,10 @@
-import { lstat, readdir, rm } from 'node:fs/promises'
+import { lstat, readdir, rm, readFile } from 'node:fs/promises'
 import { basename, join, relative } from 'node:path'
-import { messageOf, unlessMissing, type OldState } from '@instar/core'
-import { sizeWithin, type DataPaths, type ScratchFolder } from '@instar/disk'
+import { messageOf, unlessMissing, type OldState, maybeParseJson } from '@instar/core'
+import { sizeWithin, type DataPaths, type ScratchFolder, replaceFile } from '@instar/disk'
 import type { HostManager } from '@instar/host'
 import type { BundleStore } from '@instar/network/store'
 import type { Logger } from 'pino'
-import { UnneededRecord } from './unneeded-record.js'
 
 /** A bundle, an old state or a file on the disk of this peer. */
 export interface Found {
@@ -238,4 +237,35 @@ async function lastWrittenMs(path: string, depth = 2): Promise<number> {
 export async function pathsIn(folder: string, isWanted: (name: string) => boolean): Promise<readonly string[]> {
   const names = (await readdir(folder).catch(unlessMissing)) ?? []
   return names.filter(isWanted).map(name => join(folder, name))
+}
+
+/**
+ * Stores the time at which each bundle became unused, so that a restart does not reset the retention period. Losing this file only delays
+ * the removal of bundles.
+ */
+class UnneededRecord {
+  readonly #path: string
+
+  constructor(path: string) {
+    this.#path = path
+  }
+
+  async read(): Promise<ReadonlyMap<string, number>> {
+    const text = await readFile(this.#path, 'utf8').catch(() => '[]')
+    const parsed = maybeParseJson(text)
+    return new Map(Array.isArray(parsed) ? (parsed as unknown[]).filter(isEntry) : [])
+  }
+
+  /** Adds newly unused bundles to the record, and drops bundles that are needed again. */
+  async remember(found: ReadonlyArray<{ readonly kind: string; readonly name: string }>, nowMs: number): Promise<void> {
+    const known = await this.read()
+    const entries = found.flatMap(({ kind, name }) =>
+      kind === 'bundle' ? [[name, known.get(name) ?? nowMs] as const] : []
+    )
+    await replaceFile(this.#path, new TextEncoder().encode(JSON.stringify(entries)), 0o600)
+  }
+}
+
+function isEntry(value: unknown): value is [string, number] {
+  return Array.isArray(value) && typeof value[0] === 'string' && typeof value[1] === 'number'
 }
