@@ -79,6 +79,14 @@ export default {
     },
     { name: 'no-cycles', severity: 'error', from: {}, to: { circular: true } },
     {
+      name: 'no-folder-cycles',
+      comment: 'Folders must not import each other. Move the shared part into the lower folder.',
+      severity: 'error',
+      scope: 'folder',
+      from: { path: '^packages/[^/]+/src/' },
+      to: { circular: true }
+    },
+    {
       name: 'resolvable',
       comment: 'The import cannot be resolved: a file or dependency is missing, or a package is not built yet.',
       severity: 'error',

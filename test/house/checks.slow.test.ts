@@ -143,6 +143,15 @@ describe('imports between packages', () => {
     expect((await cruise(files)).output).toContain('no-cycles')
   })
 
+  test('refuses two folders that import each other', async () => {
+    const files = {
+      'packages/core/src/a/high.ts': "export * from '../b/middle.js'\n",
+      'packages/core/src/b/middle.ts': "export * from '../a/low.js'\n",
+      'packages/core/src/a/low.ts': 'export {}\n'
+    }
+    expect((await cruise(files)).output).toContain('no-folder-cycles')
+  })
+
   test('refuses I/O in core', async () => {
     expect((await cruise({ [index('core')]: "export * from 'node:fs'\n" })).output).toContain('pure')
   })
