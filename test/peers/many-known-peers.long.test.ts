@@ -98,7 +98,7 @@ test('its status is short, and its list of peers is complete', async () => {
 })
 
 test(`it also uses less than ${cpuPercentMax} % while all ${count} peers repeat their announcements through six neighbours`, async () => {
-  const init = { network: (await peer.status()).network, bootstrap: peer.addresses, sameHost: true }
+  const init = { network: (await peer.status()).network, bootstrap: peer.addresses, sameMachine: true }
   const neighbours = await Promise.all(Array.from({ length: 6 }, () => startPeer(init)))
   await until(() => neighbours.every(each => each.announcements.followers().includes(peer.id)), 'gossip flows')
   const repeatMs = longRepeatMs(count)!

@@ -14,7 +14,7 @@ export async function startAttacker(network: string, victim: TestPeer, identity?
     identity: identity ?? (await generateKeyPair('Ed25519')),
     listen: [],
     topics: [headTopicName(network), announcementTopicName(network)],
-    sameHost: true,
+    sameMachine: true,
     connectionGater: {}
   })
   onTestFinished(async () => attacker.stop())

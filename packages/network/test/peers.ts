@@ -68,7 +68,7 @@ export interface TestPeerInit {
   /** Runs before a gossip message makes a peer fetch documents. Returning false skips the fetch. */
   readonly canPull?: () => boolean
   readonly now?: () => number
-  readonly sameHost?: boolean
+  readonly sameMachine?: boolean
   readonly connections?: Partial<typeof connectionLimits>
   readonly syncLimits?: Partial<typeof syncLimits>
   /** If true, the trust documents decide which peers are admitted. Otherwise all peers are. */
@@ -107,7 +107,7 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
   const statements = new Map<string, Announcement>()
   const refusals = new Refusals({ log })
   const overlay = await Overlay.open({
-    ...defined({ sameHost: init.sameHost, connections: init.connections }),
+    ...defined({ sameMachine: init.sameMachine, connections: init.connections }),
     refusals,
     identity,
     network,

@@ -8,8 +8,8 @@ import { connectionLimits } from './limits.js'
 import type { Refusals } from './refusals.js'
 
 export interface ConnectionLimiterInit {
-  /** Whether all peers run on one machine. In that case, the per-host limits would treat them all as a single source. */
-  readonly sameHost: boolean
+  /** Whether all peers run on one machine. In that case, the per-machine limits would treat them all as a single source. */
+  readonly sameMachine: boolean
   readonly limits?: Partial<typeof connectionLimits>
   readonly isNeighbour: (peer: string) => boolean
   readonly refusals: Refusals
@@ -17,7 +17,7 @@ export interface ConnectionLimiterInit {
 }
 
 /**
- * Refuses or closes connections that exceed a limit. The checks run cheapest first: the remote host's connection rate and pending
+ * Refuses or closes connections that exceed a limit. The checks run cheapest first: the remote machine's connection rate and pending
  * handshakes, then bans, then the number of open connections.
  */
 export class ConnectionLimiter {
@@ -25,19 +25,19 @@ export class ConnectionLimiter {
   readonly limits: typeof connectionLimits
   readonly #bans: BanList
   readonly #handshakes: Handshakes
-  readonly #newPerHost: TokenBuckets
+  readonly #newPerMachine: TokenBuckets
   readonly #open = new Map<string, Connection>()
 
   constructor(init: ConnectionLimiterInit) {
     this.#init = init
     this.limits = Object.freeze({ ...connectionLimits, ...init.limits })
-    const { sameHost, pendingPerHostMax, perHostPerSecond, perHostAtOnce } = this.limits
-    const perSecond = init.sameHost ? sameHost.perHostPerSecond : perHostPerSecond
+    const { sameMachine, pendingPerMachineMax, perMachinePerSecond, perMachineAtOnce } = this.limits
+    const perSecond = init.sameMachine ? sameMachine.perMachinePerSecond : perMachinePerSecond
     this.#bans = new BanList(init.now)
-    this.#handshakes = new Handshakes(init.sameHost ? sameHost.pendingMax : pendingPerHostMax)
-    this.#newPerHost = new TokenBuckets({
+    this.#handshakes = new Handshakes(init.sameMachine ? sameMachine.pendingMax : pendingPerMachineMax)
+    this.#newPerMachine = new TokenBuckets({
       perSecond,
-      atOnce: init.sameHost ? perSecond : perHostAtOnce,
+      atOnce: init.sameMachine ? perSecond : perMachineAtOnce,
       now: init.now,
       keysMax: 10_000
     })
@@ -49,7 +49,7 @@ export class ConnectionLimiter {
     denyInboundConnection: connection => this.#isOverHostLimit(connection),
     denyInboundEncryptedConnection: peer => this.#isBanned(peer.toString()),
     denyInboundUpgradedConnection: (_peer, connection) => {
-      this.#handshakes.end(hostOf(connection.remoteAddr), connection)
+      this.#handshakes.end(machineOf(connection.remoteAddr), connection)
       return false
     }
   }
@@ -64,7 +64,7 @@ export class ConnectionLimiter {
     const all = [...this.#open.values()].map(each => this.#describe(each))
     if (all.length <= openMax && all.filter(each => each.peer === peer).length <= perPeerMax) return
     for (const { connection: excess, reason } of excessConnections(all, this.limits)) {
-      this.#init.refusals.count('connection', reason, excess.peer, excess.host)
+      this.#init.refusals.count('connection', reason, excess.peer, excess.machine)
       this.#open.get(excess.id)?.abort(new Error(reason))
     }
   }
@@ -78,14 +78,14 @@ export class ConnectionLimiter {
   }
 
   #isOverHostLimit(connection: MultiaddrConnection): boolean {
-    const host = hostOf(connection.remoteAddr)
-    const reason = !this.#newPerHost.take(host)
+    const machine = machineOf(connection.remoteAddr)
+    const reason = !this.#newPerMachine.take(machine)
       ? 'ConnectionRateExceeded'
-      : this.#handshakes.begin(host, connection)
+      : this.#handshakes.begin(machine, connection)
         ? undefined
         : 'TooManyHandshakes'
-    if (reason !== undefined) this.#init.refusals.count('connection', reason, undefined, host)
-    else connection.addEventListener('close', () => this.#handshakes.end(host, connection))
+    if (reason !== undefined) this.#init.refusals.count('connection', reason, undefined, machine)
+    else connection.addEventListener('close', () => this.#handshakes.end(machine, connection))
     return reason !== undefined
   }
 
@@ -100,7 +100,7 @@ export class ConnectionLimiter {
     return {
       id,
       peer,
-      host: hostOf(remoteAddr),
+      machine: machineOf(remoteAddr),
       inbound: direction === 'inbound',
       openedAtMs: timeline.open,
       neighbour: this.#init.isNeighbour(peer)
@@ -108,7 +108,7 @@ export class ConnectionLimiter {
   }
 }
 
-function hostOf(address: Multiaddr): string {
+function machineOf(address: Multiaddr): string {
   try {
     return isNetworkAddress(address) ? getNetConfig(address).host : address.toString()
   } catch (thrown) {

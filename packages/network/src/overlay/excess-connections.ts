@@ -4,7 +4,7 @@ export interface OpenConnection {
   readonly id: string
   readonly peer: string
   /** The address of the other end, without its port. */
-  readonly host: string
+  readonly machine: string
   readonly inbound: boolean
   readonly openedAtMs: number
   /** Whether the other end is a peer of this network and not a client. */
@@ -17,13 +17,13 @@ export interface ExcessConnection {
 }
 
 /**
- * Selects the connections to close when the limit is exceeded. Attacks usually come from a few hosts, so the host with the most connections
+ * Selects the connections to close when the limit is exceeded. Attacks usually come from a few machines, so the machine with the most connections
  * loses its newest connection first.
  *
  * Two kinds of connection are protected, because they are unlikely to belong to an attacker: outbound connections, and connections to the
  * longest-connected neighbours.
  *
- * If all peers run on one machine, they count as one host, and the newest connection is closed.
+ * If all peers run on one machine, the newest connection is closed.
  */
 export function excessConnections(
   open: readonly OpenConnection[],
@@ -34,14 +34,14 @@ export function excessConnections(
   const excess: ExcessConnection[] = [...surplus].map(connection => ({ connection, reason: 'TooManyOfOnePeer' }))
   const left = byAge.filter(each => !surplus.has(each))
   const kept = protectedOf(left, limits.protectedMax)
-  const hosts = Map.groupBy(
+  const machines = Map.groupBy(
     left.filter(each => !kept.has(each)),
-    each => each.host
+    each => each.machine
   )
-  for (let count = left.length; count > limits.openMax && hosts.size > 0; count--) {
-    const [host, ofHost] = largest(hosts)
-    const connection = ofHost.pop()
-    if (ofHost.length === 0) hosts.delete(host)
+  for (let count = left.length; count > limits.openMax && machines.size > 0; count--) {
+    const [machine, ofMachine] = largest(machines)
+    const connection = ofMachine.pop()
+    if (ofMachine.length === 0) machines.delete(machine)
     if (connection !== undefined) excess.push({ connection, reason: 'TooManyConnections' })
   }
   return excess
@@ -62,44 +62,44 @@ function protectedOf(byAge: readonly OpenConnection[], protectedMax: number): Re
   return new Set(byAge.filter(each => !each.inbound || peers.has(each.peer)))
 }
 
-function largest(hosts: ReadonlyMap<string, OpenConnection[]>): [string, OpenConnection[]] {
+function largest(machines: ReadonlyMap<string, OpenConnection[]>): [string, OpenConnection[]] {
   let most: [string, OpenConnection[]] = ['', []]
-  for (const each of hosts) if (each[1].length > most[1].length) most = each
+  for (const each of machines) if (each[1].length > most[1].length) most = each
   return most
 }
 
-/** Counts the unfinished handshakes of each host, and limits them. */
+/** Counts the unfinished handshakes of each machine, and limits them. */
 export class Handshakes {
-  readonly #perHostMax: number
-  readonly #hosts = new Map<string, Set<object>>()
+  readonly #perMachineMax: number
+  readonly #machines = new Map<string, Set<object>>()
 
-  constructor(perHostMax: number) {
-    this.#perHostMax = perHostMax
+  constructor(perMachineMax: number) {
+    this.#perMachineMax = perMachineMax
   }
 
   /**
    * Counts a new handshake.
    *
    * @param connection - identifies the handshake for {@link end}
-   * @returns false if this host has too many unfinished handshakes
+   * @returns false if this machine has too many unfinished handshakes
    */
-  begin(host: string, connection: object): boolean {
-    const ofHost = this.#hosts.get(host) ?? new Set()
-    if (ofHost.size >= this.#perHostMax) return false
-    this.#hosts.set(host, ofHost.add(connection))
+  begin(machine: string, connection: object): boolean {
+    const ofMachine = this.#machines.get(machine) ?? new Set()
+    if (ofMachine.size >= this.#perMachineMax) return false
+    this.#machines.set(machine, ofMachine.add(connection))
     return true
   }
 
   /** Call it when the handshake has succeeded or its connection has closed. */
-  end(host: string, connection: object): void {
-    const ofHost = this.#hosts.get(host)
-    ofHost?.delete(connection)
-    if (ofHost?.size === 0) this.#hosts.delete(host)
+  end(machine: string, connection: object): void {
+    const ofMachine = this.#machines.get(machine)
+    ofMachine?.delete(connection)
+    if (ofMachine?.size === 0) this.#machines.delete(machine)
   }
 
   get size(): number {
     let size = 0
-    for (const ofHost of this.#hosts.values()) size += ofHost.size
+    for (const ofMachine of this.#machines.values()) size += ofMachine.size
     return size
   }
 }

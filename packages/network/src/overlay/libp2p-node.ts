@@ -17,9 +17,9 @@ export interface NodeInit {
   readonly listen: readonly string[]
   readonly announce?: readonly string[]
   readonly topics: readonly string[]
-  readonly sameHost: boolean
+  readonly sameMachine: boolean
   readonly connectionGater: ConnectionGater
-  readonly connections?: Pick<typeof connectionLimits, 'openMax' | 'pendingMax' | 'handshakeMs' | 'sameHost'>
+  readonly connections?: Pick<typeof connectionLimits, 'openMax' | 'pendingMax' | 'handshakeMs' | 'sameMachine'>
   readonly now?: () => number
 }
 
@@ -70,7 +70,7 @@ const forgetAfterMs = 10_000
 /** Creates the libp2p node of a peer, but does not start it. */
 export async function createNode(init: NodeInit): Promise<Node> {
   const announce = init.announce ?? []
-  const { openMax, pendingMax, handshakeMs, sameHost } = init.connections ?? connectionLimits
+  const { openMax, pendingMax, handshakeMs, sameMachine } = init.connections ?? connectionLimits
   const now = init.now ?? Date.now
   return createLibp2p({
     start: false,
@@ -87,9 +87,9 @@ export async function createNode(init: NodeInit): Promise<Node> {
     connectionMonitor: { enabled: false },
     connectionManager: {
       maxConnections: openMax + spareConnections,
-      maxIncomingPendingConnections: init.sameHost ? sameHost.pendingMax : pendingMax,
+      maxIncomingPendingConnections: init.sameMachine ? sameMachine.pendingMax : pendingMax,
       inboundUpgradeTimeout: handshakeMs,
-      // Effectively disables libp2p's per-host rate limit. `ConnectionLimiter` enforces its own limit, and counts the refusals.
+      // Effectively disables libp2p's per-machine rate limit. `ConnectionLimiter` enforces its own limit, and counts the refusals.
       inboundConnectionThreshold: 10_000
     },
     services: {
@@ -156,7 +156,7 @@ function pacedGossipsub(init: NodeInit, now: () => number): (components: GossipS
     scoreThresholds,
     scoreParams: {
       topics: Object.fromEntries(init.topics.map(topic => [topic, topicScore])),
-      ...defined({ IPColocationFactorWeight: init.sameHost ? 0 : undefined })
+      ...defined({ IPColocationFactorWeight: init.sameMachine ? 0 : undefined })
     }
   })
   return ({ privateKey, peerId, peerStore, registrar, connectionManager, logger }) =>

@@ -14,7 +14,7 @@ function limits<T extends object>(numbers: T): Readonly<T> {
 export const connectionLimits = limits({
   /**
    * The maximum number of open connections. A peer dials about eight neighbours, and the remaining connections are inbound. Above the
-   * limit, the remote host with the most connections loses its newest connection.
+   * limit, the remote machine with the most connections loses its newest connection.
    */
   openMax: 300,
   /**
@@ -24,16 +24,16 @@ export const connectionLimits = limits({
   perPeerMax: 4,
   /** The maximum number of unfinished handshakes. Each uses a socket and a few kilobytes. */
   pendingMax: 256,
-  /** The maximum number of unfinished handshakes per remote host, so that one stalling host cannot block other hosts. */
-  pendingPerHostMax: 16,
+  /** The maximum number of unfinished handshakes per remote machine, so that one stalling machine cannot block other machines. */
+  pendingPerMachineMax: 16,
   /**
-   * The rate limit for new connections from one host: average per second, and burst size. The burst allows many programs behind one address
+   * The rate limit for new connections from one machine: average per second, and burst size. The burst allows many programs behind one address
    * to start together. Each connection costs one or two milliseconds for the key exchange.
    */
-  perHostPerSecond: 10,
-  perHostAtOnce: 100,
+  perMachinePerSecond: 10,
+  perMachineAtOnce: 100,
   /** Higher limits for a network that runs on one machine, where all peers share one IP address. */
-  sameHost: limits({ pendingMax: 500, perHostPerSecond: 10_000 }),
+  sameMachine: limits({ pendingMax: 500, perMachinePerSecond: 10_000 }),
   handshakeMs: 10_000,
   /** How many of the longest-connected neighbours are protected when excess connections are closed. Outbound connections are protected too. */
   protectedMax: 32

@@ -22,7 +22,7 @@ export interface OverlayInit {
   /** Whether a peer is admitted. A peer without an admitted neighbour keeps dialling admitted peers. Default: all peers are admitted. */
   readonly isAdmitted?: (peer: string) => boolean
   /** Lifts the connection limits for peers that share one IP address. Default: true if the peer listens only on loopback. */
-  readonly sameHost?: boolean
+  readonly sameMachine?: boolean
   /** The pace of the pings that detect dead connections. `false` turns them off. */
   readonly pings?: typeof pingLimits | false
   /** Stores the addresses of known peers, so that they survive a restart. */
@@ -52,10 +52,10 @@ export interface OverlayParts {
 export async function createOverlayParts(init: OverlayInit): Promise<OverlayParts> {
   const now = init.now ?? Date.now
   const neighbourIds = new Set<string>()
-  const sameHost = init.sameHost ?? init.listen.every(address => /^\/(ip4\/127\.|ip6\/::1\/)/.test(address))
+  const sameMachine = init.sameMachine ?? init.listen.every(address => /^\/(ip4\/127\.|ip6\/::1\/)/.test(address))
   const refusals = init.refusals ?? new Refusals({ log: init.log, now })
   const limiter = new ConnectionLimiter({
-    sameHost,
+    sameMachine,
     ...defined({ limits: init.connections }),
     isNeighbour: peer => neighbourIds.has(peer),
     refusals,
@@ -66,7 +66,7 @@ export async function createOverlayParts(init: OverlayInit): Promise<OverlayPart
     listen: init.listen,
     ...defined({ announce: init.announce }),
     topics: [headTopicName(init.network), announcementTopicName(init.network)],
-    sameHost,
+    sameMachine,
     connectionGater: limiter.gater,
     connections: limiter.limits,
     now

@@ -73,7 +73,7 @@ test('a connection flood by one peer leaves that peer a few connections, and aff
 
 test('sockets without a handshake do not keep out other hosts', needs('Linux'), async () => {
   const { network, documents } = await makeNetwork()
-  const victim = await startPeer({ network, documents, sameHost: false })
+  const victim = await startPeer({ network, documents, sameMachine: false })
   const port = Number(/tcp\/(\d+)/.exec(victim.address)?.[1])
   let refused = 0
   const sockets: Socket[] = []

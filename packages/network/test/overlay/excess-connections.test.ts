@@ -6,14 +6,14 @@ const limits = { openMax: 10, perPeerMax: 2, protectedMax: 3 }
 let ids = 0
 function connection(more: Partial<OpenConnection> = {}): OpenConnection {
   const id = String(++ids)
-  return { id, peer: `peer ${id}`, host: `host ${id}`, inbound: true, openedAtMs: ids, neighbour: false, ...more }
+  return { id, peer: `peer ${id}`, machine: `machine ${id}`, inbound: true, openedAtMs: ids, neighbour: false, ...more }
 }
 const closed = (open: readonly OpenConnection[]) =>
   excessConnections(open, limits).map(({ connection: { id }, reason }) => [id, reason])
 
 describe('a connection flood', () => {
-  test('from one host closes only the newest connections of that host, even if it connected first', () => {
-    const flood = Array.from({ length: 9 }, () => connection({ host: 'attacker' }))
+  test('from one machine closes only the newest connections of that machine, even if it connected first', () => {
+    const flood = Array.from({ length: 9 }, () => connection({ machine: 'attacker' }))
     const late = [connection(), connection(), connection()]
     expect(closed([...flood, ...late])).toEqual([
       [flood[8]!.id, 'TooManyConnections'],
@@ -26,11 +26,11 @@ describe('a connection flood', () => {
     expect(closed([connection(), ...flood])).toEqual(flood.slice(0, 3).map(({ id }) => [id, 'TooManyOfOnePeer']))
   })
 
-  test('from the host that all peers share closes neither outgoing connections nor those of earlier neighbours', () => {
-    const host = 'one machine'
-    const dialled = Array.from({ length: 3 }, () => connection({ host, inbound: false }))
-    const neighbours = Array.from({ length: 3 }, () => connection({ host, neighbour: true }))
-    const flood = Array.from({ length: 50 }, () => connection({ host, neighbour: true }))
+  test('from the machine that all peers share closes neither outgoing connections nor those of earlier neighbours', () => {
+    const machine = 'one machine'
+    const dialled = Array.from({ length: 3 }, () => connection({ machine, inbound: false }))
+    const neighbours = Array.from({ length: 3 }, () => connection({ machine, neighbour: true }))
+    const flood = Array.from({ length: 50 }, () => connection({ machine, neighbour: true }))
     const gone = closed([...flood, ...dialled, ...neighbours].reverse())
     expect(gone).toHaveLength(46)
     for (const { id } of dialled) expect(gone).not.toContainEqual([id, 'TooManyConnections'])
@@ -41,7 +41,7 @@ describe('a connection flood', () => {
   test('leaves no more connections than the limits allow, and closes none unnecessarily', () => {
     const each = fc.record({
       peer: fc.constantFrom('a', 'b', 'c', 'd', 'e', 'f', 'g', 'h'),
-      host: fc.constantFrom('x', 'y', 'z'),
+      machine: fc.constantFrom('x', 'y', 'z'),
       inbound: fc.constant(true),
       openedAtMs: fc.nat(1000),
       neighbour: fc.boolean()
@@ -60,7 +60,7 @@ describe('a connection flood', () => {
   })
 })
 
-test('a host with unfinished handshakes does not delay other hosts', () => {
+test('a machine with unfinished handshakes does not delay other machines', () => {
   const handshakes = new Handshakes(2)
   const [a, b, c] = [{}, {}, {}]
   expect([a, b, c].map(each => handshakes.begin('attacker', each))).toEqual([true, true, false])

@@ -58,7 +58,7 @@ test('disconnects peers of another network', async () => {
   expect(stranger.overlay.neighbours().size).toBe(0)
 })
 
-test('20 peers on one host receive all announcements and subscriptions of each other', async () => {
+test('20 peers on one machine receive all announcements and subscriptions of each other', async () => {
   const first = await startPeer({ network })
   const rest = await Promise.all(Array.from({ length: 19 }, () => startPeer({ network, bootstrap: [first.address] })))
   const all = [first, ...rest]

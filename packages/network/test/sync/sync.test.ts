@@ -224,7 +224,7 @@ async function startProgram(topic: string, peer: TestPeer): Promise<Node> {
     identity: await generateKeyPair('Ed25519'),
     listen: [],
     topics: [topic],
-    sameHost: true,
+    sameMachine: true,
     connectionGater: {}
   })
   programs.push(program)

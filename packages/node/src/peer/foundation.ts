@@ -59,7 +59,7 @@ export async function createFoundation(init: PartsInit): Promise<Foundation> {
       const entry = engine.state.roster.get(peer)
       return entry !== undefined && isAdmitted(engine.state, entry, readNow())
     },
-    ...defined({ sameHost: options.sameHost }),
+    ...defined({ sameMachine: options.sameMachine }),
     store,
     log
   })

@@ -8,7 +8,7 @@ import type { CallerQuotas, CallerShare } from './caller-quotas.js'
 import { encodeGoodbye, parseGoodbye, type Goodbye } from './goodbye.js'
 import { IncomingCalls } from './incoming-calls.js'
 import { defaultChannelLimits, type ChannelLimits } from './limits.js'
-import { Outbox } from './outbox.js'
+import { SendQueue } from './send-queue.js'
 import { OutgoingCalls } from './outgoing-calls.js'
 
 export interface ChannelInit {
@@ -74,7 +74,7 @@ export class Channel {
   #lastReceivedAt: number
   #framesReceived = 0
   #onQuiet: (() => void) | undefined
-  readonly #outbox: Outbox
+  readonly #sendQueue: SendQueue
   readonly #outgoing: OutgoingCalls
   readonly #share: CallerShare | undefined
   readonly #incoming: IncomingCalls
@@ -90,7 +90,7 @@ export class Channel {
     const { transport, now = () => performance.now(), name = 'the other end', isLocal = false } = init
     const limits = { ...defaultChannelLimits, ...init.limits }
     const onSettled = (): void => this.#onSettled()
-    const outbox = new Outbox({
+    const sendQueue = new SendQueue({
       transport,
       sendBytes: limits.sendBytes,
       now,
@@ -104,16 +104,16 @@ export class Channel {
     this.#name = name
     this.#limits = limits
     this.#lastSentAt = this.#lastReceivedAt = now()
-    this.#outbox = outbox
+    this.#sendQueue = sendQueue
     this.#share = share
-    this.#outgoing = new OutgoingCalls({ outbox, limits, now, onSettled })
-    this.#incoming = new IncomingCalls({ outbox, limits, share, handler: init.onCall, isLocal, now, onSettled })
+    this.#outgoing = new OutgoingCalls({ sendQueue, limits, now, onSettled })
+    this.#incoming = new IncomingCalls({ sendQueue, limits, share, handler: init.onCall, isLocal, now, onSettled })
     this.#hellos = new TokenBucket(limits.hellosPerSecond, limits.hellosAtOnce, now())
     this.#decoder = new FrameDecoder(limits.frameBytesMax, frame => this.#onFrame(frame))
     this.#heartbeat = this.#startHeartbeat()
     transport.listen({
       data: chunk => this.#onData(chunk),
-      drain: () => outbox.drained(),
+      drain: () => sendQueue.drained(),
       end: error => this.#onTransportEnd(error)
     })
   }
@@ -142,13 +142,13 @@ export class Channel {
 
   counters(): ChannelCounters {
     return {
-      framesSent: this.#outbox.frames,
+      framesSent: this.#sendQueue.frames,
       framesReceived: this.#framesReceived,
-      bytesSent: this.#outbox.bytesSent,
-      sends: this.#outbox.sends,
+      bytesSent: this.#sendQueue.bytesSent,
+      sends: this.#sendQueue.sends,
       pending: this.#outgoing.size,
       serving: this.#incoming.size,
-      bytesQueued: this.#outbox.bytes
+      bytesQueued: this.#sendQueue.bytes
     }
   }
 
@@ -212,7 +212,7 @@ export class Channel {
   }
 
   #push(kind: FrameKind, payload?: Uint8Array): void {
-    if (this.#end === undefined) this.#outbox.pushFrame(kind, 0, payload)
+    if (this.#end === undefined) this.#sendQueue.pushFrame(kind, 0, payload)
   }
 
   #onSettled(): void {
@@ -222,12 +222,12 @@ export class Channel {
 
   /** Pauses reading if unsent answers, or the arguments of running calls, use too many bytes. Resumes at half of each limit. */
   #adjustReading(): void {
-    this.#share?.holds(this.#outbox.bytes + this.#incoming.bytes + this.#decoder.buffered)
+    this.#share?.holds(this.#sendQueue.bytes + this.#incoming.bytes + this.#decoder.buffered)
     // Check again whether the channel has ended. `holds` ends it if the caller is over its quota.
     if (this.#end !== undefined) return
     const { queuedBytesMax, servingBytesMax } = this.#limits
     const part = this.#paused ? 0.5 : 1
-    const full = this.#outbox.bytes > queuedBytesMax * part || this.#incoming.bytes > servingBytesMax * part
+    const full = this.#sendQueue.bytes > queuedBytesMax * part || this.#incoming.bytes > servingBytesMax * part
     if (full === this.#paused) return
     this.#paused = full
     if (full) {
@@ -246,7 +246,7 @@ export class Channel {
 
   #beat(): void {
     const { stallMs, silenceMs, keepaliveMs } = this.#limits
-    const { frames, fullSince, bytes } = this.#outbox
+    const { frames, fullSince, bytes } = this.#sendQueue
     const time = this.#now()
     if (frames !== this.#lastSentFrames) {
       this.#lastSentFrames = frames
@@ -273,7 +273,7 @@ export class Channel {
     this.#outgoing.failAll(reason.message)
     this.#incoming.abandonAll()
     this.#share?.close()
-    this.#outbox.clear()
+    this.#sendQueue.clear()
     this.#onQuiet?.()
     const orderly = reason.code === 'closed' || reason.code === 'goodbye'
     // Do not await the transport's `close`: a failure would only mean that the other end has already disconnected.
@@ -302,7 +302,7 @@ export class Channel {
     this.#push(frameKind.goodbye, encodeGoodbye(goodbye))
     if (waitMs > 0 && (this.#outgoing.size > 0 || this.#incoming.size > 0))
       await atMost(waitMs, quiet => (this.#onQuiet = quiet))
-    await atMost(this.#limits.closeMs, sent => void this.#outbox.idle().then(sent))
+    await atMost(this.#limits.closeMs, sent => void this.#sendQueue.idle().then(sent))
     this.#finish({ code: 'closed', message: `the connection was closed here: ${goodbye.message}` })
   }
 }

@@ -117,14 +117,14 @@ export class IncomingCalls {
     value: Uint8Array | undefined,
     error: CallError | undefined
   ): void {
-    const { share, limits, outbox, onSettled } = this.#init
+    const { share, limits, sendQueue, onSettled } = this.#init
     this.#bytes -= body.byteLength
     share?.ended()
     if (this.#running.get(id) === call) {
       this.#running.delete(id)
       if (value === undefined) this.#sendFailure(id, error as CallError)
       else if (value.byteLength > limits.frameBytesMax) this.#sendFailure(id, tooLarge(call.header, value))
-      else outbox.pushFrame(frameKind.reply, id, value)
+      else sendQueue.pushFrame(frameKind.reply, id, value)
     } else {
       this.#abandoned--
     }
@@ -144,7 +144,7 @@ export class IncomingCalls {
   }
 
   #sendFailure(id: number, error: CallError): void {
-    this.#init.outbox.pushFrame(frameKind.failure, id, encodeFailure(error))
+    this.#init.sendQueue.pushFrame(frameKind.failure, id, encodeFailure(error))
   }
 }
 

@@ -5,7 +5,7 @@ import { frameHeadBytes, frameKind, writeFrameHead } from '../frame/frame.js'
 import type { Cancellation } from './call-handler.js'
 import { Deadlines } from './deadlines.js'
 import type { ChannelLimits } from './limits.js'
-import type { Outbox, OutgoingFrame } from './outbox.js'
+import type { SendQueue, OutgoingFrame } from './send-queue.js'
 
 interface Pending {
   readonly header: CallHeader
@@ -17,7 +17,7 @@ interface Pending {
 }
 
 export interface OutgoingCallsInit {
-  readonly outbox: Outbox
+  readonly sendQueue: SendQueue
   readonly limits: ChannelLimits
   readonly now: () => number
   readonly onSettled: () => void
@@ -86,14 +86,14 @@ export class OutgoingCalls {
   failAll(why: string): void {
     this.#deadlines.stop()
     for (const [id, call] of this.#pending) {
-      const executed = this.#init.outbox.drop(call.frame) ? 'no' : 'unknown'
+      const executed = this.#init.sendQueue.drop(call.frame) ? 'no' : 'unknown'
       this.#settle(id, call)
       call.reject(new CallError('Unreachable', { message: `${nameOf(call.header)}: ${why}`, executed }))
     }
   }
 
   #refuse(header: CallHeader, body: Uint8Array, signal: Cancellation | undefined): CallError | undefined {
-    const { limits, outbox } = this.#init
+    const { limits, sendQueue } = this.#init
     if (signal?.aborted === true || header.remainingMs <= 0) {
       return new CallError('DeadlineExceeded', {
         message: `the deadline of ${nameOf(header)} passed before it was sent`
@@ -104,7 +104,7 @@ export class OutgoingCalls {
         message: `the arguments of ${nameOf(header)} are too large: ${body.byteLength} bytes`
       })
     }
-    if (this.#pending.size >= limits.pendingMax || outbox.bytes > limits.queuedBytesMax) {
+    if (this.#pending.size >= limits.pendingMax || sendQueue.bytes > limits.queuedBytesMax) {
       return new CallError('Busy', {
         message: `too many calls wait to be sent before ${nameOf(header)}`,
         retryAfterMs: 50
@@ -118,7 +118,7 @@ export class OutgoingCalls {
     const headerBytes = end - headerAt
     scratch.writeUInt16BE(headerBytes, frameHeadBytes)
     writeFrameHead(scratch, 0, frameKind.call, id, 2 + headerBytes + body.byteLength)
-    return this.#init.outbox.push(Buffer.from(scratch.subarray(0, end)), body)
+    return this.#init.sendQueue.push(Buffer.from(scratch.subarray(0, end)), body)
   }
 
   #nextId(): number {
@@ -129,8 +129,8 @@ export class OutgoingCalls {
 
   /** Stops waiting for the answer and sends a cancel frame. The other end may still have run the call. */
   #giveUp(id: number, call: Pending, message: string): void {
-    const neverSent = this.#init.outbox.drop(call.frame)
-    if (!neverSent) this.#init.outbox.pushFrame(frameKind.cancel, id)
+    const neverSent = this.#init.sendQueue.drop(call.frame)
+    if (!neverSent) this.#init.sendQueue.pushFrame(frameKind.cancel, id)
     this.#settle(id, call)
     call.reject(new CallError('DeadlineExceeded', { message, executed: neverSent ? 'no' : 'unknown' }))
   }

@@ -81,7 +81,7 @@ export interface PeerOptions {
   /** Overrides for the default timeouts and intervals; see `Timing`. */
   readonly timing?: Partial<Timing>
   /** Lifts the connection limits for peers that share one IP address. Default: true if the peer listens only on loopback. */
-  readonly sameHost?: boolean
+  readonly sameMachine?: boolean
   /** For tests: kills the process at a chosen moment; see `parseFaults`. Default: the environment variable INSTAR_FAULTS. */
   readonly faults?: string
 }

@@ -8,11 +8,11 @@ export interface OutgoingFrame {
   state: 'queued' | 'sent' | 'dropped'
 }
 
-export interface OutboxInit {
+export interface SendQueueInit {
   readonly transport: FrameTransport
   readonly sendBytes: number
   readonly now: () => number
-  /** Whether more frames are likely in this tick of the event loop. If so, the outbox sends at the end of the tick. */
+  /** Whether more frames are likely in this tick of the event loop. If so, the queue sends at the end of the tick. */
   readonly isBusy: () => boolean
   readonly onFlushed: () => void
 }
@@ -21,14 +21,14 @@ export interface OutboxInit {
  * Creates the queue of outgoing frames. Each write has a fixed overhead, so the frames of one event-loop tick are batched, up to
  * `sendBytes`. Longer frames are split, so that they do not block the connection's other streams.
  */
-export class Outbox {
+export class SendQueue {
   bytes = 0
   /** The time at which the transport became full. Undefined while the transport accepts bytes. */
   fullSince: number | undefined
   sends = 0
   frames = 0
   bytesSent = 0
-  readonly #init: OutboxInit
+  readonly #init: SendQueueInit
   #queue: OutgoingFrame[] = []
   #first = 0
   /** How many bytes of the first queued frame have already been sent. */
@@ -36,7 +36,7 @@ export class Outbox {
   #scheduled = false
   #waiting: Array<() => void> = []
 
-  constructor(init: OutboxInit) {
+  constructor(init: SendQueueInit) {
     this.#init = init
   }
 
@@ -73,7 +73,7 @@ export class Outbox {
     this.#flush()
   }
 
-  /** Resolves when everything queued has been handed to the transport, or the outbox was cleared. */
+  /** Resolves when everything queued has been handed to the transport, or the queue was cleared. */
   idle(): Promise<void> {
     return this.bytes === 0 ? Promise.resolve() : new Promise(resolve => this.#waiting.push(resolve))
   }
