@@ -9,8 +9,7 @@ import {
 } from '@instar/core'
 import { describe, expect, test } from 'vitest'
 import { classUpgrade, repair, versions } from '../../packages/core/test/descriptors.js'
-import { Outgoing, type OutgoingInit } from '../../packages/node/src/calls/rpc/outgoing.js'
-import { addressOf, readdress } from '../../packages/node/src/calls/rpc/readdress.js'
+import { Outgoing, type OutgoingInit, addressOf, readdress } from '../../packages/node/src/calls/rpc/outgoing.js'
 
 /** Version 2 changes the contract, and version 3 repairs version 2 with the same contract. */
 const bad = versions(2, version => ({ classes: [classUpgrade(version)] }))

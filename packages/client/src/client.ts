@@ -9,10 +9,8 @@ import {
   type ServedContract
 } from '@instar/simulator-runtime/codec'
 import { AddressBook } from './address-book.js'
-import { createChainIds } from './chain-ids.js'
 import { defaultTimeouts, whereTo, type ClientTimeouts, type ConnectOptions } from './connect-options.js'
 import { createDialler, type Dialler } from './dialler.js'
-import { createAnyPeerStub, createStub, type CallMethod } from './stub.js'
 
 /** Options of a single call. */
 export interface CallOptions {
@@ -276,4 +274,50 @@ function toConnectError({ errors }: AggregateError): InstarError {
   return new InstarError('Unreachable', `No peer of the network answered: ${reasons.slice(0, 1000)}`, {
     cause: causes[0]
   })
+}
+
+export type CallMethod = (method: string, kind: MethodKind, args: readonly unknown[]) => Promise<unknown>
+
+/**
+ * Creates an object with one function for each method of the contract. The functions have the types of the contract, but only the peer
+ * validates arguments and results.
+ */
+function createStub<C extends Contract>(contract: C, call: CallMethod): StubOf<C> {
+  const methods = Object.entries(contract.methods).map(([name, { kind }]) => [
+    name,
+    (...args: unknown[]) => call(name, kind, args)
+  ])
+  return Object.freeze(Object.fromEntries(methods)) as StubOf<C>
+}
+
+/** Like {@link createStub}, but for calls that may go to any peer. Rejects methods that require a specific peer. */
+function createAnyPeerStub<C extends Contract>(contract: C, call: CallMethod): StubOf<AnyPeerOf<C>> {
+  return createStub(contract as unknown as AnyPeerOf<C>, async (method, kind, args) => {
+    if (kind === 'query' || contract.methods[method]?.anyPeer === true) return call(method, kind, args)
+    throw new CallError('InvalidInput', {
+      message: `client.any does not send the ${kind} ${contract.name}.${method}, because each peer has its own state: choose a peer with client.object, or mark the ${kind} with { anyPeer: true } in the contract`
+    })
+  })
+}
+
+/** The cache is cleared when it has this many entries. */
+const chainIdsMax = 1024
+
+/**
+ * Lets the client detect that a peer has switched to another fork of a version (R1, R20). The client caches the first chain id (a hash of
+ * the version's history, §6) that each peer reports, and sends it with later calls. A peer refuses calls whose chain id no longer matches
+ * its own.
+ */
+function createChainIds(pool: Pick<ChannelPool, 'peek'>): (peer: string, version: number) => string | undefined {
+  const chainIds = new Map<string, Map<number, string>>()
+  let count = 0
+  return (peer, version) => {
+    const known = chainIds.get(peer)?.get(version)
+    if (known !== undefined) return known
+    const named = pool.peek(peer)?.hello.versions.find(([each]) => each === version)?.[1]
+    if (named === undefined) return undefined
+    if (count++ % chainIdsMax === 0) chainIds.clear()
+    chainIds.set(peer, (chainIds.get(peer) ?? new Map<number, string>()).set(version, named))
+    return named
+  }
 }

@@ -1,6 +1,6 @@
 import { accept, reject, type Verdict } from '@instar/core'
 import { readUint32, writeUint32 } from '../frame/frame.js'
-import { TextField } from './text-field.js'
+import { isUtf8 } from 'node:buffer'
 
 /**
  * The header that precedes a call's arguments. It always includes the version, because connections are not tied to a version (R1).
@@ -63,6 +63,51 @@ const uint48Max = 2 ** 48 - 1
 const fixedBytes = 17
 const trailBytesMax = 200
 const noChainId = '0000000000000000'
+
+/**
+ * Reads and writes one text field of call headers. It caches the last text and its encoding, because consecutive calls usually have the
+ * same class, method, caller and session.
+ */
+class TextField {
+  readonly #encoding: 'utf8' | 'hex'
+  readonly #assertValid: (text: string) => void
+  #read: Converted | undefined
+  #written: Converted | undefined
+
+  /** @param assertValid validates a text before it is written, and throws if the text is invalid */
+  constructor(encoding: 'utf8' | 'hex', assertValid: (text: string) => void) {
+    this.#encoding = encoding
+    this.#assertValid = assertValid
+  }
+
+  /** Reads `length` bytes as text. Returns undefined for invalid UTF-8. The caller must do the bounds check. */
+  read(source: Uint8Array, at: number, length: number): string | undefined {
+    if (this.#read?.bytes.length !== length || !startsWith(source, at, this.#read.bytes)) {
+      const bytes = Buffer.from(source.subarray(at, at + length))
+      // Reject invalid UTF-8. Each invalid byte would decode to a three-byte replacement character, which could make the text too long to
+      // forward.
+      if (this.#encoding === 'utf8' && !isUtf8(bytes)) return undefined
+      this.#read = { text: bytes.toString(this.#encoding), bytes }
+    }
+    return this.#read.text
+  }
+
+  /** Writes the text and returns the number of bytes written. */
+  write(target: Uint8Array, at: number, text: string): number {
+    if (this.#written?.text !== text) {
+      this.#assertValid(text)
+      this.#written = { text, bytes: Buffer.from(text, this.#encoding) }
+    }
+    const { bytes } = this.#written
+    for (let i = 0; i < bytes.length; i++) target[at + i] = bytes[i] as number
+    return bytes.length
+  }
+}
+
+interface Converted {
+  readonly text: string
+  readonly bytes: Uint8Array
+}
 
 const fields = {
   chainId: hexField('chainId', /^[0-9a-f]{16}$/),
@@ -229,4 +274,9 @@ function readText(source: Uint8Array, at: number, field: TextField): string | un
 
 function readUint48(source: Uint8Array, at: number): number {
   return readUint32(source, at) * 0x10000 + (((source[at + 4] as number) << 8) | (source[at + 5] as number))
+}
+
+function startsWith(source: Uint8Array, at: number, bytes: Uint8Array): boolean {
+  for (let i = 0; i < bytes.length; i++) if (source[at + i] !== bytes[i]) return false
+  return true
 }

@@ -1,8 +1,7 @@
 import type { CallHeader, CallKind } from '../call/call-header.js'
 import type { Channel } from '../channel/channel.js'
-import { callWithRetry, createRetryCounters, type Numbering } from '../retry/call-with-retry.js'
-import { CallerSessions } from '../retry/caller-sessions.js'
-import type { RequestId } from '../retry/session.js'
+import { CallerSessions, type RequestId, type OpenSession, type Session, type SessionRequest } from './session.js'
+import { CallError, isRetryable, toCallError, type CallErrorCode } from '@instar/core'
 
 /** A call to an object. The target peer is not part of the call, because a retry may go to a different peer. */
 export interface Call extends Pick<CallHeader, 'className' | 'version' | 'method' | 'hops' | 'trail'> {
@@ -87,3 +86,242 @@ export class Caller {
     }
   }
 }
+
+export interface Attempt {
+  readonly peer: string
+  /** The call's session and sequence number. Absent for a query. */
+  readonly request?: RequestId
+  readonly remainingMs: number
+}
+
+export interface RetryInit {
+  /** Returns the peers to try, best first, at least one. Called before each round. @throws CallError if no peer is known */
+  readonly peers: () => readonly string[]
+  /** Returns the session that deduplicates retries of the call at a peer (§12). Absent for a query, which may safely run twice. */
+  readonly numberingAt?: ((peer: string) => Numbering) | undefined
+  readonly deadlineMs: number
+  readonly signal?: AbortSignal | undefined
+  readonly counters?: RetryCounters
+  /** Returns a random number in [0, 1). */
+  readonly random?: () => number
+}
+
+/** The session that assigns a call's sequence number, and a function that opens the session if necessary. */
+export interface Numbering {
+  readonly session: Session
+  readonly open: (remainingMs: number) => ReturnType<OpenSession>
+}
+
+/** Statistics that `callWithRetry` updates. */
+export interface RetryCounters {
+  calls: number
+  /** The number of requests sent. A call that tries three peers counts as three attempts. */
+  attempts: number
+  /** How many times a call backed off before another round of attempts. */
+  retries: number
+  answered: number
+  failed: number
+  /** How many times a new session was opened because a peer had forgotten the previous session. */
+  sessionsRenewed: number
+  /** The number of failed attempts by error code, including those that were retried. */
+  byCode: Partial<Record<CallErrorCode, number>>
+}
+
+export function createRetryCounters(): RetryCounters {
+  return { calls: 0, attempts: 0, retries: 0, answered: 0, failed: 0, sessionsRenewed: 0, byCode: {} }
+}
+
+/** Errors which mean that the call did not run and may succeed at another peer. */
+const errorsOfOnePeer: ReadonlySet<CallErrorCode> = new Set([
+  'NotYet',
+  'Upgrading',
+  'Busy',
+  'HostDown',
+  'Copied',
+  'Unreachable',
+  'Retired',
+  'Superseded',
+  'UnknownVersion',
+  'Diverged',
+  'UnknownClass',
+  'SessionLost'
+])
+
+/**
+ * Retries a call until it succeeds, fails permanently, or reaches its deadline. Each round tries the peers in order. After a temporary
+ * error (`NotYet`, `Upgrading`, `Busy`, `HostDown`, `Copied`, `Unreachable`), the call waits and then starts another round.
+ *
+ * A command must not run twice. Once it may have run, all retries go to the same peer with the same sequence number. A command that has
+ * definitely not run releases its sequence number between attempts, so that it does not delay other commands. Queries can always go to any
+ * peer.
+ *
+ * @throws CallError the last error, with `executed: unknown` if any attempt may have run
+ */
+export function callWithRetry<T>(send: (attempt: Attempt) => Promise<T>, init: RetryInit): Promise<T> {
+  return new RetriedCall(send, init).run()
+}
+
+class RetriedCall<T> {
+  readonly #send: (attempt: Attempt) => Promise<T>
+  readonly #init: RetryInit
+  readonly #counters: RetryCounters
+  readonly #deadline: number
+  /** The peers that this round still has to try. The first one is being tried now. */
+  #peers: readonly string[] = []
+  /** Errors of the peers that were tried in this round. */
+  #refusals: CallError[] = []
+  #executed: 'no' | 'unknown' = 'no'
+  #numbering: Numbering | undefined
+  #request: SessionRequest | undefined
+  /** The error with which the last round failed. */
+  #lastRoundError: CallError | undefined
+  #renewals = 0
+  #retries = 0
+
+  constructor(send: (attempt: Attempt) => Promise<T>, init: RetryInit) {
+    this.#send = send
+    this.#init = init
+    this.#counters = init.counters ?? createRetryCounters()
+    this.#deadline = performance.now() + init.deadlineMs
+  }
+
+  async run(): Promise<T> {
+    this.#counters.calls++
+    for (;;) {
+      try {
+        const result = await this.#attempt()
+        this.#request?.end()
+        this.#counters.answered++
+        return result
+      } catch (thrown) {
+        const outcome = this.#outcomeAfter(toCallError(thrown))
+        if (outcome !== undefined) await this.#wait(outcome)
+      }
+    }
+  }
+
+  async #attempt(): Promise<T> {
+    const { peers, numberingAt } = this.#init
+    this.#counters.attempts++
+    if (this.#peers.length === 0) this.#peers = peers()
+    const peer = this.#peers[0] as string
+    if (this.#request === undefined && numberingAt !== undefined) {
+      this.#numbering = numberingAt(peer)
+      this.#request = this.#numbering.session.tryBegin() ?? (await this.#begin(this.#numbering))
+    }
+    const remainingMs = Math.max(1, this.#leftMs)
+    const request = this.#request?.id(this.#executed === 'unknown')
+    return this.#send(request === undefined ? { peer, remainingMs } : { peer, remainingMs, request })
+  }
+
+  #begin({ session, open }: Numbering): Promise<SessionRequest> {
+    const signal = limited(this.#init.signal, this.#leftMs)
+    return session.begin(() => open(Math.max(1, this.#leftMs)), { signal })
+  }
+
+  /** Returns the error that ends this round of attempts, or undefined if the round continues with another attempt. */
+  #outcomeAfter(error: CallError): CallError | undefined {
+    const { byCode } = this.#counters
+    byCode[error.code] = (byCode[error.code] ?? 0) + 1
+    if (error.detail.executed === 'unknown') this.#executed = 'unknown'
+    const isRenewed = this.#renews(error)
+    if (this.#executed === 'no') {
+      this.#request?.end()
+      this.#request = undefined
+    }
+    if (isRenewed) return undefined
+    if (this.#request !== undefined || !errorsOfOnePeer.has(error.code)) return error
+    this.#refusals.push(error)
+    this.#peers = this.#peers.slice(1)
+    if (this.#peers.length > 0 && !this.#isOver) return undefined
+    const outcome = this.#refusals.find(each => isRetryable(each.code)) ?? this.#refusals[0]
+    this.#refusals = []
+    this.#peers = []
+    return outcome
+  }
+
+  /**
+   * Whether to send the call again in a new session. This is possible if the peer has forgotten the old session and the call has not run.
+   */
+  #renews(error: CallError): boolean {
+    if (error.code !== 'SessionLost' || this.#request === undefined) return false
+    this.#numbering?.session.lost(this.#request.session)
+    if (this.#executed === 'unknown' || ++this.#renewals > renewalsMax || this.#isOver) return false
+    this.#counters.sessionsRenewed++
+    return true
+  }
+
+  /** Pauses until the next round. @throws CallError if there is no next round */
+  async #wait(outcome: CallError): Promise<void> {
+    const { signal, random = Math.random } = this.#init
+    const canHelp = isRetryable(outcome.code) && signal?.aborted !== true
+    const delayMs = canHelp ? delayBefore(this.#retries + 1, outcome, this.#leftMs, random) : undefined
+    if (delayMs === undefined) throw this.#giveUp(outcome)
+    this.#retries++
+    this.#counters.retries++
+    this.#lastRoundError = this.#mostUseful(outcome)
+    if (!(await sleep(delayMs, signal))) throw this.#giveUp(outcome)
+  }
+
+  #giveUp(last: CallError): CallError {
+    const error = this.#mostUseful(last)
+    this.#request?.end()
+    this.#counters.failed++
+    if (this.#retries === 0 && error.detail.executed === this.#executed) return error
+    const message =
+      this.#retries === 0 ? error.message : `given up after ${this.#retries + 1} attempts: ${error.message}`
+    return new CallError(error.code, { ...error.detail, message, executed: this.#executed })
+  }
+
+  /** Chooses the error to report. If the last attempt timed out before it was sent, the previous round's error is more informative. */
+  #mostUseful(error: CallError): CallError {
+    return error.code === 'DeadlineExceeded' && error.detail.executed === 'no' ? (this.#lastRoundError ?? error) : error
+  }
+
+  get #leftMs(): number {
+    return this.#deadline - performance.now()
+  }
+
+  get #isOver(): boolean {
+    return this.#leftMs <= 0 || this.#init.signal?.aborted === true
+  }
+}
+
+/** Returns the pause before the next round in milliseconds. Undefined if no time is left for another attempt. */
+function delayBefore(retry: number, error: CallError, remainingMs: number, random: () => number): number | undefined {
+  const { retryAfterMs } = error.detail
+  const wantedMs =
+    retryAfterMs === undefined
+      ? Math.min(backoffMsMin * 2 ** (retry - 1), backoffMsMax) * (0.5 + 0.5 * random())
+      : Math.min(Math.max(retryAfterMs, 1), retryAfterMsMax) * (1 + 0.25 * random())
+  if (wantedMs + attemptMsMin <= remainingMs) return wantedMs
+  // The pause would end after the deadline. Make one last attempt just before the deadline, because it is cheap and often succeeds.
+  return remainingMs > 2 * attemptMsMin ? remainingMs - attemptMsMin : undefined
+}
+
+function limited(signal: AbortSignal | undefined, ms: number): AbortSignal {
+  const timeout = AbortSignal.timeout(Math.max(1, Math.ceil(ms)))
+  return signal === undefined ? timeout : AbortSignal.any([signal, timeout])
+}
+
+/** Waits for `ms`. Returns false if the signal ended the pause early. */
+function sleep(ms: number, signal: AbortSignal | undefined): Promise<boolean> {
+  return new Promise(resolve => {
+    const onAbort = (): void => done(false)
+    const timer = setTimeout(() => done(true), ms)
+    signal?.addEventListener('abort', onAbort, { once: true })
+    function done(slept: boolean): void {
+      clearTimeout(timer)
+      signal?.removeEventListener('abort', onAbort)
+      resolve(slept)
+    }
+  })
+}
+
+const backoffMsMin = 20
+const backoffMsMax = 1_000
+/** Upper limit for the retry delay that a peer can request. */
+const retryAfterMsMax = 10_000
+/** The minimum time for an attempt. If less time is left, the call is not sent. */
+const attemptMsMin = 25
+const renewalsMax = 3

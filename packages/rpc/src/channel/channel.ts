@@ -1,15 +1,11 @@
-import { CallError, InstarError, messageOf, TokenBucket } from '@instar/core'
+import { CallError, InstarError, messageOf, TokenBucket, parseBoundedJson } from '@instar/core'
 import type { CallHeader } from '../call/call-header.js'
-import { FrameDecoder } from '../frame/decoder.js'
-import { frameKind, type Frame, type FrameKind, type ProtocolFault } from '../frame/frame.js'
+import { FrameDecoder, frameKind, type Frame, type FrameKind, type ProtocolFault } from '../frame/frame.js'
 import type { Chunk, FrameTransport } from '../transport/frame-transport.js'
-import type { CallHandler, Cancellation } from './call-handler.js'
+import { type CallHandler, type Cancellation, IncomingCalls, OutgoingCalls } from './calls.js'
 import type { CallerQuotas, CallerShare } from './caller-quotas.js'
-import { encodeGoodbye, parseGoodbye, type Goodbye } from './goodbye.js'
-import { IncomingCalls } from './incoming-calls.js'
 import { defaultChannelLimits, type ChannelLimits } from './limits.js'
 import { SendQueue } from './send-queue.js'
-import { OutgoingCalls } from './outgoing-calls.js'
 
 export interface ChannelInit {
   readonly transport: FrameTransport
@@ -319,3 +315,24 @@ function atMost(ms: number, start: (done: () => void) => void): Promise<void> {
 }
 
 const pingBytesMax = 64
+
+/** The last frame that a sender writes to a channel. It gives the reason for closing. */
+export interface Goodbye {
+  readonly code: string
+  readonly message: string
+}
+
+export function encodeGoodbye({ code, message }: Goodbye): Uint8Array {
+  return Buffer.from(JSON.stringify({ code, message: message.slice(0, 500) }))
+}
+
+/** Reads a goodbye. Never throws. A malformed payload becomes a goodbye with the message "no reason given". */
+export function parseGoodbye(payload: Uint8Array): Goodbye {
+  const json = parseBoundedJson(payload, { bytesMax: 4096, depthMax: 2, itemsMax: 16 })
+  const fields = (json.verdict === 'accept' ? json.value : null) as Partial<Record<string, unknown>> | null
+  const { code, message } = typeof fields === 'object' && fields !== null ? fields : {}
+  return {
+    code: typeof code === 'string' ? code.slice(0, 40) : 'Closing',
+    message: typeof message === 'string' ? message.slice(0, 500) : 'no reason given'
+  }
+}

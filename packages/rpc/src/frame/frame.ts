@@ -1,3 +1,5 @@
+import type { Chunk } from '../transport/frame-transport.js'
+
 /**
  * A frame is `u32be length of the rest | u8 kind | u32be id | payload`. An answer has the `id` of its request. Each end numbers its own requests.
  */
@@ -38,11 +40,11 @@ export interface ProtocolFault {
 /** The number of bytes before the payload: the length field, the kind and the id. */
 export const frameHeadBytes = 9
 /** The size of a frame's kind and id. The length field holds this size plus the payload size. */
-export const frameRestBytes = 5
+const frameRestBytes = 5
 
 const kindMax = frameKind.goodbye
 
-export function isFrameKind(value: number): value is FrameKind {
+function isFrameKind(value: number): value is FrameKind {
   return Number.isInteger(value) && value >= 1 && value <= kindMax
 }
 
@@ -80,3 +82,125 @@ export function readUint32(source: Uint8Array, at: number): number {
     (((source[at + 1] as number) << 16) | ((source[at + 2] as number) << 8) | (source[at + 3] as number))
   )
 }
+
+/** Splits a stream of bytes into frames. A frame that arrives in one piece is passed on as a view, without copying. */
+export class FrameDecoder {
+  readonly #payloadBytesMax: number
+  readonly #onFrame: (frame: Frame) => void
+  /**
+   * The bytes `held[0 … filled)` are the beginning of an incomplete frame. The buffer doubles when it is full, so that many tiny chunks
+   * cost only linear time.
+   */
+  #held: Uint8Array = nothing
+  #filled = 0
+  #fault: ProtocolFault | undefined
+
+  constructor(payloadBytesMax: number, onFrame: (frame: Frame) => void) {
+    this.#payloadBytesMax = payloadBytesMax
+    this.#onFrame = onFrame
+  }
+
+  /** Number of buffered bytes of an incomplete frame. */
+  get buffered(): number {
+    return this.#filled
+  }
+
+  /**
+   * Takes received bytes and calls `onFrame` for each complete frame. On malformed input, returns a fault and ignores further bytes.
+   *
+   * A forged length field cannot force a large allocation: the buffer grows to at most 128 KiB or twice the bytes received for the frame,
+   * whichever is larger.
+   */
+  push(chunk: Chunk): ProtocolFault | undefined {
+    if (this.#fault !== undefined) return this.#fault
+    if (chunk instanceof Uint8Array) this.#pushPiece(chunk)
+    else for (const piece of chunk) if (!this.#hasFailed()) this.#pushPiece(piece)
+    return this.#fault
+  }
+
+  /** Total length of the frame that starts at `at`. Undefined if its head is incomplete or malformed. */
+  #frameBytes(source: Uint8Array, at: number, end: number): number | undefined {
+    if (end - at < frameHeadBytes) return undefined
+    const rest = readUint32(source, at)
+    const kind = source[at + 4] as number
+    if (rest < frameRestBytes) this.#fail('BadFrame', `a frame says that it has ${rest} bytes`)
+    else if (rest - frameRestBytes > this.#payloadBytesMax) {
+      this.#fail(
+        'FrameTooLarge',
+        `a frame of ${rest} bytes, at most ${this.#payloadBytesMax + frameRestBytes} are read`
+      )
+    } else if (!isFrameKind(kind)) this.#fail('BadFrame', `a frame of the unknown kind ${kind}`)
+    else return rest + 4
+    return undefined
+  }
+
+  #fail(code: string, detail: string): void {
+    this.#fault = { code, detail }
+    this.#held = nothing
+    this.#filled = 0
+  }
+
+  /** This must be a function: TypeScript would otherwise assume that `fault` has not changed since the last check. */
+  #hasFailed(): boolean {
+    return this.#fault !== undefined
+  }
+
+  #emit(source: Uint8Array, at: number, total: number): void {
+    this.#onFrame({
+      kind: source[at + 4] as Frame['kind'],
+      id: readUint32(source, at + 5),
+      payload: source.subarray(at + frameHeadBytes, at + total)
+    })
+  }
+
+  /** Buffers the bytes from `at` to `end`. @param total length of the frame, if it is known */
+  #keep(source: Uint8Array, at: number, end: number, total = 0): void {
+    const needed = this.#filled + end - at
+    if (needed > this.#held.byteLength) {
+      // Allocate space for the whole frame up front, up to `reservedBytesMax`. Fewer allocations mean fewer garbage collections.
+      const bytes = Math.max(needed, Math.min(total, reservedBytesMax), this.#held.byteLength * 2, 512)
+      const grown = new Uint8Array(Buffer.allocUnsafeSlow(bytes).buffer)
+      grown.set(this.#held.subarray(0, this.#filled))
+      this.#held = grown
+    }
+    this.#held.set(source.subarray(at, end), this.#filled)
+    this.#filled = needed
+  }
+
+  /** Adds bytes to the buffered frame and emits it when it is complete. Returns the number of bytes taken from the piece. */
+  #complete(piece: Uint8Array): number {
+    let taken = 0
+    if (this.#filled < frameHeadBytes) {
+      taken = Math.min(frameHeadBytes - this.#filled, piece.byteLength)
+      this.#keep(piece, 0, taken)
+    }
+    const total = this.#frameBytes(this.#held, 0, this.#filled)
+    if (total === undefined) return piece.byteLength
+    const more = Math.min(total - this.#filled, piece.byteLength - taken)
+    this.#keep(piece, taken, taken + more, total)
+    if (this.#filled === total) {
+      const whole = this.#held
+      this.#held = nothing
+      this.#filled = 0
+      this.#emit(whole, 0, total)
+    }
+    return taken + more
+  }
+
+  #pushPiece(piece: Uint8Array): void {
+    let at = this.#filled > 0 ? this.#complete(piece) : 0
+    while (!this.#hasFailed() && at < piece.byteLength) {
+      const total = this.#frameBytes(piece, at, piece.byteLength)
+      if (total === undefined || at + total > piece.byteLength) {
+        if (!this.#hasFailed()) this.#keep(piece, at, piece.byteLength, total)
+        return
+      }
+      this.#emit(piece, at, total)
+      at += total
+    }
+  }
+}
+
+const nothing = new Uint8Array(0)
+/** The maximum bytes allocated for a frame before its payload arrives, whatever length the frame declares. */
+const reservedBytesMax = 128 * 1024

@@ -3,7 +3,7 @@ import { afterEach, describe, expect, it, vi } from 'vitest'
 import { memoryTransportPair, type MemoryTransport } from '../memory-transport.js'
 import type { CallHeader } from '../../src/call/call-header.js'
 import { encodeFrame, frameKind } from '../../src/frame/frame.js'
-import type { CallHandler, IncomingCall } from '../../src/channel/call-handler.js'
+import type { CallHandler, IncomingCall } from '../../src/channel/calls.js'
 import { Channel } from '../../src/channel/channel.js'
 import { defaultChannelLimits, type ChannelLimits } from '../../src/channel/limits.js'
 

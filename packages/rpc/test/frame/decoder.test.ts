@@ -1,7 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { FrameDecoder } from '../../src/frame/decoder.js'
-import { encodeFrame, frameHeadBytes, frameKind, type Frame } from '../../src/frame/frame.js'
+import { FrameDecoder, encodeFrame, frameHeadBytes, frameKind, type Frame } from '../../src/frame/frame.js'
 
 const payloadBytesMax = 1024
 

@@ -1,8 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { memoryTransportPair } from '../memory-transport.js'
 import { Channel } from '../../src/channel/channel.js'
-import { greet } from '../../src/hello/greet.js'
-import { encodeHello, parseHello, type Hello } from '../../src/hello/hello.js'
+import { greet, encodeHello, parseHello, type Hello } from '../../src/hello/hello.js'
 
 const hello: Hello = {
   format: { min: 1, max: 1 },

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import type { CallHeader } from '../../src/call/call-header.js'
-import type { CallHandler } from '../../src/channel/call-handler.js'
+import type { CallHandler } from '../../src/channel/calls.js'
 import { Channel } from '../../src/channel/channel.js'
 import { SocketTransport } from '../../src/transport/socket.js'
 

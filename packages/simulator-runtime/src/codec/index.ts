@@ -4,8 +4,10 @@ export {
   isBuiltInMethod,
   openSessionMethod,
   outboxArguments,
-  parseSessionName
-} from './built-in-methods.js'
+  parseSessionName,
+  callWithValues,
+  openSession
+} from './value-call.js'
 export { decodeValue, encodeValue, InvalidInput } from './codec.js'
 export {
   contractMethod,
@@ -15,5 +17,4 @@ export {
   type ServedContract,
   type ServedMethod
 } from './served-contract.js'
-export { callWithValues, openSession } from './value-call.js'
 export { fromHttpRequest, parameterNames, pathPattern } from '../contract/route-url.js'

@@ -1,6 +1,6 @@
 import type { Route, Routes } from '@instar/core'
 import { describe, expect, it } from 'vitest'
-import { routeCall } from '../../../src/calls/rpc/route-call.js'
+import { routeCall } from '../../../src/calls/rpc/router.js'
 
 const chainId = (version: number): string => `${version}`.padStart(16, 'c')
 const route = (version: number, rest: Partial<Route>): Route => ({

@@ -6,8 +6,8 @@ import {
   type Attempt,
   type Numbering,
   type RetryInit
-} from '../../src/retry/call-with-retry.js'
-import { Session } from '../../src/retry/session.js'
+} from '../../src/caller/caller.js'
+import { Session } from '../../src/caller/session.js'
 
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())

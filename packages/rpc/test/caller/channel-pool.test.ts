@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import type { Greeted } from '../../src/hello/greet.js'
-import { ChannelPool } from '../../src/pool/channel-pool.js'
+import type { Greeted } from '../../src/hello/hello.js'
+import { ChannelPool } from '../../src/caller/channel-pool.js'
 
 /** A fake channel with the members that the pool uses. */
 function greeted(): Greeted & { readonly aborted: () => boolean } {

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { CallerSessions } from '../../src/retry/caller-sessions.js'
+import { CallerSessions } from '../../src/caller/session.js'
 
 const open = (): Promise<string> => Promise.resolve('a name')
 

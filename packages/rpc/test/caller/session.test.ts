@@ -1,6 +1,6 @@
 import { CallError } from '@instar/core'
 import { describe, expect, it } from 'vitest'
-import { Session, sessionInFlightMax, type OpenSession, type SessionRequest } from '../../src/retry/session.js'
+import { Session, sessionInFlightMax, type OpenSession, type SessionRequest } from '../../src/caller/session.js'
 
 /** Creates a fake peer that hands out the session ids `session 1`, `session 2`, … */
 function createPeer(): { readonly open: OpenSession; readonly names: string[] } {

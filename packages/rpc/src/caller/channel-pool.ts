@@ -1,5 +1,5 @@
 import { CallError, messageOf, unlessAborted } from '@instar/core'
-import type { Greeted } from '../hello/greet.js'
+import type { Greeted } from '../hello/hello.js'
 
 export interface ChannelPoolInit {
   /** Opens a stream to the peer and exchanges hellos. If it throws, `get` fails with `Unreachable` and this error as `cause`. */
